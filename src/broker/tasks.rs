@@ -11,7 +11,7 @@ use super::registration::Registration;
 use crate::api::BrokerContext;
 use crate::services::lag::group_lag;
 use crate::services::leaders::events;
-use crate::services::share_groups::{share_state, share_stats};
+use crate::services::share_groups::{share_outcomes, share_state, share_stats};
 use crate::services::transactions::hanging_transactions;
 use crate::services::{Services, activity, balancer, mirror, queues, scrub, tiering};
 use common::seam;
@@ -123,12 +123,14 @@ pub fn spawn(
         seam::spawn(services.schemas.clone().follow()),
         // Queues and share groups.
         seam::spawn(queues::delete_finished_records(services.clone())),
+        seam::spawn(queues::expire_records(services.clone())),
         seam::spawn(share_state::prune_share_state(services.clone())),
         // Data for metrics and the console.
         seam::spawn(activity::run(services.clone(), dirs)),
         seam::spawn(activity::follow_share_groups(services.clone())),
         seam::spawn(group_lag::run(services.clone())),
         seam::spawn(share_stats::run(services.clone())),
+        seam::spawn(share_outcomes::run(services.clone())),
     ];
     let graceful = vec![
         // Makes the partitions on disk match the metadata.

@@ -10,6 +10,7 @@ use crate::services::mirror::{self, ObservedMirror};
 use crate::services::queues::ObservedQueue;
 use crate::services::schedules::ObservedSchedule;
 use crate::services::schemas::RegistryStatus;
+use crate::services::share_groups::share_outcomes::CountedPartitions;
 use crate::services::share_groups::share_stats::SharedPartitions;
 use common::metrics::{ApiTimes, ConnectionGroup, ConnectionTotals, Durations, TopicCount};
 use common::problems::Severity;
@@ -93,6 +94,7 @@ pub struct Observation {
     pub shows_partitions: bool,
     pub groups: GroupLags,
     pub shared: SharedPartitions,
+    pub share_outcomes: CountedPartitions,
     /// The schedule topics whose records this broker delivers.
     pub schedules: Vec<ObservedSchedule>,
     /// The queues whose partitions this broker leads.
@@ -215,6 +217,9 @@ impl Observation {
             groups: broker.map(|broker| broker.services.group_lags.borrow().clone()).unwrap_or_default(),
             shared: broker
                 .map(|broker| broker.services.shared_partitions.borrow().clone())
+                .unwrap_or_default(),
+            share_outcomes: broker
+                .map(|broker| broker.services.share_outcomes.borrow().clone())
                 .unwrap_or_default(),
             schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
             queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),

@@ -49,6 +49,7 @@ use schemas::SchemaRegistry;
 use scrub::Scrubber;
 use share::leader::ShareLeader;
 use share_groups::dead_letters::DeadLetterProducer;
+use share_groups::share_outcomes::CountedPartitions;
 use share_groups::share_state::LocalShareCoordinator;
 use share_groups::share_stats::SharedPartitions;
 use std::sync::Arc;
@@ -87,6 +88,7 @@ pub struct Services {
     pub balancer: Mutex<BalancerStatus>,
     pub group_lags: watch::Sender<GroupLags>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
+    pub share_outcomes: watch::Sender<CountedPartitions>,
     /// For share groups, `committed` is the number of finished records.
     share_lags: watch::Sender<GroupLags>,
     /// A console shows the lag of groups.
@@ -123,7 +125,7 @@ impl Services {
         let share_coordinator = Arc::new(share_coordinator(broker.clone(), groups.clone()));
         let share_state =
             Arc::new(ShareStateClient::new(id, metadata.clone(), brokers.clone(), share_coordinator.clone()));
-        let letters = Arc::new(DeadLetterProducer { producer: producer(), leaders: share_state.clone() });
+        let letters = Arc::new(DeadLetterProducer::new(producer(), share_state.clone()));
         let share_leader =
             ShareLeader::new(clock, share_state.clone(), letters, config.share_groups.clone(), image.clone())
                 .with_session_memory(session_bytes)
@@ -148,6 +150,7 @@ impl Services {
             balancer: Mutex::default(),
             group_lags: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),
+            share_outcomes: watch::Sender::default(),
             share_lags: watch::Sender::default(),
             lag_wanted: Notify::new(),
             activity: Mutex::default(),

@@ -6,20 +6,26 @@
 //! Aborted records and markers do not fill a queue, but they too stay until the groups have passed them: a consumer
 //! whose position is deleted applies `auto.offset.reset`, and would skip the records behind them.
 
+mod expiry;
+
 use super::Services;
 use common::problems::{Problem, shell_word};
 use common::seam;
-use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey};
+use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateSummary};
 use config::is_queue;
+pub use expiry::expire_records;
 use futures_util::future::join_all;
+use metadata::controller::SHARE_STATE_TOPIC;
 use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{BatchSelection, Isolation, QueueBacklog, Replica};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
-use tokio::time::{sleep_until, timeout};
+use tokio::time::{sleep, sleep_until, timeout, timeout_at};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between two looks at a queue whose producers need room.
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest wait for a coordinator. The next attempt follows soon.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The partitions whose groups are asked for at the same time.
@@ -97,13 +103,32 @@ impl ObservedQueue {
 /// Deletes the finished records of queues until the broker stops.
 pub async fn delete_finished_records(services: Arc<Services>) {
     loop {
-        sleep_until(services.broker.clock.next_tick(INTERVAL)).await;
+        let tick = services.broker.clock.next_tick(INTERVAL);
+        let mut limited = led_queues(&services);
+        limited.retain(|replica| replica.limits_queue_records() || replica.limits_queue_bytes());
+        let _ = timeout_at(tick, join_all(limited.into_iter().map(|replica| make_room(&services, replica))))
+            .await;
+        sleep_until(tick).await;
         let mut observed = vec![];
         for replicas in led_queues(&services).chunks(CONCURRENT_PARTITIONS) {
             let deletions = replicas.iter().cloned().map(|replica| delete_finished_in(&services, replica));
             observed.extend(join_all(deletions).await.into_iter().flatten());
         }
         *services.queues.0.lock() = observed;
+    }
+}
+
+/// Follows the groups closely while producers need room, or the queue would pass only one limit per interval. Never
+/// returns.
+async fn make_room(services: &Services, replica: Arc<Replica>) {
+    let mut pause = INTERVAL;
+    loop {
+        let is_wanted = timeout(pause, replica.room_wanted()).await.is_ok();
+        pause = if is_wanted { MIN_INTERVAL } else { INTERVAL.min(2 * pause) };
+        if replica.is_half_full_queue() {
+            delete_finished_in(services, replica.clone()).await;
+            sleep(MIN_INTERVAL).await;
+        }
     }
 }
 
@@ -118,20 +143,24 @@ async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Optio
     let (epoch, groups) = (replica.published_offsets().leader_epoch, replica.queue_groups());
     let mut progress = vec![];
     for group in &groups {
-        progress.push((progress_of(services, group, &replica).await, group));
+        let known = progress_of(services, group, &replica).await;
+        progress.push((known, completed_count(services, group, &replica, known).await, group));
     }
     let offsets = replica.published_offsets();
     if offsets.leader_epoch != epoch || replica.queue_groups() != groups {
         return None;
     }
     let epoch_end = |epoch| replica.epoch_end(epoch).map(|(_, end)| end);
-    let finished =
-        |progress: Option<_>| progress.map_or(0, |known| finished_end(known, epoch_end, offsets.log_end));
-    let (finished, slowest) =
-        progress.iter().map(|(progress, group)| (finished(*progress), *group)).min_by_key(|(end, _)| *end)?;
+    let ends = progress.iter().map(|(progress, completed, group)| {
+        let finished = progress.map_or(0, |known| finished_end(known, epoch_end, offsets.log_end));
+        let is_valid = progress.is_some_and(|known| known.finished == finished);
+        (finished, completed.filter(|_| is_valid).unwrap_or(0).max(finished), *group)
+    });
+    let (finished, _, furthest_back) = ends.clone().min_by_key(|(finished, ..)| *finished)?;
+    let (_, completed, busiest) = ends.min_by_key(|(_, completed, _)| *completed)?;
     let retained = progress
         .iter()
-        .filter_map(|(progress, group)| Some(((*progress)?.retained?, (*group).clone())))
+        .filter_map(|(progress, _, group)| Some(((*progress)?.retained?, (*group).clone())))
         .min();
     // A new leader may not know yet that all of them are committed.
     let finished = finished.min(offsets.high_watermark).max(offsets.log_start);
@@ -143,14 +172,25 @@ async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Optio
     }
     let records_from = first_record(&replica, finished).await;
     let bytes_from = if retained.is_some() { deletable } else { records_from };
-    replica.set_queue_backlog(QueueBacklog { epoch, finished, records_from, bytes_from });
+    let completed = completed.min(offsets.high_watermark).max(records_from);
+    let position = position_of(&replica, bytes_from).await;
+    replica.set_queue_backlog(QueueBacklog {
+        epoch,
+        finished,
+        records_from,
+        completed,
+        bytes_from,
+        position,
+    });
+    let raised_limits = replica.raised_queue_limits();
+    let lacks_bytes = raised_limits.iter().any(|limit| limit.starts_with("drave.queue.max.bytes"));
     Some(ObservedQueue {
         topic: replica.topic().clone(),
         partition: replica.id().partition,
-        slowest: slowest.clone(),
-        unfinished: (offsets.log_end - records_from).max(0),
+        slowest: if lacks_bytes { furthest_back } else { busiest }.clone(),
+        unfinished: (offsets.log_end - completed).max(0),
         is_full: replica.is_full_queue(),
-        raised_limits: replica.raised_queue_limits(),
+        raised_limits,
         awaits_transaction: (offsets.last_stable..offsets.high_watermark).contains(&records_from),
         retained,
     })
@@ -161,6 +201,44 @@ async fn progress_of(services: &Services, group: &str, replica: &Replica) -> Opt
     let offsets = Some(replica.published_offsets()).filter(|offsets| offsets.log_start < offsets.log_end)?;
     let key = SharePartitionKey { group: group.to_owned(), partition: replica.id() };
     timeout(RESPONSE_TIMEOUT, services.share_state.progress(key, offsets.log_start)).await.ok()?.ok()?
+}
+
+/// `None` for a consumer group, and if it is unknown.
+async fn share_summary(services: &Services, group: &str, replica: &Replica) -> Option<ShareStateSummary> {
+    // The request would create the topic.
+    services.broker.metadata.image().topics.by_name(SHARE_STATE_TOPIC)?;
+    let key = SharePartitionKey { group: group.to_owned(), partition: replica.id() };
+    timeout(RESPONSE_TIMEOUT, services.share_state.summary(key)).await.ok()?.ok()?
+}
+
+/// The number of offsets from 0 on that a share group has completed, in any order. `None` if `progress` has to serve.
+async fn completed_count(
+    services: &Services,
+    group: &str,
+    replica: &Replica,
+    progress: Option<QueueProgress>,
+) -> Option<i64> {
+    progress.filter(|known| {
+        replica.limits_queue_records() && known.finished < replica.published_offsets().log_end
+    })?;
+    let summary = share_summary(services, group, replica).await?;
+    Some(summary.start_offset? + i64::from(summary.delivery_complete_count.max(0)))
+}
+
+/// The position of the batch with `first` in its segment. Only a queue with a limit for bytes reads its log for that.
+async fn position_of(replica: &Arc<Replica>, first: Offset) -> Option<u64> {
+    let (known, offsets) = (replica.queue_backlog(), replica.published_offsets());
+    if known.bytes_from == first && known.position.is_some() {
+        return known.position;
+    }
+    if !replica.limits_queue_bytes() || !(replica.local_log_start()..offsets.high_watermark).contains(&first)
+    {
+        return None;
+    }
+    let (epoch, isolation) = (offsets.leader_epoch, Isolation::ReadUncommitted);
+    let (wanted, replica) =
+        (BatchSelection { epoch, first, last: first, max_bytes: 1, isolation }, replica.clone());
+    seam::run_blocking(move || Some(replica.read_batches(&wanted).ok()?.slice?.at)).await
 }
 
 /// The offset below which a group has finished all records of this log. After an unclean election, its progress can

@@ -4,8 +4,8 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{DEAD, GroupConsumer, id, subject};
 use super::outcomes::ItemOutcomes;
-use common::types::ErrorCode;
-use common::types::NamedPartition;
+use bytes::Bytes;
+use common::types::{ErrorCode, NamedPartition, ShareOutcomes};
 use std::collections::BTreeMap;
 use transport::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -19,6 +19,7 @@ use transport::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
     ShareGroupDescribeRequest, TopicName,
 };
+use transport::wire::tagged::{SHARE_OUTCOMES, decode_numbers};
 use transport::wire::text;
 
 /// The errors for a name that is not that of a share group, or for a cluster without share groups.
@@ -46,6 +47,8 @@ pub struct SharedOffsets {
     pub problem: Option<String>,
     /// Set if the coordinator could not read the offsets.
     pub error: Option<ErrorCode>,
+    /// Only Drave counts them, from `drave.version` 7 on.
+    pub outcomes: Option<ShareOutcomes>,
 }
 
 impl ClusterClient {
@@ -99,8 +102,10 @@ impl ClusterClient {
         &mut self,
         group: &str,
     ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
-        let asked =
-            DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id(group)).with_topics(None);
+        let asked = DescribeShareGroupOffsetsRequestGroup::default()
+            .with_group_id(id(group))
+            .with_topics(None)
+            .with_unknown_tagged_field(SHARE_OUTCOMES, Bytes::new());
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
 
         let coordinator = self.coordinator(group).await?;
@@ -204,7 +209,10 @@ impl SharedOffsets {
             return SharedOffsets { error: Some(error), ..SharedOffsets::default() };
         }
         let start = Some(partition.start_offset).filter(|start| *start >= 0);
+        let outcomes = partition.unknown_tagged_fields.get(&SHARE_OUTCOMES);
         SharedOffsets {
+            outcomes: outcomes
+                .and_then(|bytes| ShareOutcomes::from_numbers(&Vec::from_iter(decode_numbers(bytes)))),
             start,
             error: None,
             leader_epoch: start.and(Some(partition.leader_epoch)).filter(|epoch| *epoch >= 0),

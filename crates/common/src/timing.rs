@@ -4,12 +4,16 @@
 //! headers are therefore read in one way by all releases: whole milliseconds, from the first header of a name. Produce
 //! accepts more forms and lets the last header win, and rewrites such records before it stores them ([`TimingRules`]).
 
+mod mistakes;
 mod rules;
 #[cfg(test)]
 mod tests;
 mod text;
 
-pub use rules::{RecordFault, TargetRules, TimingError, TimingRules, max_encoded_size, max_header_size};
+pub use mistakes::TimingMistake;
+pub use rules::{
+    CheckedBatch, RecordFault, TargetRules, TimingError, TimingRules, max_encoded_size, max_header_size,
+};
 
 use std::str::FromStr;
 use std::time::Duration;

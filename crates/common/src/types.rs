@@ -7,6 +7,7 @@ mod fetch_order;
 mod given_up;
 mod host_lookup;
 mod share;
+mod share_outcomes;
 
 pub use acl_host::{ACTIVATED_ACL_TAG, AclHost, HostRange, unmatchable_acl};
 pub use config::{
@@ -23,6 +24,7 @@ pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState,
 };
+pub use share_outcomes::ShareOutcomes;
 pub use storage::epochs::LeaderEpoch;
 pub use storage::log::Offset;
 pub use storage::time::{ExpiryClock, Mono, Now, Wall};

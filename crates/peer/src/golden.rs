@@ -225,7 +225,10 @@ fn share_history_and_queues() {
     ];
     let given_up = sources.map(|source| GivenUpRange { first: 5, last: 6, source }).into();
     let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
+    let outcomes = common::types::ShareOutcomes::from_numbers(&[1, 2, 3, 4, 5, 6, 7, 8, 9]).unwrap();
     for (name, request) in [
+        ("save_counted", ShareStateRequest::SaveCounted { key: key(), change: change.clone(), outcomes }),
+        ("outcomes", ShareStateRequest::Outcomes { key: key() }),
         ("load", ShareStateRequest::Load { key: key(), leader_epoch: LeaderEpoch(2) }),
         ("save", ShareStateRequest::Save { key: key(), change }),
         ("share_progress", ShareStateRequest::ShareProgress { key: key(), log_start: 4 }),
@@ -242,6 +245,7 @@ fn share_history_and_queues() {
         ("loaded", ShareStateResponse::Loaded(LoadedShareState { state, history })),
         ("queue_progress", ShareStateResponse::QueueProgress(Some(progress))),
         ("bounds", ShareStateResponse::Bounds { start: 4, end: 9 }),
+        ("outcomes", ShareStateResponse::Outcomes(Some(outcomes))),
         ("batches", ShareStateResponse::Batches(vec![1, 2])),
     ] {
         pin_response::<ShareStateResult>(&format!("share_state.{name}"), Ok(response));

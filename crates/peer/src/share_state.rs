@@ -13,8 +13,8 @@ use super::message::{decode, encode};
 use super::service::{reply, reply_later};
 use super::{SHARE_STATE, VERSION};
 use common::types::{
-    BrokerId, ErrorCode, LeaderEpoch, LoadedShareState, Offset, QueueProgress, SharePartitionKey, ShareState,
-    ShareStateChange, ShareStateSummary,
+    BrokerId, ErrorCode, LeaderEpoch, LoadedShareState, Offset, QueueProgress, ShareOutcomes,
+    SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
 };
 use futures_util::future::BoxFuture;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
@@ -98,6 +98,15 @@ pub enum ShareStateRequest {
         first: Offset,
         last: Offset,
     },
+    /// `Save` with the totals that include the change. Since `drave.version` 7, like the following request.
+    SaveCounted {
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: ShareOutcomes,
+    },
+    Outcomes {
+        key: SharePartitionKey,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,6 +127,7 @@ pub enum ShareStateResponse {
     },
     /// Empty if the first offset is not in the log.
     Batches(Vec<u8>),
+    Outcomes(Option<ShareOutcomes>),
 }
 
 pub type ShareStateResult = Result<ShareStateResponse, ErrorCode>;
@@ -143,6 +153,8 @@ impl ShareStateRequest {
             | ShareStateRequest::Finished { key }
             | ShareStateRequest::Load { key, .. }
             | ShareStateRequest::Save { key, .. }
+            | ShareStateRequest::SaveCounted { key, .. }
+            | ShareStateRequest::Outcomes { key }
             | ShareStateRequest::ShareProgress { key, .. }
             | ShareStateRequest::Bounds { key, .. }
             | ShareStateRequest::DeadLetters { key, .. }
@@ -235,6 +247,34 @@ impl ShareStateClient {
             ShareStateRequest::Write { key, state: change.state }
         };
         self.call(request).await.map(|_| ())
+    }
+
+    /// Like [`ShareStateClient::write`], and stores `outcomes` too if the cluster can.
+    pub async fn write_counted(
+        &self,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: ShareOutcomes,
+    ) -> Result<(), ErrorCode> {
+        if !self.stores_outcomes() {
+            return self.write(key, change).await;
+        }
+        self.call(ShareStateRequest::SaveCounted { key, change, outcomes }).await.map(|_| ())
+    }
+
+    /// `None` if none are stored, as always below `drave.version` 7.
+    pub async fn outcomes(&self, key: SharePartitionKey) -> Result<Option<ShareOutcomes>, ErrorCode> {
+        if !self.stores_outcomes() {
+            return Ok(None);
+        }
+        match self.call(ShareStateRequest::Outcomes { key }).await? {
+            ShareStateResponse::Outcomes(outcomes) => Ok(outcomes),
+            _ => Err(ErrorCode::UnknownServerError),
+        }
+    }
+
+    fn stores_outcomes(&self) -> bool {
+        features::has_format_5(&self.metadata.peek())
     }
 
     /// Whether every coordinator stores the records that a group has given up.

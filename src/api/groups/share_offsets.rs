@@ -12,8 +12,10 @@ use crate::api::metadata::topic_name;
 use crate::api::request_merge::{first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, counts, ends, lag, summaries};
-use common::types::{ErrorCode, Offset, ShareStateSummary, TopicPartition, Uuid};
+use crate::services::share_groups::share_offsets::{
+    Summaries, UNKNOWN, counts, ends, lag, outcomes, summaries,
+};
+use common::types::{ErrorCode, Offset, ShareOutcomes, ShareStateSummary, TopicPartition, Uuid};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::share::command::*;
 use coordinator::group::share::states::ShareGroupStates;
@@ -38,7 +40,7 @@ use transport::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic,
 };
 use transport::messages::*;
-use transport::wire::tagged::{SHARE_COUNTS, encode_numbers};
+use transport::wire::tagged::{SHARE_COUNTS, SHARE_OUTCOMES, encode_numbers};
 
 impl Api for DescribeShareGroupOffsetsRequest {
     async fn handle(self, cx: Context) -> Handled<DescribeShareGroupOffsetsResponse> {
@@ -113,7 +115,10 @@ async fn describe(
         summaries.keys().copied().filter(|_| group.unknown_tagged_fields.contains_key(&SHARE_COUNTS));
     let counted = Vec::from_iter(counted);
     let counts = counts(&cx.node.services, &id, counted).await;
-    let topics = topics.into_iter().map(|topic| topic_response(topic, &summaries, &ends, &counts));
+    let wants_outcomes = group.unknown_tagged_fields.contains_key(&SHARE_OUTCOMES);
+    let outcomes =
+        if wants_outcomes { outcomes(&cx.node.services, &id, &summaries).await } else { BTreeMap::new() };
+    let topics = topics.into_iter().map(|topic| topic_response(topic, &summaries, &ends, &counts, &outcomes));
     DescribeShareGroupOffsetsResponseGroup::default().with_group_id(id).with_topics(topics.collect())
 }
 
@@ -156,6 +161,7 @@ fn topic_response(
     summaries: &Summaries,
     ends: &BTreeMap<TopicPartition, Offset>,
     counts: &BTreeMap<TopicPartition, ShareCounts>,
+    outcomes: &BTreeMap<TopicPartition, ShareOutcomes>,
 ) -> DescribeShareGroupOffsetsResponseTopic {
     let partition = |partition: i32| {
         let at = TopicPartition { topic: topic.id, partition };
@@ -166,6 +172,9 @@ fn topic_response(
             response
                 .unknown_tagged_fields
                 .insert(SHARE_COUNTS, encode_numbers([redriven, attempted, given_up]));
+        }
+        if let Some(outcomes) = outcomes.get(&at) {
+            response.unknown_tagged_fields.insert(SHARE_OUTCOMES, encode_numbers(outcomes.numbers()));
         }
         match topic.error.map(Err).or_else(|| summaries.get(&at).copied()) {
             None => response,

@@ -1,10 +1,12 @@
-//! Share groups. The leader of a partition reports the groups whose members read it.
+//! Share groups. The leader of a partition reports the groups whose members read it, and the share
+//! coordinator the stored outcomes.
 
 use super::{Metric, counter, gauge};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
 use crate::monitoring::page::{Counted, Samples};
 use crate::services::share_groups::share_stats::SharedPartition;
+use common::types::ShareOutcomes;
 
 const PARTITION: &[&str] = &["sharegroup", "topic", "partition"];
 
@@ -21,7 +23,56 @@ fn count_each(at: &Observation, out: &mut Samples<'_>, total: impl Fn(&SharedPar
     });
 }
 
+fn each_account(at: &Observation, mut write: impl FnMut(ShareOutcomes, [&str; 3])) {
+    for counted in at.share_outcomes.iter().filter(|_| at.shows_partitions) {
+        write(counted.outcomes, [&counted.group, &counted.topic, &counted.partition.to_string()]);
+    }
+}
+
+fn records(count: i64) -> Counted {
+    Counted { total: count.max(0) as u64, per_second: 0.0 }
+}
+
+fn count_outcomes(at: &Observation, out: &mut Samples<'_>) {
+    each_account(at, |it, [group, topic, partition]| {
+        for (outcome, count) in [
+            ("accepted", it.accepted),
+            ("filtered", it.filtered),
+            ("dead_lettered", it.dead_lettered),
+            ("dropped", it.dropped),
+            ("skipped", it.skipped),
+        ] {
+            out.counter(&[group, topic, partition, outcome], records(count));
+        }
+    });
+}
+
 pub(super) const METRICS: &[Metric] = &[
+    counter(
+        MetricName::Plain("drave_sharegroup_completed_total"),
+        "Completed records by outcome: `accepted`, `filtered`, `dead_lettered`, `dropped`, or `skipped` for offsets \
+         without a deliverable record. The share coordinator stores and reports the count, from `drave.version` 7.",
+        count_outcomes,
+    )
+    .by(&["sharegroup", "topic", "partition", "outcome"]),
+    counter(
+        MetricName::Plain("drave_sharegroup_expired_total"),
+        "The dead-lettered or dropped records that exceeded a TTL. Stored like the completed records.",
+        |at, out| each_account(at, |it, labels| out.counter(&labels, records(it.expired))),
+    )
+    .by(PARTITION),
+    counter(
+        MetricName::Plain("drave_sharegroup_redriven_total"),
+        "Completed records that a redrive returned to the group. Stored like the completed records.",
+        |at, out| each_account(at, |it, labels| out.counter(&labels, records(it.redriven))),
+    )
+    .by(PARTITION),
+    gauge(
+        MetricName::Plain("drave_sharegroup_counted_since_seconds"),
+        "The Unix time at which the counts of completed, expired and redriven records began.",
+        |at, out| each_account(at, |it, labels| out.gauge(&labels, it.since / 1_000)),
+    )
+    .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_records_in_flight"),
         "In-flight records, from the first unacknowledged record to the last delivered record.",
@@ -58,6 +109,19 @@ pub(super) const METRICS: &[Metric] = &[
         "1 while the circuit breaker is open: nearly all deliveries failed, so the group receives one \
          record at a time from the partition.",
         |at, out| each(at, |shared, labels| out.gauge(labels, u8::from(shared.stats.is_breaker_open))),
+    )
+    .by(PARTITION),
+    gauge(
+        MetricName::Plain("drave_sharegroup_blocked_records"),
+        "In an ordered group: scanned records that wait for an earlier record with the same key.",
+        |at, out| each(at, |shared, labels| out.gauge(labels, shared.stats.blocked as i64)),
+    )
+    .by(PARTITION),
+    gauge(
+        MetricName::Plain("drave_sharegroup_available_keys"),
+        "In an ordered group: scanned keys whose next record can be acquired. Each record without a key counts \
+         as one.",
+        |at, out| each(at, |shared, labels| out.gauge(labels, shared.stats.available_keys as i64)),
     )
     .by(PARTITION),
     gauge(

@@ -13,7 +13,7 @@ mod stalls;
 mod tiering;
 
 use crate::api::{BrokerContext, ControllerContext, Node};
-use crate::services::share_groups::share_stats;
+use crate::services::share_groups::{share_outcomes, share_stats};
 use crate::services::{balancer, mirror};
 use common::problems::{self, Problem};
 use metadata::MetadataImage;
@@ -66,7 +66,9 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("access", access::inactive_acls),
     ("access", access::unenforced_acls),
     ("access", access::unmatchable_acls),
-    ("share_group", |node| share_stats::problems(&node.services)),
+    ("share_group", |node| {
+        [share_stats::problems(&node.services), share_outcomes::problems(&node.services)].concat()
+    }),
     ("tiered_storage", tiering::store),
     ("tiered_storage", tiering::topics),
     ("backup", tiering::backups),

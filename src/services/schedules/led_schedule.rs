@@ -7,6 +7,7 @@ use crate::services::topics::configs;
 use bytes::Bytes;
 use common::quota::disk_turn;
 use common::seam;
+use common::timing::TimingMistake;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall};
 use metadata::MetadataImage;
 use metadata::features::has_format_4;
@@ -25,6 +26,8 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
+/// The time for which `drave status` warns of a producer's mistake.
+const MISTAKE_NOTICE: Duration = Duration::from_hours(1);
 /// The back-off while a change of leader may be under way. It is the default of producers (`retry.backoff.ms`).
 const SHORT_BACKOFF: Duration = Duration::from_millis(100);
 const LONG_BACKOFF: Duration = Duration::from_secs(1);
@@ -45,6 +48,8 @@ pub struct ObservedSchedule {
     pub is_stopped: bool,
     pub is_paused: bool,
     pub is_full: bool,
+    /// The last one of a producer, if it is recent.
+    pub mistake: Option<TimingMistake>,
     /// The cause of the failures, or of those that will occur when the next record is due.
     pub obstacle: Option<DeliveryObstacle>,
 }
@@ -158,6 +163,11 @@ impl LedSchedule {
             is_stopped: stopped_by.is_some(),
             is_paused: self.mode() == ScheduleMode::Paused,
             is_full: self.replica.is_full_schedule(),
+            mistake: self
+                .replica
+                .timing_mistake()
+                .filter(|(_, at)| self.context.clock.mono().since(*at) < MISTAKE_NOTICE)
+                .map(|(mistake, _)| mistake),
             obstacle: foreseen
                 .or_else(|| stopped_by.map(|reason| DeliveryObstacle { reason, remedy: remedy() })),
         }

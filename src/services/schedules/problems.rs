@@ -33,6 +33,11 @@ impl ObservedSchedule {
                 "cancel pending records, or raise drave.schedule.max.records",
             ));
         }
+        if let Some(mistake) = self.mistake {
+            let summary =
+                format!("in the last hour, schedule {topic}-{partition} has received records with {mistake}");
+            problems.push(Problem::new(summary, mistake.consequence(), mistake.remedy()).warning());
+        }
         problems.extend(self.unused_target_partitions());
         problems.into_iter().map(|problem| problem.topic(topic)).collect()
     }

@@ -12,20 +12,26 @@ use crate::services::leaders::internal_producer::InternalProducer;
 use crate::services::topics::{auto_create, configs};
 use batch::LetterBatch;
 use bytes::Bytes;
+use common::metrics::RepeatedWarning;
 use common::seam;
-use common::types::{ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
-use config::{CompressionType, GroupDeadLetters};
+use common::types::{
+    ErrorCode, GivenUpRange, LeaderEpoch, Offset, RedriveSource, SharePartitionKey, TopicPartition,
+};
+use config::{CompressionType, GroupDeadLetters, is_queue};
 use futures_util::future::{BoxFuture, FutureExt};
+use metadata::image::ConfigResource;
 use peer::ShareStateClient;
 use share::leader::{DeadLetterTopics, GivenUpRecords};
 use share::{CopiedRecords, WrittenLetters};
 use std::sync::Arc;
+use storage::sync::Mutex;
 
 /// Produces dead letters for the partitions that this broker leads.
 pub struct DeadLetterProducer {
-    pub producer: InternalProducer,
+    producer: InternalProducer,
     /// Reads dead letters from their leaders.
-    pub leaders: Arc<ShareStateClient>,
+    leaders: Arc<ShareStateClient>,
+    cycle_warning: Mutex<RepeatedWarning>,
 }
 
 /// The partition for dead letters, and an empty batch for it.
@@ -42,6 +48,9 @@ impl DeadLetterTopics for DeadLetterProducer {
     ) -> BoxFuture<'static, Result<WrittenLetters, String>> {
         async move {
             let Destination { topic, at, mut batch } = self.destination(&given_up.key).await?;
+            if at.topic == given_up.key.partition.topic {
+                return Ok(self.leave_in_place(given_up));
+            }
             let restored = match given_up.copies.clone() {
                 Some(copies) => self.clone().restore(given_up.key.clone(), copies).await?,
                 None => vec![],
@@ -105,6 +114,27 @@ impl DeadLetterTopics for DeadLetterProducer {
 }
 
 impl DeadLetterProducer {
+    pub fn new(producer: InternalProducer, leaders: Arc<ShareStateClient>) -> DeadLetterProducer {
+        DeadLetterProducer { producer, leaders, cycle_warning: Mutex::default() }
+    }
+
+    /// A record of the dead-letter topic serves as its own dead letter. Another one would be delivered and fail again,
+    /// and grow with each round.
+    fn leave_in_place(&self, GivenUpRecords { key, log, letters, .. }: GivenUpRecords) -> WrittenLetters {
+        if self.cycle_warning.lock().admit(self.producer.broker.clock.mono()) {
+            tracing::warn!(
+                group = key.group,
+                partition = log.name(),
+                "a share group has failed to process records of its own dead-letter topic; they stay there without \
+                 new dead letters: unsubscribe the group from that topic"
+            );
+        }
+        let log_start = log.published().current().log_start;
+        let in_log = letters.iter().filter_map(|letters| letters.offsets.starting_at(log_start));
+        let sources = in_log.map(|offsets| offsets.with_source(Some(RedriveSource::Retained))).collect();
+        WrittenLetters { letters, sources, log_start: None }
+    }
+
     /// Checks that the batch at `offset` was written in `epoch` or before, as a redrive would ignore it otherwise. The
     /// metadata of this broker may be outdated, and a Produce response does not contain the epoch.
     async fn confirm_epoch(
@@ -147,11 +177,12 @@ impl DeadLetterProducer {
         if !settings.takes_dead_letters {
             return Err(format!("topic {topic} does not have errors.deadletterqueue.group.enable=true"));
         }
-        let is_queue = image.configs.is_queue_of(&source.name, &key.group);
-        if is_queue && settings.cleanup.compact {
+        if image.configs.is_queue_of(&source.name, &key.group) && settings.cleanup.compact {
             return Err(format!("topic {topic} is compacted, and would lose records that the queue deletes"));
         }
-        let copies_records = copies_records.unwrap_or(is_queue);
+        // A queue deletes the records of unlisted groups too.
+        let deletes = image.configs.of(&ConfigResource::topic(&source.name)).is_some_and(|own| is_queue(own));
+        let copies_records = copies_records.unwrap_or(deletes);
         let partition = key.partition.partition % found.partition_count().max(1);
         let at = TopicPartition { topic: found.id, partition };
         let max_bytes = settings.max_message_bytes.max(0) as usize;

@@ -2,6 +2,7 @@
 
 pub(super) mod dead_letters;
 pub mod share_offsets;
+pub mod share_outcomes;
 pub mod share_state;
 pub mod share_stats;
 pub(super) mod share_work;

@@ -4,7 +4,7 @@ use crate::services::Services;
 use crate::services::backup::steps::{BackupStep, MirrorStep};
 use crate::services::lag::group_lag::{GroupLag, PartitionLag};
 use crate::services::lag::partition_ends::{EndsRequest, PartitionEnds, find_ends};
-use common::types::{ErrorCode, Offset, SharePartitionKey, ShareStateSummary, TopicPartition};
+use common::types::{ErrorCode, Offset, ShareOutcomes, SharePartitionKey, ShareStateSummary, TopicPartition};
 use coordinator::group::command::{ListGroups, ListedGroup};
 use coordinator::group::share::states::ShareGroupStates;
 use coordinator::share::counts::ShareCounts;
@@ -73,6 +73,21 @@ pub async fn counts(
         let (log_start, _) = services.share_state.bounds(key.clone(), None).await.ok()?;
         let step = BackupStep::Mirror(MirrorStep::CountShareRecords { key: key.clone(), log_start });
         Some((partition, step.ask_share_coordinator::<ShareCounts>(services, &key).await.ok()?))
+    });
+    found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
+}
+
+/// Omits the partitions without stored outcomes, and those whose summary or outcomes cannot be read.
+pub async fn outcomes(
+    services: &Services,
+    group: &str,
+    summaries: &Summaries,
+) -> BTreeMap<TopicPartition, ShareOutcomes> {
+    let readable: Vec<_> =
+        summaries.iter().filter(|(_, summary)| summary.is_ok()).map(|(at, _)| *at).collect();
+    let found = stream::iter(readable).map(async |partition| {
+        let key = SharePartitionKey { group: group.to_owned(), partition };
+        Some((partition, services.share_state.outcomes(key).await.ok()??))
     });
     found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
 }

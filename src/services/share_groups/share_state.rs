@@ -123,7 +123,7 @@ impl ShareStateHandler for LocalShareCoordinator {
         async move {
             let coordinator = &self.coordinator;
             let write = |key, state, replaces| {
-                coordinator.write(key, ShareStateChange { state, replaces, given_up: vec![] })
+                coordinator.write(key, ShareStateChange { state, replaces, given_up: vec![] }, None)
             };
             match request {
                 ShareStateRequest::Initialize { key, state_epoch, start_offset } => {
@@ -139,7 +139,15 @@ impl ShareStateHandler for LocalShareCoordinator {
                 }
                 ShareStateRequest::Write { key, state } => write(key, state, false).await.map(done),
                 ShareStateRequest::Replace { key, state } => write(key, state, true).await.map(done),
-                ShareStateRequest::Save { key, change } => coordinator.write(key, change).await.map(done),
+                ShareStateRequest::Save { key, change } => {
+                    coordinator.write(key, change, None).await.map(done)
+                }
+                ShareStateRequest::SaveCounted { key, change, outcomes } => {
+                    coordinator.write(key, change, Some(outcomes)).await.map(done)
+                }
+                ShareStateRequest::Outcomes { key } => {
+                    coordinator.outcomes(key).await.map(ShareStateResponse::Outcomes)
+                }
                 ShareStateRequest::Delete { key } => coordinator.delete(key).await.map(done),
                 ShareStateRequest::Summary { key } => {
                     coordinator.summary(key).await.map(ShareStateResponse::Summary)

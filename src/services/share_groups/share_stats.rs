@@ -6,8 +6,8 @@ use crate::services::Services;
 use common::problems::{Problem, shell_word};
 use common::seam;
 use common::types::SharePartitionKey;
-use share::ShareStats;
 use share::leader::ShareProblem;
+use share::{ShareStats, Stall};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep_until;
@@ -98,6 +98,8 @@ pub fn problems(services: &Services) -> Vec<Problem> {
                     at.partition
                 ),
             ),
+            ShareProblem::Stalled(stall) => stalled(&subject, stall),
+            ShareProblem::UnmatchedFilter(count) => unmatched_filter(&group, topic, count),
             ShareProblem::OpenBreaker => Problem::new(
                 format!("{subject}: the circuit breaker is open"),
                 "the group receives one record at a time until one succeeds",
@@ -127,4 +129,36 @@ pub fn problems(services: &Services) -> Vec<Problem> {
         )
     });
     services.share_leader.problems().into_iter().filter_map(problem).chain(full).collect()
+}
+
+fn unmatched_filter(group: &str, topic: &str, count: i64) -> Problem {
+    Problem::new(
+        format!("the filter of share group {group} has matched none of {count} records on this node"),
+        "the group does not receive these records, and a queue topic deletes them",
+        format!(
+            "compare drave.share.filter (`drave config show group {}`) with the keys and headers in {topic}; \
+             names and values are case-sensitive",
+            shell_word(group)
+        ),
+    )
+    .warning()
+}
+
+fn stalled(subject: &str, stall: Stall) -> Problem {
+    let problem = match stall {
+        Stall::Window { oldest } => Problem::new(
+            format!(
+                "{subject} has reached its in-flight limit; the oldest incomplete record is at offset {oldest}"
+            ),
+            "later records are not delivered until earlier ones are complete",
+            "fix the consumers or the records that they retry, or raise share.partition.max.record.locks",
+        ),
+        Stall::Key { head, behind } => Problem::new(
+            format!("{subject} is blocked by the record at offset {head}, with {behind} records behind it"),
+            "the broker looks no further ahead, so later records of other keys are not delivered",
+            "fix the consumer that holds or retries this record, spread the records over more keys, or raise \
+             drave.share.order.lookahead",
+        ),
+    };
+    problem.warning()
 }

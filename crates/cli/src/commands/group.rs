@@ -1,12 +1,13 @@
 //! `drave group`
 
 mod dead_letters;
+mod outcomes;
 mod progress;
 mod redrive;
 mod seek;
 
 use crate::operations::completion::{group_names, topic_names};
-use crate::operations::groups::{SeekTarget, lag, leaders_of};
+use crate::operations::groups::{SeekTarget, lag, leaders_of, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace};
 use crate::operations::position::{POSITIONS, Position};
 use crate::operations::target::ClusterArgs;
@@ -17,6 +18,7 @@ use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClusterClient, DescribedShareGroup, GroupConsumer, ItemOutcomes, NamedPartition, OffsetAt};
 use dead_letters::{ShownLetters, dead_letters};
+use outcomes::{OUTCOME_COLUMNS, add_outcomes, outcome_cells};
 use progress::{add_summary, name_idle_members, state_text};
 use redrive::{discard, redrive};
 use seek::{NewGroupType, plan_seek, seek};
@@ -25,6 +27,23 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+const SHARE_COLUMNS: &[&str] = &[
+    "topic",
+    "partition",
+    "start",
+    "end",
+    "lag",
+    "shared_by",
+    "hosts",
+    "accepted",
+    "filtered",
+    "dead_lettered",
+    "dropped",
+    "expired",
+    "redriven",
+    "skipped",
+    "counted_since",
+];
 
 #[derive(Clone, Debug, Args)]
 pub struct GroupArgs {
@@ -246,8 +265,12 @@ async fn show_shared(
     let leaders = leaders_of(cluster, &readers.keys().copied().collect()).await?;
     let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
     let in_flight = cluster.records_in_flight(&leaders, name).await?;
-    let mut table = Table::new(&["topic", "partition", "start", "end", "lag", "shared_by", "hosts"]);
+    let mut table = Table::with_remarks(SHARE_COLUMNS, OUTCOME_COLUMNS);
     table.add_heading(state_text(&group.state, group.members.len()));
+    if !ordered_among(cluster, &[name.to_owned()]).await.is_empty() {
+        table.add_heading("order: by key".to_owned());
+    }
+    add_outcomes(&mut table, &Vec::from_iter(offsets.values().filter_map(|offsets| offsets.outcomes)));
     name_idle_members(screen, &mut table, &group.members)?;
     for ((topic, partition), records) in in_flight.iter().filter(|(_, records)| **records > 0) {
         table.add_heading(format!("in flight: {records} records from {topic}-{partition}"));
@@ -262,6 +285,8 @@ async fn show_shared(
             let texts: Vec<&str> = readers.iter().map(|reader| text(reader)).collect();
             Some(texts).filter(|texts| !texts.is_empty())
         };
+        let [accepted, filtered, dead_lettered, dropped, expired, redriven, skipped, since] =
+            outcome_cells(offsets.outcomes);
         table.push([
             place.0.as_str().into(),
             place.1.into(),
@@ -270,6 +295,14 @@ async fn show_shared(
             offsets.lag.into(),
             of_readers(|reader| &reader.client_id).into(),
             of_readers(|reader| &reader.host).into(),
+            accepted,
+            filtered,
+            dead_lettered,
+            dropped,
+            expired,
+            redriven,
+            skipped,
+            since,
         ]);
     }
     Ok(table)

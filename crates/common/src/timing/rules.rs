@@ -1,7 +1,8 @@
 //! The checks of produced records in schedule topics, and in topics with a time to live for each record.
 
 use super::{
-    DELIVER_AT, DUE_HEADERS, TTL, is_cancellation, is_due_header, stored_header, stored_number, text,
+    DELIVER_AT, DUE_HEADERS, TTL, TimingMistake, is_cancellation, is_due_header, stored_header,
+    stored_number, text,
 };
 use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Header, Prepared, Record, RecordError, Records};
 use storage::compress::{Codec, Compression};
@@ -71,6 +72,14 @@ pub enum TimingError {
     Unwritable(#[from] BuildError),
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CheckedBatch {
+    /// The batch has a record other than a cancellation.
+    pub adds_records: bool,
+    /// The first one, in a schedule topic.
+    pub mistake: Option<TimingMistake>,
+}
+
 /// A header in the stored form, which replaces all headers with one of `replaces` as their name.
 struct Rewrite<'a> {
     replaces: &'static [&'static [u8]],
@@ -79,13 +88,16 @@ struct Rewrite<'a> {
 }
 
 impl TimingRules {
-    /// Checks a batch that has passed `validation`, and rewrites its times in the stored form where necessary. Returns
-    /// whether it has any record other than a cancellation.
-    pub fn apply(&self, batch: &mut Prepared, validation: &ValidationRules) -> Result<bool, TimingError> {
+    /// Checks a batch that has passed `validation`, and rewrites its times in the stored form where necessary.
+    pub fn apply(
+        &self,
+        batch: &mut Prepared,
+        validation: &ValidationRules,
+    ) -> Result<CheckedBatch, TimingError> {
         let limit = validation.max_message_bytes.max(MAX_DECOMPRESSED_BYTES);
         let records = batch.clone().records(limit)?;
         let codec = batch.header.attributes.codec().unwrap_or_default();
-        let (mut faults, mut needs_rewrite, mut adds_records) = (vec![], false, false);
+        let (mut faults, mut needs_rewrite, mut checked) = (vec![], false, CheckedBatch::default());
         // Parsed once for all checks.
         let mut headers = vec![];
         for (index, record) in (0..).zip(&records) {
@@ -93,9 +105,12 @@ impl TimingRules {
             if self.is_schedule && is_cancellation(record.key, record.value, record.headers) {
                 continue;
             }
-            adds_records = true;
+            checked.adds_records = true;
             headers.clear();
             headers.extend(record.headers);
+            if self.is_schedule && checked.mistake.is_none() {
+                checked.mistake = TimingMistake::of(record.timestamp, &headers);
+            }
             match self
                 .check_target(&record, &headers, codec)
                 .and_then(|()| self.rewrites(headers.iter().copied()))
@@ -112,7 +127,7 @@ impl TimingRules {
             // The size is not checked again: a producer that fills its batches cannot foresee the longer numbers.
             *batch = self.rewritten(&records, validation.compression.unwrap_or(codec.into()))?;
         }
-        Ok(adds_records)
+        Ok(checked)
     }
 
     fn check_target(

@@ -63,7 +63,7 @@ fn the_last_header_wins_once_the_upgrade_is_finalised() {
 #[test]
 fn a_rewrite_changes_nothing_but_the_time() {
     let mut produced = batch(&[(b"trace", "1h"), (DELAY, "1h")]);
-    assert_eq!(RULES.apply(&mut produced, &ValidationRules::default()), Ok(true));
+    assert!(RULES.apply(&mut produced, &ValidationRules::default()).unwrap().adds_records);
     assert_eq!(produced, batch(&[(b"trace", "1h"), (DELAY, "3600000")]));
 }
 

@@ -10,7 +10,7 @@ use crate::mirrored::{LastCopy, StoredPosition};
 use crate::runtime::CoordinatorRuntime;
 use common::seam::Clock;
 use common::types::{
-    ErrorCode, LeaderEpoch, LoadedShareState, Now, Offset, QueueProgress, SharePartitionKey,
+    ErrorCode, LeaderEpoch, LoadedShareState, Now, Offset, QueueProgress, ShareOutcomes, SharePartitionKey,
     ShareStateChange, ShareStateSummary, Wall,
 };
 use std::sync::Arc;
@@ -108,8 +108,13 @@ impl ShareCoordinator {
     /// Fails with `FencedLeaderEpoch` if another leader has read the state since, with `FencedStateEpoch` if it was
     /// initialised since, and with `InvalidRequest` if it was deleted or a batch is invalid. Nothing is written then. A
     /// leader that still leads has to read the state again.
-    pub async fn write(&self, key: SharePartitionKey, change: ShareStateChange) -> Result<(), ErrorCode> {
-        self.run(key, |machine, key, now| machine.write(key, change, now)).await
+    pub async fn write(
+        &self,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+    ) -> Result<(), ErrorCode> {
+        self.run(key, |machine, key, now| machine.write(key, change, outcomes, now)).await
     }
 
     /// DeleteShareGroupState (86). Succeeds if there is no state.
@@ -162,6 +167,16 @@ impl ShareCoordinator {
     /// For a partition whose log begins at `log_start`.
     pub async fn counts(&self, key: SharePartitionKey, log_start: Offset) -> Result<ShareCounts, ErrorCode> {
         self.run(key, |machine, key, _| Ok((machine.counts(&key, log_start), vec![]))).await
+    }
+
+    /// `None` if no leader has written any.
+    pub async fn outcomes(&self, key: SharePartitionKey) -> Result<Option<ShareOutcomes>, ErrorCode> {
+        self.run(key, |machine, key, _| Ok((machine.outcomes(&key), vec![]))).await
+    }
+
+    /// The outcomes of all share partitions that this broker coordinates.
+    pub async fn all_outcomes(&self) -> Result<Vec<(SharePartitionKey, ShareOutcomes)>, ErrorCode> {
+        Ok(self.shards.query_all(|machine, _| machine.all_outcomes()).await?.concat())
     }
 
     /// The lowest offset of a log partition that any key still needs. A task deletes the records below it.

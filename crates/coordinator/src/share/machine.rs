@@ -9,8 +9,8 @@ use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput
 use crate::mirrored::{LastCopy, StoredPosition};
 use common::types::{
     ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LoadedShareState, Mono, Now, Offset, QueueProgress,
-    ShareHistory, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, StoredDeliveryState,
-    Wall,
+    ShareHistory, ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
+    StoredDeliveryState, Wall,
 };
 use std::collections::{BTreeMap, HashMap};
 
@@ -46,6 +46,13 @@ impl StoredShareState {
             written: now,
             ..self.snapshot.clone()
         }
+    }
+
+    /// A leader's totals with the time of the last drop. `None` if they are stored already.
+    fn changed_outcomes(&self, written: ShareOutcomes, now: Wall) -> Option<ShareOutcomes> {
+        let known = self.snapshot.outcomes.unwrap_or_default();
+        let dropped_at = if written.dropped > known.dropped { now.unix_ms() } else { known.dropped_at };
+        Some(ShareOutcomes { dropped_at, ..written }).filter(|new| Some(*new) != self.snapshot.outcomes)
     }
 }
 
@@ -95,7 +102,9 @@ impl ShareStateMachine {
             history = Some(ShareHistory { seek_epoch, given_up });
         }
         let last_copy = stored.and_then(|stored| stored.last_copy).filter(|_| start_offset.is_some());
-        let snapshot = ShareStateSnapshot { epoch, state, history, last_copy, created: now, written: now };
+        let outcomes = stored.and_then(|stored| stored.outcomes);
+        let snapshot =
+            ShareStateSnapshot { epoch, state, history, last_copy, outcomes, created: now, written: now };
         Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)))
     }
 
@@ -123,6 +132,7 @@ impl ShareStateMachine {
             delivery_complete_count: state.delivery_complete_count,
             batches: vec![],
             given_up: vec![],
+            outcomes: None,
         };
         Ok((LoadedShareState { state, history }, self.update(key, stored, update, now)))
     }
@@ -134,20 +144,31 @@ impl ShareStateMachine {
     /// Only a write that replaces the state moves the start offset back within a state epoch. A write that was delayed
     /// until after it can move the offset on again. The next leader would then not deliver the reopened records, but
     /// another redrive returns them.
-    pub fn write(&self, key: SharePartitionKey, change: ShareStateChange, now: Wall) -> ShareStateStep<()> {
+    ///
+    /// `outcomes` are totals, so a repeated write counts nothing twice.
+    pub fn write(
+        &self,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+        now: Wall,
+    ) -> ShareStateStep<()> {
         let ShareStateChange { state: written, replaces, given_up } = change;
         let stored = self.writable(&key, &written)?;
         if !given_up.iter().all(history::is_valid) {
             return Err(ErrorCode::InvalidRequest);
         }
+        let outcomes = outcomes.and_then(|written| stored.changed_outcomes(written, now));
         if replaces {
             let mut snapshot = ShareStateSnapshot { state: written, ..stored.next_snapshot(now) };
             snapshot.change_given_up(&given_up);
+            snapshot.outcomes = outcomes.or(snapshot.outcomes);
             return Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)));
         }
         let state = &stored.snapshot.state;
         // A delayed write counts from a start offset that has moved since.
-        let newer = if written.start_offset < state.start_offset { state } else { &written };
+        let is_delayed = written.start_offset < state.start_offset;
+        let newer = if is_delayed { state } else { &written };
         let update = ShareStateUpdate {
             snapshot_epoch: stored.snapshot.epoch,
             leader_epoch: state.leader_epoch,
@@ -155,6 +176,7 @@ impl ShareStateMachine {
             delivery_complete_count: newer.delivery_complete_count,
             batches: written.batches,
             given_up,
+            outcomes: outcomes.filter(|_| !is_delayed),
         };
         Ok(((), self.update(key, stored, update, now)))
     }
@@ -231,6 +253,14 @@ impl ShareStateMachine {
             .get(key)
             .map(|stored| ShareCounts::of(&stored.snapshot, log_start))
             .unwrap_or_default()
+    }
+
+    pub fn outcomes(&self, key: &SharePartitionKey) -> Option<ShareOutcomes> {
+        self.partitions.get(key)?.snapshot.outcomes
+    }
+
+    pub fn all_outcomes(&self) -> Vec<(SharePartitionKey, ShareOutcomes)> {
+        self.snapshots.values().filter_map(|key| Some((key.clone(), self.outcomes(key)?))).collect()
     }
 
     pub fn keys(&self) -> Vec<SharePartitionKey> {

@@ -1,7 +1,7 @@
 //! The records of `__share_group_state`, byte for byte as Kafka writes them.
 //!
-//! The key begins with its type: a snapshot or an update. Both values have version 0, which is flexible. A tagged
-//! field that Kafka ignores stores the records that the group has given up.
+//! The key begins with its type: a snapshot or an update. Both values have version 0, which is flexible. Tagged
+//! fields that Kafka ignores store the records that the group has given up, and the numbers of all outcomes.
 
 use super::{batches, history};
 use crate::codec::{SchemaReader, SchemaWrite};
@@ -9,8 +9,8 @@ use crate::machine::CoordinatorRecord;
 use crate::mirrored::LastCopy;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{
-    GivenUpRange, LeaderEpoch, Offset, ShareHistory, SharePartitionKey, ShareState, ShareStateBatch,
-    StoredDeliveryState, TopicPartition, Wall,
+    GivenUpRange, LeaderEpoch, Offset, ShareHistory, ShareOutcomes, SharePartitionKey, ShareState,
+    ShareStateBatch, StoredDeliveryState, TopicPartition, Wall,
 };
 
 /// Types of a key.
@@ -24,6 +24,8 @@ pub const UNKNOWN_COUNT: i32 = -1;
 const DELIVERY_COMPLETE_COUNT: u32 = 0;
 /// The tag of the history. Since `drave.version` 6.
 const HISTORY: u32 = 10_000;
+/// The tag of the outcomes. Since `drave.version` 7.
+const OUTCOMES: u32 = 10_002;
 const BATCH_BYTES: usize = 20;
 
 /// A change of a share partition.
@@ -43,6 +45,8 @@ pub struct ShareStateSnapshot {
     pub history: Option<ShareHistory>,
     /// Only in a topic that is or was mirrored.
     pub last_copy: Option<LastCopy>,
+    /// `None` until the first write at `drave.version` 7.
+    pub outcomes: Option<ShareOutcomes>,
     pub created: Wall,
     /// Later than `created` in a copy, which is made so that older records can be deleted.
     pub written: Wall,
@@ -59,12 +63,23 @@ pub struct ShareStateUpdate {
     /// The batches that changed.
     pub batches: Vec<ShareStateBatch>,
     pub given_up: Vec<GivenUpRange>,
+    /// The new totals, if they have changed.
+    pub outcomes: Option<ShareOutcomes>,
+}
+
+/// The tagged fields of a value.
+struct ShareStateTags {
+    delivery_complete_count: i32,
+    history: Option<Bytes>,
+    last_copy: Option<LastCopy>,
+    outcomes: Option<ShareOutcomes>,
 }
 
 impl ShareStateSnapshot {
     pub fn apply(&mut self, update: &ShareStateUpdate) {
         update.apply_to(&mut self.state);
         self.change_given_up(&update.given_up);
+        self.outcomes = update.outcomes.or(self.outcomes);
     }
 
     /// The first change begins the history.
@@ -134,7 +149,7 @@ fn encode_key(kind: i16, key: &SharePartitionKey) -> Bytes {
 }
 
 fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
-    let ShareStateSnapshot { epoch, state, history, last_copy, created, written } = snapshot;
+    let ShareStateSnapshot { epoch, state, history, last_copy, outcomes, created, written } = snapshot;
     let mut out = BytesMut::with_capacity(64 + BATCH_BYTES * state.batches.len());
     out.put_i16(VALUE_VERSION);
     out.put_i32(*epoch);
@@ -147,7 +162,9 @@ fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
     let history = history
         .as_ref()
         .map(|known| history::encode(known.seek_epoch, known.given_up.within(0, Offset::MAX)));
-    encode_tags(state.delivery_complete_count, history, *last_copy, &mut out);
+    let (delivery_complete_count, last_copy, outcomes) =
+        (state.delivery_complete_count, *last_copy, *outcomes);
+    encode_tags(ShareStateTags { delivery_complete_count, history, last_copy, outcomes }, &mut out);
     out.freeze()
 }
 
@@ -160,7 +177,8 @@ fn encode_update(update: &ShareStateUpdate) -> Bytes {
     encode_batches(&update.batches, &mut out);
     let history =
         (!update.given_up.is_empty()).then(|| history::encode(None, update.given_up.iter().copied()));
-    encode_tags(update.delivery_complete_count, history, None, &mut out);
+    let ShareStateUpdate { delivery_complete_count, outcomes, .. } = *update;
+    encode_tags(ShareStateTags { delivery_complete_count, history, last_copy: None, outcomes }, &mut out);
     out.freeze()
 }
 
@@ -175,12 +193,15 @@ fn encode_batches(batches: &[ShareStateBatch], out: &mut BytesMut) {
     }
 }
 
-/// The tagged fields of a value. A default is left out.
-fn encode_tags(count: i32, history: Option<Bytes>, last_copy: Option<LastCopy>, out: &mut BytesMut) {
+/// A default is left out.
+fn encode_tags(tags: ShareStateTags, out: &mut BytesMut) {
+    let ShareStateTags { delivery_complete_count: count, history, last_copy, outcomes } = tags;
+    let outcomes =
+        outcomes.map(|it| (OUTCOMES, it.numbers().into_iter().flat_map(i64::to_be_bytes).collect()));
     let count = (count != UNKNOWN_COUNT).then(|| Bytes::copy_from_slice(&count.to_be_bytes()));
     let fields = [(DELIVERY_COMPLETE_COUNT, count), (HISTORY, history)];
     let fields = fields.into_iter().filter_map(|(tag, value)| Some((tag, value?)));
-    out.numbered_tags(&Vec::from_iter(fields.chain(last_copy.map(LastCopy::encode))));
+    out.numbered_tags(&Vec::from_iter(fields.chain(last_copy.map(LastCopy::encode)).chain(outcomes)));
 }
 
 fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
@@ -191,9 +212,10 @@ fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
     let created = Wall::from_unix_ms(value.i64()?);
     let written = Wall::from_unix_ms(value.i64()?);
     let batches = decode_batches(&mut value)?;
-    let (delivery_complete_count, history, last_copy) = decode_tags(&mut value)?;
+    let ShareStateTags { delivery_complete_count, history, last_copy, outcomes } = decode_tags(&mut value)?;
     let state = ShareState { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches };
-    let mut snapshot = ShareStateSnapshot { epoch, state, history: None, last_copy, created, written };
+    let mut snapshot =
+        ShareStateSnapshot { epoch, state, history: None, last_copy, outcomes, created, written };
     if let Some(bytes) = history {
         let (seek_epoch, given_up) = history::decode(&bytes)?;
         snapshot.history = Some(ShareHistory { seek_epoch, ..ShareHistory::default() });
@@ -207,7 +229,7 @@ fn decode_update(mut value: SchemaReader) -> Option<ShareStateUpdate> {
     let leader_epoch = LeaderEpoch(value.i32()?);
     let start_offset = decode_start_offset(&mut value)?;
     let batches = decode_batches(&mut value)?;
-    let (delivery_complete_count, history, _) = decode_tags(&mut value)?;
+    let ShareStateTags { delivery_complete_count, history, outcomes, .. } = decode_tags(&mut value)?;
     let given_up = match history {
         Some(bytes) => history::decode(&bytes)?.1,
         None => vec![],
@@ -219,6 +241,7 @@ fn decode_update(mut value: SchemaReader) -> Option<ShareStateUpdate> {
         delivery_complete_count,
         batches,
         given_up,
+        outcomes,
     })
 }
 
@@ -243,13 +266,17 @@ fn decode_batches(value: &mut SchemaReader) -> Option<Vec<ShareStateBatch>> {
     Some(batches)
 }
 
-fn decode_tags(value: &mut SchemaReader) -> Option<(i32, Option<Bytes>, Option<LastCopy>)> {
-    let (mut count, mut history, mut last_copy) = (UNKNOWN_COUNT, None, None);
+fn decode_tags(value: &mut SchemaReader) -> Option<ShareStateTags> {
+    let (mut count, mut history, mut last_copy, mut outcomes) = (UNKNOWN_COUNT, None, None, None);
     value.tags(|tag, bytes| match tag {
         DELIVERY_COMPLETE_COUNT => count = (&bytes[..]).try_get_i32().unwrap_or(UNKNOWN_COUNT),
         HISTORY => history = Some(bytes.clone()),
         LastCopy::TAG => last_copy = LastCopy::decode(bytes),
+        OUTCOMES => {
+            let numbers = bytes.as_chunks().0.iter().map(|number| i64::from_be_bytes(*number));
+            outcomes = ShareOutcomes::from_numbers(&Vec::from_iter(numbers));
+        }
         _ => {}
     })?;
-    Some((count, history, last_copy))
+    Some(ShareStateTags { delivery_complete_count: count, history, last_copy, outcomes })
 }

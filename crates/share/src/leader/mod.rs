@@ -18,8 +18,11 @@ mod active_partitions;
 mod dead_letters;
 mod expiry;
 mod fetch;
+mod keyed_reads;
 mod led_partition;
 mod log;
+mod oldest_records;
+mod rebuilt;
 mod session;
 mod session_memory;
 mod share_leader;
@@ -31,6 +34,7 @@ mod withheld;
 
 pub use dead_letters::{DeadLetterTopics, GivenUpRecords};
 pub use fetch::{FetchResult, ShareFetch};
+pub use keyed_reads::OrderResources;
 pub use led_partition::{
     DeliveredBatches, DeliveredRecords, FailureCounts, FetchRoom, LedPartition, ShareProblem, WriteOutcome,
 };

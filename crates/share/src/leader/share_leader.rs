@@ -1,7 +1,10 @@
 //! The share sessions and share partitions of this broker.
 
+mod expiry;
+
 use super::dead_letters::DeadLetterTopics;
 use super::fetch::ShareFetch;
+use super::keyed_reads::OrderResources;
 use super::led_partition::{FailureCounts, LedPartition, ShareProblem};
 use super::log::ShareLog;
 use super::session::{FINAL_EPOCH, INITIAL_EPOCH, SESSION_BYTES, ShareSession};
@@ -22,6 +25,8 @@ use tokio::sync::Semaphore;
 const MISSING_STATE_NOTICE: Duration = Duration::from_secs(10);
 /// For each group. Further partitions have the same remedy.
 const MAX_MISSING_STATES: usize = 16;
+/// A filter that has matched none of so many records is probably wrong.
+const MANY_UNMATCHED: i64 = 100;
 
 /// This broker as the leader of share partitions.
 pub struct ShareLeader {
@@ -34,6 +39,7 @@ pub struct ShareLeader {
     /// A permit for each byte that sessions may take.
     session_memory: Arc<Semaphore>,
     peers: Option<ShareTurnsClient>,
+    order: OrderResources,
 }
 
 #[derive(Default)]
@@ -98,6 +104,7 @@ impl ShareLeader {
             groups: Mutex::default(),
             session_memory: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)),
             peers: None,
+            order: OrderResources::default(),
         }
     }
 
@@ -126,12 +133,7 @@ impl ShareLeader {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
         groups.sessions += usize::from(known.is_none());
-        let led = groups.by_name.entry(group.to_owned()).or_insert_with(|| LedGroup {
-            settings: self.settings(&(self.newest)(), group),
-            sessions: HashMap::new(),
-            partitions: HashMap::new(),
-            missing_states: BTreeMap::new(),
-        });
+        let led = self.add_group(&mut groups, group);
         led.sessions.insert(member.to_owned(), session.clone());
         drop(groups);
         match known {
@@ -141,6 +143,15 @@ impl ShareLeader {
         }
         sessions.add(self.clone(), session.clone());
         Ok(session)
+    }
+
+    fn add_group<'a>(&self, groups: &'a mut LedGroups, group: &str) -> &'a mut LedGroup {
+        groups.by_name.entry(group.to_owned()).or_insert_with(|| LedGroup {
+            settings: self.settings(&(self.newest)(), group),
+            sessions: HashMap::new(),
+            partitions: HashMap::new(),
+            missing_states: BTreeMap::new(),
+        })
     }
 
     /// The session of a request that does not open it.
@@ -191,6 +202,7 @@ impl ShareLeader {
             self.letters.clone(),
             group.settings.clone(),
             self.clock.clone(),
+            self.order.clone(),
         )?);
         group.partitions.insert(led.partition(), led.clone());
         let (leader, task) = (self.clone(), led.clone());
@@ -216,18 +228,20 @@ impl ShareLeader {
         self.settings_of(group).record_lock_duration
     }
 
-    /// Applies `drave.share.priority` to a ShareFetch, if the group has it.
+    /// Applies `drave.share.priority` to a ShareFetch, if the group has it. A member that reads all partitions also
+    /// does not wait here while another broker has records for it.
     pub async fn prioritize(&self, fetch: &mut ShareFetch) {
-        let Some(priorities) = self.settings_of(fetch.group()).priorities.filter(|_| !fetch.is_complete())
-        else {
+        let settings = self.settings_of(fetch.group());
+        if !settings.takes_turns() || fetch.is_complete() {
             return;
-        };
+        }
         let image = (self.newest)();
         let others = match &self.peers {
             Some(peers) => peers.ask(&image, fetch.group(), fetch.member()).await,
             None => vec![],
         };
-        fetch.take_turn(|topic| priorities.weight(&image.topics.by_id(topic)?.name), &others);
+        let weight = |topic| settings.priorities.as_ref()?.weight(&image.topics.by_id(topic)?.name);
+        fetch.take_turn(weight, &others);
     }
 
     /// The state of a member's session, for a broker that applies priorities.
@@ -271,6 +285,7 @@ impl ShareLeader {
             .flat_map(|led| led.problems().into_iter().map(|problem| (led.key().clone(), problem)))
             .collect();
         for (name, group) in &groups.by_name {
+            problems.extend(group.unmatched_filter());
             for (&partition, &time) in &group.missing_states {
                 if self.clock.mono().since(time) < MISSING_STATE_NOTICE {
                     problems.push((
@@ -339,6 +354,18 @@ impl ShareLeader {
 fn failures_of(led: &LedPartition) -> Option<(SharePartitionKey, FailureCounts)> {
     let counts = led.take_failures();
     (counts != [0; 2]).then(|| (led.key().clone(), counts))
+}
+
+impl LedGroup {
+    /// A correct filter may match nothing in some partitions. The problem names the one with the most records.
+    fn unmatched_filter(&self) -> Option<(SharePartitionKey, ShareProblem)> {
+        self.settings.filter.as_ref()?;
+        let unmatched = self.partitions.values().map(|led| Some((led.unmatched_records()?, led.key())));
+        let unmatched: Vec<_> = unmatched.collect::<Option<_>>()?;
+        let records = unmatched.iter().map(|(records, _)| records).sum();
+        let (_, key) = unmatched.into_iter().max().filter(|_| records >= MANY_UNMATCHED)?;
+        Some((key.clone(), ShareProblem::UnmatchedFilter(records)))
+    }
 }
 
 impl LedGroups {

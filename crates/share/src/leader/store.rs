@@ -1,7 +1,8 @@
 //! The share coordinator, as the leaders of partitions use it.
 
 use common::types::{
-    ErrorCode, LeaderEpoch, LoadedShareState, SharePartitionKey, ShareStateChange, ShareStateSummary,
+    ErrorCode, LeaderEpoch, LoadedShareState, ShareOutcomes, SharePartitionKey, ShareStateChange,
+    ShareStateSummary,
 };
 use futures_util::future::{BoxFuture, FutureExt};
 use peer::ShareStateClient;
@@ -18,11 +19,20 @@ pub trait ShareStateStore: Send + Sync + 'static {
 
     /// Adds changes to the state. Fails with FENCED_LEADER_EPOCH if another leader has read it since, and with
     /// FENCED_STATE_EPOCH or INVALID_REQUEST if it must be read again. After any other error, the outcome is unknown.
+    ///
+    /// `outcomes` are the totals with this change. `None` keeps the stored ones.
     fn write(
         self: Arc<Self>,
         key: SharePartitionKey,
         change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
     ) -> BoxFuture<'static, Result<(), ErrorCode>>;
+
+    /// `None` if none are stored.
+    fn outcomes(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+    ) -> BoxFuture<'static, Result<Option<ShareOutcomes>, ErrorCode>>;
 
     /// `None` if there is no state.
     fn summary(
@@ -47,8 +57,22 @@ impl ShareStateStore for ShareStateClient {
         self: Arc<Self>,
         key: SharePartitionKey,
         change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        async move { ShareStateClient::write(&self, key, change).await }.boxed()
+        async move {
+            match outcomes {
+                Some(outcomes) => self.write_counted(key, change, outcomes).await,
+                None => ShareStateClient::write(&self, key, change).await,
+            }
+        }
+        .boxed()
+    }
+
+    fn outcomes(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+    ) -> BoxFuture<'static, Result<Option<ShareOutcomes>, ErrorCode>> {
+        async move { ShareStateClient::outcomes(&self, key).await }.boxed()
     }
 
     fn summary(

@@ -4,13 +4,19 @@ mod acknowledge;
 mod acquire;
 mod copies;
 mod dead_letters;
+mod expiry;
 mod invariants;
+mod order;
+mod outcomes;
 mod reopen;
+mod stall;
+mod stored;
 mod writes;
 
 use crate::breaker::Breaker;
-use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
+use crate::delivery::{Delivery, DeliveryState};
 use crate::failures::Failures;
+use crate::key_index::KeyIndex;
 use crate::limits::ShareLimits;
 use crate::lock_holders::{LockHolders, MemberNumber};
 use crate::offsets::OffsetRange;
@@ -18,13 +24,13 @@ use crate::ranges::{DeliveryRange, RangeTree};
 use crate::silent_members::SilentMembers;
 pub use acknowledge::Acknowledgement;
 pub use acquire::{AcquireMode, AcquiredRange, Acquisition};
-use common::types::{
-    GivenUpIndex, LeaderEpoch, Mono, Offset, ShareState, ShareStateBatch, StoredDeliveryState,
-};
+use common::types::{GivenUpIndex, LeaderEpoch, Mono, Offset, ShareState};
 pub use copies::CopiedRecords;
 use dead_letters::DeadLetterQueue;
 pub use dead_letters::{DeadLetters, WrittenLetters};
+use outcomes::OutcomeTally;
 pub use reopen::{Redrive, RedriveCounts, RedriveReply};
+pub use stall::Stall;
 use std::iter::successors;
 use writes::Writes;
 pub use writes::{ShareWrite, WriteNumber};
@@ -46,9 +52,14 @@ pub struct SharePartition {
     silent: SilentMembers,
     /// `None` while the cluster cannot store which records the group has given up.
     failures: Option<Failures>,
+    /// `None` if the group is unordered.
+    pub(crate) order: Option<Box<KeyIndex>>,
+    /// The first offset that a bound keeps from members, and the time since when it does.
+    stalled: Option<(Offset, Mono)>,
     log_start: Offset,
     /// Deliveries after the first one of each record.
     redelivered: u64,
+    tally: OutcomeTally,
 }
 
 /// Statistics for metrics and tools. Counters begin when the partition is loaded.
@@ -58,8 +69,8 @@ pub struct ShareStats {
     pub start_offset: Offset,
     /// The same record, if it was delivered. `None` if nothing is in flight.
     pub oldest_unacknowledged: Option<Offset>,
-    /// Offsets from the start offset to the last delivered record, without the finished ones if the group has a filter
-    /// or reopened records. `share.partition.max.record.locks` limits them.
+    /// Offsets from the start offset to the last delivered record, without the finished ones if the group has a filter,
+    /// a back-off, an order or reopened records. `share.partition.max.record.locks` limits them.
     pub in_flight: i64,
     /// Records that members have locked. Their acknowledgements end the locks once they are written.
     pub locked: i64,
@@ -74,6 +85,10 @@ pub struct ShareStats {
     pub is_breaker_open: bool,
     /// Members that acquire records and never acknowledge any.
     pub stuck_members: usize,
+    /// Scanned records that wait for an earlier one with their key.
+    pub blocked: usize,
+    /// Keys whose next record can be acquired. Each record without a key counts as one.
+    pub available_keys: usize,
 }
 
 impl SharePartition {
@@ -97,13 +112,16 @@ impl SharePartition {
             breaker: Breaker::CLOSED,
             silent: SilentMembers::default(),
             failures: None,
+            order: None,
+            stalled: None,
             log_start: 0,
             redelivered: 0,
+            tally: OutcomeTally::default(),
         };
         for batch in state.batches {
             let offsets = OffsetRange { first: batch.first, last: batch.last };
             if let Some(offsets) = offsets.starting_at(start) {
-                partition.update(offsets, |_| loaded(batch, limits));
+                partition.update(offsets, |_| stored::loaded(batch, limits));
             }
         }
         if partition.finished > Offset::from(limits.record_locks) {
@@ -150,6 +168,7 @@ impl SharePartition {
         partition.writes.continue_after(&self.writes);
         partition.redelivered = self.redelivered;
         partition.breaker = self.breaker;
+        partition.order = self.order.as_ref().map(|index| index.restarted(partition.ranges.start()).into());
         partition.dead_letters.written = self.dead_letters.written;
         *self = partition;
     }
@@ -173,8 +192,15 @@ impl SharePartition {
             return None;
         }
         let lockable = self.lockable();
-        let first = self.next_available(lockable.first, end.min(lockable.last + 1))?;
-        lockable.starting_at(first)
+        let first = if self.is_ordered() {
+            self.heads(1).pop().or_else(|| Some(self.next_scan(end)?.first))
+        } else {
+            self.next_available(lockable.first, end.min(lockable.last + 1))
+        };
+        if first.is_none() {
+            self.found_nothing(now, end);
+        }
+        lockable.starting_at(first?)
     }
 
     /// While the breaker is open, a record with the fewest deliveries comes first: others may have failed because of
@@ -199,6 +225,9 @@ impl SharePartition {
     /// Ends the locks whose time is over, as if their members had released the records, and likewise the back-offs.
     pub fn expire(&mut self, now: Mono) {
         self.breaker.end_pause(now);
+        if let Some(index) = self.order.as_mut().filter(|index| index.retry_at <= now) {
+            index.retry_at = Mono::MIN;
+        }
         while let Some(expired) = self.ranges.next(self.ranges.start(), |range| range.wait_end <= now) {
             if let Some(member) = expired.delivery.member {
                 self.silent.lock_expired(self.holders.name(member), expired.delivery.until, self.limits, now);
@@ -250,7 +279,8 @@ impl SharePartition {
         let summary = self.ranges.summary();
         let write = self.writes.retry_at(summary.has_change);
         let dead_letter = self.dead_letters.retry_at(summary.has_dead_letter);
-        let waits = [Some(summary.wait_end), self.breaker.pause_end(), write, dead_letter];
+        let scan = self.order.as_ref().map(|index| index.retry_at).filter(|at| *at > Mono::MIN);
+        let waits = [Some(summary.wait_end), self.breaker.pause_end(), write, dead_letter, scan];
         waits.into_iter().flatten().min().filter(|at| *at < Mono::MAX)
     }
 
@@ -282,6 +312,8 @@ impl SharePartition {
             waits_for_dead_letters: self.waits_for_dead_letters(),
             is_breaker_open: self.breaker.is_open(),
             stuck_members: self.stuck_members().count(),
+            blocked: self.order.as_deref().map_or(0, KeyIndex::blocked),
+            available_keys: self.order.as_deref().map_or(0, KeyIndex::available),
         }
     }
 
@@ -301,6 +333,10 @@ impl SharePartition {
     /// The offsets that may be in flight.
     fn lockable(&self) -> OffsetRange {
         let first = self.ranges.start();
+        if self.is_ordered() {
+            // The index and the number of locks are limited instead.
+            return OffsetRange { first, last: Offset::MAX - 1 };
+        }
         OffsetRange { first, last: first + self.passed_over() + Offset::from(self.limits.record_locks) - 1 }
     }
 
@@ -340,7 +376,9 @@ impl SharePartition {
                 failures.accepted(offsets);
             }
         }
+        self.tally.changed(offsets.count(), from, to, self.limits);
         self.ranges.set(offsets, to);
+        self.order.iter_mut().for_each(|index| index.changed(offsets, from, to, &self.ranges));
         self.assert_invariants();
     }
 
@@ -369,6 +407,7 @@ impl SharePartition {
 
     fn skip_below(&mut self, start: Offset) {
         while let Some(DeliveryRange { offsets, delivery }) = self.ranges.remove_below(start) {
+            self.tally.passed(offsets.count(), delivery);
             if let Some(member) = delivery.member {
                 self.holders.unlock(member, offsets.count());
             }
@@ -376,22 +415,7 @@ impl SharePartition {
                 self.finished -= offsets.count();
             }
         }
+        self.order.iter_mut().for_each(|index| index.start_moved(&self.ranges));
         self.assert_invariants();
     }
-}
-
-fn loaded(batch: ShareStateBatch, limits: ShareLimits) -> Delivery {
-    let state = match batch.state {
-        StoredDeliveryState::Available => DeliveryState::Available,
-        StoredDeliveryState::Acknowledged | StoredDeliveryState::Archived => return Delivery::FINISHED,
-        StoredDeliveryState::Archiving if batch.delivery_count >= limits.delivery_count => {
-            DeliveryState::Archiving(DeadLetterReason::DeliveryLimit)
-        }
-        StoredDeliveryState::Archiving if batch.delivery_count == 0 => {
-            DeliveryState::Archiving(DeadLetterReason::Expired)
-        }
-        // The reason is not saved. Most records that were delivered before, and given up early, were rejected.
-        StoredDeliveryState::Archiving => DeliveryState::Archiving(DeadLetterReason::Rejected),
-    };
-    Delivery::saved(state, batch.delivery_count)
 }

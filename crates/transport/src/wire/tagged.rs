@@ -111,6 +111,8 @@ pub const COMPACTED_COPY: i32 = 10_000;
 /// numbers of redriven records below the log start offset, of waiting records with a failed delivery, and of
 /// dead-lettered records that can return.
 pub const SHARE_COUNTS: i32 = 10_000;
+/// Another such field. A partition has the numbers of its `ShareOutcomes`, if any are stored.
+pub const SHARE_OUTCOMES: i32 = 10_001;
 
 /// A field of a topic or group in DescribeConfigs, empty in a request. The response has its stored principals in JSON.
 pub const PRINCIPALS: i32 = 10_000;

@@ -5,12 +5,14 @@
 //! the dead letters whose records were returned before.
 
 use super::dead_letters::{DeadLetter, DeadLetterReader, topic_id, topic_of};
-use crate::operations::groups::inactive_group;
+use crate::operations::groups::{inactive_group, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
+use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, stderr};
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination, NamedPartition, OffsetAt, RedriveOutcome};
+use common::problems::shell_word;
 use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
 use config::QUEUE_GROUPS;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +20,7 @@ use std::io::Write;
 use std::time::Duration;
 use tokio::time::sleep;
 
+const TTL: &str = "drave.share.ttl.ms";
 /// Records in one request. The group can have only so many returned ones at a time.
 const RECORDS_AT_ONCE: usize = 1_000;
 /// Between two attempts while the group has too many returned records.
@@ -43,6 +46,13 @@ pub async fn redrive(
     single: Option<RecordPlace>,
     all: bool,
 ) -> Result<(), CommandError> {
+    if !ordered_among(cluster, &[group.to_owned()]).await.is_empty() {
+        screen.warn(format!(
+            "warning: share group {group} is ordered by key, but later records with the keys of the redriven \
+             ones may already have been processed"
+        ))?;
+    }
+    warn_of_ttl(cluster, screen, group).await?;
     screen.announce(&format!("Redrive dead-lettered records to share group {group}?"))?;
     screen.on_interrupt("some records may have been redriven: run the command again for the rest");
     let mut counts = CountsByPartition::new();
@@ -91,6 +101,27 @@ pub async fn redrive(
             "{left} dead-lettered records were not redriven because the dead-letter topic contains no new \
              entry for them: redrive them with --all, or drop them with drave group discard"
         ));
+    }
+    Ok(())
+}
+
+/// Redriven records keep their timestamps.
+async fn warn_of_ttl(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+) -> Result<(), CommandError> {
+    // A user who may redrive need not be allowed to read the settings.
+    let described = cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await.unwrap_or_default();
+    let ttl = described.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == TTL);
+    let ttl = ttl.and_then(|config| config.value?.trim().parse::<u64>().ok());
+    if let Some(ms) = ttl {
+        screen.warn(format!(
+            "warning: redriven records that are older than {} expire again instead of being delivered. To deliver \
+             them, run `drave config set group {} --reset {TTL}`, and redrive them then",
+            duration_text(ms),
+            shell_word(group)
+        ))?;
     }
     Ok(())
 }

@@ -4,13 +4,15 @@ use super::SettingChanges;
 use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use client::{ClusterClient, ConfigOwner};
-use config::QUEUE_GROUPS;
+use config::{ORDER_BY_KEY, QUEUE_GROUPS, SHARE_ORDER};
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
 
 const BACKOFF: &str = "drave.share.backoff.ms";
 const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
+const PRIORITY: &str = "drave.share.priority";
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// Listing groups needs every broker, but a change has to work while one hangs.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -21,7 +23,9 @@ impl SettingChanges<'_> {
             return Ok(());
         }
         let mut warnings = self.unknown_groups(cluster).await;
+        warnings.extend(self.unknown_topics(cluster).await);
         warnings.extend(self.capped_backoff(cluster).await);
+        warnings.extend(self.order_with_gaps(cluster).await);
         warnings.iter().try_for_each(|warning| screen.warn(format!("warning: {warning}")))
     }
 
@@ -45,6 +49,35 @@ impl SettingChanges<'_> {
             format!("group '{name}' does not exist yet{similar}: check that its consumers use this name")
         };
         named.into_iter().map(warning).collect()
+    }
+
+    async fn unknown_topics(self, cluster: &mut ClusterClient) -> Vec<String> {
+        let weights = self.value(PRIORITY).unwrap_or_default().split(',');
+        let mut named: Vec<_> =
+            weights.filter_map(|weight| Some((PRIORITY, weight.split_once(':')?.0.trim()))).collect();
+        named.extend(self.value(DEAD_LETTER_TOPIC).map(|topic| (DEAD_LETTER_TOPIC, topic.trim())));
+        named.retain(|(_, name)| !name.is_empty());
+        if named.is_empty() {
+            return vec![];
+        }
+        let Ok(Ok(known)) = timeout(LIST_TIMEOUT, cluster.all_topics()).await else { return vec![] };
+        named.retain(|(_, name)| !known.iter().any(|topic| topic.name == *name));
+        let warning = |(key, name): (&str, &str)| {
+            let similar = suggestion(name, known.iter().map(|topic| topic.name.as_str()));
+            format!("topic '{name}' does not exist yet{similar}: create it, or correct {key}")
+        };
+        named.into_iter().map(warning).collect()
+    }
+
+    async fn order_with_gaps(self, cluster: &mut ClusterClient) -> Option<String> {
+        self.value(SHARE_ORDER).filter(|order| order.trim() == ORDER_BY_KEY)?;
+        let (_, configs) = cluster.configs(self.owner, &[self.name.to_owned()]).await.ok()?.pop()?;
+        let stored = configs.iter().find(|config| config.name == DEAD_LETTER_TOPIC)?.value.as_deref();
+        self.value(DEAD_LETTER_TOPIC).or(stored).is_none_or(str::is_empty).then(|| {
+            format!(
+                "a record that fails is dropped, and its key continues without it: set {DEAD_LETTER_TOPIC}"
+            )
+        })
     }
 
     async fn capped_backoff(self, cluster: &mut ClusterClient) -> Option<String> {

@@ -67,6 +67,7 @@ impl Driver {
         self.finish(self.machine.write(
             key(group),
             ShareStateChange { state, replaces: false, given_up: vec![] },
+            None,
             NOW,
         ))
     }
@@ -75,6 +76,7 @@ impl Driver {
         self.finish(self.machine.write(
             key(group),
             ShareStateChange { state, replaces: true, given_up: vec![] },
+            None,
             NOW,
         ))
     }

@@ -29,6 +29,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     let initialised = ShareStateSnapshot {
         history: None,
         last_copy: None,
+        outcomes: None,
         epoch: 0,
         state: ShareState {
             state_epoch: 3,
@@ -45,6 +46,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         batch(15, 15, StoredDeliveryState::Available, 2),
     ];
     let update = ShareStateUpdate {
+        outcomes: None,
         given_up: vec![],
         snapshot_epoch: 0,
         leader_epoch: LeaderEpoch(5),
@@ -53,6 +55,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         batches: batches.clone(),
     };
     let epoch = ShareStateUpdate {
+        outcomes: None,
         given_up: vec![],
         snapshot_epoch: 0,
         leader_epoch: LeaderEpoch(6),
@@ -65,6 +68,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     let snapshot = ShareStateSnapshot {
         history: None,
         last_copy: None,
+        outcomes: None,
         epoch: 1,
         state: ShareState {
             state_epoch: 3,

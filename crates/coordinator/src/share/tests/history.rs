@@ -15,7 +15,7 @@ fn a_retained_record_survives_snapshots_and_seeks() {
         let state = ShareState { batches, ..driver.read("g", 2).unwrap() };
         let given_up = vec![GivenUpRange { first: 4, last: 4, source: Some(RedriveSource::Retained) }];
         let change = ShareStateChange { state, replaces: false, given_up };
-        driver.finish(driver.machine.write(key("g"), change, START.wall)).unwrap();
+        driver.finish(driver.machine.write(key("g"), change, None, START.wall)).unwrap();
         let written = QueueProgress { finished: 10, epoch: Some(LeaderEpoch(2)), retained: Some(4) };
         assert_eq!(driver.machine.progress(&key("g"), 0), Some(written));
         assert_eq!(driver.machine.progress(&key("g"), 5), Some(QueueProgress { retained: None, ..written }));
@@ -50,7 +50,7 @@ fn redriven_records_below_the_log_start_are_counted_until_they_end() {
         replaces: true,
         given_up: vec![GivenUpRange { first: 0, last: 10, source }],
     };
-    driver.finish(driver.machine.write(key("g"), change, START.wall)).unwrap();
+    driver.finish(driver.machine.write(key("g"), change, None, START.wall)).unwrap();
     let counts = ShareCounts { redriven: 4, attempted: 2, given_up: 6 };
     assert_eq!(driver.machine.counts(&key("g"), 10), counts);
     assert_eq!(driver.machine.counts(&key("g"), 0), ShareCounts { redriven: 0, ..counts });
@@ -69,4 +69,22 @@ fn the_last_copy_of_a_mirror_survives_deliveries_seeks_and_restarts() {
     driver.initialize("g", 3, None).unwrap();
     driver.initialize("g", 4, Some(3)).unwrap();
     assert_eq!(driver.machine.stored_positions()[0].last_copy, None, "the copy was removed");
+}
+
+#[test]
+fn outcomes_survive_repeated_and_delayed_writes_seeks_and_restarts() {
+    for updates_per_snapshot in [0, 500] {
+        let mut driver = Driver::new(updates_per_snapshot);
+        driver.initialize("g", 1, Some(0)).unwrap();
+        let state = driver.read("g", 0).unwrap();
+        for (start, accepted, dropped, at) in [(0, 1, 0, 10), (5, 3, 2, 20), (5, 3, 2, 30), (0, 1, 0, 40)] {
+            let state = ShareState { start_offset: Some(start), ..state.clone() };
+            let change = ShareStateChange { state, replaces: false, given_up: vec![] };
+            let outcomes = Some(ShareOutcomes { accepted, dropped, ..ShareOutcomes::default() });
+            driver.finish(driver.machine.write(key("g"), change, outcomes, Wall::from_unix_ms(at))).unwrap();
+        }
+        driver.initialize("g", 2, Some(50)).unwrap();
+        let expected = ShareOutcomes { accepted: 3, dropped: 2, dropped_at: 20, ..ShareOutcomes::default() };
+        assert_eq!(driver.load_from(0).all_outcomes(), [(key("g"), expected)]);
+    }
 }

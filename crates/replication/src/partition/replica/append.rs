@@ -195,7 +195,7 @@ impl Replica {
         } else {
             self.validate_with_schemas(records, settings, now)?
         };
-        self.check_timing(&mut batch, settings).map(|()| batch)
+        self.check_timing(&mut batch, settings, now.mono).map(|()| batch)
     }
 
     pub(super) fn count_invalid(&self, invalid: InvalidRecords) -> AppendRejected {

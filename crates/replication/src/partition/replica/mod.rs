@@ -89,10 +89,14 @@ pub struct Replica {
     /// See `overtaking`.
     refused: OnceLock<Arc<RefusedBatches>>,
     backlog: storage::sync::Mutex<QueueBacklog>,
+    /// See [`Replica::room_wanted`].
+    room_wanted: tokio::sync::Notify,
     /// See [`Replica::retained_from`].
     first_retained: storage::sync::Mutex<Option<mirror::RetainedRecord>>,
     /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
     settled_records: AtomicI64,
+    /// The last one in a schedule topic, with its time.
+    timing_mistake: storage::sync::Mutex<Option<(common::timing::TimingMistake, Mono)>>,
     faults: storage::sync::Mutex<Vec<(LogFault, String)>>,
     /// The log start offset that the last deletion has set. Readers must not wait for the lock.
     start_reason: storage::sync::Mutex<Option<(Offset, deletion::DeletionReason)>>,
@@ -204,6 +208,8 @@ impl Replica {
             sync_turn: Arc::default(),
             refused: OnceLock::new(),
             backlog: Default::default(),
+            room_wanted: Default::default(),
+            timing_mistake: Default::default(),
             first_retained: Default::default(),
             start_reason: Default::default(),
             truncating: Default::default(),

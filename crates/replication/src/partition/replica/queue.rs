@@ -4,6 +4,10 @@ use super::{AppendRejected, Replica, ReplicaSettings};
 use common::types::{ErrorCode, LeaderEpoch, Offset};
 use config::TopicConfig;
 
+/// Deleted segments wait up to a second for their removal. Beyond this size, or the limit if that is higher, they count
+/// towards `drave.queue.max.bytes`, so that they cannot fill the disk.
+const MAX_DELETED_BYTES: u64 = 64 << 20;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueSettings {
     /// `drave.queue.groups`
@@ -24,8 +28,12 @@ pub struct QueueBacklog {
     pub finished: Offset,
     /// The same, after the aborted records and markers that follow.
     pub records_from: Offset,
+    /// `records_from`, plus the later records that the group with the most incomplete ones has completed.
+    pub completed: i64,
     /// Also covers the records that are retained for a redrive, so that they cannot fill the disk.
     pub bytes_from: Offset,
+    /// The position of the batch with `bytes_from` in its segment, if it is known.
+    pub position: Option<u64>,
 }
 
 impl QueueSettings {
@@ -37,6 +45,14 @@ impl QueueSettings {
             max_bytes: limit(topic.queue_max_bytes),
             max_records: limit(topic.queue_max_records),
         })
+    }
+
+    fn is_reached_by(&self, (records, bytes): (u64, u64)) -> bool {
+        records >= self.max_records || bytes >= self.max_bytes
+    }
+
+    fn is_half_reached_by(&self, (records, bytes): (u64, u64)) -> bool {
+        self.is_reached_by((2 * records, 2 * bytes))
     }
 }
 
@@ -59,16 +75,42 @@ impl Replica {
         *self.backlog.lock() = backlog;
     }
 
+    pub fn limits_queue_records(&self) -> bool {
+        self.settings.load().queue.as_ref().is_some_and(|queue| queue.max_records < u64::MAX)
+    }
+
+    pub fn limits_queue_bytes(&self) -> bool {
+        self.settings.load().queue.as_ref().is_some_and(|queue| queue.max_bytes < u64::MAX)
+    }
+
     /// Whether producers have to wait until records are finished and deleted.
     pub fn is_full_queue(&self) -> bool {
-        self.settings.load().queue.as_ref().is_some_and(|queue| self.reaches_limit(queue))
+        self.settings.load().queue.as_ref().is_some_and(|queue| queue.is_reached_by(self.queue_usage(queue)))
+    }
+
+    pub fn is_half_full_queue(&self) -> bool {
+        self.settings
+            .load()
+            .queue
+            .as_ref()
+            .is_some_and(|queue| queue.is_half_reached_by(self.queue_usage(queue)))
+    }
+
+    /// Waits until a producer finds the queue at least half full.
+    pub async fn room_wanted(&self) {
+        self.room_wanted.notified().await;
     }
 
     /// Refuses records while the queue is full. Clients repeat their requests after this error.
     pub(super) fn check_queue(&self, settings: &ReplicaSettings) -> Result<(), AppendRejected> {
-        let Some(queue) = settings.queue.as_ref().filter(|queue| self.reaches_limit(queue)) else {
+        let Some(queue) = &settings.queue else { return Ok(()) };
+        let usage = self.queue_usage(queue);
+        if queue.is_half_reached_by(usage) {
+            self.room_wanted.notify_one();
+        }
+        if !queue.is_reached_by(usage) {
             return Ok(());
-        };
+        }
         let groups = queue.groups.join(", ");
         let message =
             format!("the queue is full until each of these groups has processed more records: {groups}");
@@ -79,27 +121,22 @@ impl Replica {
     pub fn raised_queue_limits(&self) -> Vec<String> {
         let settings = self.settings.load();
         let Some(queue) = &settings.queue else { return vec![] };
-        let (records, bytes) = self.queue_usage();
+        let (records, bytes) = self.queue_usage(queue);
         let limits = [("records", records, queue.max_records), ("bytes", bytes, queue.max_bytes)];
         let reached = limits.into_iter().filter(|(_, used, limit)| used >= limit);
         reached.map(|(unit, used, _)| format!("drave.queue.max.{unit}={}", 2 * used.max(1))).collect()
     }
 
-    fn reaches_limit(&self, queue: &QueueSettings) -> bool {
-        let (records, bytes) = self.queue_usage();
-        records >= queue.max_records || bytes >= queue.max_bytes
-    }
-
     /// The records and bytes that count towards the limits.
-    fn queue_usage(&self) -> (u64, u64) {
-        let offsets = self.published_offsets();
-        let QueueBacklog { records_from, bytes_from, .. } = self.queue_backlog();
-        let records = (offsets.log_end - records_from.max(offsets.log_start)).max(0) as u64;
-        let bytes = if bytes_from > offsets.log_start {
-            self.reader.view().size_from(bytes_from)
-        } else {
-            self.size()
-        };
-        (records, bytes + self.remote_bytes(bytes_from.max(offsets.log_start), self.local_log_start()))
+    fn queue_usage(&self, queue: &QueueSettings) -> (u64, u64) {
+        let (offsets, view) = (self.published_offsets(), self.reader.view());
+        let QueueBacklog { completed, bytes_from, position, .. } = self.queue_backlog();
+        let records = (offsets.log_end - completed.max(offsets.log_start)).max(0) as u64;
+        let first = bytes_from.max(offsets.log_start);
+        let segments = view.size_from(first) + self.remote_bytes(first, self.local_log_start());
+        let before_first = position.filter(|_| first == bytes_from).unwrap_or(0);
+        let deleted = view.size() - view.size_from(offsets.log_start);
+        let excess = deleted.saturating_sub(queue.max_bytes.max(MAX_DELETED_BYTES));
+        (records, segments.saturating_sub(before_first) + excess)
     }
 }

@@ -2,8 +2,8 @@
 
 use super::{AppendRejected, Replica, ReplicaSettings};
 use common::metrics::TopicCount;
-use common::timing::{RecordFault, TimingError};
-use common::types::{ErrorCode, Offset};
+use common::timing::{RecordFault, TimingError, TimingMistake};
+use common::types::{ErrorCode, Mono, Offset};
 use std::sync::atomic::Ordering;
 use storage::batch::Prepared;
 
@@ -23,16 +23,25 @@ impl Replica {
         })
     }
 
+    /// The last likely mistake of a producer in a schedule topic, and its time.
+    pub fn timing_mistake(&self) -> Option<(TimingMistake, Mono)> {
+        *self.timing_mistake.lock()
+    }
+
     /// Checks the times in a valid batch, and brings them into their stored form.
     pub(super) fn check_timing(
         &self,
         batch: &mut Prepared,
         settings: &ReplicaSettings,
+        now: Mono,
     ) -> Result<(), AppendRejected> {
         let Some(timing) = &settings.timing else { return Ok(()) };
         let checked = timing.apply(batch, &settings.rules);
-        let adds_records = checked.inspect_err(|_| self.topic.add(TopicCount::InvalidBatches, 1))?;
-        if self.is_full_schedule() && adds_records {
+        let checked = checked.inspect_err(|_| self.topic.add(TopicCount::InvalidBatches, 1))?;
+        if let Some(mistake) = checked.mistake {
+            *self.timing_mistake.lock() = Some((mistake, now));
+        }
+        if self.is_full_schedule() && checked.adds_records {
             let message = "the schedule topic is full (drave.schedule.max.records) until pending records \
              are delivered or cancelled";
             // Clients retry after this error.

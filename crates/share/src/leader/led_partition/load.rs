@@ -8,7 +8,9 @@ use super::{LedPartition, limits};
 use crate::leader::store::ShareStateStore;
 use crate::{OffsetRange, SharePartition};
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, LoadedShareState, Mono, Offset, ShareStateChange};
+use common::types::{
+    ErrorCode, LeaderEpoch, LoadedShareState, Mono, Offset, ShareOutcomes, ShareStateChange,
+};
 use config::AutoOffsetReset;
 use std::sync::Arc;
 
@@ -24,6 +26,8 @@ impl LedPartition {
             loaded = self.read_valid(store, epoch, previous).await?;
         }
         let LoadedShareState { state, history } = loaded;
+        let outcomes = store.clone().outcomes(self.key.clone()).await?;
+        let begun = ShareOutcomes { since: self.clock.now().wall.unix_ms(), ..ShareOutcomes::default() };
         let start = if state.start_offset.is_some() { 0 } else { self.first_offset().await? };
         let mut inner = self.inner.lock();
         if inner.ended.is_none() {
@@ -31,6 +35,12 @@ impl LedPartition {
             if history.is_some() || store.stores_history() {
                 partition.track_failures(history.map(|history| history.given_up));
             }
+            // The same leader unloads a state only after its back-offs have ended.
+            if previous < epoch {
+                partition.restart_backoffs(self.clock.mono());
+            }
+            partition.set_order(inner.settings.order_lookahead, &self.order.indexes);
+            partition.count_from(outcomes.unwrap_or(begun));
             inner.state = Some(partition);
             inner.next_look = Mono::MIN;
             inner.needs_seek_check |= inner.awaits_seek_check;
@@ -70,7 +80,7 @@ impl LedPartition {
         }
         if end.is_some() || !given_up.is_empty() {
             let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
-            store.clone().write(self.key.clone(), change).await?;
+            store.clone().write(self.key.clone(), change, None).await?;
         }
         Ok(LoadedShareState { state, history })
     }

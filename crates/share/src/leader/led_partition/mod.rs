@@ -3,22 +3,28 @@
 //! Its lock is held for changes of the state alone, never while a file is read or a response is awaited.
 
 mod copies;
+mod expiry;
 mod idle;
 mod load;
+mod ordered;
 mod read;
 mod task;
 mod waiting;
 
 use super::dead_letters::DeadLetterTopics;
+use super::keyed_reads::OrderResources;
 use super::log::ShareLog;
+use super::rebuilt::BatchCache;
 use super::session::ShareSession;
 use crate::{
-    Acknowledgement, OffsetRange, Redrive, RedriveReply, ShareLimits, SharePartition, ShareStats, WriteNumber,
+    Acknowledgement, OffsetRange, Redrive, RedriveReply, ShareLimits, SharePartition, ShareStats, Stall,
+    WriteNumber,
 };
 use common::metrics::RepeatedWarning;
 use common::seam::SteadyClock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, SharePartitionKey, TopicPartition};
 use config::ShareGroupSettings;
+pub(super) use expiry::ExpiryRun;
 use idle::IdleSessions;
 pub(super) use idle::IdleWatch;
 pub(super) use read::FetchOutcome;
@@ -55,6 +61,9 @@ pub enum ShareProblem {
     MissingState,
     OpenBreaker,
     StuckMember(String),
+    /// The filter has excluded so many records, and matched none in any partition of the group on this broker.
+    UnmatchedFilter(i64),
+    Stalled(Stall),
 }
 
 /// The owner of a share partition's state on its leader.
@@ -65,6 +74,7 @@ pub struct LedPartition {
     /// The epoch in which this broker leads. No other broker has led since the state was loaded.
     epoch: AtomicI32,
     clock: Arc<SteadyClock>,
+    order: OrderResources,
     /// Wakes the task of the partition.
     work: Notify,
     inner: Mutex<Inner>,
@@ -103,6 +113,8 @@ struct Inner {
     next_look: Mono,
     /// Only one ShareFetch at a time reads the log. Others would find the same records.
     is_reading: bool,
+    /// For order by key. The ShareFetch that reads takes it meanwhile.
+    cache: Option<BatchCache>,
     waiting: WaitingFetches,
     idle: IdleSessions,
     /// The end of the readable records for which the last ShareFetch had no use: the log had no batch, or fewer bytes
@@ -118,6 +130,7 @@ impl LedPartition {
         letters: Arc<dyn DeadLetterTopics>,
         settings: ShareGroupSettings,
         clock: Arc<SteadyClock>,
+        order: OrderResources,
     ) -> Result<LedPartition, ErrorCode> {
         let offsets = log.published().current();
         offsets.check_leader(LeaderEpoch::NONE)?;
@@ -127,6 +140,7 @@ impl LedPartition {
             letters,
             epoch: AtomicI32::new(offsets.leader_epoch.0),
             clock,
+            order,
             work: Notify::new(),
             inner: Mutex::new(Inner {
                 state: None,
@@ -147,6 +161,7 @@ impl LedPartition {
                 dead_letter_failures: 0,
                 next_look: Mono::MIN,
                 is_reading: false,
+                cache: None,
                 waiting: WaitingFetches::default(),
                 idle: IdleSessions::default(),
                 unused_end: NO_END,
@@ -195,9 +210,15 @@ impl LedPartition {
             inner.read_failure.clone().filter(|_| needs_copies).map(ShareProblem::UnreadableDeadLetters),
             (inner.lost_copies > 0).then_some(ShareProblem::DeletedDeadLetters(inner.lost_copies)),
             stats.is_breaker_open.then_some(ShareProblem::OpenBreaker),
+            state.stall(self.clock.mono()).map(ShareProblem::Stalled),
         ];
         let stuck = state.stuck_members().map(|member| ShareProblem::StuckMember(member.to_owned()));
         problems.into_iter().flatten().chain(stuck).collect()
+    }
+
+    /// See [`SharePartition::unmatched_records`].
+    pub fn unmatched_records(&self) -> Option<i64> {
+        self.inner.lock().state.as_ref().map_or(Some(0), SharePartition::unmatched_records)
     }
 
     /// Whether sessions may use it. Otherwise the next ShareFetch loads the state anew.
@@ -238,9 +259,20 @@ impl LedPartition {
 
     pub fn set_settings(&self, settings: ShareGroupSettings) {
         let mut inner = self.inner.lock();
+        let isolation_changes = inner.settings.reads_committed != settings.reads_committed;
+        let has_new_filter = inner.settings.filter != settings.filter;
         if let Some(state) = &mut inner.state {
+            if has_new_filter {
+                state.filter_changed();
+            }
             state.set_limits(limits(&settings));
+            if isolation_changes {
+                // The scanner decides on aborted records, so it begins again.
+                state.set_order(None, &self.order.indexes);
+            }
+            state.set_order(settings.order_lookahead, &self.order.indexes);
         }
+        inner.cache = None;
         inner.settings = settings;
         inner.idle.notify();
         // The group may no longer wait for its topic for dead letters.

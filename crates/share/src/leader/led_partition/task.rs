@@ -6,7 +6,7 @@ use super::{Inner, LedPartition, NO_END};
 use crate::leader::dead_letters::GivenUpRecords;
 use crate::leader::store::ShareStateStore;
 use crate::{SharePartition, ShareWrite, WriteNumber, WrittenLetters};
-use common::types::{ErrorCode, LeaderEpoch, Mono, ShareStateSummary};
+use common::types::{ErrorCode, LeaderEpoch, Mono, ShareOutcomes, ShareStateSummary};
 use futures_util::future::{BoxFuture, FutureExt};
 use std::future::pending;
 use std::pin::Pin;
@@ -20,7 +20,7 @@ const LOGGED_FAILURE: u32 = 2;
 
 /// Work that begins now.
 struct DueWork {
-    write: Option<ShareWrite>,
+    write: Option<(ShareWrite, ShareOutcomes)>,
     letters: Option<GivenUpRecords>,
     checks_for_seek: bool,
 }
@@ -102,7 +102,7 @@ impl LedPartition {
     async fn write(
         &self,
         store: &Arc<dyn ShareStateStore>,
-        ShareWrite { number, mut change }: ShareWrite,
+        (ShareWrite { number, mut change }, outcomes): (ShareWrite, ShareOutcomes),
         stored_epoch: LeaderEpoch,
     ) -> (WriteNumber, Result<LeaderEpoch, ErrorCode>) {
         let epoch = self.epoch();
@@ -112,7 +112,7 @@ impl LedPartition {
             return (number, Err(code));
         }
         change.state.leader_epoch = epoch;
-        (number, store.clone().write(self.key.clone(), change).await.map(|()| epoch))
+        (number, store.clone().write(self.key.clone(), change, Some(outcomes)).await.map(|()| epoch))
     }
 
     /// Ends locks whose time is over, and returns the next write and the next dead letters.
@@ -138,7 +138,7 @@ impl LedPartition {
             }
         }
         let letters = self.next_given_up(state, now);
-        let write = state.next_write(now);
+        let write = state.next_write(now).map(|write| (write, state.outcomes()));
         if !is_writing && write.is_none() && !state.has_changes() {
             // A redrive may have changed nothing.
             inner.acknowledged.drain(..).for_each(|(_, reply, outcome)| _ = outcome.send(Ok(reply)));

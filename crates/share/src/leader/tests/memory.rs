@@ -6,7 +6,8 @@ use crate::{CopiedRecords, DeadLetters, WrittenLetters};
 use bytes::Bytes;
 use common::types::{
     ErrorCode, LeaderEpoch, LoadedShareState, Offset, PartitionEpoch, RedriveSource, ShareHistory,
-    SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, TopicPartition, Uuid, Wall,
+    ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, TopicPartition, Uuid,
+    Wall,
 };
 use config::AutoOffsetReset;
 use futures_util::future::{BoxFuture, FutureExt};
@@ -161,6 +162,7 @@ pub struct MemoryStore {
     /// Reads fail with this error.
     pub read_error: Mutex<Option<ErrorCode>>,
     writes: Mutex<usize>,
+    pub outcomes: Mutex<BTreeMap<TopicPartition, ShareOutcomes>>,
     /// The outcome of writes. `None`: they are held.
     pub outcome: watch::Sender<Option<Result<(), ErrorCode>>>,
 }
@@ -173,6 +175,7 @@ impl MemoryStore {
             leader_epoch: AtomicI32::new(1),
             read_error: Mutex::default(),
             writes: Mutex::default(),
+            outcomes: Mutex::default(),
             outcome: watch::Sender::new(Some(Ok(()))),
         }
     }
@@ -181,6 +184,7 @@ impl MemoryStore {
         self: Arc<Self>,
         key: SharePartitionKey,
         change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
     ) -> Result<(), ErrorCode> {
         *self.writes.lock() += 1;
         let outcome = *self.outcome.subscribe().wait_for(Option::is_some).await.unwrap();
@@ -190,6 +194,7 @@ impl MemoryStore {
             return Err(ErrorCode::FencedStateEpoch);
         }
         self.saved.lock().entry(key.partition).or_default().apply(&change);
+        self.outcomes.lock().extend(outcomes.map(|outcomes| (key.partition, outcomes)));
         Ok(())
     }
 
@@ -234,8 +239,16 @@ impl ShareStateStore for MemoryStore {
         self: Arc<Self>,
         key: SharePartitionKey,
         change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        self.change(key, change).boxed()
+        self.change(key, change, outcomes).boxed()
+    }
+
+    fn outcomes(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+    ) -> BoxFuture<'static, Result<Option<ShareOutcomes>, ErrorCode>> {
+        async move { Ok(self.outcomes.lock().get(&key.partition).copied()) }.boxed()
     }
 
     fn summary(

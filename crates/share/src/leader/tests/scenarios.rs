@@ -138,6 +138,12 @@ impl Runner {
                     self.say(format!("{redelivered} redelivered, {dead} dead-lettered"));
                 }
             }
+            "outcomes" => self.say_outcomes(),
+            // The argument is the end of the finished records by the stored state.
+            "expire" => {
+                let (leader, finished) = (self.leader.clone(), number());
+                tokio::spawn(async move { leader.expire_oldest(GROUP, log, finished).await });
+            }
             "disconnect" => _ = self.members.remove(&first),
             "fetch" => self.fetch(&first, words).await,
             "queue" => log.is_queue.store(true, Ordering::Relaxed),
@@ -152,6 +158,15 @@ impl Runner {
 
     fn say(&self, text: String) {
         self.said.lock().push(text);
+    }
+
+    /// The stored counts that are not zero.
+    fn say_outcomes(&self) {
+        let names = ["accepted", "filtered", "skipped", "dead-lettered", "dropped", "expired", "redriven"];
+        for outcomes in self.store.outcomes.lock().values() {
+            let counts = outcomes.numbers().into_iter().skip(2).zip(names).filter(|(count, _)| *count != 0);
+            counts.for_each(|(count, name)| self.say(format!("{count} {name}")));
+        }
     }
 
     /// The dead letters since the last call, and the partitions that wait for others.
@@ -212,6 +227,7 @@ impl Runner {
             bytes: words.number("bytes").unwrap_or(usize::MAX),
             min_bytes: words.number("min").unwrap_or(1),
             mode: AcquireMode::from_code(words.number("mode").unwrap_or(1)).expect("a mode"),
+            joins_others: false,
         };
         let (mut partitions, mut failed) = (vec![], vec![]);
         let turn = match room.records {

@@ -1,0 +1,33 @@
+//! Expiry without members. A share partition is loaded only if its oldest record has expired.
+
+use super::ShareLeader;
+use crate::leader::led_partition::ExpiryRun;
+use crate::leader::log::ShareLog;
+use crate::leader::oldest_records::ExpiredRecords;
+use common::types::Offset;
+use std::sync::Arc;
+
+impl ShareLeader {
+    /// Gives up the expired records at the head of a partition. By its stored state, the share group has finished all
+    /// records below `finished`.
+    pub async fn expire_oldest(self: &Arc<Self>, group: &str, log: Arc<dyn ShareLog>, finished: Offset) {
+        let loaded = self
+            .groups
+            .lock()
+            .by_name
+            .get(group)
+            .and_then(|led| led.partitions.get(&log.partition()).cloned());
+        let stored = finished.max(log.published().current().log_start);
+        let Some(first) = loaded.map_or(Some(stored), |led| led.oldest_available()) else { return };
+        let (settings, now) = (self.settings_of(group), self.clock.expiry_now().wall);
+        if ExpiredRecords::from_offset(first, 1, &log, &settings, now).await.is_none() {
+            return;
+        }
+        self.add_group(&mut self.groups.lock(), group);
+        match self.join_partition(group, log) {
+            Ok(led) => ExpiryRun(led).run().await,
+            // This broker has lost the partition, or the last session of the group has just ended.
+            Err(_) => self.groups.lock().remove_if_unused(group),
+        }
+    }
+}
