@@ -36,8 +36,10 @@ use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::{Notify, RwLock, Semaphore};
 
-/// The requests that may parse and compare schemas at the same time.
+/// The quick requests that may be decided at the same time.
 const MAX_DECISIONS: usize = 2;
+/// The same for the slow ones, which compare schemas.
+const MAX_SLOW_DECISIONS: usize = 2;
 /// The HTTP status of a denial.
 const FORBIDDEN: u16 = 403;
 const DISABLED: &str = "The built-in schema registry is disabled: set drave.schema.registry.listeners on all brokers, \
@@ -51,6 +53,7 @@ pub struct SchemaRegistry {
     catching_up: MetadataWait,
     replaying: tokio::sync::Mutex<()>,
     decisions: Arc<Semaphore>,
+    slow_decisions: Arc<Semaphore>,
     writing: tokio::sync::Mutex<()>,
     /// Separate connections, because a change waits for replicas.
     readers: LeaderClient,
@@ -68,6 +71,12 @@ struct Decision {
     position: Option<log::SchemaLogPosition>,
 }
 
+impl Decision {
+    fn new((response, records): (RegistryResponse, Vec<SchemaRecord>), replayed: &ReplayedLog) -> Decision {
+        Decision { response, records, position: replayed.is_loaded.then_some(replayed.position) }
+    }
+}
+
 impl SchemaRegistry {
     pub fn new(broker: LocalBroker, client: impl Fn() -> LeaderClient) -> SchemaRegistry {
         SchemaRegistry {
@@ -75,6 +84,7 @@ impl SchemaRegistry {
             replayed: Arc::default(),
             catching_up: MetadataWait::new(Duration::ZERO),
             decisions: Arc::new(Semaphore::new(MAX_DECISIONS)),
+            slow_decisions: Arc::new(Semaphore::new(MAX_SLOW_DECISIONS)),
             replaying: Default::default(),
             writing: Default::default(),
             readers: client(),
@@ -116,7 +126,9 @@ impl SchemaRegistry {
             return Err(too_large());
         }
         if request.0.is_lookup_by_id() || request.0.is_constant() {
-            let Decision { response, .. } = self.decide_on(&*self.replayed.read().await, request);
+            let replayed = self.replayed.read().await;
+            let (response, _) =
+                self.as_user(&request.1, |context| replayed.state.respond(&request.0, context));
             if response.is_success() || request.0.is_constant() {
                 return Ok(response);
             }
@@ -138,22 +150,43 @@ impl SchemaRegistry {
         }
     }
 
+    /// A slow decision works on a snapshot and has a queue of its own, so it delays no lookup and no replay.
     async fn decide(self: &Arc<Self>, request: &UserRequest) -> Result<Decision, ErrorCode> {
         let turn = self.decisions.clone().acquire_owned().await;
-        let (registry, request, replayed) =
-            (self.clone(), request.clone(), self.replayed.clone().read_owned().await);
-        let decided = seam::blocking(move || {
+        let replayed = self.replayed.clone().read_owned().await;
+        let quick = self.on_thread(request, move |request, context| {
             let _turn = turn;
-            seam::catch_panic(|| registry.decide_on(&replayed, &request))
+            Some(Decision::new(replayed.state.respond_quickly(request, context)?, &replayed))
         });
-        decided.await.ok().flatten().ok_or(ErrorCode::UnknownServerError)
+        if let Some(decision) = quick.await? {
+            return Ok(decision);
+        }
+        let turn = self.slow_decisions.clone().acquire_owned().await;
+        let snapshot = ReplayedLog::clone(&*self.replayed.read().await);
+        let slow = self.on_thread(request, move |request, context| {
+            let _turn = turn;
+            Decision::new(snapshot.state.respond(request, context), &snapshot)
+        });
+        slow.await
     }
 
-    fn decide_on(
+    async fn on_thread<T: Send + 'static>(
+        self: &Arc<Self>,
+        request: &UserRequest,
+        work: impl FnOnce(&RegistryRequest, &RegistryContext<'_>) -> T + Send + 'static,
+    ) -> Result<T, ErrorCode> {
+        let (registry, (request, user)) = (self.clone(), request.clone());
+        let done = seam::blocking(move || {
+            seam::catch_panic(|| registry.as_user(&user, |context| work(&request, context)))
+        });
+        done.await.ok().flatten().ok_or(ErrorCode::UnknownServerError)
+    }
+
+    fn as_user<T>(
         &self,
-        replayed: &ReplayedLog,
-        (request, ConfigRequester { principal, host }): &UserRequest,
-    ) -> Decision {
+        ConfigRequester { principal, host }: &ConfigRequester,
+        work: impl FnOnce(&RegistryContext<'_>) -> T,
+    ) -> T {
         let image = self.broker.metadata.image();
         let permits = |permission, topic: Option<&str>| {
             let operation = match permission {
@@ -175,9 +208,7 @@ impl SchemaRegistry {
         let permits =
             self.broker.config.security.authorizer.is_some().then_some::<SubjectAuthorizer<'_>>(&permits);
         let cluster_id = image.cluster_id.as_deref().unwrap_or_default();
-        let (response, records) =
-            replayed.state.respond(request, &RegistryContext { cluster_id, copy: copy_id(&image), permits });
-        Decision { response, records, position: replayed.is_loaded.then_some(replayed.position) }
+        work(&RegistryContext { cluster_id, copy: copy_id(&image), permits })
     }
 }
 

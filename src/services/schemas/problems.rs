@@ -100,7 +100,7 @@ impl SchemaRegistry {
                     .warning(),
             );
         }
-        found.extend(exhausted_ids(status.totals.max_id));
+        found.extend(ignored_contexts(status.totals.in_contexts));
         found.extend(topic_problem(&self.broker, &image));
         found.extend(missing_protection(&image));
         found
@@ -125,10 +125,16 @@ fn outage(cause: ErrorCode) -> Problem {
     Problem::new(summary, "only known schemas are served and accepted", remedy).topic(SCHEMAS_TOPIC)
 }
 
-fn exhausted_ids(max_id: i32) -> Option<Problem> {
-    let summary = "the schema registry has used its highest id";
-    let remedy = "register further schemas in import mode, with ids that were never used";
-    (max_id == i32::MAX).then(|| Problem::new(summary, NO_REGISTRATIONS, remedy))
+fn ignored_contexts(count: usize) -> Option<Problem> {
+    let problem = Problem::new(
+        format!("the schema registry ignores the versions and settings in schema contexts: {count}"),
+        "only the default context is served, so applications that use another one fail",
+        format!(
+            "keep another registry for them; if there are none, tombstone the keys that `drave consume {SCHEMAS_TOPIC} \
+             --from start --exit -o json` shows with a subject that begins with :."
+        ),
+    );
+    (count > 0).then(|| problem.topic(SCHEMAS_TOPIC).warning())
 }
 
 pub(super) fn topic_problem(broker: &LocalBroker, image: &MetadataImage) -> Option<Problem> {
@@ -178,21 +184,6 @@ fn missing_protection(image: &MetadataImage) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use schema::registry::{ParsedSchemaRecord, RegistryState};
-
-    #[test]
-    fn the_highest_id_is_a_problem_even_if_its_record_was_aborted() {
-        let key = br#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#;
-        for apply in [RegistryState::apply, RegistryState::apply_aborted] {
-            let mut state = RegistryState::default();
-            for (id, expected) in [(i32::MAX - 1, None), (i32::MAX, Some(NO_REGISTRATIONS))] {
-                let value = format!(r#"{{"id":{id},"schema":"\"int\""}}"#);
-                apply(&mut state, ParsedSchemaRecord::new(0, key, Some(value.as_bytes())));
-                let consequence = exhausted_ids(state.totals().max_id).map(|problem| problem.consequence);
-                assert_eq!(consequence.as_deref(), expected);
-            }
-        }
-    }
 
     #[test]
     fn an_unreadable_batch_is_not_blamed_on_stopped_nodes() {

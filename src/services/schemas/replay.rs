@@ -22,9 +22,10 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// After a longer interruption, the log is read from its start, because compaction may have removed tombstones.
 const MAX_INTERRUPTION: Duration = Duration::from_secs(600);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct ReplayedLog {
-    pub state: RegistryState,
+    /// It is copied if it changes during a slow decision.
+    pub state: Arc<RegistryState>,
     pub position: SchemaLogPosition,
     /// The replay has reached a high watermark.
     pub is_loaded: bool,
@@ -165,7 +166,7 @@ impl SchemaRegistry {
     }
 
     async fn apply(&self, chunk: ParsedChunk) {
-        // A writer that waited for the lock during a slow decision would make lookups by id wait too.
+        // A writer that waited for the lock during a decision would make lookups by id wait too.
         let _no_decisions = self.decisions.acquire_many(MAX_DECISIONS as u32).await;
         let mut replayed = self.replayed.clone().write_owned().await;
         seam::run_blocking(move || replayed.apply(chunk)).await;
@@ -200,8 +201,9 @@ impl ReplayedLog {
             *self = ReplayedLog::default();
         }
         for ParsedBatches { records, aborted, .. } in chunk.parts {
-            records.into_iter().for_each(|record| self.state.apply(record));
-            aborted.into_iter().for_each(|record| self.state.apply_aborted(record));
+            let state = Arc::make_mut(&mut self.state);
+            records.into_iter().for_each(|record| state.apply(record));
+            aborted.into_iter().for_each(|record| state.apply_aborted(record));
         }
         self.may_have_aborted |= chunk.may_have_aborted;
         self.position = chunk.end;

@@ -127,7 +127,7 @@ fn backups_mirrors_and_exports_keep_the_ids() {
     for _ in 0..2 {
         imported.run("drave", &["schema", "import", "-"], &export).ok();
     }
-    for (user, next_id) in [(restored, 1004), (standby, 1004), (imported, 4)] {
+    for (user, next_id) in [(restored, 1004), (standby, 1004), (imported, 1004)] {
         assert_eq!(user.drave("schema export").ok(), export);
         assert_eq!(user.register("new", "string"), next_id);
     }

@@ -2,8 +2,8 @@
 
 use super::RegistryCode::InvalidSchema;
 use super::RegistryResult;
+use super::identity::SubmittedSchema;
 use super::read::{unknown_version, version_number};
-use super::register::SubmittedSchema;
 use super::routes::{RegistryCall, reply};
 use super::state::StoredVersion;
 use crate::SchemaSource;
@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 
 impl RegistryCall<'_> {
     pub fn test_compatibility(&self, subject: &str, wanted: Option<&str>) -> RegistryResult<String> {
+        self.begin_slow_work()?;
         let mut live = self.state.live_versions(subject);
         let earlier = match wanted.map(version_number).transpose()? {
             None => live.collect(),
@@ -22,7 +23,12 @@ impl RegistryCall<'_> {
                 live.find(|it| it.number == number).ok_or_else(|| unknown_version(&number.to_string()))?,
             ],
         };
-        let findings = self.incompatibilities(subject, &self.submitted(subject)?, &earlier)?;
+        let schema = self.submitted(subject)?;
+        if let Err(error) = schema.check_new() {
+            let live = Vec::from_iter(self.state.live_versions(subject));
+            self.find_equal(&live, &schema).ok_or(error)?;
+        }
+        let findings = self.incompatibilities(subject, &schema, &earlier)?;
         let mut body = json!({"is_compatible": findings.is_empty()});
         if self.flag("verbose") {
             body["messages"] = findings.into();
@@ -49,6 +55,7 @@ impl RegistryCall<'_> {
         cx.is_lenient = self.setting(subject, "compatibilityPolicy") == "LENIENT";
         let count = if level.ends_with("_TRANSITIVE") { usize::MAX } else { usize::from(level != "NONE") };
         for (number, source) in peers.take(count) {
+            self.begin_slow_work()?;
             let (old, _) = self.parse(source, TextForm::Canonical).map_err(|error| {
                 InvalidSchema.because(format!("Cannot compare with version {number} of '{subject}'. {error}"))
             })?;

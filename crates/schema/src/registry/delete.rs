@@ -4,11 +4,13 @@ use super::RegistryCode::{
     Referenced, SubjectNotSoftDeleted, SubjectSoftDeleted, VersionNotSoftDeleted, VersionSoftDeleted,
 };
 use super::RegistryResult;
+use super::SubjectPermission::AlterConfigs;
 use super::read::unknown_subject;
-use super::records::{CONFIG, DELETE_SUBJECT, MODE, RecordKey, RetiredId};
+use super::records::{CONFIG, DELETE_SUBJECT, MODE, RecordKey, retirement, version_record};
 use super::routes::{RegistryCall, reply};
 use super::state::StoredVersion;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 impl RegistryCall<'_> {
@@ -57,7 +59,8 @@ impl RegistryCall<'_> {
             self.purge(subject, &[version]);
         } else {
             let deleted = StoredVersion { is_deleted: true, ..version };
-            self.records.push(state.version_record(subject, deleted, state.source(version).clone()));
+            let schema = &state.schemas[&version.id];
+            self.records.push(version_record(subject, deleted, schema.guid, schema.source.clone()));
         }
         reply(number)
     }
@@ -83,12 +86,21 @@ impl RegistryCall<'_> {
     }
 
     fn purge(&mut self, subject: &str, versions: &[StoredVersion]) {
-        for &StoredVersion { number, id, .. } in versions {
-            self.records.push(RetiredId { id, guid: self.state.schemas[&id].guid }.record());
+        let numbers = BTreeSet::from_iter(versions.iter().map(|version| version.number));
+        for id in BTreeSet::from_iter(versions.iter().map(|version| version.id)) {
+            let schema = &self.state.schemas[&id];
+            if schema.uses.iter().all(|(name, number)| &**name == subject && numbers.contains(number)) {
+                self.records.push(retirement(id, schema.guid));
+            }
+        }
+        for number in numbers {
             self.records.extend(self.state.tombstones(&RecordKey::of_version(subject, number)));
         }
         if versions.len() == self.state.versions(subject).count() {
-            [DELETE_SUBJECT, CONFIG, MODE].into_iter().for_each(|keytype| self.reset(keytype, Some(subject)));
+            self.reset(DELETE_SUBJECT, Some(subject));
+            if self.authorize(AlterConfigs, Some(subject)).is_ok() {
+                [CONFIG, MODE].into_iter().for_each(|keytype| self.reset(keytype, Some(subject)));
+            }
         }
     }
 }

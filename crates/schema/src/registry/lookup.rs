@@ -19,10 +19,11 @@ pub(super) fn plain_response(
         return None;
     }
     let guid = if with_guid { format!(r#""guid":"{guid}","#) } else { String::new() };
-    let mut body = String::with_capacity(100 + 2 * source.text.len());
+    let text = source.readable_text();
+    let mut body = String::with_capacity(100 + 2 * text.len());
     body.extend(["{", &guid, r#""schemaType":""#, source.kind.name(), r#"","schema":""#]);
     let mut body = body.into_bytes();
-    escape(source.text.as_bytes(), &mut body)?;
+    escape(text.as_bytes(), &mut body)?;
     body.extend_from_slice(br#""}"#);
     String::from_utf8(body).ok()
 }

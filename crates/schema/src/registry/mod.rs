@@ -5,9 +5,14 @@
 //!   committed record of _schemas ──► RegistryState::apply
 //! ```
 
+mod access;
 mod compatibility;
+mod contracts;
 mod delete;
 mod error;
+mod identity;
+mod ids;
+mod import;
 mod lookup;
 mod read;
 mod records;
@@ -16,9 +21,9 @@ mod routes;
 mod settings;
 mod state;
 
+pub use access::topic_of;
 pub use error::{RegistryCode, RegistryError};
 pub use records::{ParsedSchemaRecord, SchemaRecord};
-pub use routes::topic_of;
 pub use state::{RegistryState, RegistryTotals};
 
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,8 @@ use super::RegistryCode::{
     BadRequest, Forbidden, InvalidVersion, UnknownSchema, UnknownSubject, UnknownVersion,
 };
 use super::lookup::plain_response;
-use super::routes::{RegistryCall, reply, unknown_path};
+use super::records::served;
+use super::routes::{RegistryCall, check_context, reply, unknown_path};
 use super::state::StoredVersion;
 use super::{RegistryError, RegistryResult};
 use crate::parsed::TextForm;
@@ -26,6 +27,8 @@ impl<'a> RegistryCall<'a> {
     }
 
     pub fn by_id(&self, id: Option<i32>, rest: &[&str]) -> RegistryResult<String> {
+        // In a context, the same id names another schema.
+        self.parameters("subject").try_for_each(check_context)?;
         let (&id, schema) =
             id.and_then(|id| self.state.schemas.get_key_value(&id)).ok_or_else(unknown_schema)?;
         if !self.may_read_id(id) {
@@ -44,7 +47,7 @@ impl<'a> RegistryCall<'a> {
                 reply(body)
             }
             [] if self.parameters("format").next().is_some() => reply(self.describe_schema(id)?),
-            [] => plain_response(schema, self.request.accepts_new_fields)
+            [] => plain_response(schema, self.accepts_new_fields())
                 .map_or_else(|| reply(self.describe_schema(id)?), Ok),
             ["schema"] => Ok(self.describe_schema(id)?.schema.unwrap_or_default()),
             ["subjects"] => reply(self.page(BTreeSet::from_iter(uses.map(|(subject, _)| subject)))),
@@ -153,21 +156,21 @@ impl<'a> RegistryCall<'a> {
             subject: Some(subject.into()),
             version: Some(version.number),
             id: Some(version.id),
-            deleted: (version.is_deleted && self.request.accepts_new_fields).then_some(true),
+            deleted: (version.is_deleted && self.accepts_new_fields()).then_some(true),
             ..self.describe_schema(version.id)?
         })
     }
 
     fn describe_schema(&self, id: i32) -> RegistryResult<SubjectVersion> {
         let stored = &self.state.schemas[&id];
-        let mut described = SubjectVersion::from(stored.source.clone());
+        let mut described = SubjectVersion::from(served(&stored.source));
         if stored.source.kind == SchemaType::Protobuf
             && self.parameters("format").any(|it| it == "serialized")
         {
             described.schema = self.parse(&stored.source, TextForm::Canonical)?.0.serialized();
         }
         described.schema_type = Some(stored.source.kind.name().into());
-        Ok(SubjectVersion { guid: self.request.accepts_new_fields.then_some(stored.guid), ..described })
+        Ok(SubjectVersion { guid: self.accepts_new_fields().then_some(stored.guid), ..described })
     }
 }
 

@@ -1,7 +1,11 @@
 //! The records of `_schemas`, as Confluent's registry writes them.
 
+use super::state::StoredVersion;
 use crate::{SchemaSource, SubjectVersion};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use uuid::Uuid;
 
 pub(super) const SCHEMA: &str = "SCHEMA";
@@ -12,6 +16,7 @@ pub(super) const MODE: &str = "MODE";
 /// Other registries skip these records, whereas an unknown key type would stop them.
 pub(super) const NOOP: &str = "NOOP";
 pub(super) const RETIRED_PREFIX: &str = "drave.retired.id.";
+pub(super) const HIGHEST_IMPORTED: &str = "drave.imported.id";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaRecord {
@@ -37,6 +42,28 @@ pub(super) struct RecordKey {
 pub(super) struct RetiredId {
     pub id: i32,
     pub guid: Uuid,
+    /// No other schema was served under this id when the record was written. Release 0.4.0 did not ensure that.
+    #[serde(default)]
+    pub exclusive: bool,
+}
+
+/// The highest id that an import has brought. Its source may have assigned the next ones since.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ImportedId {
+    pub id: i32,
+}
+
+pub(super) struct RecordedSchema {
+    pub guid: Uuid,
+    /// The hash of the schema as it is served, if that differs from the GUID. Some clients compute it themselves.
+    pub alias: Option<Uuid>,
+    pub source: SchemaSource,
+}
+
+/// Confluent's registry encrypts sensitive metadata, and keeps the hash of the plain schema beside it.
+#[derive(Deserialize)]
+struct PlainHash {
+    md5: String,
 }
 
 /// Parsing and hashing take most of a replay. They need no state, so several threads can share that work.
@@ -56,7 +83,7 @@ pub(super) enum RecordValue {
     Version {
         id: i32,
         is_deleted: bool,
-        schema: Option<(Uuid, SchemaSource)>,
+        schema: Option<RecordedSchema>,
     },
     Other(Vec<u8>),
     Invalid,
@@ -68,7 +95,8 @@ impl ParsedSchemaRecord {
         let is_plain = plain.is_some();
         let key = plain.or_else(|| serde_json::from_slice(key_bytes).ok());
         let value = match (key.as_ref().filter(|key| key.seq.is_none_or(|seq| seq == offset)), value) {
-            (_, None) => RecordValue::Tombstone,
+            // Karapace deletes with an empty value.
+            (_, None | Some([])) => RecordValue::Tombstone,
             (None, _) => RecordValue::Invalid,
             (Some(key), Some(value)) if key.keytype == SCHEMA => {
                 parse_version(value).unwrap_or(RecordValue::Invalid)
@@ -84,8 +112,46 @@ impl ParsedSchemaRecord {
 fn parse_version(value: &[u8]) -> Option<RecordValue> {
     let record: SubjectVersion = serde_json::from_slice(value).ok()?;
     let (id, guid, is_deleted) = (record.id?, record.guid, record.deleted == Some(true));
-    let schema = record.into_source().ok().map(|source| (guid.unwrap_or_else(|| source.guid()), source));
+    let schema = record.into_source().ok().map(|source| {
+        let is_sensitive = source.metadata.as_ref().is_some_and(|it| it["sensitive"].get(0).is_some());
+        let guid =
+            guid.or_else(|| plain_hash(is_sensitive.then_some(value)?)).unwrap_or_else(|| source.guid());
+        let is_altered = is_sensitive || matches!(source.readable_text(), Cow::Owned(_));
+        let alias = is_altered.then(|| served(&source).guid()).filter(|hash| *hash != guid);
+        RecordedSchema { guid, alias, source }
+    });
     Some(RecordValue::Version { id, is_deleted, schema })
+}
+
+fn plain_hash(value: &[u8]) -> Option<Uuid> {
+    let PlainHash { md5 } = serde_json::from_slice(value).ok()?;
+    Uuid::from_slice(&BASE64_STANDARD.decode(md5).ok()?).ok()
+}
+
+/// A stored schema as clients receive it.
+pub(super) fn served(source: &SchemaSource) -> SchemaSource {
+    SchemaSource { text: source.readable_text().into_owned(), ..source.clone() }
+}
+
+/// Whether the subject is qualified with a schema context other than the default one.
+pub(super) fn is_in_context(subject: &str) -> bool {
+    subject.starts_with(":.") && !subject.starts_with(":.:")
+}
+
+pub(super) fn version_record(
+    subject: &str,
+    version: StoredVersion,
+    guid: Uuid,
+    source: SchemaSource,
+) -> SchemaRecord {
+    RecordKey::of_version(subject, version.number).with(&SubjectVersion {
+        subject: Some(subject.into()),
+        version: Some(version.number),
+        id: Some(version.id),
+        guid: Some(guid),
+        deleted: Some(version.is_deleted),
+        ..source.into()
+    })
 }
 
 impl RecordKey {
@@ -126,10 +192,13 @@ impl RecordKey {
     }
 }
 
-impl RetiredId {
-    pub fn record(&self) -> SchemaRecord {
-        RecordKey::new(NOOP, Some(&format!("{RETIRED_PREFIX}{}", self.id))).with(self)
-    }
+/// The id must not be in use once the records of the same change are applied.
+pub(super) fn retirement(id: i32, guid: Uuid) -> SchemaRecord {
+    RecordKey::new(NOOP, Some(&format!("{RETIRED_PREFIX}{id}"))).with(&RetiredId {
+        id,
+        guid,
+        exclusive: true,
+    })
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Finds the handler of a request, and checks the user's permission.
 
-use super::RegistryCode::{BadRequest, Forbidden, InvalidSubject, NotPermitted, UnknownPath, WrongMethod};
+use super::RegistryCode::{BadRequest, InvalidSubject, NotPermitted, Timeout, UnknownPath, WrongMethod};
 use super::SubjectPermission::{self, AlterConfigs, Read, Write};
-use super::records::RetiredId;
+use super::records::{is_in_context, retirement};
 use super::{
     RegistryContext, RegistryRequest, RegistryResponse, RegistryResult, RegistryState, SchemaRecord,
 };
@@ -18,6 +18,14 @@ const MAX_SUBJECT_BYTES: usize = 1000;
 /// Retirements that one write makes up for, the highest ids first.
 const MAX_LATE_RETIREMENTS: usize = 100;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    Any,
+    Quick,
+    /// A quick call has met slow work, so its outcome is void.
+    Abandoned,
+}
+
 /// One request. Its handler returns the body of the response.
 pub(super) struct RegistryCall<'a> {
     pub state: &'a RegistryState,
@@ -25,6 +33,7 @@ pub(super) struct RegistryCall<'a> {
     pub request: &'a RegistryRequest,
     pub records: Vec<SchemaRecord>,
     pub parsed_bytes: Cell<usize>,
+    pace: Cell<Pace>,
     query: Vec<(Cow<'a, str>, Cow<'a, str>)>,
 }
 
@@ -34,6 +43,25 @@ impl RegistryState {
         request: &RegistryRequest,
         context: &RegistryContext<'_>,
     ) -> (RegistryResponse, Vec<SchemaRecord>) {
+        self.respond_at(Pace::Any, request, context).0
+    }
+
+    /// `None` if the request needs a compatibility check, or much parsing.
+    pub fn respond_quickly(
+        &self,
+        request: &RegistryRequest,
+        context: &RegistryContext<'_>,
+    ) -> Option<(RegistryResponse, Vec<SchemaRecord>)> {
+        let (outcome, pace) = self.respond_at(Pace::Quick, request, context);
+        (pace != Pace::Abandoned).then_some(outcome)
+    }
+
+    fn respond_at(
+        &self,
+        pace: Pace,
+        request: &RegistryRequest,
+        context: &RegistryContext<'_>,
+    ) -> ((RegistryResponse, Vec<SchemaRecord>), Pace) {
         let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
         let query = url::form_urlencoded::parse(query.as_bytes()).collect();
         let segments = Vec::from_iter(
@@ -45,20 +73,22 @@ impl RegistryState {
             request,
             records: vec![],
             parsed_bytes: Cell::new(0),
+            pace: Cell::new(pace),
             query,
         };
-        match call.route(&Vec::from_iter(segments.iter().map(|segment| &**segment))) {
+        let outcome = match call.route(&Vec::from_iter(segments.iter().map(|segment| &**segment))) {
             Ok(body) => {
                 let late = self.unrecorded.iter().rev().take(if call.records.is_empty() {
                     0
                 } else {
                     MAX_LATE_RETIREMENTS
                 });
-                call.records.extend(late.map(|&id| RetiredId { id, guid: self.retired[&id] }.record()));
+                call.records.extend(late.map(|&id| retirement(id, self.retired[&id])));
                 (RegistryResponse { status: 200, body }, call.records)
             }
             Err(error) => (error.into(), vec![]),
-        }
+        };
+        (outcome, call.pace.get())
     }
 }
 
@@ -68,11 +98,12 @@ impl<'a> RegistryCall<'a> {
             ("GET", ["schemas", "ids", id, rest @ ..]) => self.by_id(id.parse().ok(), rest),
             ("GET", ["schemas", "guids", guid]) => self.by_guid(guid),
             ("GET", ["schemas", "types"]) => reply(SchemaType::ALL.map(SchemaType::name)),
+            ("GET", ["schemas", "retired"]) => self.list_retired(),
             ("GET", ["schemas"]) => self.list_schemas(),
             ("GET", ["subjects"]) => self.list_subjects(),
             ("GET", ["subjects", name, "versions"]) => self.list_versions(self.subject(name, Read)?),
             ("GET", ["subjects", name, "versions", version, rest @ ..]) => {
-                self.by_version(self.subject(name, Read)?, version, rest)
+                self.by_version(self.subject_of_version(name, version, rest)?, version, rest)
             }
             ("GET", ["subjects", name, "metadata"]) => self.by_metadata(self.subject(name, Read)?),
             ("POST", ["subjects", name]) => self.look_up(self.subject(name, Read)?),
@@ -129,24 +160,29 @@ impl<'a> RegistryCall<'a> {
         self.authorize(permission, Some(subject)).map(|()| subject)
     }
 
-    fn permits(&self, permission: SubjectPermission, topic: Option<&str>) -> bool {
-        self.context.permits.is_none_or(|permits| permits(permission, topic))
+    /// Clients fetch the references of a schema by subject and version.
+    fn subject_of_version(&self, name: &'a str, version: &str, rest: &[&str]) -> RegistryResult<&'a str> {
+        let subject = self.state.unaliased(checked_subject(name)?);
+        match (version.parse(), rest) {
+            (Ok(number), [] | ["schema"]) => self.authorize_version(subject, number),
+            _ => self.authorize(Read, Some(subject)),
+        }
+        .map(|()| subject)
     }
 
-    /// Serializers look up schemas, so producers may read too.
-    pub fn may_read(&self, subject: &str) -> bool {
-        [Read, Write].into_iter().any(|permission| self.permits(permission, Some(topic_of(subject))))
-    }
-
-    pub fn authorize(&self, permission: SubjectPermission, subject: Option<&str>) -> RegistryResult<()> {
-        let topic = subject.map(topic_of);
-        if self.permits(permission, topic)
-            || permission == Read && subject.is_some_and(|it| self.may_read(it))
-        {
+    /// Fails in a quick call.
+    pub fn begin_slow_work(&self) -> RegistryResult<()> {
+        if self.pace.get() == Pace::Any {
             return Ok(());
         }
-        let resource = topic.map_or("the cluster".into(), |topic| format!("topic {topic}"));
-        Err(Forbidden.because(format!("This request requires the {permission:?} permission on {resource}")))
+        self.pace.set(Pace::Abandoned);
+        Err(Timeout.because("The request takes too long"))
+    }
+
+    /// Java clients have tolerated unknown fields since 6.2, and sent `normalize` since 7.0.1. Those of 8.0.0 need the
+    /// new fields, but do not send the header yet.
+    pub fn accepts_new_fields(&self) -> bool {
+        self.request.accepts_new_fields || self.parameters("normalize").next().is_some()
     }
 
     pub fn parameters(&self, name: &'static str) -> impl Iterator<Item = &str> {
@@ -176,11 +212,10 @@ impl<'a> RegistryCall<'a> {
 
 pub(super) fn checked_subject(name: &str) -> RegistryResult<&str> {
     let name = name.strip_prefix(":.:").unwrap_or(name);
+    check_context(name)?;
     let is_odd = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
-    if name.starts_with(":.") {
-        Err(InvalidSubject
-            .because("Schema contexts are not supported: use a subject that does not begin with :."))
-    } else if name.len() > MAX_SUBJECT_BYTES
+    if name.len() > MAX_SUBJECT_BYTES
+        || name.starts_with(":.:")
         || name.contains(is_odd)
         || ["", "__GLOBAL", "__EMPTY"].contains(&name)
     {
@@ -191,9 +226,12 @@ pub(super) fn checked_subject(name: &str) -> RegistryResult<&str> {
     }
 }
 
-/// The topic whose ACLs apply.
-pub fn topic_of(subject: &str) -> &str {
-    subject.strip_suffix("-value").or(subject.strip_suffix("-key")).unwrap_or(subject)
+pub(super) fn check_context(subject: &str) -> RegistryResult<()> {
+    if is_in_context(subject) {
+        return Err(InvalidSubject
+            .because("Schema contexts are not supported: use a subject that does not begin with :."));
+    }
+    Ok(())
 }
 
 pub(super) fn reply(body: impl Serialize) -> RegistryResult<String> {

@@ -3,13 +3,13 @@
 use super::RegistryCode::{
     self, BadRequest, InvalidCompatibility, InvalidMode, NoConfig, NoMode, NotPermitted,
 };
+use super::contracts::{check_metadata, check_rule_set};
 use super::read::unknown_subject;
 use super::records::{CONFIG, MODE, RecordKey};
 use super::routes::{RegistryCall, checked_subject, reply};
 use super::state::SubjectSettings;
 use super::{RegistryResult, SubjectPermission};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 
 pub(super) const IMPORT: &str = "IMPORT";
 /// As the global mode, it also applies to subjects with a mode of their own.
@@ -67,16 +67,23 @@ impl<'a> RegistryCall<'a> {
 
     pub fn set_config(&mut self, subject: Option<&str>) -> RegistryResult<String> {
         let mut config = self.state.settings(CONFIG, subject).cloned().unwrap_or_default();
-        let mut accepted = SubjectSettings::new();
+        let (mut accepted, mut unknown) = (SubjectSettings::new(), None);
         for (name, value) in self.body::<SubjectSettings>()?.into_iter().filter(|(_, value)| !value.is_null())
         {
             if let Some(value) = checked_setting(&name, value)? {
                 config
                     .insert(if name == "compatibility" { LEVEL.into() } else { name.clone() }, value.clone());
                 accepted.insert(name, value);
+            } else {
+                unknown = Some(name);
             }
         }
         if accepted.is_empty() {
+            if let Some(name) = unknown {
+                return Err(InvalidCompatibility.because(format!(
+                    "Unknown setting '{name:.100}': nothing was changed. The level is set with 'compatibility'"
+                )));
+            }
             return reply(json!({"compatibility": self.level(subject.unwrap_or_default())}));
         }
         self.check_writable(subject)?;
@@ -150,7 +157,8 @@ fn checked_setting(name: &str, value: Value) -> RegistryResult<Option<Value>> {
         "alias" => value.as_str().is_some_and(|alias| alias.is_empty() || checked_subject(alias).is_ok()),
         "compatibilityGroup" => value.is_string(),
         "normalize" | "validateFields" => value.is_boolean(),
-        "defaultMetadata" | "overrideMetadata" | "defaultRuleSet" | "overrideRuleSet" => value.is_object(),
+        "defaultMetadata" | "overrideMetadata" => return check_metadata(&value).map(|()| Some(value)),
+        "defaultRuleSet" | "overrideRuleSet" => return check_rule_set(&value).map(|()| Some(value)),
         _ => return Ok(None),
     };
     if is_valid { Ok(Some(value)) } else { Err(BadRequest.because(format!("Invalid value for {name}"))) }
@@ -161,31 +169,4 @@ fn one_of(names: &[&str], value: &Value, code: RegistryCode) -> RegistryResult<V
     found
         .map(|name| json!(name))
         .ok_or_else(|| code.because(format!("Invalid value {value}: expected one of {}", names.join(", "))))
-}
-
-/// Merges metadata or rule sets. Later layers take precedence, and empty parts are dropped.
-pub(super) fn merged(layers: [&Value; 3]) -> Option<Box<Value>> {
-    Some(layers.into_iter().fold(Value::Null, merge)).filter(|value| !value.is_null()).map(Box::new)
-}
-
-fn merge(base: Value, layer: &Value) -> Value {
-    match layer {
-        Value::Object(members) => {
-            let mut all = if let Value::Object(base) = base { base } else { SubjectSettings::new() };
-            for (name, member) in members {
-                let value = merge(all.remove(name).unwrap_or_default(), member);
-                all.extend((!value.is_null()).then(|| (name.clone(), value)));
-            }
-            if all.is_empty() { Value::Null } else { all.into() }
-        }
-        Value::Array(items) if !items.is_empty() => {
-            let identity = |item: &Value| item.get("name").unwrap_or(item).to_string();
-            let replaced = BTreeSet::from_iter(items.iter().map(identity));
-            let kept =
-                base.as_array().into_iter().flatten().filter(|item| !replaced.contains(&identity(item)));
-            kept.chain(items).cloned().collect()
-        }
-        Value::Array(_) | Value::Null => base,
-        scalar => scalar.clone(),
-    }
 }

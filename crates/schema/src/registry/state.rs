@@ -1,7 +1,7 @@
 //! The replay of `_schemas`. It keeps each text once, parses none, and never fails: a bad record is only noted.
 
 use super::records::*;
-use crate::{SchemaSource, SubjectVersion};
+use crate::SchemaSource;
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,26 +11,36 @@ use uuid::Uuid;
 
 pub(super) type SubjectSettings = Map<String, Value>;
 
-#[derive(Default)]
+/// A clone shares the texts of the schemas.
+#[derive(Clone, Default)]
 pub struct RegistryState {
-    pub(super) schemas: IndexMap<i32, Box<StoredSchema>>,
+    pub(super) schemas: IndexMap<i32, Arc<StoredSchema>>,
     /// An import can give one schema several ids. Integers compare faster than the bytes of a GUID.
     guids: BTreeSet<((u64, u64), i32)>,
+    /// The second GUID of an id, by which it is found too.
+    aliases: BTreeMap<i32, Uuid>,
     pub(super) subjects: BTreeMap<Arc<str>, BTreeMap<i32, StoredVersion>>,
     /// The values of the CONFIG, MODE and DELETE_SUBJECT records.
     settings: BTreeMap<RecordKey, SubjectSettings>,
+    /// The last schema of each id that has been out of use. An import may have put the id back into use.
     pub(super) retired: BTreeMap<i32, Uuid>,
-    /// Another registry has deleted them, so they have no record of their retirement yet.
+    /// Another registry has deleted them, so they have no record of their retirement yet. None of them is in use.
     pub(super) unrecorded: BTreeSet<i32>,
     /// The ids that only aborted records have, and that have no record of their retirement yet.
     pub(super) aborted: BTreeMap<i32, Uuid>,
+    /// The ids in records that were skipped or belong to a context.
+    pub(super) left_out_ids: BTreeSet<i32>,
     pub(super) max_id: i32,
+    pub(super) highest_imported_id: Option<i32>,
     /// Compaction compares bytes, so a tombstone must repeat each form in which another registry wrote the key.
     foreign_keys: BTreeMap<RecordKey, BTreeSet<Vec<u8>>>,
     /// The offsets of records that are unreadable or reuse an id, by key.
     skipped: BTreeMap<Vec<u8>, i64>,
+    /// The versions and settings in Confluent's schema contexts. Each context has ids of its own.
+    in_contexts: BTreeSet<RecordKey>,
 }
 
+#[derive(Clone)]
 pub(super) struct StoredSchema {
     pub source: SchemaSource,
     pub guid: Uuid,
@@ -53,8 +63,8 @@ pub struct RegistryTotals {
     pub first_skipped_offset: Option<i64>,
     /// The global mode refuses ordinary registrations.
     pub is_closed: bool,
-    /// The highest id that was ever used. New schemas take the next one.
-    pub max_id: i32,
+    /// The versions and settings in schema contexts, which are not served.
+    pub in_contexts: usize,
 }
 
 impl RegistryState {
@@ -78,7 +88,7 @@ impl RegistryState {
     /// A record of an aborted transaction only uses up its id. Registries that read uncommitted records, such as that
     /// of release 0.4.0, may have given the id to producers.
     pub fn apply_aborted(&mut self, record: ParsedSchemaRecord) {
-        if let RecordValue::Version { id, schema: Some((guid, _)), .. } = record.value
+        if let RecordValue::Version { id, schema: Some(RecordedSchema { guid, .. }), .. } = record.value
             && !self.schemas.contains_key(&id)
             && !self.retired.contains_key(&id)
         {
@@ -89,18 +99,24 @@ impl RegistryState {
 
     /// The records that keep such ids in use after compaction has removed the aborted records, the highest id first.
     pub fn aborted_retirements(&self) -> impl Iterator<Item = SchemaRecord> {
-        self.aborted.iter().rev().map(|(&id, &guid)| RetiredId { id, guid }.record())
+        self.aborted.iter().rev().map(|(&id, &guid)| retirement(id, guid))
     }
 
     fn try_apply(&mut self, key: RecordKey, value: RecordValue) -> Option<()> {
         use RecordValue::{Invalid, Other, Tombstone, Version};
+        if key.subject.as_deref().is_some_and(is_in_context) {
+            self.leave_out(key, &value);
+            return Some(());
+        }
         match (&*key.keytype, key.subject.as_deref(), value) {
             (_, _, Invalid) => return None,
             (_, subject, Version { id, is_deleted, schema }) => {
                 self.max_id = self.max_id.max(id);
-                self.add_version(subject?, StoredVersion { number: key.version?, id, is_deleted }, schema?)?;
-                // Its retirement would remove the committed schema.
-                self.aborted.remove(&id);
+                let added = subject.zip(key.version).zip(schema).and_then(|((subject, number), schema)| {
+                    self.add_version(subject, StoredVersion { number, id, is_deleted }, schema)
+                });
+                self.left_out_ids.extend(added.is_none().then_some(id));
+                added?
             }
             (SCHEMA, subject, Tombstone) => self.remove_version(subject?, key.version?),
             (CONFIG | MODE | DELETE_SUBJECT, _, Other(value)) => {
@@ -109,20 +125,39 @@ impl RegistryState {
             (CONFIG | MODE | DELETE_SUBJECT, _, Tombstone) => _ = self.settings.remove(&key),
             (CLEAR_SUBJECT, subject, Other(_)) => self.clear_deleted(subject),
             (NOOP, Some(subject), Other(value)) if subject.starts_with(RETIRED_PREFIX) => {
-                let RetiredId { id, guid } = serde_json::from_slice(&value).ok()?;
-                self.retired.insert(id, guid);
-                // Compaction has removed the id's own schema, and left a record that conflicted with it.
-                let other = self.schemas.get(&id).filter(|schema| schema.guid != guid);
-                for (subject, number) in other.map_or(vec![], |schema| schema.uses.clone()) {
-                    self.remove_version(&subject, number);
-                }
-                self.unrecorded.remove(&id);
-                self.aborted.remove(&id);
-                self.max_id = self.max_id.max(id);
+                self.retire(serde_json::from_slice(&value).ok()?)
+            }
+            (NOOP, Some(HIGHEST_IMPORTED), Other(value)) => {
+                self.highest_imported_id = Some(serde_json::from_slice::<ImportedId>(&value).ok()?.id)
             }
             _ => {}
         }
         Some(())
+    }
+
+    fn leave_out(&mut self, key: RecordKey, value: &RecordValue) {
+        // Release 0.4.0 serves these ids, so they must not be assigned.
+        if let RecordValue::Version { id, .. } = *value {
+            self.max_id = self.max_id.max(id);
+            self.left_out_ids.insert(id);
+        }
+        if matches!(value, RecordValue::Tombstone) {
+            self.in_contexts.remove(&key);
+        } else if [SCHEMA, CONFIG, MODE].contains(&&*key.keytype) {
+            self.in_contexts.insert(key);
+        }
+    }
+
+    fn retire(&mut self, RetiredId { id, guid, exclusive }: RetiredId) {
+        // Compaction has removed the id's own schema, and left a record that was skipped because it conflicted with it.
+        let other = self.schemas.get(&id).filter(|schema| exclusive && schema.guid != guid);
+        for (subject, number) in other.map_or(vec![], |schema| schema.uses.clone()) {
+            self.remove_version(&subject, number);
+        }
+        self.retired.insert(id, guid);
+        self.unrecorded.remove(&id);
+        self.aborted.remove(&id);
+        self.max_id = self.max_id.max(id);
     }
 
     fn set(&mut self, key: RecordKey, mut values: SubjectSettings) -> Option<()> {
@@ -142,7 +177,7 @@ impl RegistryState {
         &mut self,
         subject: &str,
         version: StoredVersion,
-        (guid, source): (Uuid, SchemaSource),
+        RecordedSchema { guid, alias, source }: RecordedSchema,
     ) -> Option<()> {
         let StoredVersion { number, id, .. } = version;
         if self.schemas.get(&id).is_some_and(|known| known.source.text != source.text) {
@@ -155,10 +190,17 @@ impl RegistryState {
             if let Some(replaced) = replaced {
                 self.remove_use(replaced, subject, number);
             }
-            let new = || Box::new(StoredSchema { guid, source, uses: Vec::with_capacity(1) });
-            let schema = self.schemas.entry(id).or_insert_with(new);
-            schema.uses.push((name, number));
-            self.guids.insert((schema.guid.as_u64_pair(), id));
+            let schema = self.schemas.entry(id).or_insert_with(|| {
+                self.guids.extend(alias.into_iter().chain([guid]).map(|guid| (guid.as_u64_pair(), id)));
+                self.aliases.extend(alias.map(|alias| (id, alias)));
+                Arc::new(StoredSchema { guid, source, uses: Vec::with_capacity(1) })
+            });
+            Arc::make_mut(schema).uses.push((name, number));
+        }
+        // An id that is in use must not be retired.
+        self.aborted.remove(&id);
+        if self.unrecorded.remove(&id) {
+            self.retired.remove(&id);
         }
         Some(())
     }
@@ -174,14 +216,17 @@ impl RegistryState {
 
     /// Retires the id with its last use.
     fn remove_use(&mut self, id: i32, subject: &str, number: i32) {
-        let Some(StoredSchema { guid, uses, .. }) = self.schemas.get_mut(&id).map(Box::as_mut) else {
+        let Some(StoredSchema { guid, uses, .. }) = self.schemas.get_mut(&id).map(Arc::make_mut) else {
             return;
         };
         uses.retain(|(name, version)| (&**name, *version) != (subject, number));
         if uses.is_empty() {
-            self.unrecorded.extend((!self.retired.contains_key(&id)).then_some(id));
-            self.retired.entry(id).or_insert(*guid);
-            self.guids.remove(&(guid.as_u64_pair(), id));
+            if self.retired.insert(id, *guid) != Some(*guid) {
+                self.unrecorded.insert(id);
+            }
+            for guid in self.aliases.remove(&id).into_iter().chain([*guid]) {
+                self.guids.remove(&(guid.as_u64_pair(), id));
+            }
             self.schemas.swap_remove(&id);
         }
     }
@@ -202,7 +247,7 @@ impl RegistryState {
             schemas: self.schemas.len(),
             skipped: self.skipped.len(),
             first_skipped_offset: self.skipped.values().min().copied(),
-            max_id: self.max_id,
+            in_contexts: self.in_contexts.len(),
             is_closed: self
                 .settings(MODE, None)
                 .and_then(|it| it.get("mode"))
@@ -217,8 +262,9 @@ impl RegistryState {
 
     /// The ids and GUIDs of the versions that are not deleted.
     pub fn ids_of<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = (i32, Uuid)> {
-        self.live_versions(self.unaliased(subject))
-            .map(|version| (version.id, self.schemas[&version.id].guid))
+        self.live_versions(self.unaliased(subject)).flat_map(|StoredVersion { id, .. }| {
+            [&self.schemas[&id].guid].into_iter().chain(self.aliases.get(&id)).map(move |guid| (id, *guid))
+        })
     }
 
     pub(super) fn unaliased<'a>(&'a self, subject: &'a str) -> &'a str {
@@ -280,21 +326,5 @@ impl RegistryState {
     pub(super) fn tombstones(&self, key: &RecordKey) -> Vec<SchemaRecord> {
         let forms = self.foreign_keys.get(key).into_iter().flatten().cloned().chain([key.encode()]);
         forms.map(|key| SchemaRecord { key, value: None }).collect()
-    }
-
-    pub(super) fn version_record(
-        &self,
-        subject: &str,
-        version: StoredVersion,
-        source: SchemaSource,
-    ) -> SchemaRecord {
-        RecordKey::of_version(subject, version.number).with(&SubjectVersion {
-            subject: Some(subject.into()),
-            version: Some(version.number),
-            id: Some(version.id),
-            guid: Some(self.schemas.get(&version.id).map_or_else(|| source.guid(), |known| known.guid)),
-            deleted: Some(version.is_deleted),
-            ..source.into()
-        })
     }
 }

@@ -1,11 +1,14 @@
 //! Each line of a story is `METHOD target [body] => part of the response`. `int` stands for `{"schema":"\"int\""}`.
 
+mod changes;
+mod takeover;
+
 use crate::registry::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
@@ -49,6 +52,11 @@ impl Registry {
             record.value.as_deref(),
         ));
         self.log.push(record);
+    }
+
+    /// Appends a record of another registry.
+    fn write(&mut self, key: Value, value: Option<&str>) {
+        self.append(SchemaRecord { key: key.to_string().into(), value: value.map(Into::into) });
     }
 
     /// Also removes the tombstones.
@@ -154,7 +162,7 @@ fn the_log_of_another_registry_is_taken_over() {
 
 #[test]
 fn a_descriptor_is_returned_as_it_was_registered() {
-    let descriptor = super::parse(crate::SchemaType::Protobuf, "message M {}").serialized().unwrap();
+    let descriptor = crate::tests::parse(crate::SchemaType::Protobuf, "message M {}").serialized().unwrap();
     let body = json!({"schemaType": "PROTOBUF", "schema": descriptor}).to_string();
     let request = RegistryRequest::new("POST", "/subjects/s/versions".into(), body);
     let context = RegistryContext { cluster_id: "", copy: None, permits: None };

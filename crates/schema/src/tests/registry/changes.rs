@@ -1,0 +1,172 @@
+//! A request that succeeds has had its effect, and has used no more than its user's permissions.
+
+use super::*;
+
+const WITH_REFERENCES: &str = r#"POST /subjects/city/versions {"schema":"{\"type\":\"fixed\",\"name\":\"City\",\"size\":1}"} => 1
+    POST /subjects/cities/versions {"schema":"{\"type\":\"record\",\"name\":\"Address\",\"fields\":[{\"name\":\"c\",\"type\":\"City\"}]}","references":[{"name":"City","subject":"city","version":1}]} => 2
+    POST /subjects/t-value/versions {"schema":"[\"Address\"]","references":[{"name":"Address","subject":"cities","version":1}]} => 3"#;
+
+#[test]
+fn a_client_that_sends_normalize_learns_the_guid_and_the_rules() {
+    Registry::default().play(
+        r#"POST /subjects/a/versions {"schema":"\"int\"","ruleSet":{"domainRules":[{"name":"positive"}]}} => {"id":1}
+        POST /subjects/a/versions?normalize=false int => positive
+        POST /subjects/a/versions?normalize=false int => "guid":
+        POST /subjects/a?normalize=false int => "guid":"#,
+    );
+}
+
+#[test]
+fn a_schema_with_its_references_written_out_is_the_registered_version() {
+    let mut registry = Registry::default();
+    registry.play(WITH_REFERENCES);
+    for (size, path, expected) in [(1, "", r#""id":2"#), (1, "/versions", r#"{"id":2}"#), (2, "", "40403")] {
+        let city = json!({"type": "fixed", "name": "City", "size": size});
+        let address = json!({"type": "record", "name": "Address", "fields": [{"name": "c", "type": city}]});
+        registry.play(&format!(
+            "POST /subjects/cities{path} {} => {expected}",
+            json!({"schema": address.to_string()})
+        ));
+    }
+}
+
+#[test]
+fn the_permission_to_read_a_schema_covers_its_references() {
+    let mut registry = Registry::default();
+    registry.play(WITH_REFERENCES);
+    registry
+        .play("PUT /config/city {\"compatibility\":\"NONE\"} => NONE\nPOST /subjects/city/versions int => 4");
+    registry.permission = Some((SubjectPermission::Read, "t"));
+    registry.play(
+        r#"GET /subjects/cities/versions/1?deleted=true => Address
+        GET /subjects/city/versions/1/schema => fixed
+        POST /subjects/t-value {"schema":"[\"Address\"]","references":[{"name":"Address","subject":"cities","version":1}]} => "id":3
+        GET /subjects/city/versions/2 => 40301
+        GET /subjects/city/versions/latest => 40301
+        GET /subjects/city/versions/1/referencedby => 40301
+        GET /schemas/retired => 40301"#,
+    );
+}
+
+#[test]
+fn only_a_new_schema_is_checked_strictly() {
+    let schema =
+        json!({"type": "record", "name": "R", "fields": [{"name": "a-b", "type": "int"}]}).to_string();
+    let (new, imported) = (json!({"schema": schema}), json!({"schema": schema, "id": 7}));
+    Registry::default().play(&format!(
+        r#"POST /subjects/a/versions {new} => 42201
+        POST /compatibility/subjects/a/versions {new} => 42201
+        PUT /mode {{"mode":"IMPORT"}} => IMPORT
+        POST /subjects/a/versions {imported} => {{"id":7}}
+        PUT /mode {{"mode":"READWRITE"}} => READWRITE
+        POST /subjects/a {new} => "id":7
+        POST /subjects/a/versions {new} => {{"id":7}}
+        POST /compatibility/subjects/a/versions {new} => true
+        POST /subjects/a/versions {{"schema":"{{\"type\":\"record\",\"name\":\"R\",\"fields\":[]}}"}} => {{"id":1008}}"#
+    ));
+}
+
+#[test]
+fn metadata_and_rules_that_clients_cannot_read_are_refused() {
+    Registry::default().play(
+        r#"POST /subjects/a/versions {"schema":"\"int\"","metadata":{"properties":{"owner":{}}}} => metadata.properties
+        POST /subjects/a/versions {"schema":"\"int\"","metadata":{"tags":{"f":"PII"}}} => metadata.tags
+        POST /subjects/a/versions {"schema":"\"int\"","ruleSet":{"domainRules":[{"kind":"x"}]}} => kind of a rule
+        PUT /config {"defaultMetadata":{"sensitive":"key"}} => metadata.sensitive
+        PUT /config {"overrideRuleSet":{"domainRules":{}}} => domainRules
+        POST /subjects/a/versions {"schema":"\"int\"","metadata":{"properties":{"n":1},"future":[]}} => {"id":1}"#,
+    );
+}
+
+#[test]
+fn a_change_is_made_or_refused() {
+    Registry::default().play(
+        r#"POST /subjects/a/versions {"metadata":{"properties":{"owner":"al"}}} => 42201
+        POST /subjects/a/versions {"schema":"\"int\"","schemaTagsToAdd":[{"tags":["PII"]}]} => 42201
+        POST /subjects/a/versions?future=1 {"schema":"\"int\"","schemaTagsToAdd":[],"propagateSchemaTags":true,"future":1} => {"id":1}
+        PUT /config/a {"compatibilty":"NONE"} => Unknown setting 'compatibilty'
+        PUT /config/a {"compatibility":"NONE","future":1} => {"compatibility":"NONE"}
+        POST /subjects/a/versions long => {"id":2}
+        POST /subjects/a/versions {"schema":"\"int\"","version":-1} => {"id":1}
+        POST /subjects/a/versions {"schema":"\"int\"","version":-1} => {"id":1}
+        GET /subjects/a/versions => [1,2,3]
+        POST /subjects/a/versions {"metadata":{"properties":{"owner":"al"}}} => {"id":3}
+        GET /schemas/ids/3 => {"owner":"al"}},"schema":"\"int\""
+        PUT /config/a {"overrideRuleSet":{"domainRules":[{"name":"mask"}]}} => mask
+        POST /subjects/a/versions long => {"id":4}
+        POST /subjects/a/versions long => {"id":4}
+        GET /schemas/ids/4 => mask"#,
+    );
+}
+
+#[test]
+fn a_producer_changes_neither_the_highest_id_nor_settings() {
+    let mut registry = Registry::default();
+    registry.play(
+        r#"POST /subjects/t/versions int => {"id":1}
+        PUT /config/t {"compatibility":"FULL"} => FULL
+        PUT /mode?force=true {"mode":"IMPORT"} => IMPORT
+        PUT /mode/t-key {"mode":"IMPORT"} => IMPORT"#,
+    );
+    registry.permission = Some((SubjectPermission::Write, "t"));
+    registry.play(&format!(
+        r#"POST /subjects/t/versions {{"schema":"\"long\"","id":2147483647}} => 40301
+        POST /subjects/t-key/versions {{"schema":"\"long\"","id":5,"guid":"{}"}} => 40301
+        POST /subjects/t-key/versions {{"schema":"\"long\"","id":5}} => {{"id":5}}
+        DELETE /subjects/t => [1]
+        DELETE /subjects/t?permanent=true => [1]
+        GET /config/t => FULL"#,
+        Uuid::max()
+    ));
+}
+
+#[test]
+fn an_import_keeps_a_guid_unless_another_schema_has_it() {
+    let guid = Uuid::max();
+    Registry::default().play(&format!(
+        r#"PUT /mode {{"mode":"IMPORT"}} => IMPORT
+        POST /subjects/a/versions {{"schema":"\"int\"","id":1,"guid":"{guid}"}} => {{"id":1}}
+        POST /subjects/b/versions {{"schema":"\"long\"","id":2,"guid":"{guid}"}} => 42205
+        compact
+        GET /schemas/guids/{guid} => int"#
+    ));
+}
+
+#[test]
+fn after_the_highest_id_come_ids_that_were_never_used() {
+    for (highest, copy, first) in
+        [(i32::MAX, None, 4), (i32::MAX, Some(Uuid::max()), 1004), (i32::MAX - 500, Some(Uuid::max()), 1004)]
+    {
+        let mut registry = Registry { copy, ..Registry::default() };
+        for id in [1, 3, highest] {
+            let key = json!({"keytype": "SCHEMA", "subject": "old", "version": id});
+            registry.write(key, Some(&json!({"id": id, "schema": "\"int\""}).to_string()));
+        }
+        registry.play(&format!(
+            "POST /subjects/a/versions long => :{first}}}
+            DELETE /subjects/a => [1]
+            DELETE /subjects/a?permanent=true => [1]
+            compact
+            POST /subjects/a/versions string => :{}}}",
+            first + 1
+        ));
+    }
+}
+
+#[test]
+fn only_a_comparison_is_left_to_the_slow_path() {
+    let mut registry = Registry::default();
+    registry.play("POST /subjects/a/versions int => 1");
+    let context = RegistryContext { cluster_id: "", copy: None, permits: None };
+    for (target, kind, is_quick) in [
+        ("/subjects/a", "long", true),
+        ("/subjects/a/versions", "int", true),
+        ("/subjects/a/versions", "long", false),
+        ("/compatibility/subjects/a/versions", "long", false),
+    ] {
+        let body = json!({"schema": json!(kind).to_string()}).to_string();
+        let request = RegistryRequest::new("POST", target.into(), body);
+        let expected = is_quick.then(|| registry.state.respond(&request, &context));
+        assert_eq!(registry.state.respond_quickly(&request, &context), expected, "{target} {kind}");
+    }
+}
