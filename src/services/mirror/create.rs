@@ -109,7 +109,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// Records need their schemas, so a failback, which has `copies`, includes a `_schemas` that was promoted with them.
+    /// A failback has `copies`. Records need their schemas, so it includes a `_schemas` that was promoted.
     fn select_at_source(
         &self,
         all: &SourceTopics,

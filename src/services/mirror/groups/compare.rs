@@ -79,7 +79,7 @@ impl ProgressState {
 }
 
 fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
-    // The members and transactions matter only to `active_groups`.
+    // The members, transactions and permissions matter only to `active_groups`.
     let ProgressState {
         groups: _,
         backlogs,
@@ -87,6 +87,7 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         redriven: _,
         with_members: _,
         in_transaction: _,
+        forbidden: _,
         unknown,
         incomplete,
     } = source;
@@ -274,5 +275,12 @@ mod tests {
         );
         let with_members = ["g".to_owned()].into();
         assert!(active(ProgressState { with_members, ..state(Some(6), None) }).unwrap().contains("members"));
+        let unknown = || ProgressState { unknown: [("g".into(), "why".into())].into(), ..Default::default() };
+        assert_eq!(active(unknown()).as_deref(), Some("why"));
+        assert_eq!(
+            active(ProgressState { forbidden: ["g".into()].into(), ..unknown() }),
+            None,
+            "only a warning"
+        );
     }
 }

@@ -29,6 +29,8 @@ pub(in crate::services::mirror) struct ProgressState {
     pub(super) in_transaction: BTreeSet<String>,
     /// The groups that cannot be read, with the reason.
     pub(super) unknown: BTreeMap<String, String>,
+    /// The unknown groups that the mirror's user may not describe. Repeating a request would not reveal them.
+    pub(super) forbidden: BTreeSet<String>,
     /// The reason why groups can be missing.
     pub(super) incomplete: Option<String>,
 }
@@ -61,9 +63,7 @@ impl ProgressState {
         for group in &groups {
             match self.read_group(source, group, scope).await {
                 Err(error) if error.is_outage() => return Err(error),
-                Err(error) => {
-                    _ = self.unknown.insert(group.listed.group.clone(), item_error(&error, "Describe"))
-                }
+                Err(error) => self.note_unknown(&group.listed.group, &error),
                 Ok(()) => {}
             }
         }
@@ -87,7 +87,7 @@ impl ProgressState {
         let (name, is_share) = (&group.listed.group, group.listed.is_share());
         let mut positions = BTreeMap::new();
         match &group.offsets {
-            Err(error) => _ = self.unknown.insert(name.clone(), item_error(error, "Describe")),
+            Err(error) => self.note_unknown(name, error),
             Ok(offsets) => {
                 for (place, (offset, metadata)) in
                     offsets.iter().filter(|(it, _)| scope.topics.contains_key(&it.0))
@@ -150,6 +150,13 @@ impl ProgressState {
         Ok(state)
     }
 
+    fn note_unknown(&mut self, group: &str, error: &ClientError) {
+        self.unknown.insert(group.into(), item_error(error, "Describe"));
+        if error.code() == Some(ErrorCode::GroupAuthorizationFailed) {
+            self.forbidden.insert(group.into());
+        }
+    }
+
     /// The groups that are still at work, each with what to stop, and those that may be. Both states are the source's.
     pub(in crate::services::mirror) fn active_groups(
         &self,
@@ -179,7 +186,7 @@ impl ProgressState {
         }
         let mut active =
             Vec::from_iter(active.into_iter().map(|(group, why)| (group.clone(), why.to_owned())));
-        active.extend(self.unknown.clone());
+        active.extend(self.unknown.clone().into_iter().filter(|(group, _)| !self.forbidden.contains(group)));
         active.extend(self.incomplete.iter().map(|why| ("list".into(), format!("it is incomplete: {why}"))));
         active
     }

@@ -204,7 +204,7 @@ impl Settings {
         for key in BTreeSet::from_iter(keys.filter(|key| !is_principal_key(key))) {
             let theirs = source.omitted.get(key).or(source.values.get(key));
             let own = values.get(key).or(omitted.get(key)).or(defaults.get(key));
-            if items(theirs).eq(items(own)) {
+            if items(theirs).map(canonical).eq(items(own).map(canonical)) {
                 continue;
             }
             let detail = match key.as_str() {
@@ -294,6 +294,16 @@ fn kind_of(resource: &ConfigResource) -> DifferenceKind {
 /// DescribeConfigs returns a list without the spaces around its items.
 fn items(value: Option<&String>) -> impl Iterator<Item = &str> {
     value.into_iter().flat_map(|value| value.split(',')).map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// DescribeConfigs also returns `0.0` for a ratio of `0`, and `true` for `TRUE`.
+fn canonical(item: &str) -> String {
+    match (item.parse::<i64>(), item.parse::<f64>(), item.to_lowercase().parse::<bool>()) {
+        (Ok(integer), ..) => integer.to_string(),
+        (_, Ok(number), _) => number.to_string(),
+        (.., Ok(flag)) => flag.to_string(),
+        _ => item.into(),
+    }
 }
 
 fn shown(value: Option<&String>) -> String {

@@ -73,3 +73,10 @@ fn a_dead_letter_topic_that_stays_read_only_is_named() {
     let found = SettingsState::differences(&state(source), &local);
     assert!(found[0].detail.contains("dead-letter topic dlq stays read-only"), "{found:?}");
 }
+
+#[test]
+fn another_spelling_of_a_value_is_no_difference() {
+    assert_eq!(["0", "0.50", "TRUE", "+7"].map(canonical), ["0.0", "0.5", "true", "7"].map(canonical));
+    assert_ne!(canonical("9223372036854775807"), canonical("9223372036854775806"));
+    assert_ne!(canonical("Orders"), canonical("orders"));
+}
