@@ -1,6 +1,7 @@
 //! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
 
 mod alter;
+mod share_order;
 mod show;
 mod warnings;
 

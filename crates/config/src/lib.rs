@@ -61,10 +61,10 @@ pub use security::{Secret, SecurityConfig};
 pub use settings::{
     AddressRanges, BalancerSettings, ClassicGroupSettings, CleanerSettings, CompactionConfig,
     CompressionConfig, ConsoleAccess, ConsumerGroupSettings, GroupCoordinatorSettings, GroupDeadLetters,
-    GroupMigration, LogMaintenanceSettings, MonitoringSettings, OffsetSettings, RemoteConsoleSettings,
-    RemoteStorageSettings, ReplicaSelector, ReplicationSettings, SchemaRegistrySettings, ShareGroupDefaults,
-    ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings, Temporality,
-    TieringConfig, TopicConfig,
+    GroupMigration, LogMaintenanceSettings, MonitoringSettings, ORDER_BY_KEY, OffsetSettings,
+    RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings, SHARE_ORDER,
+    SchemaRegistrySettings, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults,
+    StreamsGroupSettings, Temporality, TieringConfig, TopicConfig,
 };
 pub use share_filter::ShareFilter;
 pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};

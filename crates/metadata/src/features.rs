@@ -69,6 +69,8 @@ const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
     ("drave.schedule.max.", "Schedule topic limits", FORMAT_4_SINCE),
     ("drave.schedule.paused", "Paused schedule topics", FORMAT_4_SINCE),
+    ("drave.share.order", "Ordered share groups", FORMAT_5_SINCE),
+    ("drave.share.record.limit.", "Record limits for share groups", FORMAT_5_SINCE),
     ("drave.", "Settings that begin with 'drave.'", QUEUES_SINCE),
 ];
 /// First level of `drave.version` with schedule topics, and with back-off, expiry and redrive in share groups.

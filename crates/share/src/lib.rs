@@ -16,8 +16,10 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod breaker;
+mod budget;
 mod delivery;
 mod failures;
+mod key_index;
 pub mod leader;
 mod limits;
 mod lock_holders;
@@ -28,12 +30,14 @@ mod silent_members;
 #[cfg(test)]
 mod tests;
 
+pub use budget::OrderBudget;
 pub use delivery::DeadLetterReason;
+pub use key_index::HashedKey;
 pub use limits::ShareLimits;
 pub use offsets::OffsetRange;
 pub use partition::{
     Acknowledgement, AcquireMode, AcquiredRange, Acquisition, CopiedRecords, DeadLetters, Redrive,
-    RedriveCounts, RedriveReply, SharePartition, ShareStats, ShareWrite, WriteNumber, WrittenLetters,
+    RedriveCounts, RedriveReply, SharePartition, ShareStats, ShareWrite, Stall, WriteNumber, WrittenLetters,
 };
 
 // A released name.

@@ -17,7 +17,7 @@ pub struct ShareLimits {
     /// `drave.share.breaker.ms`: the first pause after nearly all records have failed. Zero: there is none.
     pub breaker_pause: Duration,
     /// `share.partition.max.record.locks`: the span of offsets from the first unfinished record to the last acquired
-    /// one.
+    /// one. With a filter or a back-off, only unfinished records count; with order by key, only locked ones.
     pub record_locks: u32,
     /// Whether the group has a topic for dead letters: `errors.deadletterqueue.topic.name`.
     pub has_dead_letter_topic: bool,
@@ -63,11 +63,16 @@ impl ShareLimits {
     /// of them may crash its consumers, and must not use up the attempts of the others (KAFKA-17541). `None`: all.
     pub fn isolated_part(self, delivery_count: i16, together: impl FnOnce() -> i64) -> Option<i64> {
         let half = (self.delivery_count / 2 + self.delivery_count % 2).max(2);
-        if self.delivery_count > 2 && delivery_count >= self.delivery_count - 1 {
+        if delivery_count > 0 && delivery_count >= self.delivery_count - 1 {
             return Some(1);
         }
         let halvings = u32::try_from(delivery_count - half + 1).ok().filter(|halvings| *halvings > 0)?;
         Some(together().checked_shr(halvings).unwrap_or(0).max(1))
+    }
+
+    /// Whether the attempt after `delivery_count` others is isolated: its records are the only ones of their response.
+    pub fn is_late(self, delivery_count: i16) -> bool {
+        self.isolated_part(delivery_count, || 1).is_some()
     }
 }
 
@@ -102,7 +107,7 @@ mod tests {
             (0..limit).map(|count| limits.isolated_part(count, || 100).unwrap_or(100)).collect::<Vec<_>>()
         };
         assert_eq!(parts(1), [100]);
-        assert_eq!(parts(2), [100, 100]);
+        assert_eq!(parts(2), [100, 1]);
         assert_eq!(parts(3), [100, 100, 1]);
         assert_eq!(parts(5), [100, 100, 100, 50, 1]);
         assert_eq!(parts(10), [100, 100, 100, 100, 100, 50, 25, 12, 6, 1]);

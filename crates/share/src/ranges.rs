@@ -24,6 +24,7 @@ pub struct DeliveryRange {
 
 pub struct RangeTree {
     root: Node,
+    count: usize,
 }
 
 /// All leaves have the same depth.
@@ -71,7 +72,12 @@ impl Entry for Node {
 impl RangeTree {
     pub fn new(start: Offset) -> RangeTree {
         let last = Leaf { first: start, delivery: Delivery::UNDELIVERED };
-        RangeTree { root: Node::new(Entries::Leaves(vec![last])) }
+        RangeTree { root: Node::new(Entries::Leaves(vec![last])), count: 1 }
+    }
+
+    /// The number of ranges.
+    pub fn count(&self) -> usize {
+        self.count
     }
 
     pub fn start(&self) -> Offset {
@@ -125,6 +131,7 @@ impl RangeTree {
         }
         let OffsetRange { first, last } = offsets;
         if last < whole.offsets.last {
+            self.count += 1;
             self.put(last + 1, whole.delivery);
         } else if self.get(last + 1).delivery == delivery {
             self.remove(last + 1);
@@ -133,6 +140,7 @@ impl RangeTree {
         if has_neighbour && self.get(first - 1).delivery == delivery {
             self.remove(first);
         } else {
+            self.count += usize::from(first > whole.offsets.first);
             self.put(first, delivery);
         }
     }
@@ -145,6 +153,7 @@ impl RangeTree {
         }
         let mut range = self.get(first);
         if range.offsets.last >= start {
+            self.count += 1;
             self.put(start, range.delivery);
             range.offsets.last = start - 1;
         }
@@ -162,6 +171,7 @@ impl RangeTree {
 
     /// Removes the range that begins at `first`. The one before it now ends where the removed one did.
     fn remove(&mut self, first: Offset) {
+        self.count -= 1;
         self.root.remove(first);
         while let Entries::Nodes(nodes) = &mut self.root.entries
             && nodes.len() == 1

@@ -43,6 +43,7 @@ fn acquire(partition: &mut SharePartition, member: &str, records: i32, at: u64) 
     let acquisition = Acquisition {
         member,
         max_records: records,
+        joins_others: false,
         mode: AcquireMode::RecordLimit,
         read_from: read.first,
         batches: &[OffsetRange { first: 0, last: RECORDS - 1 }],

@@ -1,5 +1,6 @@
 //! AlterConfigs and IncrementalAlterConfigs. The controller accepts or refuses each resource separately.
 
+use super::share_order::changeable;
 use super::{Refused, authorize, authorize_target, requester, resource, type_code};
 use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
@@ -7,7 +8,7 @@ use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
 use crate::services::topics::configs::overrides;
 use common::types::ErrorCode;
-use config::{Overrides, validate_dynamic};
+use config::{Overrides, SHARE_ORDER, validate_dynamic};
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_request,
@@ -50,7 +51,9 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
             });
             // The right comes first: an error in the changes must not reveal anything.
             let found = permitted(&cx, requested.resource_type, &requested.resource_name, values.clone());
+            let order = values.clone().find(|(key, _)| *key == SHARE_ORDER).map(|(_, value)| value);
             let found = found.and_then(|resource| consistent(&cx, resource, values, true));
+            let found = changeable(&cx, found, order).await;
             match found.and_then(|resource| Ok(ResourceChanges { resource, changes: changes(requested)? })) {
                 Ok(changes) => resources.push(changes),
                 Err(refused) => {
@@ -234,8 +237,11 @@ impl Api<Node> for AlterConfigsRequest {
             // The request removes the dead-letter topic unless it names one.
             let given = given.chain([(DEAD_LETTER_TOPIC, None)]);
             let found = permitted(&cx, requested.resource_type, &requested.resource_name, given.clone());
-            match found.and_then(|resource| consistent(&cx, resource, given, false)) {
-                Ok(resource) => resources.push(ResourceValues { resource, values: values.collect() }),
+            let order = given.clone().find(|(key, _)| *key == SHARE_ORDER).and_then(|(_, value)| value);
+            let found = found.and_then(|resource| consistent(&cx, resource, given, false));
+            let values: Vec<_> = values.collect();
+            match changeable(&cx, found, Some(order)).await {
+                Ok(resource) => resources.push(ResourceValues { resource, values }),
                 Err(refused) => {
                     let name = requested.resource_name.to_string();
                     rows.push(Row { kind: requested.resource_type, name, refused: Some(refused) });

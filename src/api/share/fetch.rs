@@ -149,7 +149,7 @@ fn room(
     };
     // A response never has more than max_bytes.
     let min_bytes = if request.max_wait_ms > 0 { (request.min_bytes.max(0) as usize).min(bytes) } else { 0 };
-    FetchRoom { records: request.max_records, bytes, min_bytes, mode }
+    FetchRoom { records: request.max_records, bytes, min_bytes, mode, joins_others: false }
 }
 
 /// A fetch of the partitions of a session.

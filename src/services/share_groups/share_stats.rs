@@ -100,15 +100,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
             ),
             ShareProblem::Stalled(stall) => stalled(&subject, stall),
             ShareProblem::UnmatchedFilter(count) => unmatched_filter(&group, topic, count),
-            ShareProblem::OpenBreaker => Problem::new(
-                format!("{subject}: the circuit breaker is open"),
-                "the group receives one record at a time until one succeeds",
-                format!(
-                    "fix the consumers, or disable the circuit breaker: `drave config set group {} \
-                     drave.share.breaker.ms=0`",
-                    shell_word(&group)
-                ),
-            ),
+            ShareProblem::OpenBreaker => open_breaker(&subject, &group),
             ShareProblem::StuckMember(member) => Problem::new(
                 format!("{subject}: member {member} acquires records but acknowledges none"),
                 "the member is paused, and its records are delivered to other members",
@@ -161,4 +153,16 @@ fn stalled(subject: &str, stall: Stall) -> Problem {
         ),
     };
     problem.warning()
+}
+
+fn open_breaker(subject: &str, group: &str) -> Problem {
+    Problem::new(
+        format!("{subject}: the circuit breaker is open"),
+        "the group receives one record at a time until one succeeds",
+        format!(
+            "fix the consumers, or disable the circuit breaker: `drave config set group {} \
+             drave.share.breaker.ms=0`",
+            shell_word(group)
+        ),
+    )
 }

@@ -62,3 +62,20 @@ fn priorities_hold_for_topics_with_different_leaders() {
     let urgent = topics.lines().skip(20_000).filter(|topic| *topic == "urgent").count();
     assert!((7_000..=9_000).contains(&urgent), "{urgent} of 10000");
 }
+
+#[test]
+fn priorities_count_the_records_that_pass_the_filter() {
+    let cluster = Cluster::start(1, &[]);
+    let user = User::of(&cluster.bootstrap());
+    let jobs = ("mail:job\n".to_owned() + &"sms:job\n".repeat(9)).repeat(4_000);
+    for topic in ["urgent", "normal"] {
+        user.drave(&format!("topic create {topic}")).ok();
+        user.run("drave", &["produce", topic, "--separator", ":", "--batch-records", "100"], &jobs).ok();
+    }
+    let settings =
+        "share.auto.offset.reset=earliest drave.share.priority=urgent:9 drave.share.filter=key=mail";
+    user.drave(&format!("config set group workers {settings}")).ok();
+    let topics = user.drave("consume urgent normal --share workers --count 4000 --format %t\\n").ok();
+    let urgent = topics.lines().filter(|topic| *topic == "urgent").count();
+    assert!(urgent > 3_000, "{urgent}");
+}

@@ -6,6 +6,7 @@ mod waiting;
 
 use crate::operations::backups::deletion_note;
 use crate::operations::completion::topic_names;
+use crate::operations::groups::ordered_readers;
 use crate::operations::reassignment::rebalance::set_replication_factor;
 use crate::operations::settings::SettingChanges;
 use crate::operations::target::ClusterArgs;
@@ -182,6 +183,9 @@ impl TopicArgs {
                 };
                 changes.warn_of_mistakes(cluster, screen).await?;
                 changes.review(cluster, screen, yes).await?;
+                if partitions.is_some() {
+                    confirm_moved_keys(cluster, screen, &topic, yes).await?;
+                }
                 if screen.wants_plan() {
                     return plan_partitions(cluster, screen, topic, partitions).await;
                 }
@@ -300,6 +304,23 @@ async fn plan_creation(
     }
     screen.show(table)?;
     screen.announce("Create this topic?")
+}
+
+/// More partitions move keys, and no group orders records across partitions.
+async fn confirm_moved_keys(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topic: &str,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let groups = ordered_readers(cluster, topic).await;
+    for group in &groups {
+        screen.warn(format!(
+            "warning: share group {group} is ordered by key, and new records of a key that moves can overtake \
+             its older ones: stop the producers and wait for a lag of 0 before you add partitions"
+        ))?;
+    }
+    if groups.is_empty() { Ok(()) } else { screen.confirm_on_terminal("Add the partitions?", yes) }
 }
 
 /// Shows the effect of a new number of partitions, and ends the plan.

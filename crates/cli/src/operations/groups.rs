@@ -1,7 +1,9 @@
 //! The lag of consumer groups, and the targets of offset resets.
 
+mod ordered;
 mod overshoot;
 
+pub use ordered::{ordered_among, ordered_readers};
 pub use overshoot::beyond_end;
 
 use super::position::Position;

@@ -33,9 +33,21 @@ pub(super) const KEYS: &[Key] = &[
         "Conditions on the record key and headers. The share group receives matching records and skips all \
          others.",
     ),
+    text("drave.share.order").default("none").one_of(&["key", "none"]).doc(
+        "With key, a record is delivered only after all earlier records with the same key in its partition \
+         are complete. It can be changed only while the group has no members.",
+    ),
+    int("drave.share.order.lookahead").default("100000").between(100, 1_000_000).doc(
+        "The number of incomplete records per partition among which an ordered share group looks for keys \
+         that are not blocked.",
+    ),
     list("drave.share.priority").default("").topic_priorities().doc(
         "The relative delivery weights of a share group's topics, such as urgent:2,normal:1. Unlisted \
          topics share a weight of 1.",
+    ),
+    flag("drave.share.record.limit.enable").default("false").doc(
+        "Whether a member acquires at most max.poll.records at a time, even in the middle of a batch. Every \
+         member is then assigned every partition. Enable it for slow jobs.",
     ),
     long("drave.share.ttl.ms").default("-1").at_least(-1).doc(
         "The time to live (TTL): the age at which a record expires and is no longer delivered to the \

@@ -36,7 +36,8 @@ pub use monitoring::{ConsoleAccess, MonitoringSettings, TelemetrySettings, Tempo
 pub use replication::{ReplicationSettings, ThrottledRates};
 pub use schema_registry::SchemaRegistrySettings;
 pub use share::{
-    DeadLetterTopicSettings, GroupDeadLetters, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings,
+    DeadLetterTopicSettings, GroupDeadLetters, ORDER_BY_KEY, SHARE_ORDER, ShareGroupDefaults,
+    ShareGroupSettings, ShareStateSettings,
 };
 pub use streams::{StreamsGroupDefaults, StreamsGroupSettings};
 pub use tiering::{RemoteStorageSettings, TieringConfig};

@@ -10,6 +10,9 @@ use std::time::Duration;
 
 /// The group key that names the dead-letter topic.
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The group key for the order of deliveries, and its value for order by key.
+pub const SHARE_ORDER: &str = "drave.share.order";
+pub const ORDER_BY_KEY: &str = "key";
 
 settings! {
     /// The share coordinator, and the topic in which it keeps the progress of share groups.
@@ -145,6 +148,22 @@ pub struct ShareGroupSettings {
     pub can_renew_locks: bool,
     /// Whether rejected records, and those at the delivery limit, go to a dead-letter topic (KIP-1191).
     pub has_dead_letter_topic: bool,
+    /// The incomplete records of a partition that are indexed by key. `None`: the group is unordered.
+    pub order_lookahead: Option<usize>,
+    /// Whether MaxRecords is a strict limit in either acquire mode.
+    pub limits_records: bool,
+}
+
+impl ShareGroupSettings {
+    /// Whether every member reads every partition, so that no record waits for a busy member while another is idle.
+    pub fn shares_partitions(&self) -> bool {
+        self.limits_records || self.order_lookahead.is_some()
+    }
+
+    /// Whether a broker asks the others for their records before it serves a member.
+    pub fn takes_turns(&self) -> bool {
+        self.priorities.is_some() || self.shares_partitions()
+    }
 }
 
 /// The dead letters of a share group that has a topic for them.
@@ -227,8 +246,15 @@ impl ShareGroupDefaults {
             reads_committed: text_of(group, "share.isolation.level") == "read_committed",
             can_renew_locks: text_of(group, "share.renew.acknowledge.enable") == "true",
             has_dead_letter_topic: !text_of(group, DEAD_LETTER_TOPIC).is_empty(),
+            order_lookahead: order_lookahead(group),
+            limits_records: text_of(group, "drave.share.record.limit.enable") == "true",
         }
     }
+}
+
+fn order_lookahead(group: Option<&Overrides>) -> Option<usize> {
+    let is_ordered = text_of(group, SHARE_ORDER) == ORDER_BY_KEY;
+    is_ordered.then(|| text_of(group, "drave.share.order.lookahead").parse().ok()).flatten()
 }
 
 fn auto_offset_reset(group: Option<&Overrides>) -> AutoOffsetReset {

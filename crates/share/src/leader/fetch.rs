@@ -11,6 +11,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
+/// The reads of a topic that has the turn, and in which the filter passes nothing, before the next topic stands in.
+const MAX_WITHHELD_READS: usize = 16;
+
 /// The records of a partition, or the reason why there are none.
 pub type FetchResult = Result<DeliveredRecords, ErrorCode>;
 
@@ -25,8 +28,10 @@ pub struct ShareFetch {
     /// The bytes of each partition, as long as they are fewer than MinBytes.
     too_few: Vec<usize>,
     results: Vec<(TopicPartition, FetchResult)>,
-    /// The group has priorities.
+    /// The partitions are ordered by the turns of their topics.
     takes_turns: bool,
+    /// A topic that has had its turn and has more records. The remaining room does not go to later ones.
+    backlogged: Option<Uuid>,
     /// Set if other brokers have records for the member.
     max_wait: Option<Duration>,
 }
@@ -52,6 +57,7 @@ impl ShareFetch {
             too_few,
             results,
             takes_turns: false,
+            backlogged: None,
             max_wait: None,
         }
     }
@@ -185,23 +191,42 @@ impl ShareFetch {
             return;
         }
         let Some(partition) = self.partitions[number].clone() else { return };
-        let result = match partition.fetch(&self.session, self.room).await {
-            Ok(FetchOutcome::Nothing) => return,
+        let topic = partition.partition().topic;
+        if self.backlogged.is_some_and(|earlier| earlier != topic) {
+            return;
+        }
+        let result = match self.fetch_from(&partition).await {
+            Ok(FetchOutcome::Nothing | FetchOutcome::Withheld) => return,
             Ok(FetchOutcome::TooFew(bytes)) => {
                 self.too_few[number] = bytes;
                 return;
             }
             Ok(FetchOutcome::Records(records)) => {
                 let left = i64::from(self.room.records) - records.count();
-                self.room.records = left.max(0) as i32;
+                self.room.records = if records.is_isolated { 0 } else { left.max(0) as i32 };
+                self.room.joins_others = true;
                 self.room.bytes = self.room.bytes.saturating_sub(records.batches.size());
                 self.room.min_bytes = 0;
+                if self.takes_turns && !self.is_full() && partition.has_records() {
+                    self.backlogged = Some(topic);
+                }
                 Ok(records)
             }
             Err(code) => Err(code),
         };
         self.partitions[number] = None;
         self.results.push((partition.partition(), result));
+    }
+
+    async fn fetch_from(&self, partition: &Arc<LedPartition>) -> Result<FetchOutcome, ErrorCode> {
+        let mut reads = if self.takes_turns { MAX_WITHHELD_READS } else { 1 };
+        loop {
+            reads -= 1;
+            match partition.fetch(&self.session, self.room).await {
+                Ok(FetchOutcome::Withheld) if reads > 0 => {}
+                outcome => return outcome,
+            }
+        }
     }
 
     fn is_full(&self) -> bool {

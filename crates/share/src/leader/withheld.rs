@@ -32,8 +32,17 @@ pub struct RecordChecks {
 }
 
 impl RecordChecks {
+    fn are_needed(&self) -> bool {
+        self.expiry.is_enabled() || self.filter.is_some() || self.is_probe
+    }
+
+    /// Like [`RecordChecks::check_records`], but decodes nothing if there is nothing to check.
+    pub fn of_bytes(&self, bytes: &Bytes) -> WithheldRecords {
+        if self.are_needed() { self.check_records(bytes) } else { WithheldRecords::default() }
+    }
+
     pub async fn withheld(self, read: &BatchRead) -> WithheldRecords {
-        if !self.expiry.is_enabled() && self.filter.is_none() && !self.is_probe {
+        if !self.are_needed() {
             return WithheldRecords::default();
         }
         let read = read.clone();

@@ -9,7 +9,8 @@ use common::types::{Mono, Offset};
 /// The use of MaxRecords (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcquireMode {
-    /// Whole batches of the log, until there are at least so many records.
+    /// Whole batches of the log, until there are at least so many records. Redeliveries do not exceed the limit: a
+    /// batch that took one member longer than its lock would take the next one as long.
     BatchOptimized,
     /// At most so many records.
     RecordLimit,
@@ -31,6 +32,8 @@ pub struct Acquisition<'a> {
     pub member: &'a str,
     pub max_records: i32,
     pub mode: AcquireMode,
+    /// The response already has other records, so it takes no late attempts.
+    pub joins_others: bool,
     /// The offset at which the read began: the first one of `next_read`.
     pub read_from: Offset,
     /// The base offset and last offset of each batch that was read, in ascending order.
@@ -55,6 +58,7 @@ struct Selection {
     records: i64,
     /// The most records, if they are delivered in smaller parts than before.
     isolated_part: Option<i64>,
+    has_redelivery: bool,
 }
 
 impl SharePartition {
@@ -65,7 +69,8 @@ impl SharePartition {
     pub fn acquire(&mut self, acquisition: &Acquisition<'_>, now: Mono) -> Vec<AcquiredRange> {
         self.expire(now);
         let mut selection = Selection::default();
-        if !self.delivers() || acquisition.max_records <= 0 || self.is_paused(acquisition.member, now) {
+        let has_room = acquisition.max_records > 0 && self.keeps_order(acquisition);
+        if !has_room || !self.delivers() || self.is_paused(acquisition.member, now) {
             return selection.ranges;
         }
         let single = Acquisition { max_records: 1, mode: AcquireMode::RecordLimit, ..*acquisition };
@@ -79,12 +84,7 @@ impl SharePartition {
             if batch.first > self.lockable().last {
                 break;
             }
-            for skipped in overlaps(acquisition.skipped, *batch) {
-                self.end_available(skipped, DeliveryState::Archived);
-            }
-            for expired in overlaps(acquisition.expired, *batch) {
-                self.end_available(expired, self.limits.after_failure(DeadLetterReason::Expired));
-            }
+            self.withhold(*batch, acquisition.skipped, acquisition.expired);
             if !self.select(*batch, acquisition, &mut selection) {
                 break;
             }
@@ -92,6 +92,26 @@ impl SharePartition {
         }
         self.lock(acquisition.member, &selection.ranges, now);
         selection.ranges
+    }
+
+    /// Whether acquired records are a late attempt, which no others may join.
+    pub fn is_isolated(&self, acquired: &[AcquiredRange]) -> bool {
+        acquired.first().is_some_and(|range| self.limits.is_late(range.delivery_count - 1))
+    }
+
+    /// Ends the available records among `offsets` that no member may get.
+    pub(super) fn withhold(
+        &mut self,
+        offsets: OffsetRange,
+        skipped: &[OffsetRange],
+        expired: &[OffsetRange],
+    ) {
+        for skipped in overlaps(skipped, offsets) {
+            self.end_available(skipped, DeliveryState::Archived);
+        }
+        for expired in overlaps(expired, offsets) {
+            self.end_available(expired, self.limits.after_failure(DeadLetterReason::Expired));
+        }
     }
 
     /// Selects the available records of a batch. Returns whether the next batch may follow.
@@ -113,16 +133,18 @@ impl SharePartition {
                 .isolated_part(found.delivery.count, || self.count_delivered_together(found, most));
             let delivery_count = found.delivery.count.saturating_add(1);
             let next = AcquiredRange { offsets: available, delivery_count };
-            if selection.records == 0 {
+            if selection.records == 0 && !acquisition.joins_others {
                 selection.isolated_part = isolated_part;
             } else if isolated_part.or(selection.isolated_part).is_some() && !selection.is_continued_by(next)
             {
                 return false;
             }
-            let room = match acquisition.mode {
-                AcquireMode::BatchOptimized => i64::MAX,
-                AcquireMode::RecordLimit => max_records - selection.records,
-            };
+            selection.has_redelivery |= delivery_count > 1;
+            let is_strict = acquisition.mode == AcquireMode::RecordLimit || selection.has_redelivery;
+            let room = if is_strict { max_records - selection.records } else { i64::MAX };
+            if room <= 0 {
+                return false;
+            }
             let room = room.min(selection.isolated_part.map_or(i64::MAX, |part| part - selection.records));
             let acquired = available.limited_to(room);
             selection.add(AcquiredRange { offsets: acquired, ..next });
@@ -203,11 +225,14 @@ impl Selection {
         }
     }
 
-    /// Whether the records follow the last ones, and were delivered as often.
     fn is_continued_by(&self, next: AcquiredRange) -> bool {
-        let is_next = |last: &AcquiredRange| {
-            last.offsets.last + 1 == next.offsets.first && last.delivery_count == next.delivery_count
-        };
-        self.ranges.last().is_some_and(is_next)
+        self.ranges.last().is_some_and(|last| last.is_continued_by(next))
+    }
+}
+
+impl AcquiredRange {
+    /// Whether the next records follow these, and were delivered as often.
+    pub(super) fn is_continued_by(self, next: AcquiredRange) -> bool {
+        self.offsets.last + 1 == next.offsets.first && self.delivery_count == next.delivery_count
     }
 }

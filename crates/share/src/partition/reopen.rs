@@ -129,7 +129,7 @@ impl SharePartition {
     /// write has the complete state and replaces the stored one.
     pub(crate) fn reopen(&mut self, offsets: &[OffsetRange]) -> Result<WriteNumber, ErrorCode> {
         // Each of them can split another range.
-        if self.ranges.iter().count() + 2 * offsets.len() > MAX_RANGES {
+        if self.ranges.count() + 2 * offsets.len() > MAX_RANGES {
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
         if let Some(first) = offsets.iter().map(|range| range.first).min() {
@@ -155,10 +155,11 @@ impl SharePartition {
         old.iter().for_each(|range| self.ranges.set(range.offsets, range.delivery));
     }
 
-    /// The finished records between reopened ones, or between those that pass a filter. They are not in flight, however
-    /// many they are.
+    /// The finished records between those that are reopened, pass a filter, back off or wait for their key. They are
+    /// not in flight, however many they are.
     pub(super) fn passed_over(&self) -> i64 {
-        if self.limits.has_filter || self.ranges.start() < self.reopened_below { self.finished } else { 0 }
+        let has_gaps = self.limits.has_filter || !self.limits.backoff.is_zero() || self.is_ordered();
+        if has_gaps || self.ranges.start() < self.reopened_below { self.finished } else { 0 }
     }
 }
 

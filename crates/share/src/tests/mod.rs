@@ -1,6 +1,7 @@
 //! Tests of a share partition: text scenarios, and random operations beside a model.
 
 mod model;
+mod order;
 mod ranges;
 pub(crate) mod saved;
 mod scenarios;

@@ -172,6 +172,10 @@ impl Model {
                     }
                     Some(_) => {}
                 }
+                let has_redelivery = record.count > 0 || acquired.iter().any(|(_, count)| *count > 1);
+                if has_redelivery && acquired.len() >= max {
+                    return acquired;
+                }
                 acquired.push((offset, record.count + 1));
                 if part == Some(acquired.len() as i64) {
                     return acquired;
@@ -341,8 +345,8 @@ impl Model {
     }
 
     fn limit(&self) -> Offset {
-        let passed_over =
-            if self.limits.has_filter || self.start < self.reopened_below { self.finished() } else { 0 };
+        let has_gaps = self.limits.has_filter || !self.limits.backoff.is_zero();
+        let passed_over = if has_gaps || self.start < self.reopened_below { self.finished() } else { 0 };
         END.min(self.start + passed_over + Offset::from(self.limits.record_locks))
     }
 

@@ -105,6 +105,7 @@ impl Runner {
     /// A new leader that knows only the saved state.
     fn load(&mut self, latest: Offset) {
         self.partition = SharePartition::load(self.saved.read(), latest, self.limits);
+        self.partition.restart_backoffs(self.now);
         self.write = None;
         self.waiting.clear();
     }
@@ -131,6 +132,7 @@ impl Runner {
             member,
             max_records: words.number("max").unwrap_or(500),
             mode: AcquireMode::from_code(words.number("mode").unwrap_or(0)).expect("a mode"),
+            joins_others: false,
             read_from: read.first,
             batches: &found.iter().map(|(offsets, _)| *offsets).collect::<Vec<_>>(),
             skipped: &found.iter().filter(|batch| batch.1).map(|batch| batch.0).collect::<Vec<_>>(),

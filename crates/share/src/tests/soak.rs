@@ -239,6 +239,7 @@ impl World {
             member: &name(member),
             max_records,
             mode,
+            joins_others: false,
             read_from: read.first,
             batches: &offsets_of(found, |_| true),
             skipped: &offsets_of(found, |batch| batch.is_aborted),
@@ -473,6 +474,7 @@ fn singles(letters: &[DeadLetters]) -> Vec<Offset> {
 
 fn ranges(partition: &SharePartition) -> Vec<DeliveryRange> {
     let ranges: Vec<_> = partition.ranges.iter().collect();
+    assert_eq!(ranges.len(), partition.ranges.count());
     assert!(
         ranges.windows(2).all(|pair| pair[0].delivery != pair[1].delivery),
         "equal neighbours: {ranges:?}"

@@ -10,7 +10,7 @@ use crate::group::consumer::assignor::Subscriber;
 use crate::group::fields::PartitionSet;
 use crate::group::subscribed::topics_hash;
 use common::types::{ErrorCode, Mono, Uuid};
-use config::TopicPriorities;
+use config::ShareGroupSettings;
 use metadata::MetadataImage;
 use metadata::image::TopicImage;
 use std::collections::{BTreeSet, HashMap};
@@ -25,7 +25,9 @@ pub(super) struct ShareDraft<'a> {
     pub now: Mono,
     /// The shortest time between two target assignments.
     pub assignment_interval: Duration,
-    pub priorities: Option<Arc<TopicPriorities>>,
+    pub settings: ShareGroupSettings,
+    /// For the log: the topics of an ordered group that have more partitions than before.
+    pub grown: Vec<String>,
 }
 
 impl ShareDraft<'_> {
@@ -95,13 +97,12 @@ impl ShareDraft<'_> {
         self.start_epoch(true);
     }
 
-    /// The subscribed topics that have a priority.
+    /// The subscribed topics of which each member needs partitions: those with a priority, or all.
     fn prioritized(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.priorities.iter().flat_map(|priorities| {
-            self.group
-                .subscribed
-                .existing(self.image)
-                .filter(|topic| priorities.weight(&topic.name).is_some())
+        let topics = self.settings.takes_turns().then(|| self.group.subscribed.existing(self.image));
+        topics.into_iter().flatten().filter(|topic| {
+            let weight = self.settings.priorities.as_ref().and_then(|weights| weights.weight(&topic.name));
+            self.settings.shares_partitions() || weight.is_some()
         })
     }
 
@@ -116,6 +117,13 @@ impl ShareDraft<'_> {
         self.change(ShareGroupChange::Epoch(Some(self.group.epoch.next(topics_hash))));
         let mut states = (*self.group.states).clone();
         self.group.subscribed.existing(self.image).for_each(|topic| states.initialize(topic));
+        if self.settings.order_lookahead.is_some() {
+            let old = &self.group.states;
+            let added = states.initializing.iter().filter(|(id, topic)| {
+                old.initialized.contains_key(id) && old.initializing.get(id) != Some(topic)
+            });
+            self.grown.extend(added.map(|(_, topic)| topic.name.clone()));
+        }
         self.set_states(states);
     }
 

@@ -92,12 +92,27 @@ impl GroupMachine {
         let values = |resource| image.configs.of(&resource).map(|values| &**values);
         let (own, all) = (values(ConfigResource::group(id)), values(ConfigResource::all_brokers()));
         let assignment_interval = self.config.share.assignment_interval(own, all);
-        let priorities = self.share_settings(id, image).priorities;
-        ShareDraft { group, changes: Vec::new(), image, now: now.mono, assignment_interval, priorities }
+        let settings = self.share_settings(id, image);
+        ShareDraft {
+            group,
+            changes: Vec::new(),
+            image,
+            now: now.mono,
+            assignment_interval,
+            settings,
+            grown: Vec::new(),
+        }
     }
 
     /// The events of a draft.
     pub(super) fn finish_share(&mut self, group: &str, draft: ShareDraft<'_>) -> Vec<GroupEvent> {
+        for topic in &draft.grown {
+            tracing::warn!(
+                group,
+                topic,
+                "partitions were added to a topic of an ordered share group; keys that moved can be out of order"
+            );
+        }
         if let Some(AnyGroup::Share(found)) = self.groups.get_mut(group).map(|entry| &mut entry.group) {
             found.assigned_at = draft.group.assigned_at;
             found.subscribed.keep_hash(&draft.group.subscribed);

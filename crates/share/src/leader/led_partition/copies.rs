@@ -1,9 +1,10 @@
 //! Delivers redriven records that the log has deleted, from their dead letters.
 
-use super::{DeliveredBatches, DeliveredRecords, FetchOutcome, FetchRoom, LedPartition};
+use super::{DeliveredBatches, DeliveredRecords, FetchOutcome, FetchRoom, Inner, LedPartition};
 use crate::leader::session::ShareSession;
 use crate::leader::withheld::RecordChecks;
 use crate::{AcquireMode, Acquisition, CopiedRecords, OffsetRange};
+use bytes::Bytes;
 use common::types::ErrorCode;
 
 impl LedPartition {
@@ -18,22 +19,10 @@ impl LedPartition {
         let now = self.clock.mono();
         let inner = &mut *self.inner.lock();
         session.check()?;
-        inner.read_failure = restored.as_ref().err().cloned();
+        self.note_restored(inner, copies, &restored);
         let Some(state) = &mut inner.state else { return Ok(FetchOutcome::Nothing) };
-        match &restored {
-            Err(_) => state.copies_unavailable(now),
-            Ok(batches) if batches.is_empty() => {
-                let (group, partition, offset) = (self.group(), self.log.name(), copies.offsets[0].0);
-                tracing::warn!(
-                    group,
-                    partition,
-                    offset,
-                    "skipping a redriven record: it was deleted from the dead-letter topic"
-                );
-                state.copy_deleted(offset);
-                inner.lost_copies += 1;
-            }
-            Ok(_) => {}
+        if restored.is_err() {
+            state.copies_unavailable(now);
         }
         let (mut bytes, mut acquired) = (vec![], vec![]);
         for (batch, (offset, _)) in restored.iter().flatten().zip(&copies.offsets) {
@@ -46,6 +35,7 @@ impl LedPartition {
                 member: &session.member,
                 max_records: 1,
                 mode: AcquireMode::RecordLimit,
+                joins_others: room.joins_others || !acquired.is_empty(),
                 read_from: *offset,
                 batches: &[OffsetRange::single(*offset)],
                 skipped: &withheld.unwanted,
@@ -56,6 +46,7 @@ impl LedPartition {
                 acquired.push(range);
             }
         }
+        let is_isolated = state.is_isolated(&acquired);
         self.wake_task_if_due(inner);
         if acquired.is_empty() {
             return Ok(FetchOutcome::Nothing);
@@ -64,6 +55,29 @@ impl LedPartition {
         Ok(FetchOutcome::Records(DeliveredRecords {
             batches: DeliveredBatches::Copies(bytes.into()),
             acquired,
+            is_isolated,
         }))
+    }
+
+    /// Remembers a failure for `drave status`, and skips a record whose dead letter is deleted.
+    pub(super) fn note_restored(
+        &self,
+        inner: &mut Inner,
+        copies: &CopiedRecords,
+        restored: &Result<Vec<Bytes>, String>,
+    ) {
+        inner.read_failure = restored.as_ref().err().cloned();
+        let Some(state) = inner.state.as_mut().filter(|_| restored.as_ref().is_ok_and(Vec::is_empty)) else {
+            return;
+        };
+        let (group, partition, offset) = (self.group(), self.log.name(), copies.offsets[0].0);
+        tracing::warn!(
+            group,
+            partition,
+            offset,
+            "skipping a redriven record: it was deleted from the dead-letter topic"
+        );
+        state.copy_deleted(offset);
+        inner.lost_copies += 1;
     }
 }

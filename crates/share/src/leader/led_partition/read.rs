@@ -2,6 +2,7 @@
 
 use super::{Inner, LedPartition};
 use crate::leader::expiry::RecordExpiry;
+use crate::leader::rebuilt::with_only_acquired;
 use crate::leader::session::ShareSession;
 use crate::leader::withheld::{RecordChecks, WithheldRecords};
 use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange};
@@ -15,7 +16,11 @@ use storage::log::{BatchRead, ReadBatch};
 use storage::sync::MutexGuard;
 
 /// The most records that one ShareFetch takes from dead letters.
-const MAX_COPIES: usize = 500;
+pub(super) const MAX_COPIES: usize = 500;
+/// Fewer bytes cost less to send than to rebuild.
+const MIN_REBUILT_BYTES: usize = 16 << 10;
+/// The factor by which a read grows at a time while the filter passes few records.
+const MAX_WIDENING: i64 = 8;
 
 /// The limits of a ShareFetch, as far as its records have not used them up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +31,8 @@ pub struct FetchRoom {
     /// MinBytes. Fewer are left to other members, unless MaxRecords permits no more.
     pub min_bytes: usize,
     pub mode: AcquireMode,
+    /// The response already has records of another partition.
+    pub joins_others: bool,
 }
 
 /// Records for one member.
@@ -34,12 +41,14 @@ pub struct DeliveredRecords {
     /// Whole batches, in which other members may have acquired records too.
     pub batches: DeliveredBatches,
     pub acquired: Vec<AcquiredRange>,
+    /// The records are a late attempt. They may fail together with any others of the response, so it gets no more.
+    pub is_isolated: bool,
 }
 
 #[derive(Clone, Debug)]
 pub enum DeliveredBatches {
     Log(FileSlice),
-    /// Restored from dead letters.
+    /// Restored from dead letters, or rebuilt with only the acquired records.
     Copies(Bytes),
 }
 
@@ -56,25 +65,32 @@ impl DeliveredBatches {
 pub enum FetchOutcome {
     /// A waiting ShareFetch is notified when to try again.
     Nothing,
+    /// The group wants none of the records that were read. The log may have others.
+    Withheld,
     /// The log has only so many bytes for the member.
     TooFew(usize),
     Records(DeliveredRecords),
 }
 
 /// The only read of a share partition at this time.
-struct Reading<'a> {
+pub(super) struct PartitionReading<'a> {
     partition: &'a Arc<LedPartition>,
-    wanted: BatchSelection,
+    pub wanted: BatchSelection,
+    /// The last offset that may be in flight.
+    lockable_last: Offset,
     /// The end of the readable records.
-    end: Offset,
-    checks: RecordChecks,
+    pub end: Offset,
+    pub checks: RecordChecks,
+    is_ordered: bool,
+    /// `drave.share.record.limit.enable`
+    limits_records: bool,
     /// Set if the records are in dead letters instead of the log.
     copies: Option<CopiedRecords>,
     /// Set if the records are being downloaded. The read then lasts beyond its request, and its end wakes a member.
     awaited: Option<Downloads>,
 }
 
-impl Drop for Reading<'_> {
+impl Drop for PartitionReading<'_> {
     fn drop(&mut self) {
         let Some(mut downloads) = self.awaited.take() else { return self.partition.end_read() };
         let partition = self.partition.clone();
@@ -90,6 +106,14 @@ impl DeliveredRecords {
     pub fn count(&self) -> i64 {
         self.acquired.iter().map(|range| range.offsets.count()).sum()
     }
+
+    /// The number of offsets in the batches from that of the first acquired record to that of the last.
+    fn offsets_sent(&self, batches: &[ReadBatch]) -> i64 {
+        let (Some(first), Some(last)) = (self.acquired.first(), self.acquired.last()) else { return 0 };
+        let is_sent =
+            |batch: &&ReadBatch| batch.last >= first.offsets.first && batch.first <= last.offsets.last;
+        batches.iter().filter(is_sent).map(|batch| batch.last - batch.first + 1).sum()
+    }
 }
 
 impl LedPartition {
@@ -104,21 +128,17 @@ impl LedPartition {
         if let Some(copies) = &reading.copies {
             return Box::pin(self.fetch_copies(session, room, copies, &reading.checks)).await;
         }
-        let (input, downloads) = ((self.log.clone(), reading.wanted), self.log.downloads());
-        let read = seam::read_file_data(input, |(log, wanted)| log.read(wanted)).await;
-        match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
-            Ok(found) => {
-                let withheld = reading.checks.clone().withheld(&found).await;
-                if let Some(error) = &withheld.warning
-                    && self.inner.lock().unreadable_warning.admit(self.clock.mono())
-                {
-                    tracing::warn!(
-                        group = %self.key.group, partition = %self.log.name(), %error,
-                        "delivering unreadable records without applying the filter or their time to live"
-                    );
-                }
-                reading.acquire(session, room, found, withheld)
+        let downloads = self.log.downloads();
+        let outcome = if reading.is_ordered {
+            Box::pin(self.fetch_heads(session, room, &reading)).await
+        } else {
+            match reading.read(room).await {
+                Ok((found, withheld)) => return reading.deliver(session, room, found, withheld).await,
+                Err(code) => Err(code),
             }
+        };
+        match outcome {
+            Ok(outcome) => Ok(outcome),
             Err(ErrorCode::OffsetMovedToTieredStorage) => {
                 reading.awaited = downloads;
                 Ok(FetchOutcome::Nothing)
@@ -141,7 +161,7 @@ impl LedPartition {
         self: &Arc<Self>,
         session: &ShareSession,
         room: FetchRoom,
-    ) -> Result<Option<Reading<'_>>, ErrorCode> {
+    ) -> Result<Option<PartitionReading<'_>>, ErrorCode> {
         let Now { mono: now, wall } = self.clock.expiry_now();
         let offsets = self.log.published().current();
         let mut inner = self.inner.lock();
@@ -150,10 +170,13 @@ impl LedPartition {
         }
         let Some(state) = &mut inner.state else { return Ok(None) };
         state.member_fetches(&session.member, now);
-        let is_probe = state.is_breaker_open();
+        let (is_probe, is_ordered) = (state.is_breaker_open(), state.is_ordered());
         let must_wait = state.is_paused(&session.member, now) || inner.is_reading;
         let next = if must_wait { None } else { inner.next_read(&offsets, now) };
-        let deleted = next.filter(|next| next.first < offsets.log_start);
+        if let Inner { cache: Some(cache), state: Some(state), .. } = &mut *inner {
+            cache.remove_below(state.ranges.start());
+        }
+        let deleted = next.filter(|next| next.first < offsets.log_start && !is_ordered);
         let max_copies = MAX_COPIES.min(room.records as usize);
         let copies = deleted.and_then(|next| inner.state.as_mut()?.next_copies(next.first, max_copies));
         let Some(OffsetRange { first, last }) = next.filter(|_| deleted.is_none() || copies.is_some()) else {
@@ -163,7 +186,7 @@ impl LedPartition {
         };
         inner.is_reading = true;
         let isolation = inner.isolation();
-        let last = last.min(first.saturating_add(Offset::from(room.records) - 1));
+        let (lockable_last, last) = (last, last.min(first.saturating_add(Offset::from(room.records) - 1)));
         let wanted = BatchSelection { epoch: self.epoch(), first, last, max_bytes: room.bytes, isolation };
         let expiry = RecordExpiry {
             now: wall,
@@ -171,23 +194,86 @@ impl LedPartition {
             reads_headers: self.log.has_record_ttl(),
         };
         let checks = RecordChecks { expiry, filter: inner.settings.filter.clone(), is_probe };
-        Ok(Some(Reading {
+        Ok(Some(PartitionReading {
             partition: self,
             wanted,
+            lockable_last,
             end: offsets.readable_end(isolation),
             checks,
+            is_ordered,
+            limits_records: inner.settings.limits_records,
             copies,
             awaited: None,
         }))
     }
 }
 
-impl Reading<'_> {
+impl PartitionReading<'_> {
+    /// Reads batches with about as many records for the member as it has room for.
+    async fn read(&mut self, room: FetchRoom) -> Result<(BatchRead, WithheldRecords), ErrorCode> {
+        let partition = self.partition;
+        loop {
+            let input = (partition.log.clone(), self.wanted);
+            let read = seam::read_file_data(input, |(log, wanted)| log.read(wanted)).await;
+            let found = read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found)?;
+            let withheld = self.checks.clone().withheld(&found).await;
+            if let Some(error) = &withheld.warning
+                && partition.inner.lock().unreadable_warning.admit(partition.clock.mono())
+            {
+                tracing::warn!(
+                    group = %partition.key.group, partition = %partition.log.name(), %error,
+                    "delivering unreadable records without applying the filter or their time to live"
+                );
+            }
+            match self.widened(&found, &withheld, room) {
+                Some(last) => self.wanted.last = last,
+                None => return Ok((found, withheld)),
+            }
+        }
+    }
+
+    /// The last offset of another read, if the filter leaves more than half of the room empty and the log has more.
+    fn widened(&self, found: &BatchRead, withheld: &WithheldRecords, room: FetchRoom) -> Option<Offset> {
+        self.checks.filter.as_ref()?;
+        let read = OffsetRange { first: self.wanted.first, last: found.batches.last()?.last };
+        let most = self.lockable_last.min(self.end - 1);
+        let unwanted = withheld.unwanted.iter().filter_map(|offsets| offsets.overlap(read));
+        let passed = read.count() - unwanted.map(OffsetRange::count).sum::<i64>();
+        let factor = (i64::from(room.records) / passed.max(1)).clamp(2, MAX_WIDENING);
+        let is_short = 2 * passed < i64::from(room.records) && (self.wanted.last..most).contains(&read.last);
+        is_short.then(|| most.min(read.first.saturating_add(read.count().saturating_mul(factor) - 1)))
+    }
+
+    /// Acquires records. Their batches are rebuilt if the members would otherwise receive them many times over.
+    async fn deliver(
+        self,
+        session: &ShareSession,
+        room: FetchRoom,
+        found: BatchRead,
+        withheld: WithheldRecords,
+    ) -> Result<FetchOutcome, ErrorCode> {
+        let (partition, limits_records) = (self.partition, self.limits_records);
+        let room = if limits_records { FetchRoom { mode: AcquireMode::RecordLimit, ..room } } else { room };
+        let outcome = self.acquire(session, room, &found, withheld)?;
+        let FetchOutcome::Records(mut records) = outcome else { return Ok(outcome) };
+        if let DeliveredBatches::Log(slice) = &records.batches
+            && slice.len >= MIN_REBUILT_BYTES
+            && (limits_records || records.acquired.iter().any(|range| range.delivery_count > 1))
+            && 2 * records.count() < records.offsets_sent(&found.batches)
+        {
+            let (slice, acquired) = (slice.clone(), records.acquired.clone());
+            let rebuilt = seam::run_blocking(move || with_only_acquired(&slice, &acquired)).await;
+            records.batches = rebuilt.map_or(records.batches, DeliveredBatches::Copies);
+        }
+        partition.log.count_sent(records.batches.size(), &records.acquired);
+        Ok(FetchOutcome::Records(records))
+    }
+
     fn acquire(
         self,
         session: &ShareSession,
         room: FetchRoom,
-        BatchRead { slice, batches }: BatchRead,
+        BatchRead { slice, batches }: &BatchRead,
         withheld: WithheldRecords,
     ) -> Result<FetchOutcome, ErrorCode> {
         let (Some(slice), Some(last)) = (slice, batches.last()) else {
@@ -203,15 +289,20 @@ impl Reading<'_> {
         let inner = self.partition.inner.lock();
         // Under the lock, because the end of a session releases its records under it.
         session.check()?;
-        let acquired = self.lock_records(inner, session, room, &batches, withheld);
+        let has_withheld = !withheld.unwanted.is_empty() || !withheld.expired.is_empty();
+        let (acquired, is_isolated) = self.lock_records(inner, session, room, batches, withheld);
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
-            return Ok(FetchOutcome::Nothing);
+            return Ok(if has_withheld { FetchOutcome::Withheld } else { FetchOutcome::Nothing });
         };
-        let batches = part_with(slice, &batches, first.offsets.first, last.offsets.last);
-        self.partition.log.count_sent(batches.len, &acquired);
-        Ok(FetchOutcome::Records(DeliveredRecords { batches: DeliveredBatches::Log(batches), acquired }))
+        let part = part_with(slice.clone(), batches, first.offsets.first, last.offsets.last);
+        Ok(FetchOutcome::Records(DeliveredRecords {
+            batches: DeliveredBatches::Log(part),
+            acquired,
+            is_isolated,
+        }))
     }
 
+    /// Also returns whether the records are isolated.
     fn lock_records(
         &self,
         mut inner: MutexGuard<'_, Inner>,
@@ -219,25 +310,27 @@ impl Reading<'_> {
         room: FetchRoom,
         batches: &[ReadBatch],
         withheld: WithheldRecords,
-    ) -> Vec<AcquiredRange> {
+    ) -> (Vec<AcquiredRange>, bool) {
         let offsets = |batch: &ReadBatch| OffsetRange { first: batch.first, last: batch.last };
         let is_skipped = |batch: &&ReadBatch| inner.settings.reads_committed && batch.is_aborted;
         let mut skipped = withheld.unwanted;
         skipped.extend(batches.iter().filter(is_skipped).map(offsets));
         skipped.sort_by_key(|range| range.last);
-        let Some(state) = &mut inner.state else { return vec![] };
+        let Some(state) = &mut inner.state else { return (vec![], false) };
         let acquisition = Acquisition {
             member: &session.member,
             max_records: room.records,
             mode: room.mode,
+            joins_others: room.joins_others,
             read_from: self.wanted.first,
             batches: &batches.iter().map(offsets).collect::<Vec<_>>(),
             skipped: &skipped,
             expired: &withheld.expired,
         };
         let acquired = state.acquire(&acquisition, self.partition.clock.mono());
+        let is_isolated = state.is_isolated(&acquired);
         self.partition.wake_task_if_due(&inner);
-        acquired
+        (acquired, is_isolated)
     }
 }
 

@@ -1,3 +1,4 @@
+mod keyed_reads;
 mod memory;
 mod scenarios;
 mod soak;

@@ -119,7 +119,13 @@ impl World {
     async fn take_records(&self, member: u64, session: &Arc<ShareSession>, random: &mut Random) -> bool {
         let led = self.leader.open_partition(session, self.log.clone()).unwrap();
         let records = 1 + random.below(4) as i32;
-        let room = FetchRoom { records, bytes: usize::MAX, min_bytes: 1, mode: AcquireMode::RecordLimit };
+        let room = FetchRoom {
+            records,
+            bytes: usize::MAX,
+            min_bytes: 1,
+            mode: AcquireMode::RecordLimit,
+            joins_others: false,
+        };
         let turn = session.next_turn(0, member);
         let active = turn.partitions.contains(&PARTITION).then(|| led.clone());
         let mut fetch = ShareFetch::new(session.clone(), &turn, Vec::from_iter(active), vec![], room);

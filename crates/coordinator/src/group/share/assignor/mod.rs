@@ -42,6 +42,8 @@ pub fn assign(subscribers: &[Subscriber<'_>], partitions: &PartitionSet) -> Vec<
 
 /// The same for a group with priorities for `topics`. They apply among the partitions of a member, so each member gets
 /// all partitions: urgent records may be in any of them. In a very large group, it gets some of each of these topics.
+///
+/// A group with a record limit or an order names all its topics, so that no record waits for a busy member.
 pub fn assign_with_priorities(
     subscribers: &[Subscriber<'_>],
     partitions: &PartitionSet,

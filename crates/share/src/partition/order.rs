@@ -1,0 +1,189 @@
+//! Order by key: a record is acquired only when the share coordinator has confirmed the end of all earlier records with
+//! its key.
+//!
+//! ```text
+//!   next_scan ──► the log ──► scanned ──► KeyIndex ──► heads ──► the log ──► acquire_heads
+//! ```
+
+use super::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, SharePartition};
+use crate::budget::OrderBudget;
+use crate::delivery::{Delivery, DeliveryState};
+use crate::key_index::{HashedKey, KeyIndex};
+use crate::offsets::OffsetRange;
+use common::types::{Mono, Offset};
+use std::iter::successors;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The ranges of delivery states from which on no more are created. A redrive needs room below its own limit.
+const MAX_RANGES: usize = 16_000;
+/// The heads that are considered at that limit.
+const HEADS_AT_MAX_RANGES: usize = 64;
+/// The time between a failed scan and the next one.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+impl SharePartition {
+    /// Orders records by key, with an index of `lookahead` records. `None`: they are unordered.
+    pub fn set_order(&mut self, lookahead: Option<usize>, budget: &Arc<OrderBudget>) {
+        let Some(lookahead) = lookahead else {
+            self.order = None;
+            return;
+        };
+        let empty = || Box::new(KeyIndex::new(self.ranges.start(), lookahead, budget));
+        self.order.get_or_insert_with(empty).lookahead = lookahead;
+    }
+
+    pub fn is_ordered(&self) -> bool {
+        self.order.is_some()
+    }
+
+    /// The offsets whose keys are needed next. `None` if all below `end` are known, or at a bound.
+    pub fn next_scan(&mut self, end: Offset) -> Option<OffsetRange> {
+        let first = self.skip_complete()?;
+        let index = self.order.as_ref()?;
+        let room = index.room() as i64;
+        let is_stopped = !index.is_drained() && self.would_fragment(first);
+        let is_due = first < end && room > 0 && !is_stopped && index.retry_at == Mono::MIN;
+        is_due.then(|| OffsetRange { first, last: end - 1 }.limited_to(room))
+    }
+
+    /// Indexes the records that the log has at `offsets`, and archives the offsets without one. `keys` are in ascending
+    /// order. `skipped` and `expired` are as in an [`Acquisition`].
+    ///
+    /// The state may have changed since `next_scan`.
+    pub fn scanned(
+        &mut self,
+        offsets: OffsetRange,
+        keys: &[(Offset, HashedKey)],
+        skipped: &[OffsetRange],
+        expired: &[OffsetRange],
+    ) {
+        let is_scanned = |next: &Offset| (offsets.first..=offsets.last).contains(next);
+        let Some(first) = self.skip_complete().filter(is_scanned) else { return };
+        let (mut next, mut end) = (first, offsets.last + 1);
+        for &(offset, key) in keys.iter().filter(|(offset, _)| (first..=offsets.last).contains(offset)) {
+            if next > first && self.would_fragment(offset) {
+                end = next;
+                break;
+            }
+            self.archive_gap(next, offset);
+            self.order.iter_mut().for_each(|index| index.insert(offset, key, &self.ranges));
+            self.withhold(OffsetRange::single(offset), skipped, expired);
+            next = offset + 1;
+        }
+        self.archive_gap(next, end);
+        self.order.iter_mut().for_each(|index| index.scanned = end);
+    }
+
+    /// The keys cannot be read at the moment. Later records wait, as they may have the same ones.
+    pub fn scan_failed(&mut self, now: Mono) {
+        self.order.iter_mut().for_each(|index| index.retry_at = now.plus(RETRY_DELAY));
+    }
+
+    /// The first records of a scan that begins below the log start offset, as far as they are in dead letters. `None`
+    /// if the first one is not: the scan then passes over it.
+    pub fn copies_to_scan(&mut self, offsets: OffsetRange) -> Option<CopiedRecords> {
+        if let Some(lost) = self.without_source(offsets.first) {
+            self.scanned(lost, &[], &[], &[]);
+            return None;
+        }
+        let incomplete = successors(Some(offsets.first), |offset| Some(self.next_incomplete(offset + 1)));
+        self.copies_of(incomplete.take(offsets.count() as usize))
+    }
+
+    /// The records for the next `acquire_heads`, in ascending order.
+    pub fn heads(&self, max_records: usize) -> Vec<Offset> {
+        let Some(index) = self.order.as_ref().filter(|_| self.delivers()) else { return vec![] };
+        let room = max_records.min(self.free_locks());
+        let is_fragmented = self.is_fragmented();
+        let considered = if is_fragmented { HEADS_AT_MAX_RANGES } else { self.limits.record_locks as usize };
+        let mut heads =
+            index.heads().take(considered).filter(|head| !is_fragmented || self.follows_finished(*head));
+        let count = |head: &Offset| self.ranges.get(*head).delivery.count;
+        if self.breaker.is_open() {
+            let sign = if self.breaker.probes_newest() { -1 } else { 1 };
+            return heads.min_by_key(|head| (count(head), sign * head)).into_iter().take(room).collect();
+        }
+        let Some(first) = heads.next() else { return vec![] };
+        let others = heads.take_while(|head| !self.limits.is_late(count(head)));
+        let room = if self.limits.is_late(count(&first)) { room.min(1) } else { room };
+        [first].into_iter().chain(others).take(room).collect()
+    }
+
+    /// Locks those of `heads` that are still deliverable. The offsets between them are no gaps in the log, so the
+    /// batches of `acquisition` are ignored.
+    pub fn acquire_heads(
+        &mut self,
+        heads: &[Offset],
+        acquisition: &Acquisition<'_>,
+        now: Mono,
+    ) -> Vec<AcquiredRange> {
+        let mut acquired: Vec<AcquiredRange> = vec![];
+        for &head in heads {
+            let single = Acquisition {
+                max_records: 1,
+                mode: AcquireMode::RecordLimit,
+                read_from: head,
+                batches: &[OffsetRange::single(head)],
+                joins_others: acquisition.joins_others || !acquired.is_empty(),
+                ..*acquisition
+            };
+            let Some(next) = self.acquire(&single, now).pop() else { continue };
+            match acquired.last_mut().filter(|last| last.is_continued_by(next)) {
+                Some(last) => last.offsets.last = head,
+                None => acquired.push(next),
+            }
+            if self.is_isolated(&acquired) {
+                break;
+            }
+        }
+        acquired
+    }
+
+    /// Whether the order, if there is one, permits an acquisition: it must be of one head.
+    pub(super) fn keeps_order(&self, acquisition: &Acquisition<'_>) -> bool {
+        let head = acquisition.read_from;
+        self.order.as_ref().is_none_or(|index| {
+            acquisition.batches == [OffsetRange::single(head)] && index.is_head(head) && self.free_locks() > 0
+        })
+    }
+
+    pub(super) fn is_fragmented(&self) -> bool {
+        self.ranges.count() >= MAX_RANGES
+    }
+
+    /// Earlier scans have already ended the withheld records among the delivered ones.
+    fn would_fragment(&self, offset: Offset) -> bool {
+        self.is_fragmented() && offset >= self.ranges.end()
+    }
+
+    /// The end of such a record adds no range.
+    fn follows_finished(&self, offset: Offset) -> bool {
+        offset == self.ranges.start() || self.ranges.get(offset - 1).delivery == Delivery::FINISHED
+    }
+
+    fn free_locks(&self) -> usize {
+        (i64::from(self.limits.record_locks) - self.holders.records()).max(0) as usize
+    }
+
+    /// Moves the scanner past complete records, and returns its position.
+    fn skip_complete(&mut self) -> Option<Offset> {
+        let next = self.next_incomplete(self.order.as_ref()?.scanned);
+        self.order.as_mut()?.scanned = next;
+        Some(next)
+    }
+
+    fn next_incomplete(&self, from: Offset) -> Offset {
+        let found = self.ranges.get(from);
+        if found.delivery == Delivery::FINISHED { found.offsets.last + 1 } else { from }
+    }
+
+    /// Ends offsets at which the log has no record for a worker. `end` is excluded.
+    fn archive_gap(&mut self, first: Offset, end: Offset) {
+        if first < end {
+            let is_waiting = |old: Delivery| old.member.is_none() && !old.has_ended();
+            let archived = |old| if is_waiting(old) { old.ended(DeliveryState::Archived) } else { old };
+            self.update(OffsetRange { first, last: end - 1 }, archived);
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Notices that members get nothing although the log has records, because a bound is reached.
+
+use super::SharePartition;
+use common::types::{Mono, Offset};
+use std::time::Duration;
+
+/// A busy group reaches its bounds all the time, but only briefly.
+const NOTICE: Duration = Duration::from_secs(10);
+
+/// The record for which later ones wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stall {
+    /// `share.partition.max.record.locks` is reached.
+    Window { oldest: Offset },
+    /// The scanner for order by key is at a bound.
+    Key { head: Offset, behind: usize },
+}
+
+impl SharePartition {
+    /// `None` unless a bound has kept records from members for some time.
+    pub fn stall(&self, now: Mono) -> Option<Stall> {
+        self.stalled.filter(|(end, since)| *end == self.window_end() && now.since(*since) >= NOTICE)?;
+        match &self.order {
+            Some(index) => index.longest_queue().map(|(head, behind)| Stall::Key { head, behind }),
+            None => Some(Stall::Window { oldest: self.ranges.start() }),
+        }
+    }
+
+    /// A member has found nothing to read below `end`.
+    pub(super) fn found_nothing(&mut self, now: Mono, end: Offset) {
+        let window_end = self.window_end();
+        let is_held_back = match &self.order {
+            Some(_) => window_end < end || self.is_fragmented(),
+            None => window_end < end && self.next_available(window_end, end).is_some(),
+        };
+        let earlier = self.stalled.filter(|(known, _)| *known == window_end);
+        self.stalled = earlier.or(Some((window_end, now))).filter(|_| is_held_back);
+    }
+
+    /// The first offset that the bounds exclude.
+    fn window_end(&self) -> Offset {
+        self.order.as_ref().map_or_else(|| self.lockable().last + 1, |index| index.scanned)
+    }
+}
