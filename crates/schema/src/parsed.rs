@@ -90,7 +90,7 @@ impl ParsedSchema {
         self.identity(false) == stored.identity(false)
     }
 
-    /// Whether `stored` is what releases up to 0.4.0 made of this schema: they rounded numbers and dropped some options.
+    /// Whether `stored` is the copy of a release up to 0.4.0, which rounded numbers and dropped some options.
     pub(crate) fn matches_lossy_copy(&self, stored: &ParsedSchema) -> bool {
         self.identity(true) == stored.identity(false)
     }

@@ -1,4 +1,4 @@
-//! What is read back in any format has every literal, option and rule, and is the same schema when it is sent again.
+//! A schema keeps every literal, option and rule in each format that is served, and matches when it is sent again.
 
 use super::*;
 use SchemaType::{Avro, Json, Protobuf};
