@@ -11,6 +11,8 @@ use storage::compress::Compression;
 pub const PRODUCE_VERSION: i16 = 9;
 /// Offset of the first record. Brokers may change the bytes before it.
 pub const FIRST_RECORD: usize = 61;
+/// Approximate size of a record with a key, bytes.
+pub const KEYED_RECORD: usize = 1 << 10;
 /// Approximate overhead of a record, bytes.
 const RECORD_OVERHEAD: usize = 12;
 
@@ -26,12 +28,16 @@ pub fn of(bytes: usize) -> Bytes {
 
 /// A batch of about `bytes` with records of about 1 KiB. The keys of the nth batch differ from those of all others.
 pub fn keyed(bytes: usize, nth: usize) -> Bytes {
-    const RECORD: usize = 1 << 10;
-    let value = vec![b'x'; RECORD - 2 * RECORD_OVERHEAD];
+    let records = bytes / KEYED_RECORD;
+    with_keys((nth * records..(nth + 1) * records).map(|key| key as u64))
+}
+
+/// A batch with a record of about 1 KiB for each key.
+pub fn with_keys(keys: impl Iterator<Item = u64>) -> Bytes {
+    let value = vec![b'x'; KEYED_RECORD - 2 * RECORD_OVERHEAD];
     let mut batch = BatchBuilder::new(Compression::NONE);
-    let records = bytes / RECORD;
-    for key in nth * records..(nth + 1) * records {
-        batch.push(1_700_000_000_000, Some(&(key as u64).to_be_bytes()), Some(&value), &[]);
+    for key in keys {
+        batch.push(1_700_000_000_000, Some(&key.to_be_bytes()), Some(&value), &[]);
     }
     batch.finish().expect("the batch is small enough").to_bytes()
 }

@@ -8,7 +8,7 @@ use common::types::Uuid;
 use hdrhistogram::Histogram;
 use kafka_protocol::protocol::StrBytes;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use transport::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -33,6 +33,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_WAIT_MS: i32 = 100;
 /// Eight members stay below the default of `group.share.partition.max.record.locks`.
 const MAX_RECORDS: i32 = 200;
+/// Members whose jobs take time leave the other records to the rest of their team.
+const MAX_SLOW_RECORDS: i32 = 10;
+/// The acquire mode in which a member gets no more records than it asks for.
+const RECORD_LIMIT: i8 = 1;
 
 type Offsets = RangeInclusive<i64>;
 
@@ -40,7 +44,8 @@ type Offsets = RangeInclusive<i64>;
 pub struct ShareGroup {
     id: GroupId,
     topic: Uuid,
-    leader: String,
+    pub leader: String,
+    received_bytes: AtomicUsize,
 }
 
 #[derive(Clone, Copy)]
@@ -55,13 +60,27 @@ pub enum Acknowledgements {
 pub struct Team {
     pub members: usize,
     pub acknowledgements: Acknowledgements,
+    /// The time that a member needs for each record.
+    pub job: Duration,
 }
 
 impl ShareGroup {
-    /// Creates the group by setting its offset, as an administrator can.
     pub fn create(bootstrap: &str, leader: &str, topic: &str) -> Result<ShareGroup> {
+        ShareGroup::named(bootstrap, leader, topic, format!("workers of {topic}"))
+    }
+
+    /// A group with `drave.share.order=key`.
+    pub fn ordered(bootstrap: &str, leader: &str, topic: &str) -> Result<ShareGroup> {
+        const GROUP: i8 = 32;
+        let id = format!("ordered workers of {topic}");
+        topics::configure_resource(leader, GROUP, &id, "drave.share.order", "key")?;
+        ShareGroup::named(bootstrap, leader, topic, id)
+    }
+
+    /// Creates the group by setting its offset, as an administrator can.
+    fn named(bootstrap: &str, leader: &str, topic: &str, id: String) -> Result<ShareGroup> {
         let mut wire = Wire::connect(bootstrap)?;
-        let id = GroupId(text(format!("workers of {topic}")));
+        let id = GroupId(text(id));
         let partition = AlterShareGroupOffsetsRequestPartition::default().with_start_offset(0);
         let offsets = AlterShareGroupOffsetsRequestTopic::default()
             .with_topic_name(name(topic))
@@ -72,7 +91,10 @@ impl ShareGroup {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             // This creates the coordinator's topic.
-            wire.ask(FIND_COORDINATOR, &find)?;
+            let found = wire.ask(FIND_COORDINATOR, &find)?;
+            if found.error_code == 0 {
+                wire = Wire::connect(&format!("{}:{}", &*found.host, found.port))?;
+            }
             let answer = wire.ask(ALTER_OFFSETS, &alter)?;
             let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
             let codes = partitions.map(|partition| partition.error_code);
@@ -81,7 +103,17 @@ impl ShareGroup {
             topics::pause();
         }
         let topic = topics::id(&mut wire, topic)?;
-        Ok(ShareGroup { id, topic, leader: leader.to_owned() })
+        Ok(ShareGroup { id, topic, leader: leader.to_owned(), received_bytes: AtomicUsize::new(0) })
+    }
+
+    /// The size of all batches that the members have received.
+    pub fn received_bytes(&self) -> usize {
+        self.received_bytes.load(Ordering::Relaxed)
+    }
+
+    /// A member outside any team.
+    pub fn idler(&self) -> Result<Member<'_>> {
+        Member::connect(self, usize::MAX)
     }
 
     /// Lets a team accept this many records, or as many as it can until `end`. Returns the time from `due` to the
@@ -96,9 +128,7 @@ impl ShareGroup {
         let left = AtomicI64::new(records);
         let (left, due) = (&left, &due);
         std::thread::scope(|scope| {
-            let start = |nth| {
-                scope.spawn(move || Member::connect(self, nth)?.work(team.acknowledgements, left, end, due))
-            };
+            let start = |nth| scope.spawn(move || Member::connect(self, nth)?.work(team, left, end, due));
             let members: Vec<_> = (0..team.members).map(start).collect();
             let mut all = histogram();
             for member in members {
@@ -110,7 +140,7 @@ impl ShareGroup {
 }
 
 /// A member with its session at the leader.
-struct Member<'a> {
+pub struct Member<'a> {
     group: &'a ShareGroup,
     id: StrBytes,
     wire: Wire,
@@ -123,17 +153,29 @@ impl Member<'_> {
         Ok(Member { group, id: text(format!("member-{nth}")), wire, epoch: 0 })
     }
 
+    /// Locks one more record, and never acknowledges it. Returns its offset.
+    pub fn hold_one(&mut self) -> Result<i64> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            if let Some(offsets) = self.take(Some(1))?.first() {
+                return Ok(*offsets.start());
+            }
+            ensure!(Instant::now() < deadline, "no record was delivered within {TIMEOUT:?}");
+        }
+    }
+
     fn work(
         mut self,
-        acknowledgements: Acknowledgements,
+        team: Team,
         left: &AtomicI64,
         end: Instant,
         due: impl Fn(i64) -> Instant,
     ) -> Result<Histogram<u64>> {
         let mut latencies = histogram();
         while left.load(Ordering::Relaxed) > 0 && Instant::now() < end {
-            let taken = self.take()?;
-            let requests: Vec<Vec<Offsets>> = match acknowledgements {
+            let taken = self.take((!team.job.is_zero()).then_some(MAX_SLOW_RECORDS))?;
+            std::thread::sleep(team.job * taken.iter().cloned().flatten().count() as u32);
+            let requests: Vec<Vec<Offsets>> = match team.acknowledgements {
                 Acknowledgements::Single => taken.into_iter().flatten().map(|at| vec![at..=at]).collect(),
                 Acknowledgements::Batches if taken.is_empty() => vec![],
                 Acknowledgements::Batches => vec![taken],
@@ -150,8 +192,9 @@ impl Member<'_> {
         Ok(latencies)
     }
 
-    /// Locks the next records. There are none if nothing arrives within [`MAX_WAIT_MS`].
-    fn take(&mut self) -> Result<Vec<Offsets>> {
+    /// Locks the next records. There are none if nothing arrives within [`MAX_WAIT_MS`]. Without a `limit`, the
+    /// member takes whole batches.
+    fn take(&mut self, limit: Option<i32>) -> Result<Vec<Offsets>> {
         let topic = FetchTopic::default()
             .with_topic_id(self.group.topic)
             .with_partitions(vec![FetchPartition::default()]);
@@ -161,13 +204,16 @@ impl Member<'_> {
             .with_share_session_epoch(self.epoch)
             .with_max_wait_ms(MAX_WAIT_MS)
             .with_min_bytes(1)
-            .with_max_records(MAX_RECORDS)
-            .with_batch_size(MAX_RECORDS)
+            .with_max_records(limit.unwrap_or(MAX_RECORDS))
+            .with_batch_size(limit.unwrap_or(MAX_RECORDS))
+            .with_share_acquire_mode(limit.map_or(0, |_| RECORD_LIMIT))
             .with_topics(if self.epoch == 0 { vec![topic] } else { vec![] });
         let answer = self.wire.ask(SHARE_FETCH, &request)?;
         accepted(answer.error_code, "a ShareFetch")?;
         self.epoch += 1;
         let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let bytes = partitions.clone().map(|partition| partition.records.len());
+        self.group.received_bytes.fetch_add(bytes.sum(), Ordering::Relaxed);
         let acquired = partitions.flat_map(|partition| &partition.acquired_records);
         Ok(acquired.map(|records| records.first_offset..=records.last_offset).collect())
     }

@@ -3,15 +3,20 @@
 use super::wire::{Wire, accepted, name};
 use anyhow::{Context, Result, bail, ensure};
 use common::types::Uuid;
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest,
-    ListOffsetsResponse, MetadataRequest, MetadataResponse,
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest,
+    ElectLeadersRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, ListOffsetsResponse,
+    MetadataRequest, MetadataResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
@@ -220,14 +225,46 @@ pub fn delete(at: &str, topic: &str) -> Result<()> {
 /// Sets one configuration key of `topic`.
 pub fn configure(at: &str, topic: &str, key: &str, value: &str) -> Result<()> {
     const TOPIC: i8 = 2;
+    configure_resource(at, TOPIC, topic, key, value)
+}
+
+/// `kind` is Kafka's number for the type of the resource.
+pub fn configure_resource(at: &str, kind: i8, resource: &str, key: &str, value: &str) -> Result<()> {
     let set = AlterableConfig::default().with_name(owned(key)).with_value(Some(owned(value)));
     let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(owned(topic))
+        .with_resource_type(kind)
+        .with_resource_name(owned(resource))
         .with_configs(vec![set]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let answer = Wire::connect(at)?.ask(ALTER_CONFIGS, &request)?;
-    accepted(answer.responses.first().context("no answer about the topic")?.error_code, "configuring a topic")
+    accepted(
+        answer.responses.first().context("no answer about the resource")?.error_code,
+        "a change of settings",
+    )
+}
+
+/// Makes the node after `leader` lead the only partition of a topic, which has a replica on each of the `nodes`.
+/// Returns its address once it leads.
+pub fn move_leader(nodes: &[String], topic: &str, leader: &str) -> Result<String> {
+    const REASSIGN: i16 = 0;
+    const ELECT: i16 = 1;
+    let next = nodes.iter().position(|node| node == leader).context("the leader is unknown")? + 1;
+    let replicas = (next..next + nodes.len()).map(|nth| BrokerId((nth % nodes.len()) as i32 + 1));
+    let partition = ReassignablePartition::default().with_replicas(Some(replicas.collect()));
+    let moved = ReassignableTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+    let reassign = AlterPartitionReassignmentsRequest::default().with_topics(vec![moved]);
+    let elected = TopicPartitions::default().with_topic(name(topic)).with_partitions(vec![0]);
+    let elect = ElectLeadersRequest::default().with_topic_partitions(Some(vec![elected]));
+    let successor = nodes[next % nodes.len()].clone();
+    let (mut wire, deadline) = (Wire::connect(&successor)?, Instant::now() + TIMEOUT);
+    accepted(wire.ask(REASSIGN, &reassign)?.error_code, "a reassignment")?;
+    while leader_of(&mut wire, topic, 0)?.as_ref() != Some(&successor) {
+        ensure!(Instant::now() < deadline, "{successor} is not elected after {TIMEOUT:?}");
+        accepted(wire.ask(ELECT, &elect)?.error_code, "an election")?;
+        pause();
+    }
+    await_logs(topic, std::slice::from_ref(&successor), deadline)?;
+    Ok(successor)
 }
 
 fn owned(text: &str) -> StrBytes {

@@ -7,6 +7,7 @@ mod groups;
 mod latency;
 mod memory;
 mod mirror;
+mod ordered;
 mod planner;
 mod produce;
 mod queue;
@@ -290,6 +291,8 @@ pub const BEDS: &[Bed] = &[
         works: queue::WORKS,
         ..Bed::ONE_NODE
     },
+    ordered::ONE_NODE,
+    ordered::THREE_NODES,
     Bed {
         title: "Large groups on one node",
         floor: false,

@@ -71,7 +71,7 @@ const BATCHES: Load =
 /// Measures the latency first, because a full queue would add to it.
 fn queue(system: &System, scale: &Scale, round: usize, load: Load, members: usize) -> Result<Found> {
     let topic = format!("queue-{members}-{}-{round}", load.name);
-    let team = Team { members, acknowledgements: load.acknowledgements };
+    let team = Team { members, acknowledgements: load.acknowledgements, job: Duration::ZERO };
     with_topic(system, &topic, 1, |leaders| {
         let leader = &leaders[0];
         let group = ShareGroup::create(system.address(), leader, &topic)?;
