@@ -16,6 +16,7 @@ use crate::commands::mirror::MirrorArgs;
 use crate::commands::node::NodeArgs;
 use crate::commands::partition::PartitionArgs;
 use crate::commands::produce::ProduceArgs;
+use crate::commands::queue::QueueArgs;
 use crate::commands::quota::QuotaArgs;
 use crate::commands::schemas::SchemaArgs;
 use crate::commands::status::StatusArgs;
@@ -72,6 +73,7 @@ struct ConsoleProgram {
 enum PageCommand {
     Topic(TopicArgs),
     Group(GroupArgs),
+    Queue(QueueArgs),
     Produce(ProduceArgs),
     Config(ConfigArgs),
     Acl(AclArgs),
@@ -193,6 +195,7 @@ impl PageCommand {
         match self {
             PageCommand::Topic(args) => args.perform(cluster, screen).await,
             PageCommand::Group(args) => args.perform(cluster, screen).await,
+            PageCommand::Queue(args) => args.perform(cluster, screen).await,
             PageCommand::Produce(args) => args.perform(cluster, screen).await,
             PageCommand::Config(args) => args.perform(cluster, screen).await,
             PageCommand::Acl(args) => args.perform(cluster, screen).await,
@@ -225,6 +228,7 @@ mod tests {
             "group seek readers --to @1700000000000 --topic orders:0",
             "produce orders --again orders:3:17",
             "quota set --user al producer_byte_rate=10MB",
+            "queue create jobs --group workers",
             "partition moving",
             "status",
         ] {

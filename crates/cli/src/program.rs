@@ -35,11 +35,13 @@ pub enum ProgramCommand {
     Topic(commands::topic::TopicArgs),
     /// Lists, shows and deletes consumer groups and share groups, and resets their offsets
     Group(commands::group::GroupArgs),
+    /// Creates work queues with retries and a dead-letter topic
+    Queue(commands::queue::QueueArgs),
     /// Consumes records from topics and prints them
     Consume(commands::consume::ConsumeArgs),
     /// Produces lines from standard input to a topic
     Produce(commands::produce::ProduceArgs),
-    /// Lists, registers, checks, compares, exports and imports schemas
+    /// Lists, registers, checks, compares, exports, imports and verifies schemas
     Schema(commands::schemas::SchemaArgs),
     /// Shows and changes settings
     Config(commands::config::ConfigArgs),
@@ -115,6 +117,7 @@ impl ProgramCommand {
             match self {
                 ProgramCommand::Topic(args) => args.run().await,
                 ProgramCommand::Group(args) => args.run().await,
+                ProgramCommand::Queue(args) => args.run().await,
                 ProgramCommand::Consume(args) => args.run(group_records).await,
                 ProgramCommand::Produce(args) => args.run().await,
                 ProgramCommand::Schema(args) => args.run().await,

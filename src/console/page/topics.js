@@ -2,7 +2,7 @@
 
 import { activity, command, keepCurrent, permissions } from "./api.js";
 import { changeForm, given } from "./changes.js";
-import { actions, badge, checkbox, element, field, link, pageHead, parameters, setParameters } from "./dom.js";
+import { actions, badge, checkbox, choice, element, field, link, pageHead, parameters, setParameters } from "./dom.js";
 import { byteRate, count, rate, size } from "./format.js";
 import { dataTable, linked, number, text } from "./table.js";
 
@@ -72,6 +72,23 @@ function creation() {
   return changeForm("Create a topic", fields, build, "primary");
 }
 
+function queueCreation() {
+  const fields = [
+    field("Name", "name", { required: true }),
+    field("Share group of the workers", "group", { required: true }),
+    field("Partitions", "partitions", { type: "number", min: 1, placeholder: "default" }),
+    field("Delivery attempts", "attempts", { type: "number", min: 2, placeholder: "default" }),
+    field("Time to live, such as 1h", "ttl", { placeholder: "no limit" }),
+    field("Maximum jobs per partition", "max-records", { type: "number", min: 1, placeholder: "no limit" }),
+    choice("Order", "order", { "": "default", key: "by key" }),
+  ];
+  const build = ({ name, ...options }) => ({
+    words: command(["queue", "create"], given(options), name),
+    done: () => link("", "topics", name).click(),
+  });
+  return changeForm("Create a queue", fields, build);
+}
+
 export async function topics(view) {
   const { createsTopics } = await permissions();
   let all = [];
@@ -88,7 +105,7 @@ export async function topics(view) {
       ? "No topics yet. Choose “Create a topic” to add one."
       : "You may not describe any topic. Ask an administrator for an ACL.",
   });
-  view.append(pageHead("Topics", createsTopics && creation()), table);
+  view.append(pageHead("Topics", createsTopics && creation(), createsTopics && queueCreation()), table);
   keepCurrent(table, async () => {
     const { topics, omissions } = await activity("topics");
     all = topics;

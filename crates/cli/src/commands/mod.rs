@@ -17,6 +17,7 @@ pub mod mirror;
 pub mod node;
 pub mod partition;
 pub mod produce;
+pub mod queue;
 pub mod quota;
 pub mod ready;
 pub mod schemas;

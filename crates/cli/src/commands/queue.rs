@@ -1,0 +1,133 @@
+//! `drave queue`
+
+mod plan;
+mod resource;
+
+use crate::operations::completion::topic_names;
+use crate::operations::target::ClusterArgs;
+use crate::terminal::duration::parse_duration;
+use crate::terminal::error::CommandError;
+use crate::terminal::screen::Screen;
+use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
+use clap::{Args, Subcommand};
+use clap_complete::engine::ArgValueCompleter;
+use client::ClusterClient;
+use plan::QueuePlan;
+use std::time::Duration;
+
+/// A plan is outdated if somebody else creates one of its topics, or if a broker does not know a new topic yet.
+const MAX_PLANS: usize = 10;
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const RESUME: &str = "the queue may be incomplete: run the command again";
+
+#[derive(Clone, Debug, Args)]
+pub struct QueueArgs {
+    #[command(subcommand)]
+    action: QueueAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum QueueAction {
+    /// Creates a queue topic and a dead-letter topic, and configures a share group with retries
+    ///
+    /// The command can be repeated. It keeps existing settings, except those that an option specifies.
+    Create(QueueOptions),
+}
+
+#[derive(Clone, Debug, Args)]
+struct QueueOptions {
+    #[arg(add = ArgValueCompleter::new(topic_names))]
+    topic: String,
+    /// The share group of the workers
+    #[arg(short, long, value_parser = group_name)]
+    group: String,
+    /// Partition count. Defaults to the broker's num.partitions
+    #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// Replication factor. Defaults to the broker's default.replication.factor
+    #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
+    replicas: Option<i16>,
+    /// The age at which a job is dead-lettered instead of delivered, such as 1h. By default, jobs never expire
+    #[arg(long, value_name = "DURATION", value_parser = time_to_live)]
+    ttl: Option<Duration>,
+    /// The number of incomplete jobs per partition at which producers must wait. Unlimited by default
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
+    max_records: Option<i64>,
+    /// The backlog per partition at which producers must wait, such as 10GiB. Unlimited by default
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    max_bytes: Option<u64>,
+    /// The delivery attempts after which a job is dead-lettered. Brokers default to 5, and allow 2 to 10
+    #[arg(long, value_name = "N")]
+    attempts: Option<u16>,
+    /// With `key`, the jobs of each key are processed in order
+    #[arg(long, value_parser = ["key", "none"])]
+    order: Option<String>,
+    /// Defaults to the group's current dead-letter topic, or else to dlq.<TOPIC>
+    #[arg(long, value_name = "TOPIC")]
+    dead_letter_topic: Option<String>,
+    /// Skips the confirmation prompt before an existing topic is converted to a queue
+    #[arg(long)]
+    yes: bool,
+}
+
+impl QueueArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        let QueueAction::Create(options) = self.action;
+        for _ in 0..MAX_PLANS {
+            let plan = QueuePlan::prepare(cluster, &options).await?;
+            review(&plan, screen, &options)?;
+            screen.on_interrupt(RESUME);
+            let applied = plan.apply(cluster, screen).await;
+            if applied.map_err(|error| error.with_advice(RESUME.into()))? {
+                return Ok(screen.show(plan.table())?);
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        Err(CommandError::Refused(format!("the brokers disagree on whether a topic exists; {RESUME}")))
+    }
+}
+
+fn review(plan: &QueuePlan, screen: &mut Screen, options: &QueueOptions) -> Result<(), CommandError> {
+    let QueueOptions { topic, group, yes, .. } = options;
+    plan.warnings.iter().try_for_each(|warning| screen.warn(format!("warning: {warning}")))?;
+    if screen.wants_plan() {
+        screen.show(plan.table())?;
+    }
+    let conversion = plan.converts_topic.then(|| format!("the conversion of the existing topic {topic}"));
+    screen.bind_consent(conversion.into_iter().collect())?;
+    if !plan.converts_topic {
+        return screen.announce("Create this queue?");
+    }
+    let question = format!(
+        "Convert the existing topic {topic} to a queue? It will delete the records that group {group} has \
+         completed or skipped, even if other groups have not consumed them."
+    );
+    screen.confirm(&question, *yes)
+}
+
+/// `drave.queue.groups` is a list with commas, whose items are trimmed.
+fn group_name(text: &str) -> Result<String, &'static str> {
+    let is_listable = !text.is_empty() && text == text.trim() && !text.contains(',');
+    let expected = "expected the name of one group, without commas or surrounding spaces";
+    is_listable.then(|| text.to_owned()).ok_or(expected)
+}
+
+fn time_to_live(text: &str) -> Result<Duration, String> {
+    let ttl = Some(parse_duration(text)?).filter(|ttl| !ttl.is_zero());
+    ttl.ok_or_else(|| "every job would expire immediately: omit --ttl for no limit".into())
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    let bytes = text.parse().ok().or_else(|| parse_size(text)).ok_or(EXPECTED_SIZE)?;
+    Some(bytes)
+        .filter(|bytes| *bytes > 0)
+        .ok_or("the queue would always be full: omit --max-bytes for no limit")
+}

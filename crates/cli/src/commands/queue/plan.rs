@@ -1,0 +1,238 @@
+//! The settings of a safe queue: however long its workers fail, each job is waiting or can be redriven.
+
+use super::QueueOptions;
+use super::resource::PlannedResource;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use client::{ClusterClient, ConfigOwner, Destination};
+use config::{QUEUE_GROUPS, SHARE_FILTER, SHARE_ORDER, TopicPolicy};
+use std::time::Duration;
+use tokio::time::timeout;
+
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const BACKOFF: &str = "drave.share.backoff.ms";
+const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
+const BREAKER: &str = "drave.share.breaker.ms";
+const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+/// Bytes for the headers that a dead letter adds to its record.
+const HEADER_ROOM: i32 = 64 << 10;
+/// First level of `drave.version` at which a record that the queue has deleted can be redriven from its copy.
+const COPIES_SINCE: i16 = 6;
+/// First level of `drave.version` with `drave.share.record.limit.enable`.
+const RECORD_LIMIT_SINCE: i16 = 7;
+/// Listing groups needs every broker, but the command has to work while one hangs.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub struct QueuePlan {
+    dead_letters: PlannedResource,
+    group: PlannedResource,
+    queue: PlannedResource,
+    /// The topic exists, and is no queue yet.
+    pub converts_topic: bool,
+    pub warnings: Vec<String>,
+}
+
+impl QueuePlan {
+    /// Changes nothing, but fails if the cluster would refuse any step.
+    pub async fn prepare(
+        cluster: &mut ClusterClient,
+        options: &QueueOptions,
+    ) -> Result<QueuePlan, CommandError> {
+        let level = feature_level(cluster).await?;
+        refuse_consumer_group(cluster, &options.group).await?;
+        let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
+        plan_queue(&mut queue, options);
+        queue.check(cluster).await?;
+
+        let mut group = PlannedResource::read(cluster, ConfigOwner::Group, &options.group).await?;
+        let named = options.dead_letter_topic.as_deref().or(group.own(DEAD_LETTER_TOPIC));
+        let name = named.map_or_else(|| format!("dlq.{}", options.topic), str::to_owned);
+        if name == options.topic {
+            return Err(CommandError::Usage(format!(
+                "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
+            )));
+        }
+        plan_group(&mut group, options, &name, level);
+        group.check(cluster).await?;
+
+        let mut warnings = adopt_layout(cluster, &mut queue).await?;
+        let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
+        plan_dead_letters(&mut dead_letters, &queue);
+        dead_letters.check(cluster).await?;
+        warnings.extend(group_warnings(&group, level));
+        warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
+        let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
+        Ok(QueuePlan { dead_letters, group, queue, converts_topic, warnings })
+    }
+
+    /// The queue comes last, so that an interruption leaves no queue that drops failed jobs.
+    fn steps(&self) -> [&PlannedResource; 3] {
+        [&self.dead_letters, &self.group, &self.queue]
+    }
+
+    /// Returns false if the plan turns out to be outdated.
+    pub async fn apply(
+        &self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<bool, CommandError> {
+        for resource in self.steps() {
+            if !resource.apply(cluster).await? {
+                return Ok(false);
+            }
+            if !resource.exists {
+                screen.tell(format!("Created topic {}.", resource.name))?;
+            }
+        }
+        Ok(true)
+    }
+
+    pub fn table(&self) -> Table {
+        let mut table = Table::with_remark(&["resource", "setting", "value", "action", "previous"]);
+        self.steps().iter().rev().for_each(|resource| resource.add_rows(&mut table));
+        table
+    }
+}
+
+async fn feature_level(cluster: &mut ClusterClient) -> Result<i16, CommandError> {
+    let features = cluster.features(Destination::Any).await?.features;
+    match features.iter().find(|feature| feature.name == "drave.version").map(|feature| feature.level) {
+        Some(level) if level >= COPIES_SINCE => Ok(level),
+        Some(level) => Err(CommandError::Refused(format!(
+            "a queue needs drave.version {COPIES_SINCE}, but the cluster has {level}: upgrade all nodes, and \
+             run drave feature upgrade"
+        ))),
+        None => Err(CommandError::Refused("queue topics require a Drave cluster".into())),
+    }
+}
+
+/// Skips the check if the groups cannot be listed.
+async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Result<(), CommandError> {
+    let Ok(Ok(groups)) = timeout(LIST_TIMEOUT, cluster.consumer_groups()).await else { return Ok(()) };
+    if groups.iter().any(|group| group.group == name) {
+        return Err(CommandError::Refused(format!(
+            "group {name} is a consumer group, which share consumers cannot join: choose another name"
+        )));
+    }
+    Ok(())
+}
+
+fn plan_queue(queue: &mut PlannedResource, options: &QueueOptions) {
+    let group = &options.group;
+    let groups = match queue.own(QUEUE_GROUPS) {
+        Some(listed) if listed.split(',').any(|name| name.trim() == group) => listed.to_owned(),
+        Some(listed) => format!("{listed},{group}"),
+        None => group.clone(),
+    };
+    queue.set(QUEUE_GROUPS, groups);
+    queue.set_option("drave.queue.max.records", options.max_records);
+    queue.set_option("drave.queue.max.bytes", options.max_bytes);
+    (queue.partitions, queue.replicas) = (options.partitions, options.replicas);
+}
+
+fn plan_group(group: &mut PlannedResource, options: &QueueOptions, dead_letter_topic: &str, level: i16) {
+    group.set(DEAD_LETTER_TOPIC, dead_letter_topic.to_owned());
+    group.set_default("errors.deadletterqueue.copy.record.enable", "true");
+    group.set_default("share.auto.offset.reset", "earliest");
+    group.set_default(BACKOFF, "1000");
+    group.set_default(BREAKER, "1000");
+    // The maximum bounds the time to recover from an outage, but must not cut short the pauses that a user has chosen.
+    let is_tuned = [BACKOFF, MAX_BACKOFF, BREAKER].iter().any(|key| group.own(key).is_some());
+    group.set_option(MAX_BACKOFF, (!is_tuned).then_some(60_000));
+    if level >= RECORD_LIMIT_SINCE {
+        group.set_default("drave.share.record.limit.enable", "true");
+    }
+    group.set_option("share.delivery.count.limit", options.attempts);
+    group.set_option("drave.share.ttl.ms", options.ttl.map(|ttl| ttl.as_millis()));
+    group.set_option(SHARE_ORDER, options.order.as_ref());
+}
+
+/// The copy in a dead letter is all that is left of a failed job, so it is as durable as the job was.
+fn plan_dead_letters(topic: &mut PlannedResource, queue: &PlannedResource) {
+    topic.set("errors.deadletterqueue.group.enable", "true".into());
+    topic.set_default("retention.ms", "-1");
+    topic.set_default("retention.bytes", "-1");
+    if let Some(bytes) = max_message_bytes(queue) {
+        topic.set_default(MAX_MESSAGE_BYTES, &bytes.saturating_add(HEADER_ROOM).to_string());
+    }
+    (topic.partitions, topic.replicas) = (queue.partitions, queue.replicas);
+}
+
+fn max_message_bytes(topic: &PlannedResource) -> Option<i32> {
+    topic.effective.get(MAX_MESSAGE_BYTES)?.trim().parse().ok()
+}
+
+/// An existing topic keeps its partitions and replicas. Returns warnings about the options that ask for others.
+async fn adopt_layout(
+    cluster: &mut ClusterClient,
+    queue: &mut PlannedResource,
+) -> Result<Vec<String>, CommandError> {
+    if !queue.exists {
+        return Ok(vec![]);
+    }
+    let found = cluster.topics(std::slice::from_ref(&queue.name)).await?;
+    let all = || found.iter().flat_map(|topic| &topic.partitions);
+    let partitions = all().count() as i32;
+    // A reassignment adds replicas for a while.
+    let replicas = all().map(|partition| partition.replicas.len() as i16).min().unwrap_or(1);
+    let counts = [
+        ("partitions", queue.partitions.replace(partitions), partitions),
+        ("replicas", queue.replicas.replace(replicas).map(i32::from), i32::from(replicas)),
+    ];
+    let name = &queue.name;
+    let warning = |(option, wanted, present): (&str, Option<i32>, i32)| {
+        let wanted = wanted.filter(|wanted| *wanted != present)?;
+        Some(format!(
+            "topic {name} keeps its {present} {option}: change them with drave topic set {name} --{option} {wanted}"
+        ))
+    };
+    Ok(counts.into_iter().filter_map(warning).collect())
+}
+
+fn group_warnings(group: &PlannedResource, level: i16) -> Vec<String> {
+    let name = &group.name;
+    let mut warnings = vec![];
+    if level < RECORD_LIMIT_SINCE {
+        warnings.push(format!(
+            "below drave.version {RECORD_LIMIT_SINCE}, a worker can receive more than max.poll.records: run the \
+             command again after drave feature upgrade"
+        ));
+    }
+    if let Some(filter) = group.own(SHARE_FILTER) {
+        warnings.push(format!(
+            "group {name} has {SHARE_FILTER}={filter}: the queue deletes jobs that do not match"
+        ));
+    }
+    if group.has_own_settings() && !group.changes().is_empty() {
+        warnings.push(format!("the changes to group {name} apply to every topic that it consumes"));
+    }
+    warnings
+}
+
+/// The ways in which the settings that a topic keeps put failed jobs at risk.
+fn dead_letter_warnings(topic: &PlannedResource, queue: &PlannedResource, group: &str) -> Vec<String> {
+    let name = &topic.name;
+    let retention = TopicPolicy::of_values(&topic.effective).retention;
+    let mut warnings = vec![];
+    if retention.ms.is_some() || retention.bytes.is_some() {
+        warnings.push(format!(
+            "failed jobs are lost once retention deletes their dead letters: keep them with drave topic set {name} \
+             retention.ms=-1 retention.bytes=-1"
+        ));
+    }
+    let redrive = format!("{group}.redrive");
+    if topic.own(QUEUE_GROUPS).is_some_and(|listed| !listed.split(',').any(|name| name.trim() == redrive)) {
+        warnings.push(format!(
+            "topic {name} is a queue, and deletes dead letters before they are redriven: add {redrive} to its \
+             {QUEUE_GROUPS}"
+        ));
+    }
+    if max_message_bytes(topic).zip(max_message_bytes(queue)).is_some_and(|(letter, job)| letter <= job) {
+        warnings.push(format!(
+            "a failed job that is too large for topic {name} stays in the queue with all later jobs: raise that \
+             topic's {MAX_MESSAGE_BYTES} above the queue's"
+        ));
+    }
+    warnings
+}

@@ -1,0 +1,142 @@
+//! A topic or group with its present settings, and the changes that a queue needs.
+
+use crate::operations::topics::{TIMEOUT_MS, creatable, create};
+use crate::terminal::output::Table;
+use client::{ClientError, ClusterClient, ConfigOwner, Destination};
+use common::types::ErrorCode;
+use config::Overrides;
+use kafka_protocol::messages::CreateTopicsRequest;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+
+pub struct PlannedResource {
+    owner: ConfigOwner,
+    pub name: String,
+    /// False for a topic that must be created.
+    pub exists: bool,
+    /// For a new topic. `None` is the broker's default.
+    pub partitions: Option<i32>,
+    pub replicas: Option<i16>,
+    /// The values that are set on the resource itself before the change.
+    own: Overrides,
+    /// All values after the change. A new topic has its inherited ones only once it is checked.
+    pub effective: Overrides,
+    planned: Vec<(&'static str, String)>,
+}
+
+impl PlannedResource {
+    pub async fn read(
+        cluster: &mut ClusterClient,
+        owner: ConfigOwner,
+        name: &str,
+    ) -> Result<PlannedResource, ClientError> {
+        let name = name.to_owned();
+        let described = match cluster.configs(owner, std::slice::from_ref(&name)).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
+            described => Some(described?),
+        };
+        let exists = described.is_some();
+        let (mut own, mut effective) = (Overrides::new(), Overrides::new());
+        for config in described.into_iter().flatten().flat_map(|(_, configs)| configs) {
+            let Some(value) = config.value else { continue };
+            if config.source.is_own(owner, false) {
+                own.insert(config.name.clone(), value.clone());
+            }
+            effective.insert(config.name, value);
+        }
+        let (partitions, replicas, planned) = (None, None, vec![]);
+        Ok(PlannedResource { owner, name, exists, partitions, replicas, own, effective, planned })
+    }
+
+    /// An empty value counts as none.
+    pub fn own(&self, key: &str) -> Option<&str> {
+        self.own.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+
+    pub fn has_own_settings(&self) -> bool {
+        !self.own.is_empty()
+    }
+
+    pub fn set(&mut self, key: &'static str, value: String) {
+        self.effective.insert(key.to_owned(), value.clone());
+        self.planned.push((key, value));
+    }
+
+    /// Sets a value unless the resource has its own.
+    pub fn set_default(&mut self, key: &'static str, value: &str) {
+        let value = self.own(key).unwrap_or(value).to_owned();
+        self.set(key, value);
+    }
+
+    /// Sets the value of an option. Without one, an own value is kept and shown.
+    pub fn set_option(&mut self, key: &'static str, value: Option<impl ToString>) {
+        let kept = self.own(key).map(str::to_owned);
+        if let Some(value) = value.map(|value| value.to_string()).or(kept) {
+            self.set(key, value);
+        }
+    }
+
+    pub fn changes(&self) -> Vec<(String, String)> {
+        let changed = self.planned.iter().filter(|(key, value)| self.own(key) != Some(value.as_str()));
+        changed.map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
+    }
+
+    pub fn add_rows(&self, table: &mut Table) {
+        for (key, value) in &self.planned {
+            let (action, previous) = match self.own(key) {
+                None => ("set", None),
+                Some(own) if own == value => ("kept", None),
+                Some(own) => ("changed", Some(own)),
+            };
+            let resource = self.owner.subject(&self.name);
+            table.push([
+                resource.into(),
+                (*key).into(),
+                value.as_str().into(),
+                action.into(),
+                previous.into(),
+            ]);
+        }
+    }
+
+    /// Fails if the cluster would refuse the change.
+    pub async fn check(&mut self, cluster: &mut ClusterClient) -> Result<(), ClientError> {
+        let changes = self.changes();
+        if changes.is_empty() {
+            return Ok(());
+        }
+        if self.exists {
+            return cluster.check_configs(self.owner, &self.name, &changes, &[]).await;
+        }
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![self.new_topic()])
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_validate_only(true);
+        for topic in cluster.call(Destination::Controller, i16::MAX, &request).await?.topics {
+            if topic.error_code != ErrorCode::TopicAlreadyExists.code() {
+                let subject = self.owner.subject(&self.name);
+                ClientError::check(&subject, topic.error_code, topic.error_message.as_deref())?;
+            }
+            let configs = topic.configs.into_iter().flatten();
+            self.effective.extend(
+                configs.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))),
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns false, and changes nothing, if a topic that was missing exists after all.
+    pub async fn apply(&self, cluster: &mut ClusterClient) -> Result<bool, ClientError> {
+        if !self.exists {
+            return Ok(create(cluster, vec![self.new_topic()], true).await? > 0);
+        }
+        let changes = self.changes();
+        if !changes.is_empty() {
+            cluster.set_configs(self.owner, &self.name, &changes, &[]).await?;
+        }
+        Ok(true)
+    }
+
+    fn new_topic(&self) -> CreatableTopic {
+        creatable(&self.name, self.partitions, self.replicas, &self.changes())
+    }
+}
