@@ -2,9 +2,11 @@
 //!
 //! The metadata log depends on the order of the fields and variants in this file.
 
+mod difference;
 mod messages;
 mod settings;
 
+pub use difference::*;
 pub use messages::*;
 pub use settings::{MirrorSource, TopicSettingRule};
 
