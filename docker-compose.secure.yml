@@ -5,7 +5,7 @@
 #   docker compose --file docker-compose.yml --file docker-compose.secure.yml up
 #
 # Nodes authenticate to each other with mutual TLS (mTLS). Clients on this machine use SASL_SSL with the mechanism PLAIN or
-# SCRAM-SHA-512, and trust certificates/ca.pem. The user `admin` is a super user; see docs/operate/security.md to add users and ACLs.
+# SCRAM-SHA-512, and trust certificates/ca.pem. The user `admin` is a super user; see docs/operate/users.md to add users and ACLs.
 # Containers on the same network connect to node1:19092 with their own client certificate.
 
 x-healthcheck: &healthcheck

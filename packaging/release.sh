@@ -18,8 +18,8 @@ for tool in /bin/bash-static /bin/busybox dpkg-deb docker strip python3; do
   command -v "$tool" >/dev/null || fail "$tool is missing: run apt-get install bash-static busybox-static dpkg docker.io binutils python3"
 done
 [ -z "$files" ] || [ -z "$(ls -A "$files" 2>/dev/null)" ] || fail "$files is not empty"
-notes=$(awk -v version="$version" '/^## /{found = $2 == version; next} found' docs/operate/releases.md)
-[ -n "$notes" ] || fail "docs/operate/releases.md has no section for $version"
+notes=$(awk -v version="$version" '/^## /{found = $2 == version; next} found' CHANGELOG.md)
+[ -n "$notes" ] || fail "CHANGELOG.md has no section for $version"
 
 architecture=$(uname -m)
 DRAVE_BINARY=$(packaging/binary.sh)
@@ -40,5 +40,5 @@ docker save "drave:$version" | gzip >"$files/drave-$version-image-$architecture.
 docker save "drave:$version-static" | gzip >"$files/drave-$version-static-image-$architecture.tar.gz"
 (cd "$files" && sha256sum ./* >"drave-$version-$architecture.sha256")
 # The pages are in the archive and in the package.
-sed -E 's|\[([^]]*)\]\(([a-z./-]+\.md)[^)]*\)|\1 (docs/operate/\2)|g; s|operate/\.\./||g' <<<"$notes" >"$files/notes.md"
+sed -E 's|\[([^]]*)\]\(([a-z./-]+\.md)[^)]*\)|\1 (\2)|g' <<<"$notes" >"$files/notes.md"
 echo "$files"

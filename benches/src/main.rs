@@ -1,4 +1,4 @@
-//! Runs Drave, Apache Kafka and the floor through the same workloads. See `docs/reference/performance.md`.
+//! Runs Drave, Apache Kafka and the floor through the same workloads. See `docs/contribute/benchmarking.md`.
 
 mod checks;
 mod floor;

@@ -1,11 +1,17 @@
-//! Machines with systemd follow docs/operate/production.md, without and with TLS.
+//! Machines with systemd follow the guides in docs/operate, without and with TLS.
 
 use super::{IMAGE, Network, SERVER_PACKAGES, SystemdMachine, debian_system, make_system_image, package};
 use crate::support::docker::ok;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-const PAGE: &str = include_str!("../../docs/operate/production.md");
+const GUIDES: &str = concat!(
+    include_str!("../../docs/operate/production.md"),
+    include_str!("../../docs/operate/tls.md"),
+    include_str!("../../docs/operate/nodes.md"),
+    include_str!("../../docs/operate/disk-backups.md"),
+    include_str!("../../docs/operate/upgrade.md"),
+);
 const CLIENTS: &str = include_str!("../../docs/start/clients.md");
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
 /// The computer of the reader, where the commands without `sudo` run.
@@ -22,11 +28,11 @@ fn blocks<const N: usize>(page: &'static str, section: &str, language: &str) -> 
 }
 
 fn commands<const N: usize>(section: &str) -> [&'static str; N] {
-    blocks(PAGE, section, "sh")
+    blocks(GUIDES, section, "sh")
 }
 
 fn files<const N: usize>(section: &str) -> [&'static str; N] {
-    blocks(PAGE, section, "properties")
+    blocks(GUIDES, section, "properties")
 }
 
 struct Site {
@@ -119,7 +125,7 @@ impl Site {
             let to = format!("{}:/", self.machines[machine].0.0);
             ok("sh", &["-ec", &format!("docker cp {from} - | docker cp - {to}")]);
         }
-        let [_, install, _] = commands("TLS and users");
+        let [_, install, _] = commands("Secure a cluster");
         self.follow(install, machine);
     }
 
@@ -179,8 +185,8 @@ fn add_and_remove_a_node(site: &mut Site) {
 }
 
 fn move_to_tls(site: &mut Site) {
-    let [secure, admin] = files("TLS and users");
-    let [create, _, users] = commands("TLS and users");
+    let [secure, admin] = files("Secure a cluster");
+    let [create, _, users] = commands("Secure a cluster");
     let [first_round, second_round] = files("Move a running cluster to TLS");
     let [restart] = commands("Move a running cluster to TLS");
     site.follow(create, OFFICE);
@@ -199,7 +205,7 @@ fn move_to_tls(site: &mut Site) {
 }
 
 fn upgrade(site: &mut Site) {
-    let [install, finish] = commands("Upgrade");
+    let [install, finish] = commands("Rolling upgrade");
     for node in NODES {
         site.hand_over(&site.packages[1], node);
         site.follow(install, node);
@@ -210,7 +216,7 @@ fn upgrade(site: &mut Site) {
 }
 
 fn replace_a_machine(site: &mut Site) {
-    let [secure, _] = files("TLS and users");
+    let [secure, _] = files("Secure a cluster");
     let [wait] = commands("Replace a lost machine");
     site.add("node2");
     site.install_certificates("node2");
@@ -221,7 +227,7 @@ fn replace_a_machine(site: &mut Site) {
 }
 
 fn back_up_and_restore(site: &mut Site) {
-    let [copy, restore] = commands("Back up and restore");
+    let [copy, restore] = commands("Back up and restore a node");
     site.follow(copy, "node3");
     site.check_records();
     site.follow(restore, "node3");
@@ -233,7 +239,7 @@ fn back_up_and_restore(site: &mut Site) {
 /// The machines forget the old cluster. A client uses the new one with the settings of docs/start/clients.md.
 fn start_a_cluster_with_tls(site: &mut Site) {
     let [restart, _] = commands("Start a cluster");
-    let [_, _, users] = commands("TLS and users");
+    let [_, _, users] = commands("Secure a cluster");
     let [client, _] = blocks(CLIENTS, "TLS and passwords", "properties");
     for node in NODES {
         site.run(node, "systemctl stop drave; rm -r /var/lib/drave/data");

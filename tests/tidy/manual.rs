@@ -58,9 +58,10 @@ fn named_pages_exist() {
     report(wrong);
 }
 
-/// The README and the pages in docs/, by path.
+/// The README, the changelog and the pages in docs/, by path.
 fn pages() -> BTreeMap<String, String> {
-    let pages = read_files(&["docs"], "md").into_iter().chain([Source::read(&root().join("README.md"))]);
+    let in_root = ["README.md", "CHANGELOG.md"].map(|name| Source::read(&root().join(name)));
+    let pages = read_files(&["docs"], "md").into_iter().chain(in_root);
     pages.map(|page| (page.path, page.text)).collect()
 }
 

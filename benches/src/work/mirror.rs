@@ -152,7 +152,7 @@ impl Bench<'_> {
     }
 
     fn start_mirror_maker(&self, to: &System) -> Result<Process> {
-        let page = include_str!("../../../docs/migrate/migrate.md");
+        let page = include_str!("../../../docs/migrate/back-to-kafka.md");
         let file = page
             .split("```properties\n")
             .nth(1)

@@ -139,7 +139,7 @@ fn refusal(damage: &str, is_sole_voter: bool) -> io::Error {
          intact, replace it like a lost machine"
     };
     malformed(format!(
-        "{damage}; {remedy} (see \"A damaged metadata log\" in docs/concepts/failover.md); no file was modified"
+        "{damage}; {remedy} (see \"A damaged metadata log\" in docs/operate/repair.md); no file was modified"
     ))
 }
 

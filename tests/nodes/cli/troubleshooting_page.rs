@@ -1,9 +1,14 @@
-//! Runs the commands of docs/operate/troubleshooting.md as they are written there.
+//! Runs the commands of docs/operate/troubleshooting.md, and of the pages that it leads to, as they are written.
 
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 
-const PAGE: &str = include_str!("../../../docs/operate/troubleshooting.md");
+const PAGES: &str = concat!(
+    include_str!("../../../docs/operate/troubleshooting.md"),
+    include_str!("../../../docs/use/find-and-copy.md"),
+    include_str!("../../../docs/operate/deleted-topics.md"),
+    include_str!("../../../docs/operate/repair.md"),
+);
 
 /// Commands that a cluster of Apache Kafka cannot serve.
 const ONLY_DRAVE: &[&str] = &[
@@ -21,7 +26,7 @@ pub fn follow_the_page(address: &str, is_kafka: bool) {
         user.run("drave", &["produce", topic], "apples\npears\n").ok();
     }
     user.drave("group seek readers --topic orders --to start --yes").ok();
-    for block in PAGE.split("```sh\n").skip(1) {
+    for block in PAGES.split("```sh\n").skip(1) {
         for line in block.split("```").next().unwrap().lines() {
             let output = user.run("sh", &["-c", line], "");
             let is_refused = is_kafka && ONLY_DRAVE.iter().any(|command| line.starts_with(command));

@@ -9,7 +9,7 @@ use crate::support::python::{client_command, run_client};
 use std::collections::BTreeSet;
 use tempfile::TempDir;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/migrate/migrate.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/migrate/back-to-kafka.md");
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// The mirror follows at this distance, in records, when consumers move.
 const NEWEST: u64 = 4000;
