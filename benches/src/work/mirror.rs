@@ -158,7 +158,7 @@ impl Bench<'_> {
             .nth(1)
             .and_then(|rest| rest.split("```").next())
             .context("no example")?;
-        let file = file.replace("kafka1:9092", self.source.address()).replace("localhost:9092", to.address());
+        let file = file.replace("drave1:9092", self.source.address()).replace("kafka1:9092", to.address());
         let path = to.dir().join("mirror.properties");
         std::fs::write(&path, file.replace("topics=.*", "topics=maker.*"))?;
         Process::start(

@@ -52,7 +52,7 @@ impl Service {
     fn mirror(&mut self, from: &str, to: &str) -> Running {
         let page = std::fs::read_to_string(PAGE).unwrap();
         let file = page.split("```properties\n").nth(1).unwrap().split("```").next().unwrap();
-        let file = file.replace("kafka1:9092", from).replace("localhost:9092", to);
+        let file = file.replace("drave1:9092", from).replace("kafka1:9092", to);
         let path = self.folder.path().join("mirror.properties");
         std::fs::write(&path, file).unwrap();
         self.started += 1;
