@@ -141,7 +141,8 @@ def earlier_releases() -> None:
 
 def protobuf_files() -> None:
     installed("DRAVE_PROTO_FILES")
-    os.environ["PATH"] += ":" + conda("protoc", "'libprotobuf>=5'")
+    # It must precede Debian's protoc, which is too old.
+    os.environ["PATH"] = conda("protoc", "'libprotobuf>=5'") + ":" + os.environ["PATH"]
 
 
 def docker() -> None:

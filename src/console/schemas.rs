@@ -84,6 +84,12 @@ impl TopicDecoder {
             TopicDecoder::Schemas(decoder) => Some(decoder.decode(framed(record, part)?)),
         }
     }
+
+    /// The format of the part's schema, by its name in the registry's API.
+    pub fn format(&self, record: &Record<'_>, part: RecordPart) -> Option<&'static str> {
+        let TopicDecoder::Schemas(decoder) = self else { return None };
+        Some(decoder.format(framed(record, part)?.id)?.name())
+    }
 }
 
 fn framed<'a>(record: &Record<'a>, part: RecordPart) -> Option<FramedContent<'a>> {

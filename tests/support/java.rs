@@ -3,6 +3,7 @@
 use super::kafka::kafka_home;
 use super::lock::{cache_dir, lock};
 use super::process::run;
+use std::ffi::OsStr;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,8 +21,15 @@ pub fn java() -> Command {
 
 /// A program of `tests/java`, in a JVM with these options.
 pub fn java_program(class: &str, options: &[&str]) -> Command {
+    java_program_with(class, options, &[])
+}
+
+/// Like [`java_program`], for a program that needs further entries on its class path.
+pub fn java_program_with(class: &str, options: &[&str], jars: &[PathBuf]) -> Command {
+    let mut class_path = [&[libraries()][..], jars].concat();
+    class_path.insert(0, compiled(class, &std::env::join_paths(&class_path).unwrap()));
     let mut command = java();
-    command.env("CLASSPATH", std::env::join_paths([compiled(class), libraries()]).unwrap());
+    command.env("CLASSPATH", std::env::join_paths(class_path).unwrap());
     command.args(options).arg(class);
     command
 }
@@ -31,16 +39,16 @@ fn libraries() -> PathBuf {
 }
 
 /// The directory with the classes of a program. Only the first test that needs them compiles them.
-fn compiled(class: &str) -> PathBuf {
+fn compiled(class: &str, class_path: &OsStr) -> PathBuf {
     let source = format!("{SOURCES}/{class}.java");
     let mut inputs = DefaultHasher::new();
-    (std::fs::read(&source).unwrap(), libraries()).hash(&mut inputs);
+    (std::fs::read(&source).unwrap(), class_path).hash(&mut inputs);
     let classes = cache_dir().join(format!("{class}-{:x}", inputs.finish()));
     let _alone = lock(classes.with_extension("lock"));
     if !classes.exists() {
         let partial = classes.with_extension("tmp");
         let mut javac = Command::new("javac");
-        javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp"]).arg(libraries());
+        javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp"]).arg(class_path);
         run(javac.arg("-d").arg(&partial).arg(source), b"").ok();
         std::fs::rename(partial, &classes).unwrap();
     }

@@ -1,8 +1,9 @@
 // Produces one record.
 
-import { command } from "./api.js";
+import { command, run } from "./api.js";
 import { change, given, submitted } from "./changes.js";
 import { actions, button, checkbox, element, field, note } from "./dom.js";
+import { latestFormat } from "./schemas.js";
 
 function headerRow() {
   const row = actions(
@@ -13,6 +14,14 @@ function headerRow() {
   return row;
 }
 
+/** Whether the topic's values have a schema that the node can encode. Without an answer, the plan still warns. */
+function isEncodable(topic) {
+  return run(command(["schema", "list"], [], `${topic}-value`)).then(
+    ({ tables }) => ["AVRO", "PROTOBUF"].includes(latestFormat(tables[0])),
+    () => false,
+  );
+}
+
 export function recordEditor(view, { name, isSchedule }) {
   const value = field("Value", "", { rows: 10 }, "textarea");
   const onchange = ({ target }) => {
@@ -20,6 +29,8 @@ export function recordEditor(view, { name, isSchedule }) {
   };
   const tombstone = checkbox("Tombstone (null value)", { onchange });
   const encode = checkbox(`Encode the JSON value with the latest schema of ${name}-value`);
+  // Unlike `checked`, this does not override the user's choice.
+  isEncodable(name).then((defaultChecked) => Object.assign(encode.control, { defaultChecked }));
   const headers = element("div", { className: "fields" });
   const plan = ({ key, partition }) => {
     const pairs = [...headers.children].map((row) => row.querySelectorAll("input"));

@@ -5,6 +5,7 @@ import { changeButton } from "./changes.js";
 import { contentView, headerView, isWhole, preview, save } from "./content.js";
 import { actions, badge, button, element, link, note, notice, replace } from "./dom.js";
 import { plural, size, time } from "./format.js";
+import { FORMATS } from "./schemas.js";
 import { number, tableFrame, text } from "./table.js";
 
 const TRANSACTIONS = {
@@ -60,9 +61,11 @@ function columns({ isSchedule }) {
       { type: "button", ariaExpanded: "false", ariaLabel: `Partition ${partition}, offset ${offset}` },
       offset,
     );
-  const valueCell = (value, { transaction }) =>
+  const valueCell = (value, { transaction, format }) =>
     actions(
       transaction in TRANSACTIONS && badge(...TRANSACTIONS[transaction]),
+      format in FORMATS && badge(FORMATS[format], "info"),
+      Boolean(value?.undecoded) && badge("not decoded", "warning", value.undecoded),
       value === null ? badge("tombstone") : preview(value),
     );
   return [

@@ -7,15 +7,27 @@ import { commandTable, resultTable } from "./table.js";
 
 const INTERVAL = 30000;
 const LEVELS = ["backward", "forward", "full"].flatMap((level) => [level, `${level}-transitive`]).concat("none");
+/** By their names in the registry's API. */
+export const FORMATS = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
+
+/** The format of the latest active version in the table of `schema list`. */
+export function latestFormat({ rows }) {
+  return rows.findLast(([, , , state]) => state === "active")?.[2];
+}
+
+function formatChoice() {
+  const formats = Object.entries(FORMATS).map(([name, text]) => [name.toLowerCase(), text]);
+  return choice("Format", "format", Object.fromEntries(formats));
+}
 
 function options(names) {
   return Object.fromEntries(names.map((name) => [name, name]));
 }
 
-function registration(name = "") {
+function registration(name = "", formats = formatChoice()) {
   const fields = [
     field("Subject", "subject", { required: true, defaultValue: name, placeholder: "orders-value" }),
-    choice("Format", "format", { avro: "Avro", protobuf: "Protobuf", json: "JSON Schema" }),
+    formats,
     field("Schema", "schema", { required: true, rows: 14 }, "textarea"),
     field("References", "references", { placeholder: "name=subject@version" }),
   ];
@@ -54,8 +66,9 @@ export async function subject(view, name) {
   const { subject: may } = await permissions({ subject: name });
   const words = (verb, flags = []) => command(["schema", verb], flags, name);
   const level = choice("Compatibility level", "compatibility", options(LEVELS));
+  const formats = formatChoice();
   const changes = [
-    may.includes("Write") && registration(name),
+    may.includes("Write") && registration(name, formats),
     may.includes("AlterConfigs") && changeForm("Set compatibility", [level], (form) => words("set", given(form))),
     may.includes("Write") && changeButton("Delete", words("delete"), { isDangerous: true }),
   ];
@@ -69,6 +82,8 @@ export async function subject(view, name) {
       shown = JSON.stringify(table);
       const current = table.facts.compatibility?.toLowerCase().replace("_", "-");
       for (const option of level.control.options) option.defaultSelected = option.value === current;
+      const format = latestFormat(table)?.toLowerCase();
+      for (const option of formats.control.options) option.defaultSelected = option.value === format;
       const numbers = table.rows.map(([version]) => version);
       replace(content, note(...table.heading), resultTable(table), viewer(name, numbers));
     }

@@ -40,6 +40,9 @@ pub struct RecordRow {
     pub timestamp: i64,
     key: Option<Content>,
     value: Option<Content>,
+    /// Of the value's schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    format: Option<&'static str>,
     headers: Vec<HeaderRow>,
     header_count: usize,
     /// Of the key, the value and the headers, uncompressed.
@@ -176,6 +179,7 @@ impl RowReader<'_> {
             value: record
                 .value
                 .map(|value| self.content(value, self.schemas.decode(record, RecordPart::Value))),
+            format: self.schemas.format(record, RecordPart::Value),
             headers: headers.collect(),
             header_count: record.headers.count(),
             bytes: parts.flatten().map(<[u8]>::len).sum(),

@@ -403,6 +403,8 @@ fn changes_happen_once_their_plan_is_confirmed() {
         }
     }
     assert_eq!(user.status(COMMAND, r#"{"words":["topic","delete","orders"]}"#), 404);
+    let verify = json!({ "words": ["schema", "verify", "--against", "://"] }).to_string();
+    assert!(user.ask(COMMAND, &verify).1.contains("not available in the console"));
 }
 
 /// Each node has some of the partitions.

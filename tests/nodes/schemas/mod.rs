@@ -1,3 +1,5 @@
 //! The schema registry and schema validation.
 
+mod commands;
+mod other_projects;
 mod registry;

@@ -3,9 +3,9 @@
 use crate::operations::completion::topic_names;
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
 use crate::operations::produce::BATCH_RECORDS;
-use crate::operations::produce::input::InputFormat;
+use crate::operations::produce::input::{InputFormat, InputReader, MAX_LINE_BYTES};
 use crate::operations::produce::sender::{LineProducer, SendOptions};
-use crate::operations::schemas::encoder::EncodeArgs;
+use crate::operations::schemas::encoder::{EncodeArgs, has_plain_value};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::arguments::{assignment, codec};
 use crate::terminal::duration::parse_duration;
@@ -95,16 +95,9 @@ impl ProduceArgs {
             encoders: self.schemas.encoders(&self.topic, cluster, &self.cluster, screen).await?,
             ..defaults
         };
-        if let Some(place) = self.again {
-            let record = existing(cluster, &place).await?;
-            screen.announce(&format!("Produce a copy of record {place} to topic {}?", self.topic))?;
-            // A copy in the same topic goes to the same partition.
-            let own = Some(place.place.1).filter(|_| place.place.0 == self.topic);
-            options.partition = self.partition.or(own);
-            let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
-            producer.send(&vec![(1, record)]).await?;
-            producer.report_offsets(screen);
-            return Ok(());
+        let warning = self.schemas.plain_value_warning(&self.topic, cluster, &self.cluster, screen).await;
+        if let Some(place) = &self.again {
+            return resend(cluster, place, &self.topic, options, warning, screen).await;
         }
         let has_line_options = self.key.is_some() || self.separator.is_some() || self.null.is_some();
         let headers =
@@ -116,14 +109,22 @@ impl ProduceArgs {
             null: self.null,
             ..LineFormat::default()
         };
+        let is_lines = has_line_options || matches!(screen, Screen::Page(_));
+        let input = self.input.or(is_lines.then_some(InputFormat::Lines));
         let mut typed = None;
         if let Screen::Page(page) = screen {
-            let input = typed.insert(std::mem::take(&mut page.input));
-            let count = input.lines().count();
+            let text = typed.insert(std::mem::take(&mut page.input));
+            let lines = format.clone();
+            let reader =
+                InputReader { lines, format: input, max_line_bytes: MAX_LINE_BYTES, encoders: vec![] };
+            page.lines
+                .extend(warning.filter(|_| reader.finds_plain_value(Box::new(Cursor::new(text.clone())))));
+            let count = text.lines().count();
             let plural = if count == 1 { "" } else { "s" };
             screen.announce(&format!("Produce {count} record{plural} to topic {}?", self.topic))?;
+        } else {
+            options.plain_value_warning = warning;
         }
-        let input = self.input.or((has_line_options || typed.is_some()).then_some(InputFormat::Lines));
         let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
         if let Some(typed) = typed {
             producer.write_lines(format, input, Box::new(Cursor::new(typed))).await?;
@@ -133,6 +134,28 @@ impl ProduceArgs {
         producer.stop = Interruption::listen()?;
         producer.write_lines(format, input, Box::new(stdin())).await
     }
+}
+
+/// `warning` applies if the record's value has no schema id.
+async fn resend(
+    cluster: &mut ClusterClient,
+    place: &RecordPlace,
+    topic: &str,
+    mut options: SendOptions,
+    warning: Option<String>,
+    screen: &mut Screen,
+) -> Result<(), CommandError> {
+    let record = existing(cluster, place).await?;
+    if let Some(warning) = warning.filter(|_| has_plain_value(&record)) {
+        screen.warn(warning)?;
+    }
+    screen.announce(&format!("Produce a copy of record {place} to topic {topic}?"))?;
+    // A copy in the same topic goes to the same partition.
+    options.partition = options.partition.or(Some(place.place.1).filter(|_| place.place.0 == topic));
+    let mut producer = LineProducer::open(cluster, topic, options).await?;
+    producer.send(&vec![(1, record)]).await?;
+    producer.report_offsets(screen);
+    Ok(())
 }
 
 /// Reads a record that a command names.

@@ -83,6 +83,15 @@ impl CommandError {
         }
     }
 
+    /// A schema registry has answered, and would give the same answer again.
+    pub(crate) fn is_registry_refusal(&self) -> bool {
+        match self {
+            CommandError::Incomplete { cause, .. } => cause.is_registry_refusal(),
+            CommandError::Registry(error) => error.status() < 500,
+            _ => false,
+        }
+    }
+
     /// The reader of the output has seen enough.
     pub fn is_closed_pipe(&self) -> bool {
         matches!(self, CommandError::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)

@@ -3,8 +3,9 @@
 use super::Site;
 use crate::console::metrics::commit;
 use crate::fixtures::schemas::REGISTRY;
-use crate::fixtures::user::User;
+use crate::fixtures::user::{User, shell};
 use crate::support::browser::ENTER;
+use crate::support::process::wait_until;
 use serde_json::json;
 
 #[test]
@@ -26,6 +27,23 @@ fn the_keyboard_is_enough_to_create_a_topic() {
     browser.press(ENTER);
     browser.wait_for("Follow new records");
     assert_eq!(browser.script("return location.hash"), "#/topics/payments");
+}
+
+#[test]
+#[ignore = "slow, needs Chromium"]
+fn a_queue_is_created_after_its_settings_are_shown() {
+    let site = Site::open();
+    let browser = &site.browser;
+    site.go("topics");
+    browser.choose("Create a queue");
+    browser.fill("//dialog", "Name", "jobs");
+    browser.fill("//dialog", "Share group", &format!("workers{ENTER}"));
+    browser.wait_for("drave queue create --group=workers jobs");
+    browser.wait_for("dlq.jobs");
+    browser.press(ENTER);
+    browser.wait_for("Follow new records");
+    assert_eq!(browser.script("return location.hash"), "#/topics/jobs");
+    site.drave("topic show dlq.jobs");
 }
 
 #[test]
@@ -113,4 +131,13 @@ fn schemas_are_registered_compared_and_used_for_records() {
     site.user.drave("produce orders --encode", "987654321", true);
     site.go("topics/orders");
     browser.wait_for("987654321");
+    browser.wait_for("Avro");
+    site.go("topics/orders/produce");
+    let is_ticked = "return [...document.querySelectorAll('.check')].some(it => it.control.checked)";
+    wait_until("the editor encodes by default", || browser.script(is_ticked) == true);
+    shell(&user, "echo 'message Price {}' | drave schema add price - --format protobuf");
+    site.go("subjects/price");
+    browser.wait_for("message Price");
+    site.change("Register a schema", &[("Schema", "message Price { optional int64 cents = 1; }")]);
+    browser.wait_for("cents");
 }

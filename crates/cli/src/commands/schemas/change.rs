@@ -1,6 +1,6 @@
 //! Registers, configures and deletes schemas.
 
-use super::read_text;
+use super::input::{format_of_file, read_text, unwrapped};
 use crate::operations::schemas::registry::{RegistryClient, SchemaName, if_found, setting_of, versions_of};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, visible};
@@ -15,7 +15,7 @@ use std::path::PathBuf;
 pub struct NewSchemaArgs {
     /// Usually TOPIC-value or TOPIC-key
     subject: String,
-    /// The schema file, or - for standard input
+    /// The schema file, or - for standard input. The output of drave schema show --output json is accepted too
     file: PathBuf,
     /// avro, protobuf or json. Defaults to the file's extension: .avsc, .proto or .json
     #[arg(long, value_name = "format", value_parser = |name: &str| name.to_uppercase().parse::<SchemaType>())]
@@ -61,7 +61,7 @@ pub struct SchemaDeletionArgs {
     #[arg(long)]
     permanent: bool,
     /// Skips the confirmation prompt
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 
@@ -75,22 +75,28 @@ fn reference(text: &str) -> Result<SchemaReference, &'static str> {
 }
 
 impl NewSchemaArgs {
-    fn body(&self, screen: &Screen) -> Result<Value, CommandError> {
+    fn body(&self, screen: &mut Screen) -> Result<Value, CommandError> {
         if let Ok(SchemaName::Version(_, Some(_))) = self.subject.parse() {
             return Err(CommandError::Usage(
                 "the registry assigns the version: name only the subject".into(),
             ));
         }
-        let kind = match (self.format, self.file.extension().and_then(|extension| extension.to_str())) {
-            (Some(kind), _) => kind,
-            (_, Some("avsc")) => SchemaType::Avro,
-            (_, Some("proto")) => SchemaType::Protobuf,
-            (_, Some("json")) => SchemaType::Json,
-            _ => return Err(CommandError::Usage("add --format avro, protobuf or json".into())),
+        let kind = self.format.or(format_of_file(&self.file));
+        let unknown_format = || CommandError::Usage("add --format avro, protobuf or json".into());
+        let text = read_text(&self.file, MAX_BODY_BYTES, screen)?;
+        let mut source = match unwrapped(&text)? {
+            Some(source) => {
+                let format = source.kind.name();
+                screen
+                    .tell(format!("The input is a registry's response; using the {format} schema in it."))?;
+                source
+            }
+            None => SchemaSource { kind: kind.ok_or_else(unknown_format)?, text, ..SchemaSource::default() },
         };
-        let (text, references) =
-            (read_text(&self.file, MAX_BODY_BYTES, screen)?, self.references.clone().into());
-        Ok(json!(SubjectVersion::from(SchemaSource { kind, text, references, ..SchemaSource::default() })))
+        let kept =
+            source.references.iter().filter(|it| self.references.iter().all(|own| own.name != it.name));
+        source.references = kept.chain(&self.references).cloned().collect();
+        Ok(json!(SubjectVersion::from(source)))
     }
 
     pub async fn add(
@@ -180,7 +186,12 @@ impl SubjectSettingArgs {
                         .await?,
                 ),
                 None if self.reset => {
-                    drop(if_found(registry.call("DELETE", setting_of(kind, subject), Value::Null).await)?)
+                    match registry.call("DELETE", setting_of(kind, subject), Value::Null).await {
+                        // Karapace cannot change modes, so it has none to reset.
+                        Err(CommandError::Registry(it))
+                            if kind == "mode" && it.is(RegistryCode::WrongMethod) => {}
+                        outcome => drop(if_found(outcome)?),
+                    }
                 }
                 None => {}
             }

@@ -1,8 +1,13 @@
 //! `drave schema`
 
 mod change;
+mod export;
+mod import;
+mod input;
+mod rehearsal;
 mod show;
-mod transfer;
+mod steps;
+mod verify;
 
 use crate::operations::schemas::registry::{RegistryArgs, RegistryClient, SchemaName};
 use crate::operations::target::ClusterArgs;
@@ -11,8 +16,8 @@ use crate::terminal::screen::Screen;
 use change::{NewSchemaArgs, SchemaDeletionArgs, SubjectSettingArgs};
 use clap::{Args, Subcommand};
 use client::ClusterClient;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use verify::SchemaVerificationArgs;
 
 #[derive(Clone, Debug, Args)]
 pub struct SchemaArgs {
@@ -59,11 +64,16 @@ enum SchemaAction {
         /// The file, or - for standard input
         file: PathBuf,
     },
+    /// Compares every subject, version, id and setting with another registry, and exits with 1 if they differ
+    Verify(SchemaVerificationArgs),
 }
 
 impl SchemaArgs {
     pub async fn run(self) -> Result<(), CommandError> {
         let mut screen = Screen::Terminal(self.cluster.output);
+        if let SchemaAction::Verify(args) = &self.action {
+            return args.verify(&self.registry, &self.cluster, &mut screen).await;
+        }
         match self.registry.http(&self.cluster, &screen)? {
             Some(http) => self.action.perform(&mut RegistryClient::Http(&http), &mut screen).await,
             None => {
@@ -101,25 +111,10 @@ impl SchemaAction {
             SchemaAction::Check(args) => args.check(registry, screen).await,
             SchemaAction::Set(args) => args.set(registry, screen).await,
             SchemaAction::Delete(args) => args.delete(registry, screen).await,
-            SchemaAction::Export => transfer::export(registry, screen).await,
-            SchemaAction::Import { file } => transfer::import(registry, &file, screen).await,
+            SchemaAction::Export => export::export(registry, screen).await,
+            SchemaAction::Import { file } => import::import(registry, &file, screen).await,
+            // Only the console gets here, and its users must not make the broker connect to an address.
+            SchemaAction::Verify(_) => screen.need_terminal(),
         }
     }
-}
-
-/// `-` stands for standard input, which is all that the console offers.
-fn read_text(path: &Path, max_bytes: usize, screen: &Screen) -> Result<String, CommandError> {
-    let failed = |why: &dyn std::fmt::Display| CommandError::Usage(format!("{}: {why}", path.display()));
-    let input: Box<dyn Read> = match screen {
-        Screen::Page(page) if path == "-" => Box::new(page.input.as_bytes()),
-        _ if path == "-" => Box::new(io::stdin()),
-        _ => Box::new(
-            screen.need_terminal().and_then(|()| std::fs::File::open(path).map_err(|it| failed(&it)))?,
-        ),
-    };
-    let text = io::read_to_string(input.take(max_bytes as u64 + 1)).map_err(|error| failed(&error))?;
-    if text.len() > max_bytes {
-        return Err(failed(&format!("it exceeds {} MiB", max_bytes >> 20)));
-    }
-    Ok(text.trim_start_matches('\u{feff}').into())
 }

@@ -1,11 +1,12 @@
 //! Reads the input in a separate thread, so that waiting for a line does not block signals.
 
 use super::exported;
-use crate::operations::schemas::encoder::PartEncoder;
+use crate::operations::schemas::encoder::{PartEncoder, has_plain_value};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
 use crate::terminal::record_lines::{InputRecord, LineFormat, line_end, read_line, skip_mark};
 use clap::ValueEnum;
+use std::cell::Cell;
 use std::io::{self, BufRead, BufReader, Read};
 use tokio::sync::mpsc;
 
@@ -49,6 +50,16 @@ impl InputReader {
         Ok(receiver)
     }
 
+    /// Reads up to the first value without a schema id, or to the first invalid line.
+    pub fn finds_plain_value(self, input: Box<dyn Read + Send>) -> bool {
+        let is_found = Cell::new(false);
+        let _ = self.read_all(input, &|chunk| {
+            is_found.set(chunk.iter().any(|(_, record)| has_plain_value(record)));
+            !is_found.get()
+        });
+        is_found.get()
+    }
+
     fn read_all(
         mut self,
         input: Box<dyn Read + Send>,
@@ -63,19 +74,17 @@ impl InputReader {
         let (mut chunk, mut bytes, mut number) = (vec![], 0, 0);
         let outcome = loop {
             match self.read(&mut input, &mut number) {
-                // A blank line is no JSON value.
-                Ok(Some(InputRecord { key: None, value: Some(value), .. }))
-                    if !self.encoders.is_empty()
-                        && value.is_empty()
-                        && self.format == Some(InputFormat::Lines) => {}
                 Ok(Some(mut record)) => {
-                    if let Err(error) =
-                        self.encoders.iter().try_for_each(|encoder| encoder.apply(&mut record))
-                    {
-                        break Err(error);
+                    let blanks = self.blank_length(&record);
+                    match self.encoders.iter().try_for_each(|encoder| encoder.apply(&mut record)) {
+                        // A blank line is no JSON value, but spaces can be a string without its quotes.
+                        outcome if blanks.is_some_and(|length| length == 0 || outcome.is_err()) => {}
+                        Err(error) => break Err(error),
+                        Ok(()) => {
+                            bytes += record.max_encoded_size();
+                            chunk.push((number, record));
+                        }
                     }
-                    bytes += record.max_encoded_size();
-                    chunk.push((number, record));
                 }
                 end => break end.map(drop),
             }
@@ -88,6 +97,13 @@ impl InputReader {
         };
         send(chunk);
         outcome.map_err(|error| CommandError::Refused(format!("line {number}: {error}")))
+    }
+
+    /// The length of a line that is to be encoded, if it contains only white space.
+    fn blank_length(&self, record: &InputRecord) -> Option<usize> {
+        let is_encoded_line = !self.encoders.is_empty() && self.format == Some(InputFormat::Lines);
+        let value = record.value.as_ref().filter(|_| is_encoded_line && record.key.is_none())?;
+        value.trim_ascii().is_empty().then_some(value.len())
     }
 
     fn read(

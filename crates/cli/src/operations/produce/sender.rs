@@ -4,7 +4,7 @@ use super::import_warnings::ImportWarning;
 use super::input::{CHUNK_BYTES, InputFormat, InputReader, MAX_LINE_BYTES, NumberedRecords};
 use super::{BATCH_RECORDS, targets};
 use crate::operations::schedules::{ScheduleRole, schedule_role};
-use crate::operations::schemas::encoder::PartEncoder;
+use crate::operations::schemas::encoder::{PartEncoder, has_plain_value};
 use crate::operations::topic_identity::TopicIdentity;
 use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
 use crate::terminal::error::CommandError;
@@ -60,6 +60,8 @@ pub struct SendOptions {
     /// Imports records even if retention will delete them.
     pub force: bool,
     pub encoders: Vec<PartEncoder>,
+    /// Printed once, before the first value without a schema id.
+    pub plain_value_warning: Option<String>,
 }
 
 impl SendOptions {
@@ -73,6 +75,7 @@ impl SendOptions {
             repartition: false,
             force: false,
             encoders: vec![],
+            plain_value_warning: None,
         }
     }
 }
@@ -161,6 +164,10 @@ impl<'a> LineProducer<'a> {
     pub async fn send(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
         self.turn += 1;
         self.check_import(records)?;
+        let is_due = |_: &mut String| records.iter().any(|(_, record)| has_plain_value(record));
+        if let Some(warning) = self.options.plain_value_warning.take_if(is_due) {
+            warn(&warning);
+        }
         let mut batches = self.plan(records).await?.into_iter().peekable();
         let mut outcome = Ok(());
         while let Some((at, members)) = batches.peek() {

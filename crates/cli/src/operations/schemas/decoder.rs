@@ -4,8 +4,8 @@ use super::registry::{RegistryClient, SchemaName};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{visible, warn};
 use client::{ClusterClient, ConsumedRecord};
-use schema::ParsedSchema;
 use schema::registry::RegistryCode;
+use schema::{ParsedSchema, SchemaType};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use transport::http::HttpClient;
 
 const MAX_WARNINGS: u64 = 20;
-/// For the texts of the schemas in memory, apart from the newest one.
+/// For the texts of the schemas in memory, and the reasons for missing ones. One schema has at most half of it.
 const MAX_KNOWN_BYTES: usize = 16 << 20;
 /// An id without a schema is looked up again after this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -38,7 +38,14 @@ pub struct RecordDecoder {
 struct KnownSchema {
     /// The error is a reason for the user.
     schema: Result<Arc<ParsedSchema>, String>,
+    format: Option<SchemaType>,
     read_at: Instant,
+}
+
+impl KnownSchema {
+    fn bytes(&self) -> usize {
+        self.schema.as_ref().map_or_else(String::len, |schema| schema.text_bytes)
+    }
 }
 
 impl std::fmt::Debug for RecordDecoder {
@@ -66,7 +73,10 @@ impl RecordDecoder {
     /// read on.
     pub(crate) async fn load(&self, cluster: &mut ClusterClient, id: SchemaId) -> Result<(), CommandError> {
         let mut registry = RegistryClient::new(self.http.as_ref(), cluster);
-        let parsed = match registry.find(&SchemaName::Id(id)).await {
+        let found = registry.find(&SchemaName::Id(id)).await;
+        let format =
+            found.as_ref().ok().and_then(|it| it.schema_type.as_deref().unwrap_or("AVRO").parse().ok());
+        let parsed = match found {
             Ok(found) => registry.parse(found).await,
             Err(error) => Err(error),
         };
@@ -84,15 +94,27 @@ impl RecordDecoder {
                 (Err("the request to the schema registry failed; see the node's log".into()), Err(error))
             }
         };
+        // The registry chooses the length of its messages.
+        let schema = schema.map_err(|why: String| format!("{why:.1000}"));
+        self.remember(id, KnownSchema { schema, format, read_at: Instant::now() });
+        outcome
+    }
+
+    fn remember(&self, id: SchemaId, new: KnownSchema) {
         let mut known = self.known.lock();
+        known.remove(&id);
+        let mut bytes = new.bytes() + known.values().map(KnownSchema::bytes).sum::<usize>();
         // Other binary data can look like ids, and must not displace real schemas.
-        while is_full(&known)
+        while (known.len() >= RecordDecoder::CAPACITY || bytes > MAX_KNOWN_BYTES)
             && let Some((&oldest, _)) = known.iter().min_by_key(|(_, it)| (it.schema.is_ok(), it.read_at))
         {
-            known.remove(&oldest);
+            bytes -= known.remove(&oldest).map_or(0, |it| it.bytes());
         }
-        known.insert(id, KnownSchema { schema, read_at: Instant::now() });
-        outcome
+        known.insert(id, new);
+    }
+
+    pub fn format(&self, id: SchemaId) -> Option<SchemaType> {
+        self.known.lock().get(&id)?.format
     }
 
     /// A share group counts a delivery even if the command then fails, so a wrong URL must fail earlier.
@@ -178,12 +200,30 @@ impl RecordDecoder {
     }
 }
 
-fn is_full(known: &BTreeMap<SchemaId, KnownSchema>) -> bool {
-    let bytes: usize = known.values().flat_map(|it| &it.schema).map(|schema| schema.text_bytes).sum();
-    known.len() >= RecordDecoder::CAPACITY || bytes > MAX_KNOWN_BYTES
-}
-
 /// Decoded content as a search sees it: users type a string without its quotes.
 pub fn searchable(json: &[u8]) -> Cow<'_, [u8]> {
     serde_json::from_slice::<String>(json).map_or(json.into(), |text| text.into_bytes().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use schema::{SchemaImports, SchemaSource};
+
+    #[test]
+    fn the_schemas_in_memory_never_exceed_their_limit() {
+        let text = format!(r#"{{"type":"fixed","name":"A","size":1,"doc":"{}"}}"#, "x".repeat(3 << 20));
+        let mut imports = SchemaImports::of(SchemaSource { text, ..SchemaSource::default() }).unwrap();
+        assert_eq!(imports.next_missing(), None);
+        let (decoder, large) = (RecordDecoder::default(), Arc::new(ParsedSchema::new(&imports).unwrap()));
+        for id in (1..10).map(SchemaId::Number) {
+            decoder.remember(
+                id,
+                KnownSchema { schema: Ok(large.clone()), format: None, read_at: Instant::now() },
+            );
+            assert!(!decoder.lacks(id));
+            assert!(decoder.known.lock().values().map(KnownSchema::bytes).sum::<usize>() <= MAX_KNOWN_BYTES);
+        }
+        assert_eq!(decoder.known.lock().len(), 5);
+    }
 }

@@ -1,6 +1,6 @@
 //! Encodes the JSON input of `drave produce` with registered schemas.
 
-use super::registry::{RegistryArgs, RegistryClient, SchemaName};
+use super::registry::{RegistryArgs, RegistryClient, SchemaName, versions_of};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
@@ -10,7 +10,12 @@ use clap::Args;
 use client::ClusterClient;
 use schema::{SchemaType, ValueEncoder};
 use serde_json::Value;
+use std::time::Duration;
 use storage::schema_id::{RecordPart, SchemaId};
+use tokio::time::timeout;
+
+/// The longest delay that a warning is worth. Producing must not depend on the registry.
+const WARNING_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Schemas")]
@@ -76,6 +81,30 @@ impl EncodeArgs {
         Ok(encoders)
     }
 
+    /// The warning for a value without a schema id, if values are not encoded although their subject exists.
+    pub async fn plain_value_warning(
+        &self,
+        topic: &str,
+        cluster: &mut ClusterClient,
+        target: &ClusterArgs,
+        screen: &Screen,
+    ) -> Option<String> {
+        if self.encode || self.value_schema.is_some() {
+            return None;
+        }
+        let (subject, http) = (RecordPart::Value.subject(topic), self.registry.http(target, screen).ok()?);
+        let mut registry = RegistryClient::new(http.as_ref(), cluster);
+        timeout(WARNING_TIME, Box::pin(registry.get::<Vec<i32>>(versions_of(&subject)))).await.ok()?.ok()?;
+        let remedy = match screen {
+            Screen::Terminal(_) => "add --encode",
+            Screen::Page(_) => "choose \"Encode\", or use `drave produce --encode`",
+        };
+        Some(format!(
+            "warning: subject {subject} has a schema, but a value has no schema id, so deserializers will fail on \
+             it; to encode JSON values, {remedy}"
+        ))
+    }
+
     async fn encoder(
         &self,
         registry: &mut RegistryClient<'_>,
@@ -107,6 +136,11 @@ impl EncodeArgs {
             encode,
         })
     }
+}
+
+/// Whether the record has a value that no deserializer of a registry can read.
+pub(crate) fn has_plain_value(record: &InputRecord) -> bool {
+    record.value.as_ref().is_some_and(|value| RecordPart::Value.split(value, record.headers()).is_none())
 }
 
 impl PartEncoder {

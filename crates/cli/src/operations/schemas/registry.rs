@@ -10,6 +10,8 @@ use schema::registry::*;
 use schema::{ParsedSchema, SchemaImports, SubjectVersion};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 use storage::schema_id::SchemaId;
@@ -67,19 +69,58 @@ impl RegistryArgs {
         if let Err(refusal) = screen.need_terminal() {
             return if self.registry.is_some() { Err(refusal) } else { Ok(None) };
         }
-        let properties = cluster.file()?.map(|path| ClientConfig::properties(&path)).transpose();
-        let mut properties = properties.map_err(CommandError::Usage)?.unwrap_or_default();
-        if let Some(url) = &self.registry {
-            // The credentials belong to the registry that the file names.
-            if properties.get(URL).is_some_and(|own| own.split(',').all(|own| own.trim() != url)) {
-                properties.retain(|key, _| key.contains(".truststore."));
-            }
-            properties.insert(URL.into(), url.clone());
-        }
-        let settings = SchemaRegistrySettings::of_client(&properties).map_err(CommandError::Usage)?;
-        registry_client(&settings, LIMITS)
-            .map_err(|error| CommandError::Usage(format!("schema registry: {error}")))
+        client_of(properties(cluster.file()?.as_deref())?, self.registry.as_deref())
     }
+
+    /// The client of [`RegistryArgs::http`], and one for a second registry, whose properties are in `other_file` or
+    /// else in the same file. The two never share credentials.
+    pub fn with_other(
+        &self,
+        other_url: &str,
+        other_file: Option<&Path>,
+        cluster: &ClusterArgs,
+    ) -> Result<(Option<HttpClient>, HttpClient), CommandError> {
+        let mut own = properties(cluster.file()?.as_deref())?;
+        let mut other = if other_file.is_some() { properties(other_file)? } else { own.clone() };
+        match &self.registry {
+            Some(url) if other_file.is_none() => _ = other.entry(URL.into()).or_insert_with(|| url.clone()),
+            // Until a migration is complete, the client properties name the old registry.
+            None if own.get(URL).is_some_and(|urls| includes(urls, other_url)) => own.clear(),
+            _ => {}
+        }
+        let own = client_of(own, self.registry.as_deref())?;
+        match client_of(other, Some(other_url))? {
+            Some(other) if own.as_ref().is_none_or(|own| own.to_string() != other.to_string()) => {
+                Ok((own, other))
+            }
+            _ => Err(CommandError::Usage("--against needs the URL of another registry".into())),
+        }
+    }
+}
+
+fn properties(file: Option<&Path>) -> Result<BTreeMap<String, String>, CommandError> {
+    Ok(file.map(ClientConfig::properties).transpose().map_err(CommandError::Usage)?.unwrap_or_default())
+}
+
+fn includes(urls: &str, url: &str) -> bool {
+    urls.split(',').any(|own| own.trim().trim_end_matches('/') == url.trim_end_matches('/'))
+}
+
+/// `url` replaces the one in the properties.
+fn client_of(
+    mut properties: BTreeMap<String, String>,
+    url: Option<&str>,
+) -> Result<Option<HttpClient>, CommandError> {
+    if let Some(url) = url {
+        // The credentials belong to the registry that the file names.
+        if properties.get(URL).is_some_and(|urls| !includes(urls, url)) {
+            properties.retain(|key, _| key.contains(".truststore."));
+        }
+        properties.insert(URL.into(), url.into());
+    }
+    let settings = SchemaRegistrySettings::of_client(&properties).map_err(CommandError::Usage)?;
+    registry_client(&settings, LIMITS)
+        .map_err(|error| CommandError::Usage(format!("schema registry: {error}")))
 }
 
 impl<'a> RegistryClient<'a> {
@@ -139,6 +180,12 @@ impl<'a> RegistryClient<'a> {
             Err(CommandError::Registry(error)) if error.status() < 500 => Ok(None),
             config => Ok(config?["alias"].as_str().filter(|name| !name.is_empty()).map(Into::into)),
         }
+    }
+
+    /// `None` if the subject has no mode of its own, or if the registry has no modes.
+    pub async fn mode(&mut self, subject: Option<&str>) -> Result<Option<String>, CommandError> {
+        let found: Option<Value> = if_found(self.get(setting_of("mode", subject)).await)?;
+        Ok(found.and_then(|it| it["mode"].as_str().map(Into::into)))
     }
 
     /// Reads the schema's references too.
