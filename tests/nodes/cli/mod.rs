@@ -8,6 +8,7 @@ mod large_batches;
 mod log_output;
 mod questions_page;
 mod record_commands;
+mod reference_pages;
 mod settings;
 mod status;
 mod status_remedies;
