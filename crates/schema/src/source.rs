@@ -100,6 +100,16 @@ impl SchemaSource {
         self.metadata.as_ref()?["properties"][name].as_str()
     }
 
+    /// `collected` counts the schemas that were resolved before this one.
+    pub(crate) fn check_reference_count(&self, collected: usize) -> SchemaResult<()> {
+        if self.references.len().max(collected) > MAX_REFERENCES {
+            return Err(invalid(format!(
+                "the schema has more than {MAX_REFERENCES} direct and indirect references"
+            )));
+        }
+        Ok(())
+    }
+
     /// The text with one field on each line.
     pub fn pretty(&self) -> String {
         OrderedJson::parse(&self.text).map_or_else(|_| self.text.trim_end().to_owned(), |json| json.pretty())
@@ -162,11 +172,7 @@ impl SchemaImports {
                 MAX_SCHEMA_BYTES >> 20
             )));
         }
-        if source.references.len().max(self.open.len() + self.resolved.len()) > MAX_REFERENCES {
-            return Err(invalid(format!(
-                "the schema has more than {MAX_REFERENCES} direct and indirect references"
-            )));
-        }
+        source.check_reference_count(self.open.len() + self.resolved.len())?;
         if source.references.iter().any(|reference| reference.name.is_empty()) {
             return Err(invalid("a reference has no name"));
         }

@@ -38,7 +38,7 @@ use tokio::sync::{Notify, RwLock, Semaphore};
 
 /// The quick requests that may be decided at the same time.
 const MAX_DECISIONS: usize = 2;
-/// The same for the slow ones, which compare schemas.
+/// The same for the slow ones that compare schemas, and again for the lookups that parse much text.
 const MAX_SLOW_DECISIONS: usize = 2;
 /// The HTTP status of a denial.
 const FORBIDDEN: u16 = 403;
@@ -54,6 +54,7 @@ pub struct SchemaRegistry {
     replaying: tokio::sync::Mutex<()>,
     decisions: Arc<Semaphore>,
     slow_decisions: Arc<Semaphore>,
+    large_lookups: Arc<Semaphore>,
     writing: tokio::sync::Mutex<()>,
     /// Separate connections, because a change waits for replicas.
     readers: LeaderClient,
@@ -85,6 +86,7 @@ impl SchemaRegistry {
             catching_up: MetadataWait::new(Duration::ZERO),
             decisions: Arc::new(Semaphore::new(MAX_DECISIONS)),
             slow_decisions: Arc::new(Semaphore::new(MAX_SLOW_DECISIONS)),
+            large_lookups: Arc::new(Semaphore::new(MAX_SLOW_DECISIONS)),
             replaying: Default::default(),
             writing: Default::default(),
             readers: client(),
@@ -161,7 +163,8 @@ impl SchemaRegistry {
         if let Some(decision) = quick.await? {
             return Ok(decision);
         }
-        let turn = self.slow_decisions.clone().acquire_owned().await;
+        let queue = if request.0.may_compare() { &self.slow_decisions } else { &self.large_lookups };
+        let turn = queue.clone().acquire_owned().await;
         let snapshot = ReplayedLog::clone(&*self.replayed.read().await);
         let slow = self.on_thread(request, move |request, context| {
             let _turn = turn;

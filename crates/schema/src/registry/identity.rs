@@ -18,6 +18,8 @@ const MAX_PARSED_BYTES: usize = 32 << 20;
 const QUICK_PARSED_BYTES: usize = 1 << 20;
 /// Linking a small schema costs as much as parsing this many bytes.
 const MIN_PARSE_CHARGE: usize = 4 << 10;
+/// Each reference to a subject that the user may not read takes a search of all schemas. More are slow work.
+const QUICK_INDIRECT_REFERENCES: usize = 4;
 
 /// Metadata or a rule set.
 type Contract = Option<Box<Value>>;
@@ -30,7 +32,7 @@ pub(super) struct SubmittedSchema {
     pub given: SchemaSource,
     pub form: TextForm,
     /// The request has only metadata or rules, for the text of the latest version.
-    is_inherited: bool,
+    pub is_inherited: bool,
 }
 
 impl SubmittedSchema {
@@ -48,6 +50,13 @@ impl SubmittedSchema {
             && (source.references.is_empty() || self.has_references_of(stored))
             && (given.metadata.is_none() || trimmed(&stored.metadata) == trimmed(&source.metadata))
             && (given.rule_set.is_none() || trimmed(&stored.rule_set) == trimmed(&source.rule_set))
+    }
+
+    /// An import inherits nothing, so a part that it lacks is a difference.
+    pub fn has_parts_of(&self, stored: &SchemaSource) -> bool {
+        self.has_references_of(stored)
+            && trimmed(&stored.metadata) == trimmed(&self.source.metadata)
+            && trimmed(&stored.rule_set) == trimmed(&self.source.rule_set)
     }
 
     fn has_references_of(&self, stored: &SchemaSource) -> bool {
@@ -86,6 +95,11 @@ impl RegistryCall<'_> {
             }
             None => body.into_source()?,
         };
+        given.check_reference_count(0)?;
+        let indirect = given.references.iter().filter(|it| !self.may_read(&it.subject));
+        if indirect.count() > QUICK_INDIRECT_REFERENCES {
+            self.begin_slow_work()?;
+        }
         for reference in &mut given.references {
             self.authorize_version(&reference.subject, reference.version)?;
             let found = match reference.version {
@@ -136,6 +150,16 @@ impl RegistryCall<'_> {
         found.or_else(|| self.find_parsed(versions, schema, ParsedSchema::matches))
     }
 
+    /// The latest of `versions` that a release up to 0.4.0 would have stored for this schema.
+    pub fn find_lossy_copy(
+        &self,
+        versions: &[StoredVersion],
+        schema: &SubmittedSchema,
+    ) -> Option<StoredVersion> {
+        let is_exact = versions.is_empty() || schema.parsed.matches_lossy_copy(&schema.parsed);
+        if is_exact { None } else { self.find_parsed(versions, schema, ParsedSchema::matches_lossy_copy) }
+    }
+
     fn find_parsed(
         &self,
         versions: &[StoredVersion],
@@ -154,8 +178,7 @@ impl RegistryCall<'_> {
 
     pub fn look_up(&self, subject: &str) -> RegistryResult<String> {
         let (versions, schema) = (self.existing_versions(subject)?, self.submitted(subject)?);
-        let found = self.find_equal(&versions, &schema);
-        let found = found.or_else(|| self.find_parsed(&versions, &schema, ParsedSchema::matches_lossy_copy));
+        let found = self.find_equal(&versions, &schema).or_else(|| self.find_lossy_copy(&versions, &schema));
         reply(self.describe(subject, found.ok_or_else(unknown_schema)?)?)
     }
 }

@@ -4,7 +4,7 @@ use super::RegistryCode::NotPermitted;
 use super::RegistryResult;
 use super::SubjectPermission::AlterConfigs;
 use super::identity::{SubmittedSchema, is_descriptor};
-use super::records::{HIGHEST_IMPORTED, ImportedId, MODE, NOOP, RecordKey, served};
+use super::records::{HIGHEST_IMPORTED, ImportedId, MODE, NOOP, RecordKey, may_be_altered, served};
 use super::routes::RegistryCall;
 use super::state::StoredVersion;
 use crate::parsed::TextForm;
@@ -38,9 +38,11 @@ impl RegistryCall<'_> {
             None => {
                 let claimed = self.body::<SubjectVersion>()?.guid;
                 let earlier = state.retired.get(&id).or(state.aborted.get(&id));
-                let found = forms
-                    .map(|form| (claimed.unwrap_or_else(|| form.guid()), form))
-                    .find(|(guid, _)| earlier.is_none_or(|earlier| earlier == guid));
+                // An export that was edited still has the GUID of the deleted schema.
+                let fits = |(guid, form): &(Uuid, SchemaSource)| {
+                    earlier.is_none_or(|it| it == guid && (*guid == form.guid() || may_be_altered(form)))
+                };
+                let found = forms.map(|form| (claimed.unwrap_or_else(|| form.guid()), form)).find(fits);
                 found.iter().try_for_each(|(guid, source)| self.check_guid(*guid, source))?;
                 found
             }

@@ -81,6 +81,12 @@ impl RegistryRequest {
         self.target.starts_with("/associations") || ["/", "/schemas/types"].contains(&&*self.target)
     }
 
+    /// A registration or a compatibility check. Any other request at most parses schemas.
+    pub fn may_compare(&self) -> bool {
+        let path = self.target.split('?').next().unwrap_or_default();
+        self.method == "POST" && path.trim_matches('/').split('/').count() > 2
+    }
+
     /// A successful response is never outdated, and needs no parsing.
     pub fn is_lookup_by_id(&self) -> bool {
         let rest =

@@ -1,11 +1,11 @@
 //! The records of `_schemas`, as Confluent's registry writes them.
 
 use super::state::StoredVersion;
-use crate::{SchemaSource, SubjectVersion};
+use crate::protobuf::ProtobufSchema;
+use crate::{SchemaSource, SchemaType, SubjectVersion};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
 use uuid::Uuid;
 
 pub(super) const SCHEMA: &str = "SCHEMA";
@@ -113,14 +113,22 @@ fn parse_version(value: &[u8]) -> Option<RecordValue> {
     let record: SubjectVersion = serde_json::from_slice(value).ok()?;
     let (id, guid, is_deleted) = (record.id?, record.guid, record.deleted == Some(true));
     let schema = record.into_source().ok().map(|source| {
-        let is_sensitive = source.metadata.as_ref().is_some_and(|it| it["sensitive"].get(0).is_some());
-        let guid =
-            guid.or_else(|| plain_hash(is_sensitive.then_some(value)?)).unwrap_or_else(|| source.guid());
-        let is_altered = is_sensitive || matches!(source.readable_text(), Cow::Owned(_));
-        let alias = is_altered.then(|| served(&source).guid()).filter(|hash| *hash != guid);
+        let guid = guid.or_else(|| plain_hash(is_sensitive(&source).then_some(value)?));
+        let guid = guid.unwrap_or_else(|| source.guid());
+        let alias = may_be_altered(&source).then(|| served(&source).guid()).filter(|hash| *hash != guid);
         RecordedSchema { guid, alias, source }
     });
     Some(RecordValue::Version { id, is_deleted, schema })
+}
+
+fn is_sensitive(source: &SchemaSource) -> bool {
+    source.metadata.as_ref().is_some_and(|it| it["sensitive"].get(0).is_some())
+}
+
+/// Whether clients may receive the schema in another form than the one whose hash is its GUID.
+pub(super) fn may_be_altered(source: &SchemaSource) -> bool {
+    is_sensitive(source)
+        || source.kind == SchemaType::Protobuf && ProtobufSchema::has_structured_option(&source.text)
 }
 
 fn plain_hash(value: &[u8]) -> Option<Uuid> {

@@ -32,10 +32,36 @@ impl RegistryCall<'_> {
         let SubjectVersion { id, version: wanted, .. } = self.body()?;
         self.refuse_tag_edits(subject)?;
         let (id, schema) = (id.filter(|id| *id > 0), self.submitted(subject)?);
-        if let Some(known) = self.find_equal(&self.satisfying(subject, id, wanted), &schema) {
-            let stored = &self.state.schemas[&known.id];
-            return self.registered(subject, known, stored.guid, &stored.source);
+        let wanted = wanted.filter(|it| *it > 0 || *it == LATEST).or(schema.is_inherited.then_some(LATEST));
+        let versions = self.satisfying(subject, id, wanted, &schema);
+        if let Some(known) = self.find_equal(&versions, &schema) {
+            return self.unchanged(subject, known);
         }
+        let copy = if id.or(wanted).is_none() { self.find_lossy_copy(&versions, &schema) } else { None };
+        let latest = self.state.live_versions(subject).next_back().map(|it| it.number);
+        // The exact schema may succeed its lossy copy, but must neither overtake later versions nor stop a producer.
+        match copy {
+            None => self.add(subject, id, wanted, schema),
+            Some(copy) if Some(copy.number) == latest => {
+                self.add(subject, id, wanted, schema).or_else(|_| self.unchanged(subject, copy))
+            }
+            Some(copy) => self.unchanged(subject, copy),
+        }
+    }
+
+    fn unchanged(&mut self, subject: &str, known: StoredVersion) -> RegistryResult<String> {
+        self.records.clear();
+        let stored = &self.state.schemas[&known.id];
+        self.registered(subject, known, stored.guid, &stored.source)
+    }
+
+    fn add(
+        &mut self,
+        subject: &str,
+        id: Option<i32>,
+        wanted: Option<i32>,
+        schema: SubmittedSchema,
+    ) -> RegistryResult<String> {
         self.check_writable(Some(subject))?;
         let next =
             self.state.versions(subject).next_back().map_or(Some(1), |last| last.number.checked_add(1));
@@ -80,14 +106,20 @@ impl RegistryCall<'_> {
     }
 
     /// The versions that make a registration unnecessary if they have its schema.
-    fn satisfying(&self, subject: &str, id: Option<i32>, wanted: Option<i32>) -> Vec<StoredVersion> {
+    fn satisfying(
+        &self,
+        subject: &str,
+        id: Option<i32>,
+        wanted: Option<i32>,
+        schema: &SubmittedSchema,
+    ) -> Vec<StoredVersion> {
         let is_import = self.mode(Some(subject)) == IMPORT;
         let number = match wanted {
             Some(LATEST) if !is_import => self.state.live_versions(subject).next_back().map(|it| it.number),
             _ => wanted.filter(|number| *number > 0),
         };
         Vec::from_iter(self.state.live_versions(subject).filter(|it| {
-            id.is_none_or(|id| id == it.id)
+            id.is_none_or(|id| id == it.id && (!is_import || schema.has_parts_of(self.state.source(*it))))
                 && number.is_none_or(|number| number == it.number)
                 && (is_import || self.has_configured_contracts(subject, self.state.source(*it)))
         }))

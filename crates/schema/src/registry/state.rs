@@ -102,6 +102,11 @@ impl RegistryState {
         self.aborted.iter().rev().map(|(&id, &guid)| retirement(id, guid))
     }
 
+    /// For a copy of a registry that was made through its API.
+    pub fn apply_retired(&mut self, id: i32, guid: Uuid) {
+        self.retire(RetiredId { id, guid, exclusive: false });
+    }
+
     fn try_apply(&mut self, key: RecordKey, value: RecordValue) -> Option<()> {
         use RecordValue::{Invalid, Other, Tombstone, Version};
         if key.subject.as_deref().is_some_and(is_in_context) {
@@ -276,8 +281,10 @@ impl RegistryState {
         self.settings.get(&RecordKey::new(keytype, subject))
     }
 
+    /// The subjects with a configuration or a mode of their own.
     pub(super) fn configured_subjects(&self) -> impl Iterator<Item = &str> {
-        self.settings.keys().filter(|key| key.keytype == CONFIG).filter_map(|key| key.subject.as_deref())
+        let keys = self.settings.keys().filter(|key| key.keytype != DELETE_SUBJECT);
+        BTreeSet::from_iter(keys.filter_map(|key| key.subject.as_deref())).into_iter()
     }
 
     pub(super) fn versions(&self, subject: &str) -> impl DoubleEndedIterator<Item = StoredVersion> + use<'_> {

@@ -154,6 +154,91 @@ fn after_the_highest_id_come_ids_that_were_never_used() {
 }
 
 #[test]
+fn a_schema_that_was_stored_rounded_neither_overtakes_later_versions_nor_is_refused() {
+    let body = |keywords: &str| json!({"schemaType": "JSON", "schema": format!("{{{keywords}}}")});
+    let exact = body(&format!(r#""type":"number","maximum":{}"#, "9".repeat(38)));
+    let (rounded, later) = (body(r#""type":"number","maximum":1e38"#), body(r#""type":"number""#));
+    let mut explicit = exact.clone();
+    explicit["version"] = json!(-1);
+    Registry::default().play(&format!(
+        r#"POST /subjects/a/versions {rounded} => {{"id":1}}
+        POST /subjects/a/versions {later} => {{"id":2}}
+        POST /subjects/a/versions {exact} => {{"id":1}}
+        POST /subjects/a/versions {explicit} => 409
+        PUT /config/a {{"compatibility":"NONE"}} => NONE
+        POST /subjects/a/versions {exact} => {{"id":1}}
+        POST /subjects/b/versions {rounded} => {{"id":1}}
+        PUT /mode/b {{"mode":"READONLY"}} => READONLY
+        POST /subjects/b/versions {exact} => {{"id":1}}
+        DELETE /mode/b => READWRITE
+        POST /subjects/b/versions {exact} => {{"id":3}}"#
+    ));
+}
+
+#[test]
+fn metadata_without_a_schema_takes_effect_even_if_an_older_version_has_it() {
+    let mut registry = Registry::default();
+    registry.play("POST /subjects/a/versions int => 1");
+    for owner in ["ann", "bob", "ann", "ann"] {
+        let body = json!({"metadata": {"properties": {"owner": owner}}});
+        registry.play(&format!(
+            "POST /subjects/a/versions {body} => id\nGET /subjects/a/versions/latest => {owner}"
+        ));
+    }
+    registry.play("GET /subjects/a/versions => [1,2,3,4]");
+}
+
+#[test]
+fn an_import_gives_no_id_to_another_schema() {
+    let guid = crate::SchemaSource { text: r#""int""#.into(), ..Default::default() }.guid();
+    Registry::default().play(&format!(
+        r#"POST /subjects/a/versions int => {{"id":1}}
+        POST /subjects/b/versions {{"schema":"\"int\"","ruleSet":{{"domainRules":[{{"name":"mask"}}]}}}} => {{"id":2}}
+        DELETE /subjects/a => [1]
+        DELETE /subjects/a?permanent=true => [1]
+        PUT /mode?force=true {{"mode":"IMPORT"}} => IMPORT
+        POST /subjects/b/versions {{"schema":"\"int\"","id":2,"version":1}} => 42205
+        POST /subjects/a/versions {{"schema":"\"long\"","id":1,"guid":"{guid}"}} => 42205
+        POST /subjects/a/versions {{"schema":"\"int\"","id":1,"guid":"{guid}"}} => {{"id":1}}"#
+    ));
+}
+
+#[test]
+fn a_repaired_text_keeps_both_guids_in_an_import() {
+    let text = "syntax = \"proto3\";\n\noption (a) = { gte : -90 };\n";
+    let source = crate::SchemaSource { text: text.into(), ..Default::default() };
+    let body = json!({"schemaType": "PROTOBUF", "schema": text, "id": 1, "guid": Uuid::max()});
+    Registry::default().play(&format!(
+        r#"PUT /mode {{"mode":"IMPORT"}} => IMPORT
+        POST /subjects/a/versions {body} => {{"id":1}}
+        DELETE /subjects/a => [1]
+        DELETE /subjects/a?permanent=true => [1]
+        POST /subjects/a/versions {body} => {{"id":1}}
+        GET /schemas/guids/{}?normalize=false => {}"#,
+        source.guid(),
+        Uuid::max()
+    ));
+}
+
+#[test]
+fn many_indirect_references_are_slow_work_but_no_comparison() {
+    let mut registry = Registry::default();
+    registry.play(WITH_REFERENCES);
+    let permits = |_: SubjectPermission, topic: Option<&str>| topic == Some("t");
+    let context = RegistryContext { cluster_id: "", copy: None, permits: Some(&permits) };
+    for (count, status) in [(1, Some(404)), (500, None), (501, Some(422))] {
+        let references = vec![json!({"name": "City", "subject": "city", "version": 1}); count];
+        let body = json!({"schema": "[]", "references": references}).to_string();
+        let request = RegistryRequest::new("POST", "/subjects/t-value?a=/b".into(), body);
+        assert_eq!(registry.state.respond_quickly(&request, &context).map(|it| it.0.status), status);
+        assert!(!request.may_compare());
+    }
+    for target in ["/subjects/a/versions", "/compatibility/subjects/a/versions/1"] {
+        assert!(RegistryRequest::new("POST", target.into(), String::new()).may_compare());
+    }
+}
+
+#[test]
 fn only_a_comparison_is_left_to_the_slow_path() {
     let mut registry = Registry::default();
     registry.play("POST /subjects/a/versions int => 1");
