@@ -89,7 +89,7 @@ HEAVY = [
     fresh_seeds("swarm", 900),
     fresh_seeds("trouble", 600),
     *(fresh_seeds(name, 60) for name in ("balancing", "combined", "damaged_files", "mirroring", "schemas", "tiering")),
-    fresh_seeds("transitions", 120),
+    *(fresh_seeds(name, 120) for name in ("failing_jobs", "rewinds", "transitions")),
 ]
 
 

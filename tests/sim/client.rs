@@ -12,6 +12,7 @@ pub mod holder;
 pub mod job_consumer;
 pub mod job_producer;
 pub mod job_worker;
+pub mod leader_session;
 pub mod load;
 pub mod lossy;
 pub mod member;

@@ -21,4 +21,5 @@ mod scenario;
 mod seeds;
 mod setup;
 mod trace;
+mod violations;
 mod world;

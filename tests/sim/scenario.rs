@@ -5,6 +5,7 @@ mod backups;
 mod balancing;
 mod combined;
 mod damaged_files;
+mod failing_jobs;
 mod found_directory;
 mod held_stream;
 mod in_doubt;
@@ -87,10 +88,12 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 27] = [
+pub const SCENARIOS: [Scenario; 29] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
+    ("failing_jobs", failing_jobs::run),
+    ("rewinds", failing_jobs::rewinds::run),
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
     ("lost_vote", lost_vote::run),

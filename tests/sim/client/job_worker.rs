@@ -1,31 +1,24 @@
 //! A share consumer that processes jobs. It has a session with each leader of its partitions, and polls them in turn.
 
+use super::leader_session::{LeaderSession, Subscriber};
 use super::share_group::{LEAVE_EPOCH, Membership};
-use super::share_session::{VERSION, acknowledgements, outcome};
-use super::wire::{Wire, checked, text};
-use super::{Client, PORT, RETRY_INTERVAL, committer};
+use super::share_session::outcome;
+use super::wire::checked;
+use super::{Client, RETRY_INTERVAL, committer};
 use crate::invariants::jobs::{Conduct, Delivery, GroupRules, JobId, Ledger, SharedLedger, TOPICS, jobs_in};
 use crate::invariants::shares::{ACCEPT, AnswerOutcome, REJECT, RELEASE};
-use crate::net::{Machine, address};
 use common::seam::Clock;
 use common::types::Uuid;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{GroupId, MetadataRequest, TopicName};
 use std::collections::BTreeMap;
 use std::io;
 use storage::batch::batches;
 use tokio::time::sleep;
-use transport::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use transport::messages::share_fetch_response::PartitionData;
-use transport::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 
-/// A version with topic ids.
-const METADATA: i16 = 12;
 /// The acknowledgement type of an offset without a record.
 const GAP: i8 = 0;
 /// The longest wait for records in one round through all sessions.
 const MAX_WAIT_MS: i32 = 250;
-const MAX_RECORDS: usize = 20;
 /// The longest time for the jobs of one partition in a response, ms.
 const MAX_WORK: usize = 20;
 const CRASH_ONE_IN: usize = 30;
@@ -38,14 +31,6 @@ pub struct Worker {
     pub client: Client,
     pub ledger: SharedLedger,
     pub group: usize,
-}
-
-struct Session {
-    wire: Wire,
-    member: String,
-    /// The partitions for the first request.
-    topics: Vec<FetchTopic>,
-    epoch: i32,
 }
 
 impl Worker {
@@ -74,7 +59,8 @@ impl Worker {
             membership.heartbeat(&mut coordinator, group, member, &TOPICS, membership.epoch).await?;
             if assigned != membership.assigned {
                 assigned.clone_from(&membership.assigned);
-                sessions = self.connect(&mut coordinator, member, &assigned).await?;
+                let subscriber = Subscriber { group, member, topics: &TOPICS };
+                sessions = subscriber.connect(&self.client, &mut coordinator, &assigned).await?;
             }
             let count = sessions.len() as i32;
             if count == 0 {
@@ -90,55 +76,12 @@ impl Worker {
         Ok(())
     }
 
-    async fn connect(
-        &self,
-        broker: &mut Wire,
-        member: &str,
-        assigned: &[(Uuid, i32)],
-    ) -> io::Result<Vec<Session>> {
-        let topics =
-            TOPICS.map(|topic| MetadataRequestTopic::default().with_name(Some(TopicName(text(topic)))));
-        let metadata =
-            broker.call(METADATA, &MetadataRequest::default().with_topics(Some(topics.into()))).await?;
-        let mut by_leader: BTreeMap<Machine, Vec<FetchTopic>> = BTreeMap::new();
-        for (id, index) in assigned {
-            let topic = metadata.topics.iter().filter(|topic| topic.topic_id == *id);
-            let known =
-                topic.flat_map(|topic| &topic.partitions).find(|known| known.partition_index == *index);
-            let leader =
-                known.and_then(|known| known.leader_id.0.try_into().ok()).ok_or(io::ErrorKind::NotFound)?;
-            let partition = FetchPartition::default().with_partition_index(*index);
-            let topic = FetchTopic::default().with_topic_id(*id).with_partitions(vec![partition]);
-            by_leader.entry(leader).or_default().push(topic);
-        }
-        let mut sessions = vec![];
-        for (leader, topics) in by_leader {
-            let wire = self.client.connect(address(leader, PORT)).await?;
-            sessions.push(Session { wire, member: member.to_owned(), topics, epoch: 0 });
-        }
-        Ok(sessions)
-    }
-
-    async fn poll(&self, session: &mut Session, max_wait_ms: i32) -> io::Result<()> {
-        let max_records = 1 + self.client.below(MAX_RECORDS) as i32;
-        let request = ShareFetchRequest::default()
-            .with_group_id(Some(GroupId(text(self.rules().name))))
-            .with_member_id(Some(text(&session.member)))
-            .with_share_session_epoch(session.epoch)
-            .with_max_wait_ms(max_wait_ms)
-            .with_min_bytes(1)
-            .with_max_records(max_records)
-            .with_batch_size(max_records)
-            .with_share_acquire_mode(self.client.below(2) as i8)
-            .with_topics(std::mem::take(&mut session.topics));
+    async fn poll(&self, session: &mut LeaderSession, max_wait_ms: i32) -> io::Result<()> {
         let (requested, is_stuck) = (Clock::wall().unix_ms(), self.conduct() == Conduct::Stuck);
-        let answer = session.wire.call(VERSION, &request).await?;
-        checked(answer.error_code)?;
-        session.epoch += 1;
+        let response = session.fetch(&self.client, max_wait_ms).await?;
         let mut seen = vec![];
-        for topic in &answer.responses {
-            let acquired = topic.partitions.iter().filter(|data| !data.acquired_records.is_empty());
-            seen.extend(acquired.map(|data| (topic.topic_id, data, self.receive(data, requested, is_stuck))));
+        for (topic, data) in response.iter().filter(|(_, data)| !data.acquired_records.is_empty()) {
+            seen.push((*topic, data, self.receive(data, requested, is_stuck)));
         }
         if is_stuck {
             seen.clear();
@@ -146,11 +89,7 @@ impl Worker {
         for (topic, data, deliveries) in seen {
             self.process(session, topic, data, &deliveries).await?;
         }
-        answer
-            .responses
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .try_for_each(|data| checked(data.error_code))
+        response.iter().try_for_each(|(_, data)| checked(data.error_code))
     }
 
     /// Enters the acquired jobs in the ledger.
@@ -173,7 +112,7 @@ impl Worker {
 
     async fn process(
         &self,
-        session: &mut Session,
+        session: &mut LeaderSession,
         topic: Uuid,
         data: &PartitionData,
         deliveries: &[Delivery],
@@ -189,13 +128,7 @@ impl Worker {
             self.ledger.lock().processed(self.group, delivery.job, kind);
             kinds.insert(delivery.place.1, kind);
         }
-        let request = ShareAcknowledgeRequest::default()
-            .with_group_id(Some(GroupId(text(self.rules().name))))
-            .with_member_id(Some(text(&session.member)))
-            .with_share_session_epoch(session.epoch)
-            .with_topics(vec![acknowledgements(topic, data.partition_index, &Vec::from_iter(kinds.clone()))]);
-        let answer = session.wire.call(VERSION, &request).await?;
-        session.epoch += 1;
+        let answer = session.acknowledge(topic, data.partition_index, &Vec::from_iter(kinds.clone())).await?;
         if matches!(outcome(&answer), AnswerOutcome::Written) {
             for delivery in deliveries {
                 self.ledger.lock().confirmed(self.group, *delivery, kinds[&delivery.place.1]);

@@ -19,6 +19,7 @@ use crate::history::Counts;
 use crate::invariants::logs;
 use crate::random::choose;
 use crate::setup::{REPLICAS, Setup};
+use crate::violations::Violations;
 use crate::world::World;
 use common::mirror::MirrorReport;
 use common::seam::Clock;
@@ -47,6 +48,7 @@ struct Run {
     /// The last number that names a record, a schema, a member or a mirror.
     serial: u64,
     counts: Counts,
+    violations: Violations,
 }
 
 pub fn run(seed: u64) -> Outcome {
@@ -66,6 +68,7 @@ pub fn run(seed: u64) -> Outcome {
     run.finish_work();
     run.compare_replicas();
     run.detect_deliberate_faults();
+    run.violations.assert_none();
     Outcome { counts: run.counts, trace: run.world.trace.sum(), simulated_ms: run.world.now() }
 }
 
@@ -80,7 +83,8 @@ impl Run {
         let other = Client { user: serving.user, ..start_standby(seed, &mut world, &serving, setup) };
         wait_until_healthy(&mut world);
         let (mirror, ledger, counts) = ("first".to_owned(), Ledger::default(), world.history.counts());
-        Run { world, rng: Rng::new(seed), serving, other, mirror, ledger, serial: 0, counts }
+        let violations = Violations::default();
+        Run { world, rng: Rng::new(seed), serving, other, mirror, ledger, serial: 0, counts, violations }
     }
 
     fn move_and_fail_back(&mut self) {
@@ -163,7 +167,9 @@ impl Run {
             self.ledger.allow_for_failover(self.now(), &seen);
         }
         let unlisted = self.ledger.unlisted(&seen, &plan.differences);
-        assert!(unlisted.is_empty(), "after the {transition:?}: {unlisted:#?}\nthe plan: {plan:#?}");
+        self.violations.require(unlisted.is_empty(), || {
+            format!("after the {transition:?}: {unlisted:#?}\nthe plan: {plan:?}")
+        });
         self.ledger.adopt(seen, &plan);
     }
 
@@ -181,7 +187,9 @@ impl Run {
         let plan = self.perform(transition);
         for (topic, own) in self.ledger.unknown_records(&before) {
             let counted = plan.plan.iter().filter(|it| it.topic == topic).map(|it| it.to_discard).max();
-            assert!(counted >= Some(own), "the {transition:?} discards {own} records of {topic}: {plan:#?}");
+            self.violations.require(counted >= Some(own), || {
+                format!("the {transition:?} discards {own} records of {topic}: {plan:?}")
+            });
         }
         plan
     }
@@ -215,8 +223,7 @@ impl Run {
     fn compare_replicas(&mut self) {
         for client in [self.serving.clone(), self.other.clone()] {
             let replicas = self.cluster(&client).replicas();
-            let wrong = Vec::from_iter(replicas.values().filter_map(|replicas| logs::compare(replicas)));
-            assert!(wrong.is_empty(), "{wrong:#?}");
+            self.violations.extend(replicas.values().filter_map(|replicas| logs::compare(replicas)));
         }
     }
 

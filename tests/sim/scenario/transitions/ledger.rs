@@ -70,6 +70,11 @@ pub struct Ledger {
 }
 
 impl Fact {
+    /// Lag is no excuse, because the ledger has its own bounds for it. Neither is a warning.
+    fn is_excused_by(&self, difference: &MirrorDifference) -> bool {
+        difference.effect != DifferenceEffect::Warning && self.is_listed_by(difference)
+    }
+
     pub fn is_listed_by(&self, difference: &MirrorDifference) -> bool {
         let (kind, subject) = match self {
             Fact::Record { topic, .. } => (DifferenceKind::Records, (*topic).to_owned()),
@@ -84,14 +89,8 @@ impl Fact {
                 (_, topic, ..) => (DifferenceKind::TopicSetting, topic.to_owned()),
             },
         };
-        is_excuse(difference, kind, &subject)
+        !difference.is_lag && difference.kind == kind && difference.subject.contains(&subject)
     }
-}
-
-/// Lag is no excuse, because the ledger has its own bounds for it. A warning names no difference.
-fn is_excuse(difference: &MirrorDifference, kind: DifferenceKind, subject: &str) -> bool {
-    let is_known = !difference.is_lag && difference.effect != DifferenceEffect::Warning;
-    is_known && difference.kind == kind && difference.subject.contains(subject)
 }
 
 impl Job {
@@ -154,14 +153,14 @@ impl Ledger {
 
     /// Describes the differences that the plan lacks.
     pub fn unlisted(&self, seen: &Observation, plan: &[MirrorDifference]) -> Vec<String> {
-        let is_unlisted = |fact: &&Fact| !plan.iter().any(|it| fact.is_listed_by(it));
+        let is_unlisted = |fact: &&Fact| !plan.iter().any(|it| fact.is_excused_by(it));
         let changed = self.changed(seen).into_iter().filter(is_unlisted).map(|fact| {
             format!("{fact:?} is {:?} instead of {:?}", seen.facts.get(fact), self.facts.get(fact))
         });
         let repeated =
             seen.deliveries.iter().filter(|(key, count)| **count > 1 && !self.repeatable.contains(*key));
         let repeated = repeated.map(|(key, count)| format!("reminder {key} was delivered {count} times"));
-        let may_skip = plan.iter().any(|it| it.blocks_promotion() && Fact::Position.is_listed_by(it));
+        let may_skip = plan.iter().any(|it| it.blocks_promotion() && Fact::Position.is_excused_by(it));
         let skipped = seen.skipped_orders().into_iter().filter(|_| !may_skip);
         changed.chain(repeated).chain(skipped).collect()
     }

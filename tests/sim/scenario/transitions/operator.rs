@@ -147,10 +147,8 @@ impl Run {
         let has_redriven = self.ledger.has_jobs(JobState::Redriven);
         let is_expected =
             |it: &MirrorDifference| has_redriven && it.detail.contains("redriven records wait at the source");
-        assert!(
-            differences.iter().all(|it| !it.fails_verification() || is_expected(it)),
-            "verify fails: {differences:#?}"
-        );
+        let failures = differences.iter().filter(|it| it.fails_verification() && !is_expected(it));
+        self.violations.extend(failures.map(|it| format!("verify fails: {it:?}")));
         differences.iter().filter(|it| it.is_lag).map(|it| format!("{it:?}")).collect()
     }
 }

@@ -41,12 +41,12 @@ struct Delivery {
 impl Run {
     pub(super) fn work(&mut self) {
         let missing = self.receive_jobs(true);
-        assert!(missing.is_empty(), "these jobs are never delivered: {missing:#?}");
+        self.violations.extend(missing);
     }
 
     pub(super) fn drain_queue(&mut self) {
         let missing = self.receive_jobs(false);
-        assert!(missing.is_empty(), "these jobs are never delivered: {missing:#?}");
+        self.violations.extend(missing);
     }
 
     /// Accepts the jobs, or also rejects and keeps some. Describes the waiting ones that have not arrived.
@@ -73,7 +73,7 @@ impl Run {
             Vec::from_iter((found < letters).then(|| format!("{found} of {letters} exist")))
         });
         self.wait(PROPAGATION);
-        owed.iter().map(|job| format!("{job}: {:?}", self.ledger.jobs[job])).collect()
+        owed.iter().map(|job| format!("job {job} is never delivered: {:?}", self.ledger.jobs[job])).collect()
     }
 
     /// Returns the offset and its acknowledgement type, unless the job returns to the queue.
