@@ -6,8 +6,10 @@ use crate::fixtures::user::User;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
 use crate::support::wire::Wire;
+use transport::wire::header::SHARE_TURNS;
 use uuid::Uuid;
 
+const RELEASE: i8 = 2;
 const NONE: [i64; 0] = [];
 
 /// An ordered group, and a topic with these lines of `key:value` in one batch.
@@ -86,4 +88,41 @@ fn the_order_changes_only_without_members_and_new_partitions_cause_a_warning() {
     assert!(grown.err.contains("share group workers is ordered by key"), "{}", grown.err);
     grown.ok();
     user.await_success("config set group workers drave.share.order=none");
+}
+
+#[test]
+fn a_failing_key_does_not_hide_later_keys_from_the_probes_of_a_breaker() {
+    let mut cluster = Cluster::start(1, &[]);
+    let (user, topic) = ordered(&mut cluster, &"failing:job\n".repeat(30));
+    user.drave("config set group workers drave.share.breaker.ms=1 drave.share.backoff.max.ms=1").ok();
+    let mut member = Member::connect(&user.address, "first", topic);
+    let mut fail = || {
+        let offsets = member.receive(1);
+        member.acknowledge(RELEASE, &offsets);
+        offsets[0]
+    };
+    (0..20).for_each(|_| _ = fail());
+    user.run("drave", &["produce", TOPIC, "--key", "other"], "job\n").ok();
+    assert!([fail(), fail()].contains(&30));
+}
+
+#[test]
+fn other_brokers_learn_that_an_acknowledgement_will_unblock_records() {
+    let mut cluster = Cluster::start(1, &[]);
+    let (user, topic) = ordered(&mut cluster, "a:0\na:1\n");
+    let is_expected = || {
+        // Version 0, a correlation id, no client id, no tagged fields; then the group and the member.
+        let request =
+            [&SHARE_TURNS.to_be_bytes()[..], &[0, 0, 0, 0, 0, 1, 0xff, 0xff, 0], b"\x07workers\x05first"];
+        let mut broker = Wire::connect(&user.address);
+        broker.frame(&request.concat()).unwrap();
+        // The response ends with the list of topics that have records.
+        broker.receive().unwrap().last() != Some(&0)
+    };
+    let mut member = Member::connect(&user.address, "first", topic);
+    assert_eq!(member.receive(10), [0]);
+    assert!(is_expected());
+    member.accept(&[0]);
+    assert_eq!(member.receive(10), [1]);
+    assert!(!is_expected(), "no record waits behind this one");
 }

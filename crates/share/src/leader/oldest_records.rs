@@ -11,10 +11,13 @@ use replication::partition::replica::{BatchSelection, Isolation};
 use std::sync::Arc;
 use storage::log::ReadBatch;
 
+/// The offsets of one read. A few compressed bytes can hold many more records than a share partition expires at a time.
+const MAX_OFFSETS: Offset = 16_000;
+
 /// Consecutive offsets, none of which has a record that is young enough for a member.
 pub struct ExpiredRecords {
     pub offsets: OffsetRange,
-    /// No member would have received these, so they need no dead letters.
+    /// No member would have received these, so they need no dead letters. In the order of their first offsets.
     pub skipped: Vec<OffsetRange>,
 }
 
@@ -33,8 +36,8 @@ impl ExpiredRecords {
         if first >= published.readable_end(isolation) {
             return None;
         }
-        let wanted =
-            BatchSelection { epoch: published.leader_epoch, first, last: Offset::MAX, max_bytes, isolation };
+        let (epoch, last) = (published.leader_epoch, first + MAX_OFFSETS - 1);
+        let wanted = BatchSelection { epoch, first, last, max_bytes, isolation };
         let read =
             seam::read_file_data((log.clone(), wanted), |(log, wanted)| log.read(wanted)).await?.1.ok()?;
         let expiry =
@@ -49,6 +52,7 @@ impl ExpiredRecords {
             let checks = RecordChecks { filter: settings.filter.clone(), ..unfiltered };
             skipped.extend(checks.withheld(&read).await.unwanted);
         }
+        skipped.sort_by_key(|range| range.first);
         Some(ExpiredRecords { offsets, skipped })
     }
 }

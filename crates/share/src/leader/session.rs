@@ -231,10 +231,20 @@ impl ShareSession {
 
     /// The topics in which the member would find records now.
     pub(super) fn ready_topics(&self) -> BTreeSet<Uuid> {
+        self.topics_with(LedPartition::has_records)
+    }
+
+    /// The same, and the topics in which it can find records once its acknowledgements are written. A client sends
+    /// these together with its request to the next broker, where it must not wait.
+    pub(super) fn expected_topics(&self) -> BTreeSet<Uuid> {
+        // In this order, because a write between the two turns the first into the second.
+        self.topics_with(|led| led.awaits_member(&self.member) || led.has_records())
+    }
+
+    fn topics_with(&self, is_ready: impl Fn(&LedPartition) -> bool) -> BTreeSet<Uuid> {
         let mut ready = BTreeSet::new();
         for (at, SessionPartition { is_fetched, led }) in &self.inner.lock().partitions {
-            if *is_fetched && !ready.contains(&at.topic) && led.as_ref().is_some_and(|led| led.has_records())
-            {
+            if *is_fetched && !ready.contains(&at.topic) && led.as_deref().is_some_and(&is_ready) {
                 ready.insert(at.topic);
             }
         }

@@ -247,7 +247,7 @@ impl ShareLeader {
     /// The state of a member's session, for a broker that applies priorities.
     pub fn turns(&self, group: &str, member: &str) -> SessionTurns {
         let Some(session) = self.groups.lock().session(group, member) else { return SessionTurns::default() };
-        let ready = session.ready_topics();
+        let ready = session.expected_topics();
         session.turns.lock().report(&ready)
     }
 

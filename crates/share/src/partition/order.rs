@@ -37,6 +37,11 @@ impl SharePartition {
         self.order.is_some()
     }
 
+    /// Whether the acknowledgements of a member can make waiting records available.
+    pub fn awaits_member(&self, member: &str) -> bool {
+        self.order.as_ref().is_some_and(|index| index.blocked() > 0) && self.holders.find(member).is_some()
+    }
+
     /// The offsets whose keys are needed next. `None` if all below `end` are known, or at a bound.
     pub fn next_scan(&mut self, end: Offset) -> Option<OffsetRange> {
         let first = self.skip_complete()?;
@@ -153,7 +158,7 @@ impl SharePartition {
     }
 
     /// Earlier scans have already ended the withheld records among the delivered ones.
-    fn would_fragment(&self, offset: Offset) -> bool {
+    pub(super) fn would_fragment(&self, offset: Offset) -> bool {
         self.is_fragmented() && offset >= self.ranges.end()
     }
 

@@ -1,4 +1,6 @@
-//! Order by key: random operations against the invariant, and the bounds.
+//! Order by key: random operations against the invariant.
+
+mod bounds;
 
 use super::saved::SavedState;
 use super::soak::name;
@@ -406,50 +408,4 @@ proptest! {
         }
         prop_assert_eq!(world.partition.stats().start_offset, world.end(), "not all records end");
     }
-}
-
-#[test]
-fn a_stalled_key_holds_up_only_its_own_records() {
-    let hot = (0..5_000).map(|_| Stored::Key(0));
-    let mut world = World::of(hot.chain((0..3_000).map(|nth| Stored::Key(1 + nth % 15))), 100_000);
-    assert_eq!(world.work(&[0]).len(), 3_000);
-    assert_eq!((world.partition.stats().blocked, world.stall_after(60)), (4_999, None));
-}
-
-#[test]
-fn a_key_that_fills_the_lookahead_is_reported() {
-    let mut world = World::of((0..500).map(|nth| Stored::Key((!(3..=400).contains(&nth)).into())), 160);
-    assert_eq!(world.work(&[3]), [0, 1, 2]);
-    assert_eq!(world.stall_after(9), None);
-    assert_eq!(world.stall_after(10), Some(Stall::Key { head: 3, behind: 166 }));
-    world.now = world.now.plus(LIMITS.backoff);
-    assert_eq!((world.work(&[]).len(), world.stall_after(60)), (497, None));
-}
-
-#[test]
-fn blocked_records_between_complete_ones_stop_at_the_limit_of_ranges() {
-    for other in [Stored::NoKey, Stored::Filtered(1)] {
-        let mut world = World::of([Stored::Key(0), other].into_iter().cycle().take(20_000), 100_000);
-        world.work(&[0]);
-        let ranges = world.partition.ranges.count();
-        assert!((16_000..17_100).contains(&ranges), "{ranges}");
-        assert!(matches!(world.stall_after(10), Some(Stall::Key { head: 0, .. })));
-        world.now = world.now.plus(LIMITS.backoff);
-        world.work(&[]);
-        assert_eq!(world.partition.stats().start_offset, world.end());
-    }
-}
-
-#[test]
-fn partitions_share_the_budget_and_none_is_left_without_an_index() {
-    let budget = OrderBudget::new(96_000);
-    let stalled = || {
-        let mut world = World::new(vec![Stored::Key(0); 5_000], LIMITS, 100_000, budget.clone());
-        world.work(&[0]);
-        world
-    };
-    let first = stalled();
-    assert_eq!([&first, &stalled()].map(|world| world.partition.stats().blocked), [999, 99]);
-    drop(first);
-    assert_eq!(stalled().partition.stats().blocked, 999);
 }

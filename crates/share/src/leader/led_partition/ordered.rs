@@ -28,7 +28,9 @@ impl LedPartition {
         let next_heads = || self.with_state(|state| state.heads(max_records)).unwrap_or_default();
         let mut heads = next_heads();
         for nth in 0..MAX_SCANS {
-            if heads.len() == max_records || nth > 0 && !heads.is_empty() {
+            // A probe is one of all heads, or a failing key would hide the keys behind it.
+            let is_enough = heads.len() == max_records && !reading.checks.is_probe;
+            if is_enough || nth > 0 && !heads.is_empty() {
                 break;
             }
             match self.scan(reading, heads.is_empty()).await {

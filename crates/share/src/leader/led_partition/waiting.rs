@@ -66,6 +66,11 @@ impl LedPartition {
         self.inner.lock().has_records(&self.log.published().current(), self.clock.mono())
     }
 
+    /// See [`crate::SharePartition::awaits_member`].
+    pub fn awaits_member(&self, member: &str) -> bool {
+        self.inner.lock().state.as_ref().is_some_and(|state| state.awaits_member(member))
+    }
+
     /// Wakes the first waiting ShareFetch if there are records for it. Otherwise, the next committed records wake it.
     pub(super) fn serve_next(&self, inner: &mut Inner, now: Mono) {
         self.notify_idle_of_records(inner, now);
