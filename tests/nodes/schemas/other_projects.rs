@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Each schema is an argument list of `drave schema add`, and a text.
-const SCHEMAS: [(&str, &str); 6] = [
+const SCHEMAS: [(&str, &str); 7] = [
     (
         "address - --format avro",
         r#"{"type":"record","name":"Address","fields":[{"name":"city","type":"string"}]}"#,
@@ -25,8 +25,14 @@ const SCHEMAS: [(&str, &str); 6] = [
         r#"syntax = "proto3"; package shop; message Address { string city = 1; }"#,
     ),
     (
-        "protobuf-value - --format protobuf --reference address.proto=address.proto@1",
-        r#"syntax = "proto3"; package shop; import "address.proto";
+        "range.proto - --format protobuf",
+        r#"syntax = "proto3"; package shop; import "google/protobuf/descriptor.proto"; message Range { double min = 1; }
+        extend google.protobuf.FieldOptions { Range range = 50001; }"#,
+    ),
+    (
+        "protobuf-value - --format protobuf --reference address.proto=address.proto@1 \
+         --reference range.proto=range.proto@1",
+        r#"syntax = "proto3"; package shop; import "address.proto"; import "range.proto";
         message Customer { Address address = 1 [(range) = { min: -90 }]; }"#,
     ),
     (
@@ -120,10 +126,10 @@ fn the_topic_of_karapace_is_taken_over() {
     user.await_success("schema list");
     let verified = user.drave(&format!("schema verify --against {url}"));
     assert!(verified.status.success(), "{verified}\n{}", karapace.said());
-    assert!(verified.err.contains("versions: 8"), "{verified}");
+    assert!(verified.err.contains("versions: 9"), "{verified}");
     karapace.terminate();
     assert_eq!(register_all(&user, ""), ids);
-    assert!(user.register("new", "string") > 8);
+    assert!(user.register("new", "string") > 9);
     user.drave("status").ok();
 }
 

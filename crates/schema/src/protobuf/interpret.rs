@@ -5,7 +5,7 @@ use super::options::{self, ElementPath, assigned};
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::UninterpretedOption;
 use prost_reflect::prost_types::uninterpreted_option::NamePart;
-use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage};
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, ReflectMessage};
 
 /// Sets the options of one element of `file`, a `FileDescriptorProto`. Returns those that fit no definition, merged and
 /// sorted like the others.
@@ -22,6 +22,7 @@ pub(super) fn set_options(
             unknown.push(option);
         }
     }
+    unquote(&mut fields, &compiled.descriptor());
     for (key, value) in fields.iter().flat_map(|(key, all)| all.iter().map(move |value| (key, value))) {
         let parsed = DynamicMessage::parse_text_format(compiled.descriptor(), &value.field_text(key));
         if !parsed.is_ok_and(|it| compiled.merge(&it.encode_to_vec()[..]).is_ok()) {
@@ -33,6 +34,30 @@ pub(super) fn set_options(
         }
     }
     unknown
+}
+
+/// Karapace stores each number, boolean and enum value of a structured option in quotes.
+fn unquote(fields: &mut OptionFields, message: &MessageDescriptor) {
+    let is_word = |text: &&str| {
+        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.+-".contains(&byte))
+    };
+    for (key, values) in fields {
+        let extension = || message.parent_pool().get_extension_by_name(key.trim_matches(['[', ']']));
+        let kind = message.get_field_by_name(key).map(|it| it.kind()).or_else(|| Some(extension()?.kind()));
+        for value in values {
+            match (value, &kind) {
+                (OptionValue::Message(inner), Some(Kind::Message(kind))) => unquote(inner, kind),
+                (OptionValue::Message(_), _)
+                | (_, None | Some(Kind::String | Kind::Bytes | Kind::Message(_))) => {}
+                (OptionValue::Scalar(text), _) => {
+                    let quoted = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+                    if let Some(word) = quoted.filter(is_word) {
+                        *text = word.to_owned();
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// Also returns the scope in which the names of extensions resolve.

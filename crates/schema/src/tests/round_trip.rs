@@ -99,6 +99,18 @@ fn normalization_ignores_the_spelling_of_options_with_or_without_a_definition() 
 }
 
 #[test]
+fn the_quotes_that_karapace_puts_around_option_values_do_not_matter() {
+    let [sent, stored, other] = [
+        "(rule) = {gte: -90.5, limit: 9, in: '1', [check.strict]: true}",
+        "(rule) = {gte: '-90.5', limit: '9', in: '1', [check.strict]: 'true'}",
+        "(rule) = {gte: '-90.5', limit: '8', in: '1', [check.strict]: 'true'}",
+    ]
+    .map(|options| parse(Protobuf, &with_options(options)));
+    assert!(sent.matches(&stored) && !sent.matches(&other));
+    assert_eq!(sent.serialized(), stored.serialized());
+}
+
+#[test]
 fn a_text_that_an_earlier_release_stored_is_served_readable() {
     let file = |option| {
         format!("syntax = \"proto3\";\n\nmessage M {{\n  map<string, M> f = 1 [(r) = {option}];\n}}\n")
