@@ -17,6 +17,7 @@ from gherkin import Compiler, Parser
 MIN_PASSED = 1500
 # One scenario of each file fails at a difference that docs/use/schemas.md lists.
 DIFFERENCES = [
+    "mode_exhaustive.feature",  # An import cannot replace a version.
     "modeling_protobuf_compatibility.feature",  # A field may move out of a oneof.
     "references_exhaustive.feature",  # A soft-deleted schema keeps the versions that it references.
     "schema_lookup.feature",  # The lookup of an invalid schema has status 422.
@@ -74,13 +75,15 @@ class Step:
 
 class Scenario:
     def __init__(self, connection: http.client.HTTPConnection) -> None:
-        self.connection, self.stored = connection, {}
+        self.connection, self.stored, self.settings = connection, {}, set()
         self.status, self.text, self.headers = None, "", {}
 
     def call(self, method: str, path: str, body: Any = None) -> None:
         path = re.sub(r"\{\{(\w+)\}\}", lambda name: str(self.stored.get(name[1])), path)
         headers = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
         target = quote(path.replace("/?", "?"), "/?&=%:")
+        if method == "PUT":
+            self.settings.add(path.partition("?")[0].rstrip("/"))
         self.connection.request(method, target, None if body is None else json.dumps(body), headers)
         response = self.connection.getresponse()
         self.status, self.text, self.headers = response.status, response.read().decode(), response.headers
@@ -90,13 +93,10 @@ class Scenario:
         return json.loads(self.text)
 
     def clear(self) -> None:
-        """Deletes what earlier scenarios have left. A referenced subject can only be deleted after its users."""
-        self.call("DELETE", "/mode")
-        self.call("GET", "/subjects?configured=true")
-        for subject in self.body:
-            for setting in ("mode", "config"):
-                self.call("DELETE", f"/{setting}/{quote(subject, '')}")
-        self.call("DELETE", "/config")
+        """Deletes what the scenario has left. A referenced subject can only be deleted after its users."""
+        # Modes go first, because a read-only mode protects the configuration.
+        for path in sorted(self.settings, key=lambda path: (not path.startswith("/mode"), path)):
+            self.call("DELETE", path)
         for listed, deletion in [("", ""), ("?deleted=true", "?permanent=true")]:
             previous = None
             self.call("GET", "/subjects" + listed)
@@ -174,7 +174,6 @@ class Scenario:
 
     def failure(self, steps: list[dict[str, Any]]) -> str | None:
         """Describes the first step that fails."""
-        self.clear()
         for step in steps:
             try:
                 is_right = NO_EFFECT.match(step["text"]) or self.perform(Step(step))
@@ -202,7 +201,11 @@ def main(url: str, features: str) -> None:
     for scenario in read_scenarios(features):
         if any(UNSUPPORTED.search(step["text"]) for step in scenario["steps"]):
             skipped += 1
-        elif failure := Scenario(connection).failure(scenario["steps"]):
+            continue
+        run = Scenario(connection)
+        failure = run.failure(scenario["steps"])
+        run.clear()
+        if failure:
             failed.append(scenario["uri"])
             print(f"{scenario['uri']}: {scenario['name']}: {failure}", flush=True)
         else:
