@@ -170,7 +170,7 @@ fn a_schema_that_was_stored_rounded_neither_overtakes_later_versions_nor_is_refu
         POST /subjects/b/versions {rounded} => {{"id":1}}
         PUT /mode/b {{"mode":"READONLY"}} => READONLY
         POST /subjects/b/versions {exact} => {{"id":1}}
-        DELETE /mode/b => READWRITE
+        DELETE /mode/b => READONLY
         POST /subjects/b/versions {exact} => {{"id":3}}"#
     ));
 }
