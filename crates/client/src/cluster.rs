@@ -214,6 +214,14 @@ impl ClusterClient {
         Ok(newest)
     }
 
+    /// Sets the time that the next request to this broker may take.
+    pub(super) async fn set_next_timeout(&mut self, node: i32, limit: Duration) -> Result<(), ClientError> {
+        let (id, mut connection) = self.take_connection(Destination::Broker(node)).await?;
+        connection.next_timeout = Some(limit);
+        self.open.insert(id, connection);
+        Ok(())
+    }
+
     /// A connection for one request, with the id of its broker.
     async fn take_connection(&mut self, to: Destination) -> Result<(i32, ClientConnection), ClientError> {
         self.open.retain(|_, connection| !connection.is_stale());

@@ -37,6 +37,8 @@ pub struct ClientConnection {
     last_used: Instant,
     /// The end of the login, with a margin. `None` if it does not end.
     expires: Option<Instant>,
+    /// Replaces [`RESPONSE_TIMEOUT`] for one request.
+    pub(super) next_timeout: Option<Duration>,
 }
 
 impl ClientConnection {
@@ -63,6 +65,7 @@ impl ClientConnection {
             is_bootstrap,
             last_used: Instant::now(),
             expires,
+            next_timeout: None,
         };
         match timeout(FIRST_RESPONSE_TIMEOUT, connection.negotiate()).await {
             Ok(negotiated) => negotiated.map(|()| connection),
@@ -127,8 +130,8 @@ impl ClientConnection {
 
     /// Does not depend on the API, so that the program has it only once.
     async fn exchange_frame(&mut self, key: i16, frame: Bytes, header: i16) -> Result<Bytes, ClientError> {
-        let sent = Instant::now();
-        let exchanged = timeout(RESPONSE_TIMEOUT, self.link.exchange(frame)).await;
+        let (sent, limit) = (Instant::now(), self.next_timeout.take().unwrap_or(RESPONSE_TIMEOUT));
+        let exchanged = timeout(limit, self.link.exchange(frame)).await;
         self.last_used = Instant::now();
         let mut response = match exchanged.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(response) => response,

@@ -3,7 +3,7 @@
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use bytes::Bytes;
-use common::mirror::{MirrorReport, MirrorRequest};
+use common::mirror::{MirrorChangeRequest, MirrorReport, MirrorRequest};
 use common::types::ErrorCode;
 use kafka_protocol::messages::DescribeClusterRequest;
 use placement::report::{BalancerReport, BalancerRequest};
@@ -17,6 +17,8 @@ use transport::wire::tagged;
 
 /// The overview only adds to the output of a command, so a silent broker must not hold it up.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(2);
+/// A promotion takes hundreds of round trips to a source that may be on another continent.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl ClusterClient {
     /// Starts or polls a check.
@@ -87,7 +89,7 @@ impl ClusterClient {
         &mut self,
         request: Option<BalancerRequest>,
     ) -> Result<BalancerReport, ClientError> {
-        self.ask_lowest_broker(tagged::BALANCER, serde_json::to_vec(&request).unwrap_or_default()).await
+        self.ask_lowest_broker(tagged::BALANCER, serde_json::to_vec(&request).unwrap_or_default(), None).await
     }
 
     /// The parts of the report that every broker knows. Empty without the permission, and for Kafka.
@@ -101,21 +103,32 @@ impl ClusterClient {
 
     /// Asks the broker that supervises the mirrors.
     pub async fn mirror(&mut self, request: &MirrorRequest) -> Result<MirrorReport, ClientError> {
-        self.ask_lowest_broker(tagged::MIRROR, serde_json::to_vec(request).unwrap_or_default()).await
+        use MirrorChangeRequest::{Create, Promote, Rejoin};
+        let compares = match request {
+            MirrorRequest::Change { order, .. } => matches!(**order, Create(_) | Promote(_) | Rejoin(_)),
+            request => matches!(request, MirrorRequest::Verify(_)),
+        };
+        let field = serde_json::to_vec(request).unwrap_or_default();
+        self.ask_lowest_broker(tagged::MIRROR, field, compares.then_some(COMPARISON_TIMEOUT)).await
     }
 
     pub async fn ask_registry(&mut self, request: &RegistryRequest) -> Result<RegistryResponse, ClientError> {
-        self.ask_lowest_broker(tagged::SCHEMA_REQUEST, serde_json::to_vec(request).unwrap_or_default()).await
+        self.ask_lowest_broker(tagged::SCHEMA_REQUEST, serde_json::to_vec(request).unwrap_or_default(), None)
+            .await
     }
 
     async fn ask_lowest_broker<T: DeserializeOwned>(
         &mut self,
         tag: i32,
         field: Vec<u8>,
+        limit: Option<Duration>,
     ) -> Result<T, ClientError> {
         // Updates the brokers that serve clients.
         self.topics(&[]).await?;
         let node = self.brokers.keys().next().copied().unwrap_or(self.controller);
+        if let Some(limit) = limit {
+            self.set_next_timeout(node, limit).await?;
+        }
         serde_json::from_slice(&self.exchange_field(node, tag, field.into()).await?)
             .map_err(|_| malformed(node))
     }
