@@ -56,7 +56,7 @@ impl Mirror {
         self.remember_brokers(&client).await?;
         if !forked.is_empty() {
             let outcome = self.fail_back(&mut client, &all, &scope, &forked, confirmed).await;
-            self.edit_all(self.cancellations()).await.and(outcome)?;
+            self.undo_returns(|name| scope.topics.contains_key(name)).await.and(outcome)?;
         }
         let outcome = self.follow_settings(&mut client, &all, &mut findings).await;
         findings.ended(outcome);

@@ -1,18 +1,20 @@
 //! Makes mirrored topics writable without the source. No difference prevents it: the plan lists those that are known.
 
 use super::compare::{Differences, chosen_topics};
-use super::logs::{compare_ends, known_here};
+use super::logs::{NO_LEADER_HERE, compare_ends, known_here};
+use super::requests::UNDONE_RETURN;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult};
 use common::mirror::*;
 use common::types::TopicPartition;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// A source that hangs must not delay the failover for long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const COMPARE_TIMEOUT: Duration = Duration::from_secs(5);
+const MIN_COMPARE_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_COMPARE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Mirror {
     pub(super) async fn fail_over(
@@ -31,6 +33,7 @@ impl Mirror {
             self.stop_appending(report).await?;
             self.plan_failover(&chosen, report).await;
             self.clamp_for_failover(report).await;
+            self.undo_returns(|name| chosen.matches(name)).await?;
             self.make_writable(MirrorState::FailedOver, report).await
         };
         let outcome = outcome.await;
@@ -38,9 +41,9 @@ impl Mirror {
     }
 
     async fn plan_failover(&self, chosen: &NameMatcher, report: &mut MirrorReport) {
-        let (mut fresh, mut found) = (None, vec![]);
+        let (mut fresh, mut found, begun) = (None, vec![], Instant::now());
         if let Ok(Ok(mut source)) = timeout(CONNECT_TIMEOUT, self.connect(None)).await {
-            fresh = timeout(COMPARE_TIMEOUT, self.compare_explained(&mut source, chosen))
+            fresh = timeout(compare_timeout(begun.elapsed()), self.compare_explained(&mut source, chosen))
                 .await
                 .ok()
                 .and_then(Result::ok);
@@ -55,6 +58,12 @@ impl Mirror {
                 found.extend(comparison.differences);
             }
             None => found.extend(self.last_known_differences(report)),
+        }
+        for topic in
+            self.switching_topics(MirrorState::Rejoining).iter().filter(|it| chosen.matches(&it.name))
+        {
+            let effect = DifferenceEffect::ChangesBehaviour;
+            found.push(MirrorDifference::new(effect, DifferenceKind::Topic, &topic.name, UNDONE_RETURN));
         }
         found.sort();
         found.dedup();
@@ -79,9 +88,7 @@ impl Mirror {
             return [known_in_partitions(&report.topics), vec![unknown]].concat();
         };
         report.comparison_age_ms = Some(self.age_ms(at));
-        found.retain(|it| {
-            !it.is_lag || !matches!(it.kind, DifferenceKind::Records | DifferenceKind::Transaction)
-        });
+        found.retain(|it| !is_known_anew(it));
         [found, known_in_partitions(&report.topics)].concat()
     }
 
@@ -98,6 +105,17 @@ impl Mirror {
     }
 }
 
+/// Whether the present state of the partitions replaces this difference of an earlier comparison.
+fn is_known_anew(difference: &MirrorDifference) -> bool {
+    matches!(difference.kind, DifferenceKind::Records | DifferenceKind::Transaction)
+        && (difference.is_lag || difference.detail == NO_LEADER_HERE)
+}
+
+/// A connection takes about three round trips, and a comparison 40 or more.
+fn compare_timeout(connect_time: Duration) -> Duration {
+    (30 * connect_time).clamp(MIN_COMPARE_TIMEOUT, MAX_COMPARE_TIMEOUT)
+}
+
 fn known_in_partitions(topics: &[MirroredTopic]) -> Differences {
     let mut found = vec![];
     for MirroredTopic { name, link, partition_count, positions, .. } in topics {
@@ -109,4 +127,22 @@ fn known_in_partitions(topics: &[MirroredTopic]) -> Differences {
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_past_election_is_no_loss_but_missed_tombstones_remain_one() {
+        let missed = PartitionMirror { may_lack_tombstones: true, ..Default::default() };
+        assert!(is_known_anew(&known_here("t-0", None, &missed)[0]));
+        assert!(!is_known_anew(&known_here("t-0", Some(&MirrorPosition::default()), &missed)[0]));
+    }
+
+    #[test]
+    fn a_distant_source_has_more_time_for_the_comparison() {
+        let seconds = [1, 450, 2000].map(|ms| compare_timeout(Duration::from_millis(ms)).as_secs());
+        assert_eq!(seconds, [5, 13, 20]);
+    }
 }

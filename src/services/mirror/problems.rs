@@ -138,7 +138,7 @@ pub(super) fn late_records(image: &MetadataImage, mirror: &str, findings: &SyncF
         let problem = Problem::new(
             format!("topic {topic} is {}, but its source contains {records} later records", state.name()),
             "consumers of this cluster do not receive them",
-            late_remedy(mirror, state == MirrorState::Promoted),
+            late_remedy(image, mirror, state == MirrorState::Promoted),
         );
         Some(if state == MirrorState::Promoted { problem } else { problem.warning() }.topic(topic))
     });
@@ -154,14 +154,18 @@ pub(super) fn late_topics(image: &MetadataImage, mirror: &str, findings: &SyncFi
     let problem = Problem::new(
         summary,
         "consumers of this cluster do not receive its records",
-        late_remedy(mirror, is_promoted),
+        late_remedy(image, mirror, is_promoted),
     );
     let problem = names.iter().fold(problem.key(mirror), |problem, name| problem.topic(name));
     Some(if is_promoted { problem } else { problem.warning() })
 }
 
-fn late_remedy(mirror: &str, is_promoted: bool) -> String {
-    let last_step = if is_promoted { "" } else { "run drave mirror create --failback there, or " };
+fn late_remedy(image: &MetadataImage, mirror: &str, is_promoted: bool) -> String {
+    let last_step = match image.mirrors.get(mirror) {
+        _ if is_promoted => "",
+        Some(it) if it.options.copies_acls => "run drave mirror create --failback --acls there, or ",
+        _ => "run drave mirror create --failback there, or ",
+    };
     format!(
         "to stay here, stop the source's producers and schedules, save the records that you need, then {last_step}run `drave mirror delete {mirror}` here; to follow the source again, as after a drill, run `drave mirror rejoin {mirror}`"
     )

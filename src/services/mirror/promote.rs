@@ -39,6 +39,11 @@ impl Mirror {
         sleep(QUIET_TIME).await;
         report.topics = self.select(&request.topics).await?;
         promotion.check(MirrorState::Following, report).await?;
+        if !report.errors.is_empty() && report.topics.iter().any(|it| it.link.state == MirrorState::Promoting)
+        {
+            let why = "an interrupted switch has stopped the copying: run drave mirror resume";
+            report.errors.push(format!("{why} {}", self.name));
+        }
         if !request.is_confirmed || !report.errors.is_empty() {
             return Ok(());
         }
@@ -118,7 +123,8 @@ impl Mirror {
         request: &MirrorPromotion,
         report: &MirrorReport,
     ) -> MirrorResult<()> {
-        self.edit_all(self.cancellations()).await.and(outcome)?;
+        let chosen = chosen_topics(&request.topics)?;
+        self.undo_promotions(|name| chosen.matches(name)).await.and(outcome)?;
         if !request.topics.is_empty() || !report.errors.is_empty() {
             return Ok(());
         }
@@ -142,6 +148,12 @@ impl Promotion<'_> {
             (mirror.definition()?, mirror.connect(None).await.map_err(unreachable)?);
         if definition.is_paused && !definition.has_ended {
             return Err(format!("the mirror is paused: run drave mirror resume {}", mirror.name).into());
+        }
+        if let Some(topic) =
+            mirror.switching_topics(MirrorState::Rejoining).iter().find(|it| chosen.matches(&it.name))
+        {
+            let why = "a failback or rejoin is unfinished: repeat it, or undo it with drave mirror resume";
+            return Err(format!("{}: {why} {}", topic.name, mirror.name).into());
         }
         let all = source.source_topics(None).await?;
         if all.get(OFFSETS_TOPIC).is_some_and(|topic| topic.leaders.contains(&None)) {

@@ -67,7 +67,8 @@ impl Mirror {
             .await
         };
         let outcome = outcome.await;
-        self.edit_all(self.cancellations()).await.and(outcome)
+        self.undo_returns(|name| scope.topics.contains_key(name)).await.and(outcome)?;
+        self.undo_promotions(|name| chosen.matches(name)).await.map(drop)
     }
 
     /// The `chosen` topics that were promoted here, also those of an interrupted rejoin.

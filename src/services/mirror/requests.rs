@@ -9,10 +9,13 @@ use crate::services::backup::abridged;
 use common::mirror::*;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_4;
+use metadata::image::TopicImage;
 use metadata::principals::ConfigRequester;
 use std::sync::Arc;
 
 const MIN_THROTTLE: u64 = 1024;
+
+pub(super) const UNDONE_RETURN: &str = "an interrupted failback or rejoin is undone, so its topics are writable with this cluster's own records; offsets, settings and ACLs that it has replaced are not restored";
 
 pub async fn serve(services: &Arc<Services>, request: MirrorRequest, user: ConfigRequester) -> MirrorReport {
     let (image, mut report) = (services.broker.metadata.image(), MirrorReport::default());
@@ -85,9 +88,11 @@ impl Mirror {
 
     async fn resume(&self, report: &mut MirrorReport) -> MirrorResult<()> {
         let _switchover = self.services.mirrors.switchover.lock().await;
-        let cancellations = self.cancellations();
-        let is_undo = !cancellations.is_empty();
-        self.edit_all(cancellations).await?;
+        let (follows_again, is_writable_again) =
+            (self.undo_promotions(|_| true).await?, self.undo_returns(|_| true).await?);
+        if is_writable_again {
+            report.notes.push(format!("warning: {UNDONE_RETURN}"));
+        }
         let definition = self.definition()?;
         if !definition.promoted_topics.is_empty() {
             let names = abridged(&Vec::from_iter(definition.promoted_topics.iter().cloned()));
@@ -96,7 +101,7 @@ impl Mirror {
                 self.name
             ));
         }
-        if is_undo && definition.has_ended {
+        if (follows_again || is_writable_again) && definition.has_ended {
             return Ok(());
         }
         self.check_running()?.redefine(|it| it.is_paused = false).await
@@ -113,16 +118,34 @@ impl Mirror {
         Ok(self)
     }
 
-    /// The edits that undo unfinished promotions, failbacks and rejoins.
-    pub(super) fn cancellations(&self) -> Vec<MirrorEdit> {
+    /// The topics in which a switch has begun, but not ended.
+    pub(super) fn switching_topics(&self, state: MirrorState) -> Vec<Arc<TopicImage>> {
         let image = self.image();
-        let edits =
-            image.topics.mirrored_by(&self.name).into_iter().filter_map(|(topic, link)| match link.state {
-                MirrorState::Promoting => Some(MirrorEdit::CancelPromotion { topic: topic.id }),
-                MirrorState::Rejoining => Some(MirrorEdit::CancelFailback { topic: topic.id }),
-                _ => None,
-            });
-        edits.collect()
+        let topics = image.topics.mirrored_by(&self.name).into_iter().filter(|(_, link)| link.state == state);
+        topics.map(|(topic, _)| topic.clone()).collect()
+    }
+
+    /// Returns the chosen topics of an unfinished promotion or failover to the mirror. Tells whether there were any.
+    pub(super) async fn undo_promotions(&self, is_chosen: impl Fn(&str) -> bool) -> MirrorResult<bool> {
+        let mut topics = self.switching_topics(MirrorState::Promoting);
+        topics.retain(|topic| is_chosen(&topic.name));
+        self.edit_all(topics.iter().map(|it| MirrorEdit::CancelPromotion { topic: it.id }).collect()).await?;
+        Ok(!topics.is_empty())
+    }
+
+    /// Makes the chosen topics of an unfinished failback or rejoin writable again, and tells whether there were any.
+    pub(super) async fn undo_returns(&self, is_chosen: impl Fn(&str) -> bool) -> MirrorResult<bool> {
+        let mut topics = self.switching_topics(MirrorState::Rejoining);
+        topics.retain(|topic| is_chosen(&topic.name));
+        let was_promoted =
+            |topic: &TopicImage| topic.mirror.as_ref().is_some_and(|it| it.partition(0).promotion.is_some());
+        let promoted = Vec::from_iter(topics.iter().filter(|it| was_promoted(it)).map(|it| it.name.clone()));
+        // A rejoin removes them early, and their ACLs would keep following the source.
+        if !promoted.is_empty() {
+            self.redefine(|it| it.promoted_topics.extend(promoted)).await?;
+        }
+        self.edit_all(topics.iter().map(|it| MirrorEdit::CancelFailback { topic: it.id }).collect()).await?;
+        Ok(!topics.is_empty())
     }
 
     async fn set(

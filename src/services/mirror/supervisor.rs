@@ -89,6 +89,8 @@ pub(super) async fn run(mirror: Mirror) {
         next_comparison: Instant::now(),
         compared: Default::default(),
     };
+    // A failback defines its mirror before it links the topics, which would meanwhile look like another cluster's.
+    drop(mirror.services.mirrors.switchover.lock().await);
     loop {
         let (SyncFindings { late_records, late_topics, comparison, failing_since, .. }, begun) =
             (mirror.findings(), Instant::now());

@@ -116,6 +116,8 @@ fn a_failback_discards_only_the_confirmed_records_also_on_a_stopped_node() {
     old.refused(&format!("{create} --yes"), "--failback");
     old.refused(&format!("{create} --failback"), "Discard 4 records");
     assert_eq!(old.drave(&format!("{create} --failback --yes")).ok(), "orders\t1\t2\t4\n");
+    let shown = old.drave("mirror show back");
+    assert!(!shown.to_string().contains("another topic with that name"), "{shown}");
     old.await_copy(&new, "orders");
     old.drave("mirror promote back --yes").ok();
     cluster.node(3).restart();

@@ -1,6 +1,7 @@
 //! Mirrors between real processes.
 
 mod commands;
+mod interruptions;
 mod lifecycle;
 mod link;
 mod old_source;

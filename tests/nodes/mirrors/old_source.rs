@@ -16,14 +16,14 @@ const VERSIONS: [i16; 43] = [
     1, 0, 1, 1, 1, 1, 1, 1,
 ];
 
-fn read_frame(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
+pub(super) fn read_frame(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     socket.read_exact(&mut length)?;
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     socket.read_exact(&mut frame).map(|()| frame)
 }
 
-fn write_frame(socket: &mut TcpStream, frame: &[u8]) -> io::Result<()> {
+pub(super) fn write_frame(socket: &mut TcpStream, frame: &[u8]) -> io::Result<()> {
     socket.write_all(&[&(frame.len() as u32).to_be_bytes(), frame].concat())
 }
 

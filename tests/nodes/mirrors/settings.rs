@@ -4,7 +4,7 @@ use super::node;
 use crate::fixtures::mirrors::SMALL;
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::process::wait_until;
+use crate::support::process::{Running, wait_until};
 
 const AUTHORIZER: (&str, &str) =
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
@@ -39,6 +39,22 @@ fn the_settings_of_a_group_follow_before_it_starts_and_so_does_their_removal() {
 
 #[test]
 #[ignore = "slow"]
+fn the_order_of_a_group_follows_only_while_it_has_no_members_here() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create jobs -p 1").ok();
+    new.follow(&old);
+    let mut command = new.command("drave", &["consume", "jobs", "--share", "workers"]);
+    let mut member = Running::start(&mut command, &new.home.path().join("log"));
+    new.await_text("group list", "Stable");
+    old.drave("config set group workers drave.share.order=key").ok();
+    new.await_text("mirror show m", "drave.share.order cannot follow while it has members here");
+    assert!(!new.drave("config show group workers").ok().contains("drave.share.order"));
+    member.terminate();
+    new.await_text("config show group workers", "drave.share.order\tkey");
+}
+
+#[test]
+#[ignore = "slow"]
 fn no_topic_is_added_while_the_acls_cannot_follow() {
     let ((_source, old), (_destination, new)) = (node_with_acls(), node_with_acls());
     let grant = "User:ANONYMOUS -a alter,cluster-action --on-cluster";
@@ -56,6 +72,17 @@ fn no_topic_is_added_while_the_acls_cannot_follow() {
     old.drave(&format!("acl delete {denial}")).ok();
     wait_until("the topic is added", || new.drave("topic list").ok().contains("salaries"));
     assert!(new.drave("acl list").ok().contains("User:eve"));
+}
+
+#[test]
+fn missing_users_are_listed_and_a_failover_advises_a_failback_with_acls() {
+    let ((_source, old), (_destination, new)) = (node_with_acls(), node_with_acls());
+    old.drave("topic create orders -p 1").ok();
+    old.run("drave", &["user", "set", "ann"], "a long password\n").ok();
+    new.drave(&format!("mirror create m --from-bootstrap {} --acls --yes", old.address)).ok();
+    new.await_text("mirror verify m", "only the source has SCRAM credentials");
+    let failover = new.drave("mirror failover m --yes");
+    assert!(failover.err.contains("--failback --acls"), "{failover}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Compares the ACLs of both clusters, and the SCRAM users that they name.
+//! Compares the ACLs of both clusters, and their SCRAM users.
 
 use super::scope::{AclScope, NameSet, covers};
 use super::{Acls, binding, is_denial, last_copy, merge_acl};
@@ -12,7 +12,7 @@ use client::{AclOperation, ClientError, ClusterClient};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference};
 use common::types::ErrorCode;
-use metadata::change::{AclBinding, AclResourceType};
+use metadata::change::AclBinding;
 use std::collections::BTreeMap;
 
 pub(in crate::services::mirror) struct AccessState {
@@ -42,8 +42,8 @@ impl AccessState {
             Err(error) => Err(item_error(&error, "cluster's Describe")),
         };
         let users = match acls {
-            Ok(Some(_)) if scope.options.copies_acls => unless_outage(source.scram_users(None).await)?.ok(),
-            _ => None,
+            Ok(_) => unless_outage(source.scram_users(None).await)?.ok(),
+            Err(_) => None,
         };
         Ok(AccessState {
             acls,
@@ -73,12 +73,16 @@ impl AccessState {
     }
 
     pub(super) fn differences(source: &Self, local: &Self, topics: &NameSet) -> Differences {
-        let AccessState { acls, users, copy } = local;
+        let mut found = AccessState::acl_differences(source, local, topics);
+        found.extend(missing_users(source, local));
+        found
+    }
+
+    fn acl_differences(source: &Self, local: &Self, topics: &NameSet) -> Differences {
+        let AccessState { acls, users: _, copy } = local;
         let (effect, detail) = match (&source.acls, acls.as_ref().ok().and_then(Option::as_ref), copy) {
             (Ok(Some(theirs)), Some(own), Some((scope, last))) => {
-                let mut found = AclComparison { source: theirs, local: own, last, scope, topics }.differences();
-                found.extend(missing_users(theirs, scope, source.users.as_ref(), users.as_ref()));
-                return found;
+                return AclComparison { source: theirs, local: own, last, scope, topics }.differences();
             }
             (Ok(None), None, _) => return vec![],
             (Ok(Some(_)), None, _) => (
@@ -155,26 +159,17 @@ impl AclComparison<'_> {
     }
 }
 
-fn missing_users(
-    acls: &Acls,
-    scope: &AclScope,
-    source: Option<&NameSet>,
-    local: Option<&NameSet>,
-) -> Option<MirrorDifference> {
+/// Lists all users, because a super user needs no ACL, and nobody does without an authorizer.
+fn missing_users(source: &AccessState, local: &AccessState) -> Option<MirrorDifference> {
     let warning =
         |subject: &str, detail: &str| MirrorDifference::new(Warning, DifferenceKind::User, subject, detail);
-    let (Some(source), Some(local)) = (source, local) else {
+    let (Some(theirs), Some(own)) = (&source.users, &local.users) else {
         return Some(warning(
             "users",
             "the source does not list its SCRAM users, and users are not mirrored",
         ));
     };
-    let is_used = |acl: &&AclBinding| {
-        !is_denial(acl) && acl.pattern.resource == AclResourceType::Topic && scope.follows(acl, true)
-    };
-    let named = NameSet::from_iter(acls.iter().filter(is_used).map(|acl| acl.rule.principal.clone()));
-    let has_grant = |name: &&String| named.contains("User:*") || named.contains(&format!("User:{name}"));
-    let missing = Vec::from_iter(source.difference(local).filter(has_grant).cloned());
+    let missing = Vec::from_iter(theirs.difference(own).cloned());
     let detail =
         "only the source has SCRAM credentials for this user, who cannot log in here; run drave user set";
     (!missing.is_empty()).then(|| warning(&abridged(&missing), detail))

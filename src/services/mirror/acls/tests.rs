@@ -112,13 +112,17 @@ fn acls_that_are_unknown_or_not_enforced_are_never_equal() {
 }
 
 #[test]
-fn a_user_with_copied_acls_needs_credentials_here() {
-    let grant = "allow ann read topic:shop.a";
-    let (source, local) = states(grant, grant, grant);
-    let source = AccessState { users: Some(names("ann bob")), ..source };
-    let found = AccessState::differences(&source, &local, &names("shop.a"));
-    assert_eq!(
-        Vec::from_iter(found.iter().map(|it| (it.kind, &*it.subject))),
-        [(DifferenceKind::User, "ann")]
-    );
+fn a_user_needs_credentials_here_whatever_the_acls_say() {
+    let without_authorizer = |users| AccessState { acls: Ok(None), users: Some(names(users)), copy: None };
+    let (source, local) = states("", "", "");
+    for (source, local) in [
+        (AccessState { users: Some(names("ann")), ..source }, local),
+        (without_authorizer("ann bob"), without_authorizer("bob")),
+    ] {
+        let found = AccessState::differences(&source, &local, &names("shop.a"));
+        assert_eq!(
+            Vec::from_iter(found.iter().map(|it| (it.kind, &*it.subject))),
+            [(DifferenceKind::User, "ann")]
+        );
+    }
 }

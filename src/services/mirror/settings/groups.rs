@@ -1,15 +1,19 @@
 //! Lets the settings of groups follow the source. Those of share groups decide what happens to records.
 
 use super::source::ReportedSettings;
+use crate::services::backup::steps::BackupStep;
+use crate::services::mirror::merge::{MergeStep, merge};
 use crate::services::mirror::supervisor::SyncFindings;
 use crate::services::mirror::topics::is_following;
 use crate::services::mirror::{Mirror, MirrorResult, item_error};
 use crate::services::topics::configs::overrides;
 use client::{ClusterClient, ConfigOwner, SourceGroup};
 use common::mirror::NameMatcher;
-use config::{Overrides, QUEUE_GROUPS};
+use config::{ORDER_BY_KEY, Overrides, QUEUE_GROUPS, SHARE_ORDER};
 use metadata::change::{AclResourceType, Operation};
-use metadata::controller::{AlterConfigs, ConfigOperation, KeyChange, MirrorEdit, ResourceChanges};
+use metadata::controller::{
+    AlterConfigs, ConfigOperation, KeyChange, MirrorEdit, OFFSETS_TOPIC, ResourceChanges,
+};
 use metadata::features::has_format_5;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::without_principals;
@@ -163,6 +167,9 @@ impl Mirror {
         {
             return Ok(Err(why));
         }
+        if let Err(why) = self.check_order(name, [&next, &local, &last]).await {
+            return Ok(Err(why));
+        }
         let outcomes = if has_format_5(&image) {
             self.edit(vec![MirrorEdit::ConfigureGroup { group: name.into(), settings: next }]).await?
         } else {
@@ -176,6 +183,26 @@ impl Mirror {
             self.services.broker.metadata.submit(command).await?.into_iter().map(|(_, it)| it).collect()
         };
         Ok(outcomes.into_iter().try_for_each(|outcome| outcome.map_err(|error| error.message)))
+    }
+
+    /// Members may hold several records of one key, so the order changes only in an empty group. `settings` are
+    /// those of the source, the local ones and the last copy.
+    async fn check_order(&self, group: &str, settings: [&Overrides; 3]) -> Result<(), String> {
+        let [source, local, last] = settings.map(|it| it.get(SHARE_ORDER));
+        let is_ordered = |order: Option<&String>| order.is_some_and(|it| it.trim() == ORDER_BY_KEY);
+        let changes =
+            merge(source, local, last) == MergeStep::Follow && is_ordered(source) != is_ordered(local);
+        if !changes || self.image().topics.by_name(OFFSETS_TOPIC).is_none() {
+            return Ok(());
+        }
+        let step = BackupStep::HasMembers { group: group.into() };
+        match step.ask_coordinator::<bool>(&self.services, group).await {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(format!("{SHARE_ORDER} cannot follow while it has members here; stop them")),
+            Err(error) => {
+                Err(format!("{SHARE_ORDER} cannot follow, because its members are unknown: {error}"))
+            }
+        }
     }
 }
 

@@ -61,7 +61,7 @@ pub fn counts(differences: &[MirrorDifference]) -> String {
 pub fn ages(report: &MirrorReport) -> Vec<String> {
     let comparison = report.comparison_age_ms.map(duration_text).map(|age| {
         format!(
-            "warning: the source is not responding; the last comparison is {age} old, and lacks later changes"
+            "warning: the source has not responded in time; the last comparison is {age} old, and lacks later changes"
         )
     });
     let acls = report.acls_age_ms.map(duration_text).map(|age| {

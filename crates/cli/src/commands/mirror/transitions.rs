@@ -100,9 +100,11 @@ impl MirrorCommand<'_> {
         self.show_findings(&result, &shown)?;
         self.screen.tell(format!("topics made writable: {}", result.topics.len()))?;
         if is_failover && !result.topics.is_empty() {
+            let copies_acls = result.mirrors.iter().any(|it| it.name == name && it.options.copies_acls);
+            let acls = if copies_acls { " --acls" } else { "" };
             self.tell_all(&[
                 format!("to discard this cluster's new records and follow again, as after a drill: run `drave mirror rejoin {name}` here"),
-                "to keep them and make the source follow: run `drave mirror create NAME --failback --from-bootstrap HOST:PORT` there".into(),
+                format!("to keep them and make the source follow: run `drave mirror create NAME --failback{acls} --from-bootstrap HOST:PORT` there"),
             ])?;
         }
         check_errors(&result)
