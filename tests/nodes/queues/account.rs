@@ -1,10 +1,12 @@
 //! Every record of a queue has an outcome that can be seen, and likely mistakes are reported.
 
 use crate::fixtures::http::get;
+use crate::fixtures::share::{Member, REJECT};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::process::wait_until;
+use crate::support::wire::Wire;
 
 const TAKES_LETTERS: &str = "--config errors.deadletterqueue.group.enable=true";
 
@@ -14,6 +16,12 @@ fn produce(user: &User, words: &[&str], lines: &str) {
 
 fn wait_for_account(user: &User, group: &str, counts: &str) {
     wait_until(counts, || user.drave(&format!("group show {group} -o table")).ok().contains(counts));
+}
+
+fn wait_for_metric(http: &Port, name: &str, value: usize) {
+    let line =
+        format!("drave_sharegroup_{name}{{sharegroup=\"workers\",topic=\"jobs\",partition=\"0\"}} {value}\n");
+    wait_until(&line, || get(http.number(), "/metrics").is_some_and(|(_, page)| page.contains(&line)));
 }
 
 fn wait_for_warning(user: &User, warning: &str) {
@@ -37,6 +45,7 @@ fn records_that_expire_without_a_worker_stay_in_the_account_after_a_restart() {
     produce(&user, &["jobs", "--header", "type=mail"], "d\ne\nf\n");
     let account = "1 accepted, 2 filtered, 0 dead-lettered, 3 dropped, 3 expired";
     wait_for_account(&user, "workers", account);
+    wait_until("the drops are logged", || broker.log().contains("share group workers has dropped"));
 
     broker.restart();
     wait_for_warning(&user, "share group workers has dropped 3 records of jobs-0");
@@ -44,6 +53,25 @@ fn records_that_expire_without_a_worker_stay_in_the_account_after_a_restart() {
     let labels = r#"sharegroup="workers",topic="jobs",partition="0",outcome="dropped""#;
     let (_, metrics) = get(http.number(), "/metrics").unwrap();
     assert!(metrics.contains(&format!("drave_sharegroup_completed_total{{{labels}}} 3\n")), "{metrics}");
+    wait_for_metric(&http, "expired_total", 3);
+}
+
+#[test]
+fn metrics_show_blocked_records_available_keys_and_redrives() {
+    let http = Port::reserve();
+    let broker = Broker::start(&[("drave.http.listeners", &*format!("127.0.0.1:{}", http.number()))]);
+    let user = User::of(&broker.address());
+    let topic = Wire::connect(&user.address).create_topic("jobs", 1);
+    user.drave("queue create jobs --group workers --order key --yes").ok();
+    produce(&user, &["jobs", "--separator", ":"], "a:0\na:1\na:2\na:3\nb:4\nc:5\n");
+    let mut member = Member::connect(&user.address, "member", topic);
+    assert_eq!(member.receive(1), [0]);
+    wait_for_metric(&http, "blocked_records", 3);
+    wait_for_metric(&http, "available_keys", 2);
+    member.acknowledge(REJECT, &[0]);
+    wait_for_account(&user, "workers", "1 dead-lettered");
+    user.drave("group redrive workers").ok();
+    wait_for_metric(&http, "redriven_total", 1);
 }
 
 #[test]

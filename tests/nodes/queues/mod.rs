@@ -1,6 +1,10 @@
 //! Share groups, queues, dead letters and schedules.
 
+mod account;
+mod create;
 mod full_queue;
+mod ordered;
+mod ordered_clients;
 mod queues_page;
 mod schedules;
 pub mod share;

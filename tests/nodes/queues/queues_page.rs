@@ -1,6 +1,6 @@
 //! Runs the programs in docs/examples, as docs/use/queues.md describes them.
 
-use crate::fixtures::share::{produce, queue};
+use crate::fixtures::share::produce;
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::java::java;
@@ -34,10 +34,8 @@ fn urgent_jobs_come_twice_as_often() {
 /// A worker accepts a job, rejects one, and retries one until it succeeds.
 fn finishes_its_jobs(file: &str, command: &mut Command) {
     let broker = Broker::start(&[]);
-    let user = queue(&broker.address());
-    user.drave("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true").ok();
-    user.drave("config set group workers errors.deadletterqueue.topic.name=dlq.jobs").ok();
-    user.drave("config set group workers share.delivery.count.limit=10 drave.share.backoff.ms=100").ok();
+    let user = User::of(&broker.address());
+    user.drave("queue create jobs --group workers").ok();
     let path = |name: &str| user.home.path().join(name);
     let job = |name: &str| format!("{}\n", path(name).display());
     std::fs::write(path("ready"), "ready").unwrap();

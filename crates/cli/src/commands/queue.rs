@@ -11,7 +11,8 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::ClusterClient;
+use client::{ClientError, ClusterClient, OffsetAt};
+use common::types::ErrorCode;
 use plan::QueuePlan;
 use std::time::Duration;
 
@@ -87,6 +88,7 @@ impl QueueArgs {
             screen.on_interrupt(RESUME);
             let applied = plan.apply(cluster, screen).await;
             if applied.map_err(|error| error.with_advice(RESUME.into()))? {
+                create_group(cluster, screen, &options).await?;
                 return Ok(screen.show(plan.table())?);
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
@@ -111,6 +113,44 @@ fn review(plan: &QueuePlan, screen: &mut Screen, options: &QueueOptions) -> Resu
          completed or skipped, even if other groups have not consumed them."
     );
     screen.confirm(&question, *yes)
+}
+
+/// A group with offsets has a lag, and its jobs expire, even if no worker ever starts. The queue is safe without them,
+/// so a failure is only a warning.
+async fn create_group(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    QueueOptions { topic, group, .. }: &QueueOptions,
+) -> Result<(), CommandError> {
+    let set = cluster.retry_for_new_topic(async |cluster| set_missing_offsets(cluster, topic, group).await);
+    let Err(error) = set.await else { return Ok(()) };
+    let consequence = match error.code() {
+        Some(ErrorCode::NonEmptyGroup) => return Ok(()),
+        Some(ErrorCode::TopicAuthorizationFailed) => {
+            "Dead letters are written on behalf of the user who set the dead-letter topic: unless that user has \
+             Read on the queue, the first failed job stops delivery"
+        }
+        _ => "It shows no lag, and no job expires, until a worker starts or you run the command again",
+    };
+    Ok(screen.warn(format!("warning: group {group} has no offsets for {topic}: {error}. {consequence}"))?)
+}
+
+/// Starts the group at the first record of each partition that it has not read yet.
+async fn set_missing_offsets(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    group: &str,
+) -> Result<(), ClientError> {
+    let mut leaders = vec![];
+    for found in cluster.topics(&[topic.to_owned()]).await? {
+        leaders.extend(found.leaders()?);
+    }
+    let mut starts = cluster.offsets(&leaders, OffsetAt::Start).await?;
+    if cluster.share_group(group).await?.is_some() {
+        let known = cluster.complete_shared_offsets(group).await?;
+        starts.retain(|place, _| known.get(place).is_none_or(|offsets| offsets.start.is_none()));
+    }
+    if starts.is_empty() { Ok(()) } else { cluster.set_shared_offsets(group, &starts).await }
 }
 
 /// `drave.queue.groups` is a list with commas, whose items are trimmed.

@@ -58,6 +58,11 @@ const UNCHANGED: &[&str] = &[
     // Need records that a share group gives up: see `share_dead_letters`.
     "drave_sharegroup_dead_letters_total",
     "drave_sharegroup_stopped",
+    // Need a TTL, a redrive or an ordered group: see `queues::account`.
+    "drave_sharegroup_expired_total",
+    "drave_sharegroup_redriven_total",
+    "drave_sharegroup_blocked_records",
+    "drave_sharegroup_available_keys",
     // Needs a share group that fails to process nearly all records.
     "drave_sharegroup_breaker_open",
     // Needs a member that acknowledges nothing: see `share_dead_letters`.

@@ -128,6 +128,8 @@ fn queues_show_their_work_and_schedules_their_due_times() {
     site.browser.choose("Redrive");
     site.confirm("Done");
     wait_until("the record returns", || member.fetch(1) == [0]);
+    site.go("groups/workers");
+    site.browser.wait_for("0 accepted, 0 filtered, 1 dead-lettered, 0 dropped, 0 expired, 1 redriven");
     site.go("topics/later");
     site.browser.wait_for("2099-06-1");
 }

@@ -6,11 +6,13 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination};
+use common::problems::shell_word;
 use config::{QUEUE_GROUPS, SHARE_FILTER, SHARE_ORDER, TopicPolicy};
 use std::time::Duration;
 use tokio::time::timeout;
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const BACKOFF: &str = "drave.share.backoff.ms";
 const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
 const BREAKER: &str = "drave.share.breaker.ms";
@@ -60,6 +62,7 @@ impl QueuePlan {
         let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
         plan_dead_letters(&mut dead_letters, &queue);
         dead_letters.check(cluster).await?;
+        warnings.extend(queue_warnings(&queue, &options.group));
         warnings.extend(group_warnings(&group, level));
         warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
         let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
@@ -118,10 +121,14 @@ async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Resul
     Ok(())
 }
 
+fn is_listed(groups: &str, group: &str) -> bool {
+    groups.split(',').any(|name| name.trim() == group)
+}
+
 fn plan_queue(queue: &mut PlannedResource, options: &QueueOptions) {
     let group = &options.group;
     let groups = match queue.own(QUEUE_GROUPS) {
-        Some(listed) if listed.split(',').any(|name| name.trim() == group) => listed.to_owned(),
+        Some(listed) if is_listed(listed, group) => listed.to_owned(),
         Some(listed) => format!("{listed},{group}"),
         None => group.clone(),
     };
@@ -150,7 +157,7 @@ fn plan_group(group: &mut PlannedResource, options: &QueueOptions, dead_letter_t
 
 /// The copy in a dead letter is all that is left of a failed job, so it is as durable as the job was.
 fn plan_dead_letters(topic: &mut PlannedResource, queue: &PlannedResource) {
-    topic.set("errors.deadletterqueue.group.enable", "true".into());
+    topic.set(TAKES_LETTERS, "true".into());
     topic.set_default("retention.ms", "-1");
     topic.set_default("retention.bytes", "-1");
     if let Some(bytes) = max_message_bytes(queue) {
@@ -190,6 +197,24 @@ async fn adopt_layout(
     Ok(counts.into_iter().filter_map(warning).collect())
 }
 
+fn queue_warnings(queue: &PlannedResource, group: &str) -> Vec<String> {
+    let name = &queue.name;
+    let mut warnings = vec![];
+    match queue.own(QUEUE_GROUPS) {
+        Some(listed) if !is_listed(listed, group) => warnings.push(format!(
+            "queue {name} already has {QUEUE_GROUPS}={listed}, and will keep each job until group {group} has \
+             completed it too: to undo this, run drave topic set {name} {QUEUE_GROUPS}={}",
+            shell_word(listed)
+        )),
+        None if queue.own(TAKES_LETTERS) == Some("true") => warnings.push(format!(
+            "topic {name} is a dead-letter topic: the dead letters that group {group} completes are deleted, and \
+             can no longer be redriven"
+        )),
+        _ => {}
+    }
+    warnings
+}
+
 fn group_warnings(group: &PlannedResource, level: i16) -> Vec<String> {
     let name = &group.name;
     let mut warnings = vec![];
@@ -222,7 +247,7 @@ fn dead_letter_warnings(topic: &PlannedResource, queue: &PlannedResource, group:
         ));
     }
     let redrive = format!("{group}.redrive");
-    if topic.own(QUEUE_GROUPS).is_some_and(|listed| !listed.split(',').any(|name| name.trim() == redrive)) {
+    if topic.own(QUEUE_GROUPS).is_some_and(|listed| !is_listed(listed, &redrive)) {
         warnings.push(format!(
             "topic {name} is a queue, and deletes dead letters before they are redriven: add {redrive} to its \
              {QUEUE_GROUPS}"
