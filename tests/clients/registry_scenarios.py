@@ -27,7 +27,7 @@ OTHER_PRODUCT = re.compile(
     "@(analysis|audit.*|auth|axonops-only|cassandra|contexts|data-contracts|import|jwt|kms|mcp|memory|mtls|mysql|oidc"
     "|operational|pending-impl|postgres)"
 )
-NO_EFFECT = re.compile("the audit log |the schema registry is running|no subjects exist")
+NO_EFFECT = re.compile("the audit log |no subjects exist")
 # A scenario with such a step is skipped.
 UNSUPPORTED = re.compile("goroutines|Prometheus")
 WORD = re.compile(r'"[^"]*"|\S+')
@@ -111,6 +111,9 @@ class Scenario:
         subject, wording = step.after("subject")[0], step.wording
         if re.search(r"\bshould\b", wording):
             return self.check(step)
+        if wording == "the schema registry is running":
+            self.call("GET", "/")
+            return self.status == 200
         if wording.startswith("I store"):
             self.stored[step.strings[1]] = self.body[step.strings[0]]
         elif step.words[1].isupper():
