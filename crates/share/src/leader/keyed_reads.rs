@@ -1,7 +1,7 @@
 //! The two reads of an ordered group: the keys of the next records, and the records that are heads. Both block.
 
 use super::log::ShareLog;
-use super::rebuilt::{BatchCache, DecodedBatch, offsets_of};
+use super::rebuilt::{BatchCache, DecodedBatch, has_holes, offsets_of};
 use crate::OffsetRange;
 use crate::budget::OrderBudget;
 use crate::key_index::HashedKey;
@@ -121,13 +121,13 @@ pub fn read_heads(
     while let Some(&first) = heads.get(found.heads).filter(|_| !found.is_full) {
         let rest = &heads[found.heads..];
         if let Some(batch) = cache.get(first) {
-            let inside = within(rest, batch.offsets());
-            found.add(&batch.with_only(|offset| inside.binary_search(&offset).is_ok()), inside, wanted);
+            found.add_decoded(batch, within(rest, batch.offsets()), wanted);
             continue;
         }
         let close = rest.windows(2).take_while(|pair| pair[1] - pair[0] <= MAX_DISTANCE).count();
         match read(log, &BatchSelection { first, last: rest[close], max_bytes: READ_BYTES, ..*wanted }) {
-            Ok((_, stored)) if !stored.is_empty() => {
+            Ok((bytes, stored)) if !stored.is_empty() => {
+                found.bytes.reserve(bytes.len().min(wanted.max_bytes.saturating_sub(found.bytes.len())));
                 stored.iter().for_each(|(_, batch)| found.add_stored(batch, heads, wanted, cache));
             }
             // The error recurs when this head is the first one.
@@ -155,15 +155,21 @@ impl HeadBatches {
             self.heads += 1;
         }
         let inside = within(&heads[self.heads..], offsets);
-        if inside.len() as i64 == offsets.count() {
+        if inside.len() as i64 == offsets.count() && !has_holes(batch) {
             self.add(&batch.bytes, inside, wanted);
         } else if !inside.is_empty() {
             let decoded = DecodedBatch::new(batch);
-            self.add(&decoded.with_only(|offset| inside.binary_search(&offset).is_ok()), inside, wanted);
+            self.add_decoded(&decoded, inside, wanted);
             self.decoded_bytes += decoded.size();
             self.is_full |= self.decoded_bytes >= MAX_DECODED_BYTES;
             cache.insert(decoded);
         }
+    }
+
+    /// A removed head must not be acquired: its key would wait for an acknowledgement that librdkafka may not send.
+    fn add_decoded(&mut self, batch: &DecodedBatch, heads: &[Offset], wanted: &BatchSelection) {
+        self.missing.extend(batch.removed(heads).into_iter().map(OffsetRange::single));
+        self.add(&batch.with_only(|offset| heads.binary_search(&offset).is_ok()), heads, wanted);
     }
 
     /// The first batch is taken whatever its size (KIP-74).

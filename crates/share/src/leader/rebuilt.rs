@@ -38,9 +38,25 @@ impl DecodedBatch {
         self.stored.bytes.len() + self.records.as_ref().map_or(0, |records| records.data().len())
     }
 
+    /// The `offsets`, in ascending order, whose records compaction has removed from this batch.
+    pub fn removed(&self, offsets: &[Offset]) -> Vec<Offset> {
+        let Some(records) = self.records.as_ref().filter(|_| has_holes(&self.stored)) else { return vec![] };
+        let kept: Result<Vec<_>, _> = records.iter().map(|record| record.map(|it| it.offset)).collect();
+        let is_removed =
+            |offset: &Offset| kept.as_ref().is_ok_and(|kept| kept.binary_search(offset).is_err());
+        offsets.iter().copied().filter(is_removed).collect()
+    }
+
     /// The wanted records with their offsets, timestamps and headers. The stored batch, unless that halves the size.
     pub fn with_only(&self, is_wanted: impl Fn(Offset) -> bool) -> Bytes {
-        self.rebuild(is_wanted).unwrap_or_else(|| self.stored.bytes.clone())
+        let may_halve = 2 * self.value_bytes(&is_wanted) < self.stored.bytes.len();
+        may_halve.then(|| self.rebuild(is_wanted)).flatten().unwrap_or_else(|| self.stored.bytes.clone())
+    }
+
+    /// A lower bound for the size of a rebuilt batch, which costs no copy.
+    fn value_bytes(&self, is_wanted: impl Fn(Offset) -> bool) -> usize {
+        let records = self.records.iter().flat_map(|records| records.iter().map_while(Result::ok));
+        records.filter(|record| is_wanted(record.offset)).filter_map(|it| it.value).map(<[u8]>::len).sum()
     }
 
     fn rebuild(&self, is_wanted: impl Fn(Offset) -> bool) -> Option<Bytes> {
@@ -60,6 +76,10 @@ impl DecodedBatch {
 
 pub fn offsets_of(batch: &RawBatch) -> OffsetRange {
     OffsetRange { first: batch.header.base_offset, last: batch.header.last_offset() }
+}
+
+pub fn has_holes(batch: &RawBatch) -> bool {
+    i64::from(batch.header.count) < offsets_of(batch).count()
 }
 
 /// The batches of a slice, reduced to the acquired records. `None` if it cannot be read.

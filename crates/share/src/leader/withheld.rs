@@ -32,7 +32,7 @@ pub struct RecordChecks {
 }
 
 impl RecordChecks {
-    fn are_needed(&self) -> bool {
+    pub fn are_needed(&self) -> bool {
         self.expiry.is_enabled() || self.filter.is_some() || self.is_probe
     }
 

@@ -124,33 +124,41 @@ impl SharePartition {
         now: Mono,
     ) -> Vec<AcquiredRange> {
         let mut acquired: Vec<AcquiredRange> = vec![];
-        for &head in heads {
-            let single = Acquisition {
-                max_records: 1,
+        let mut rest = heads;
+        while let Some(run) = self.first_run(rest).filter(|_| !self.is_isolated(&acquired)) {
+            rest = &rest[run.count() as usize..];
+            let part = Acquisition {
+                max_records: run.count() as i32,
                 mode: AcquireMode::RecordLimit,
-                read_from: head,
-                batches: &[OffsetRange::single(head)],
+                read_from: run.first,
+                batches: &[run],
                 joins_others: acquisition.joins_others || !acquired.is_empty(),
                 ..*acquisition
             };
-            let Some(next) = self.acquire(&single, now).pop() else { continue };
-            match acquired.last_mut().filter(|last| last.is_continued_by(next)) {
-                Some(last) => last.offsets.last = head,
-                None => acquired.push(next),
-            }
-            if self.is_isolated(&acquired) {
-                break;
+            for next in self.acquire(&part, now) {
+                match acquired.last_mut().filter(|last| last.is_continued_by(next)) {
+                    Some(last) => last.offsets.last = next.offsets.last,
+                    None => acquired.push(next),
+                }
             }
         }
         acquired
     }
 
-    /// Whether the order, if there is one, permits an acquisition: it must be of one head.
+    /// The first of `heads`, with its direct successors if none was delivered before. One change locks them all.
+    fn first_run(&self, heads: &[Offset]) -> Option<OffsetRange> {
+        let first = *heads.first()?;
+        let range = (first >= self.ranges.start()).then(|| self.ranges.get(first));
+        let end = range.filter(|range| range.delivery.count == 0).map_or(first, |range| range.offsets.last);
+        let run = heads.iter().zip(first..=end).take_while(|(head, next)| *head == next);
+        Some(OffsetRange { first, last: run.take(self.free_locks()).last().map_or(first, |(_, last)| last) })
+    }
+
+    /// Whether the order, if there is one, permits an acquisition: it must be of consecutive heads.
     pub(super) fn keeps_order(&self, acquisition: &Acquisition<'_>) -> bool {
-        let head = acquisition.read_from;
-        self.order.as_ref().is_none_or(|index| {
-            acquisition.batches == [OffsetRange::single(head)] && index.is_head(head) && self.free_locks() > 0
-        })
+        let Some(index) = &self.order else { return true };
+        let &[run] = acquisition.batches else { return false };
+        run.first == acquisition.read_from && run.count() <= self.free_locks() as i64 && index.are_heads(run)
     }
 
     pub(super) fn is_fragmented(&self) -> bool {

@@ -15,6 +15,9 @@ use storage::batch::RawBatch;
 
 /// The scans after which a ShareFetch without a head turns to its other partitions.
 const MAX_SCANS: usize = 16;
+/// So few heads in such small cached batches are copied faster than a thread for blocking work wakes up.
+const QUICK_HEADS: usize = 16;
+const QUICK_BYTES: usize = 64 << 10;
 
 impl LedPartition {
     /// Fails with the errors of the log.
@@ -129,7 +132,9 @@ impl LedPartition {
         let cache = self.inner.lock().cache.take();
         let mut cache = cache.unwrap_or_else(|| BatchCache::new(&self.order.caches));
         let (log, wanted, checks) = (self.log.clone(), reading.wanted, reading.checks.clone());
-        let (cache, found) = seam::run_blocking(move || {
+        let is_quick = |head: &Offset| cache.get(*head).is_some_and(|batch| batch.size() <= QUICK_BYTES);
+        let is_quick = heads.len() <= QUICK_HEADS && !checks.are_needed() && heads.iter().all(is_quick);
+        let read = move || {
             let found = read_heads(&*log, &wanted, &heads, &mut cache).map(|found| {
                 let bytes = Bytes::from(found.bytes);
                 // A record can expire while it waits for its predecessors.
@@ -139,8 +144,8 @@ impl LedPartition {
                 (heads[..found.heads].to_vec(), bytes, withheld)
             });
             (cache, found)
-        })
-        .await;
+        };
+        let (cache, found) = if is_quick { read() } else { seam::run_blocking(read).await };
         let inner = &mut *self.inner.lock();
         inner.cache = Some(cache);
         let (heads, bytes, withheld) = found?;

@@ -312,7 +312,10 @@ impl PartitionReading<'_> {
         withheld: WithheldRecords,
     ) -> (Vec<AcquiredRange>, bool) {
         let offsets = |batch: &ReadBatch| OffsetRange { first: batch.first, last: batch.last };
-        let is_skipped = |batch: &&ReadBatch| inner.settings.reads_committed && batch.is_aborted;
+        // With a strict limit, a marker is often alone in its response, and librdkafka then lets its lock expire.
+        let is_skipped = |batch: &&ReadBatch| {
+            inner.settings.reads_committed && batch.is_aborted || self.limits_records && batch.is_control
+        };
         let mut skipped = withheld.unwanted;
         skipped.extend(batches.iter().filter(is_skipped).map(offsets));
         skipped.sort_by_key(|range| range.last);

@@ -63,6 +63,15 @@ fn a_batch_is_rebuilt_if_that_halves_its_size() {
 }
 
 #[test]
+fn records_that_compaction_has_removed_from_a_batch_are_found() {
+    let whole = DecodedBatch::new(&stored(10));
+    let compacted = RawBatch::first(&whole.with_only(|offset| offset == 12)).unwrap();
+    assert_eq!(DecodedBatch::new(&compacted).removed(&[10, 12, 13]), [10, 13]);
+    assert!(whole.removed(&[10, 12, 13]).is_empty());
+    assert!(DecodedBatch::new(&damaged(&compacted)).removed(&[10]).is_empty(), "its records are unknown");
+}
+
+#[test]
 fn batches_without_an_acquired_record_are_left_out() {
     let bytes = [0, 4].map(|first| stored(first).bytes).concat();
     let file = FaultDisk::new(1).open(Path::new("/log"), Open::Create).unwrap();

@@ -87,6 +87,12 @@ impl MemoryLog {
         batches.push(ReadBatch { first, last, end, newest, is_aborted, is_control: false });
     }
 
+    pub fn append_marker(&self, offset: Offset) {
+        self.append(offset, offset, -1, false);
+        self.batches.lock().last_mut().unwrap().is_control = true;
+        self.commit(None);
+    }
+
     /// Commits all batches. A transaction that begins at `first_unstable` is open.
     pub fn commit(&self, first_unstable: Option<Offset>) {
         let end = self.batches.lock().last().map_or(0, |batch| batch.last + 1);

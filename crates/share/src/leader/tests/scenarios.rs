@@ -113,6 +113,7 @@ impl Runner {
                 }
                 log.commit(words.number("open"));
             }
+            "marker" => log.append_marker(number()),
             "retention" => log.publish(|offsets| offsets.log_start = number()),
             "follower" => log.publish(|offsets| (offsets.leads, offsets.follows) = (false, true)),
             "leader" => {
