@@ -24,6 +24,8 @@ mod request_gate;
 mod restore_guard;
 mod stamping_disk;
 mod tasks;
+mod test_topics;
+mod unsynced_disk;
 mod write_back;
 
 pub use error::BrokerError;
@@ -32,7 +34,7 @@ use crate::api::{ControllerContext, Node};
 use crate::services::access::trust_stores;
 use clock_keeper::ClockKeeper;
 use common::seam::{self, Clock, ClockGuard};
-use components::BrokerComponents;
+use components::{BrokerComponents, DataLifetime};
 use config::{Loaded, METADATA_DIR};
 use directory_locks::DirectoryLocks;
 use futures_util::future::BoxFuture;
@@ -71,15 +73,20 @@ impl Broker {
     /// Returns once the node is ready for [`Broker::admit_clients`].
     pub fn start(loaded: Loaded) -> BoxFuture<'static, Result<Broker, BrokerError>> {
         // An `async fn` is compiled in each crate that awaits it, together with all that it awaits.
-        Box::pin(Broker::open(loaded))
+        Box::pin(Broker::open(loaded, DataLifetime::Durable))
     }
 
-    async fn open(loaded: Loaded) -> Result<Broker, BrokerError> {
+    /// Like [`Broker::start`], but never syncs a file. The data must not be used after a restart of the machine.
+    pub fn start_disposable(loaded: Loaded) -> BoxFuture<'static, Result<Broker, BrokerError>> {
+        Box::pin(Broker::open(loaded, DataLifetime::Disposable))
+    }
+
+    async fn open(loaded: Loaded, lifetime: DataLifetime) -> Result<Broker, BrokerError> {
         let config = Arc::new(loaded.config);
         let locks = DirectoryLocks { dirs: &config.log_dirs, kind: "log directory", key: "log.dirs" };
         locks.wait(&*seam::disk()).await?;
         let guard = ClockGuard::new(Clock::start());
-        let components = BrokerComponents::open(config.clone(), guard.clock())?;
+        let components = BrokerComponents::open(config.clone(), guard.clock(), lifetime)?;
         for dir in components.dirs.all().iter().filter(|dir| dir.is_online()) {
             components.table.data_losses().load(&*components.env.disk, dir);
             components.table.start_reasons().load(&*components.env.disk, dir);

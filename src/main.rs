@@ -2,14 +2,17 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
+mod dev;
 mod log_filter;
 mod logging;
 mod signals;
 mod systemd;
 
 use clap::Parser;
-use cli::{CommandError, KafkaTool, Program, ProgramCommand, kafka_tool, unknown_word};
+use cli::{CommandError, DevArgs, KafkaTool, Program, ProgramCommand, kafka_tool, unknown_word};
 use config::{Args, Loaded};
+use dev::DevOptions;
+use dev::node::DevNodeTask;
 use drave::broker::Broker;
 use drave::monitoring::Monitoring;
 use signals::Signals;
@@ -64,6 +67,7 @@ fn run_program() -> ExitCode {
             None => serve(&server),
         },
         Ok(Program { command: Some(ProgramCommand::Serve(server)), .. }) => serve(&server),
+        Ok(Program { command: Some(ProgramCommand::Dev(args)), .. }) => run_dev(args),
         Ok(Program { command: Some(command), .. }) => run_command(command),
         Err(answer) if answer.use_stderr() => {
             let first = std::env::args_os().nth(1).map(PathBuf::from);
@@ -84,6 +88,20 @@ fn run_command(command: ProgramCommand) -> ExitCode {
     }
 }
 
+fn run_dev(args: DevArgs) -> ExitCode {
+    let DevArgs { nodes, topics, overrides, stdin, verbose, as_node, command } = args;
+    let options = DevOptions { nodes, topics, overrides, reads_stdin: stdin, is_verbose: verbose, command };
+    let outcome = if as_node {
+        DevNodeTask::load(&options).map(|(loaded, task)| run_node(loaded, Some(task)))
+    } else {
+        dev::run(&options).map(ExitCode::from)
+    };
+    outcome.unwrap_or_else(|error| {
+        failed(&error);
+        ExitCode::from(error.exit_code())
+    })
+}
+
 fn command_failed(error: &CommandError) -> ExitCode {
     failed(error);
     ExitCode::from(error.exit_code())
@@ -93,10 +111,13 @@ fn serve(args: &Args) -> ExitCode {
     if let Some(at) = &args.probe {
         return probe(at);
     }
-    let loaded = match config::load(args, std::env::vars_os()) {
-        Ok(loaded) => loaded,
-        Err(error) => return failed(&error),
-    };
+    match config::load(args, std::env::vars_os()) {
+        Ok(loaded) => run_node(loaded, None),
+        Err(error) => failed(&error),
+    }
+}
+
+fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
     start_log();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(BLOCKING_THREADS)
@@ -109,7 +130,7 @@ fn serve(args: &Args) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error),
     };
-    let outcome = runtime.block_on(run(loaded));
+    let outcome = runtime.block_on(run(loaded, dev_task));
     // Does not wait for a disk that is not responding.
     runtime.shutdown_background();
     match outcome {
@@ -172,20 +193,21 @@ fn write_error(text: &str) {
     logging::write(systemd::with_level(Level::ERROR, text).as_bytes());
 }
 
-async fn run(loaded: Loaded) -> Result<(), String> {
+async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<(), String> {
     let started_at = tokio::time::Instant::now();
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let id = loaded.config.node_id;
     let ready_message = loaded.config.monitoring.ready_message.clone();
     let monitoring = Monitoring::start(&loaded.config, logging::recent).map_err(|error| error.to_string())?;
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
+    let start = if dev_task.is_some() { Broker::start_disposable } else { Broker::start };
     // In a task of its own, because it may block on the disk.
     let broker = tokio::select! {
-        started = tokio::spawn(Broker::start(loaded)) => match started {
+        started = tokio::spawn(start(loaded)) => match started {
             Ok(started) => started.map_err(|error| error.to_string())?,
             Err(error) => return Err(error.to_string()),
         },
-        () = signals.recv() => {
+        _ = signals.recv() => {
             tracing::info!("stopped before startup completed; recovery will resume at the next startup");
             return Ok(());
         }
@@ -199,8 +221,10 @@ async fn run(loaded: Loaded) -> Result<(), String> {
     if let Some(message) = ready_message {
         tracing::info!("{message}");
     }
+    let reported = async { Some(dev_task?.report(&broker, &monitoring).await) };
     let outcome = tokio::select! {
-        () = signals.recv() => Ok(()),
+        _ = signals.recv() => Ok(()),
+        Some(Err(why)) = reported => Err(why),
         failure = broker.failure() => Err(failure.to_string()),
     };
     systemd::stopping();

@@ -25,8 +25,8 @@ impl Signals {
         })
     }
 
-    /// Returns after the next signal to stop.
-    pub async fn recv(&mut self) {
+    /// Returns the next signal to stop.
+    pub async fn recv(&mut self) -> Number {
         let hang_up = async {
             match &mut self.hang_up {
                 Some(signal) => signal.recv().await,
@@ -34,9 +34,9 @@ impl Signals {
             }
         };
         tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-            _ = hang_up => {}
+            _ = self.terminate.recv() => Number::TERM,
+            _ = self.interrupt.recv() => Number::INT,
+            _ = hang_up => Number::HUP,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::error::BrokerError;
 use super::stamping_disk::StampingDisk;
+use super::unsynced_disk::UnsyncedDisk;
 use crate::api::fetch::session::FetchSessionCache;
 use crate::api::{BrokerContext, ControllerContext};
 use crate::services::access::node_security::NodeSecurity;
@@ -62,9 +63,20 @@ pub struct BrokerComponents {
     remote_store: Option<Arc<RemoteStore>>,
 }
 
+#[derive(Clone, Copy)]
+pub enum DataLifetime {
+    Durable,
+    /// Until the machine stops, at the latest.
+    Disposable,
+}
+
 impl BrokerComponents {
     /// Locks and reads the log directories; formats empty ones.
-    pub fn open(config: Arc<BrokerConfig>, clock: Clock) -> Result<BrokerComponents, BrokerError> {
+    pub fn open(
+        config: Arc<BrokerConfig>,
+        clock: Clock,
+        lifetime: DataLifetime,
+    ) -> Result<BrokerComponents, BrokerError> {
         let remote_store = RemoteStore::open(&config.remote_storage)?;
         let descriptors = raise_descriptor_limit();
         // The metadata directory is usually one of the log directories, or in one.
@@ -73,8 +85,12 @@ impl BrokerComponents {
             metadata_dir.filter(|dir| !config.log_dirs.iter().any(|log_dir| dir.starts_with(log_dir)));
         let isolating = IsolatingDisk::new(&config.log_dirs, &config.metadata_log_dir);
         let isolating = Arc::new(isolating.map_err(DirsError::Io)?);
+        let disk: Arc<dyn Disk> = match lifetime {
+            DataLifetime::Durable => isolating.clone(),
+            DataLifetime::Disposable => Arc::new(UnsyncedDisk(isolating.clone())),
+        };
         let reserving = Arc::new(ReservingDisk::with_write_back(
-            Arc::new(StampingDisk { disk: isolating.clone(), clock }),
+            Arc::new(StampingDisk { disk, clock }),
             super::write_back::by_disk(config.log_dirs.iter().chain(metadata_dir).cloned()),
         ));
         let disk: Arc<dyn Disk> = reserving.clone();

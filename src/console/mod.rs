@@ -141,7 +141,14 @@ impl Console {
 
     /// The node serves clients from now on. Logs the link to the console.
     pub fn serving(&self, node: Node) {
-        if let (Node::Broker(broker), Some(address)) = (&node, self.0.address)
+        self.link(&node).inspect(|link| tracing::info!("console: {link}"));
+        // The node serves only once.
+        let _ = self.0.node.set(node);
+    }
+
+    /// `None` if `node` has no console.
+    pub fn link(&self, node: &Node) -> Option<String> {
+        if let (Node::Broker(broker), Some(address)) = (node, self.0.address)
             && let Some(host) = link_host(self.0.access, address.ip())
         {
             let local = Visitor::plain(([127, 0, 0, 1], 0).into());
@@ -153,10 +160,9 @@ impl Console {
                 _ if has_certificate && self.0.access == ConsoleAccess::All => ("https", String::new()),
                 _ => ("http", String::new()),
             };
-            tracing::info!("console: {scheme}://{host}:{}{PAGES}{key}", address.port());
+            return Some(format!("{scheme}://{host}:{}{PAGES}{key}", address.port()));
         }
-        // The node serves only once.
-        let _ = self.0.node.set(node);
+        None
     }
 
     async fn respond(self, visitor: Visitor, request: HttpRequest) -> HttpResponse {

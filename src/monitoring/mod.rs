@@ -135,6 +135,11 @@ impl Monitoring {
         }
     }
 
+    /// The address of the console, with its login key. `None` until the node serves, or without a console.
+    pub fn console_link(&self) -> Option<String> {
+        self.0.console.link(self.0.node.get()?)
+    }
+
     /// The node stops, and should get no more clients.
     pub fn stopping(&self) {
         *self.0.state.lock() = BrokerState::ShuttingDown;

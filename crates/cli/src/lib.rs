@@ -25,6 +25,7 @@ pub use operations::schemas::decoder::{GroupRecordDecoder, RecordDecoder, search
 pub use operations::schemas::registry::registry_client;
 pub use operations::search::RecordFilter;
 pub use program::completion::complete;
+pub use program::dev::DevArgs;
 pub use program::unknown_word::unknown_word;
 pub use program::{Program, ProgramCommand};
 pub use terminal::error::CommandError;

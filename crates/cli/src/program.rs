@@ -1,6 +1,7 @@
 //! The command line of `drave`: its commands, and the help that is derived from them.
 
 pub mod completion;
+pub mod dev;
 mod manual;
 pub mod unknown_word;
 
@@ -94,12 +95,14 @@ pub enum ProgramCommand {
         #[arg(long, value_name = "binary")]
         to: Option<PathBuf>,
     },
+    /// Runs a disposable cluster for tests, on free ports
+    Dev(dev::DevArgs),
     /// Starts the server; this is the default when no command is given
     Serve(Args),
 }
 
 impl ProgramCommand {
-    /// Runs a command other than [`ProgramCommand::Serve`].
+    /// Runs a command other than [`ProgramCommand::Serve`] and [`ProgramCommand::Dev`].
     pub fn run(
         self,
         check_metadata_log: MetadataLogCheck,
@@ -142,6 +145,7 @@ impl ProgramCommand {
                 ProgramCommand::Completion { .. }
                 | ProgramCommand::Manual { .. }
                 | ProgramCommand::Links { .. }
+                | ProgramCommand::Dev(_)
                 | ProgramCommand::Serve(_) => Ok(()),
             }
         });

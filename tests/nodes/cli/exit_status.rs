@@ -133,6 +133,7 @@ const LOCAL: &[(&str, i32)] = &[
     ("drave schema verify --against ://", 2),
     ("drave manual pages", 0),
     ("drave links links", 0),
+    ("drave dev -- /bin/true", 0),
     ("drave serve missing.properties", 1),
     ("kafka-storage random-uuid", 0),
 ];

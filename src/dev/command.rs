@@ -1,0 +1,59 @@
+//! `drave dev -- COMMAND`.
+
+use super::children::TiedChild;
+use super::cluster::DevCluster;
+use super::{DevError, Ending, exit_code_for};
+use rustix::process::Signal;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::process::ExitStatusExt;
+use std::process::Command;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Between SIGTERM and SIGKILL, after the parent has exited.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// Returns the exit code of the command. The cluster serves until then, also after a signal: tests clean up.
+pub(super) async fn run(
+    program: &OsStr,
+    arguments: &[OsString],
+    cluster: &mut DevCluster<'_>,
+    ending: &mut Ending,
+) -> Result<u8, DevError> {
+    let mut command = Command::new(program);
+    command.args(arguments);
+    command.env("DRAVE_BOOTSTRAP", cluster.bootstrap_servers());
+    command.env("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers());
+    command.env("SCHEMA_REGISTRY_URL", cluster.schema_registry_url());
+    // A context takes precedence over DRAVE_BOOTSTRAP, and would direct the test's commands to a real cluster.
+    command.env_remove("DRAVE_CONTEXT");
+    // SIGTERM lets a wrapper, such as npm, stop its own children.
+    let spawned = TiedChild::spawn(&mut command, Signal::TERM);
+    let mut child = spawned.map_err(|error| DevError::Command(program.to_owned(), error))?;
+    let status = loop {
+        tokio::select! {
+            status = child.exit() => break status?,
+            () = cluster.report_next_exit() => {}
+            cause = ending.next() => match cause {
+                // Ctrl-C has reached the command already, and a second interrupt would abort its cleanup.
+                Some(Signal::INT) if is_in_foreground() => {}
+                Some(signal) => child.signal(signal),
+                None => {
+                    child.signal(Signal::TERM);
+                    let _ = timeout(GRACE, child.exit()).await;
+                    child.signal(Signal::KILL);
+                    break child.exit().await?;
+                }
+            },
+        }
+    };
+    Ok(status.signal().map_or_else(|| status.code().unwrap_or(1) as u8, exit_code_for))
+}
+
+/// Whether the keys of a terminal signal this process group.
+fn is_in_foreground() -> bool {
+    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // After the program's name: state, parent, group, session, terminal, and the terminal's foreground group.
+    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
+    matches!(fields[..], [_, _, group, _, _, foreground, ..] if group == foreground)
+}
