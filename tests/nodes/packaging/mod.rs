@@ -1,3 +1,4 @@
-//! Installation from source.
+//! Installation from source, and from the Python wheel.
 
 mod installation;
+mod wheel;
