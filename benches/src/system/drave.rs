@@ -6,9 +6,9 @@ use crate::load::topics;
 use crate::load::wire::Wire;
 use crate::work::DRAVE;
 use anyhow::{Context, Result, ensure};
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The first port of the measured build.
@@ -49,6 +49,19 @@ impl Build {
         Ok((addresses, processes))
     }
 
+    /// Starts `drave dev` with its data in `scratch`, and returns once it is ready.
+    pub fn dev(&self, nodes: usize, scratch: &Path) -> Result<DevProcess> {
+        let mut command = Command::new(&self.program);
+        command.args(["dev", "--stdin", "--nodes", &nodes.to_string()]).env("TMPDIR", scratch);
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut process = DevProcess { address: String::new(), child };
+        let mut line = String::new();
+        BufReader::new(process.child.stdout.take().context("no pipe")?).read_line(&mut line)?;
+        let state: serde_json::Value = serde_json::from_str(&line).context("drave dev does not start")?;
+        process.address = state["nodes"][0]["address"].as_str().context("no address")?.to_owned();
+        Ok(process)
+    }
+
     /// The problems and warnings that `drave status` reports, without their consequences and remedies.
     pub fn problems(&self, nodes: &[String]) -> Result<Vec<String>> {
         let arguments = ["status", "--output", "tabs", "--bootstrap", &nodes.join(",")];
@@ -70,6 +83,19 @@ impl Build {
     pub(super) fn spawn(&self, dir: &Path, node: usize) -> Result<Process> {
         let log = dir.join(format!("node{node}/log"));
         Process::start(Command::new(&self.program).arg(properties_of(dir, node)).args(DELETE_AT_ONCE), &log)
+    }
+}
+
+/// A running `drave dev`.
+pub struct DevProcess {
+    pub address: String,
+    child: Child,
+}
+
+impl Drop for DevProcess {
+    /// Waiting closes the standard input, which ends the cluster.
+    fn drop(&mut self) {
+        let _ = self.child.wait();
     }
 }
 

@@ -160,6 +160,11 @@ impl System {
         Ok(())
     }
 
+    /// The start of the first node's process, which excludes the formatting of Kafka's directories.
+    pub fn first_spawn(&self) -> Option<Instant> {
+        self.processes.first().map(|process| process.spawned)
+    }
+
     /// Seconds since the start, and the memory of all processes in MiB.
     pub fn memory(&self) -> Vec<(f64, f64)> {
         self.sampler.as_ref().map(Sampler::samples).unwrap_or_default()

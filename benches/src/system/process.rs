@@ -72,6 +72,7 @@ fn end_with(parent: u32) -> std::io::Result<()> {
 
 pub struct Process {
     pub pid: u32,
+    pub spawned: Instant,
     child: Child,
 }
 
@@ -80,10 +81,11 @@ impl Process {
     pub fn start(command: &mut Command, log: &Path) -> Result<Process> {
         let log = File::options().create(true).append(true).open(log)?;
         let command = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let spawned = Instant::now();
         let child = ending_with_us(command)
             .spawn()
             .with_context(|| format!("{} cannot be run", command.get_program().to_string_lossy()))?;
-        Ok(Process { pid: child.id(), child })
+        Ok(Process { pid: child.id(), spawned, child })
     }
 
     /// Stops or kills the process, and waits for its end.

@@ -19,6 +19,7 @@ mod schedule;
 mod schemas;
 mod spread;
 mod start;
+mod test_broker;
 mod three_nodes;
 mod tiered;
 mod tls;
@@ -116,6 +117,9 @@ impl Work {
                 Some("there is no Apache Kafka")
             }
             Run::Client(Client::Kcat, _) if programs.kcat.is_none() => Some("there is no kcat"),
+            Run::Alone(_) if self.id.starts_with(test_broker::WITH_KCAT) && programs.kcat.is_none() => {
+                Some("there is no kcat")
+            }
             Run::Alone(_) if self.row == tiered::ROW && programs.minio.is_none() => Some("there is no minio"),
             Run::Alone(_) if self.row == mirror::ROW && programs.kafka.is_none() => {
                 Some("there is no Apache Kafka")
@@ -327,6 +331,7 @@ pub const BEDS: &[Bed] = &[
     Bed::alone("Scalability on one node", scale::WORKS),
     Bed::alone("Scalability on three nodes", &[three_nodes::WORK]),
     Bed::alone("Startup time", start::WORKS),
+    Bed::alone("A broker for a test", test_broker::WORKS),
     // Kafka has no such topics.
     Bed { kafka: false, ..Bed::alone("Scheduled delivery", schedule::WORKS) },
     Bed { kafka: false, ..Bed::alone("Detection and repair of damage", repair::WORKS) },
