@@ -57,6 +57,24 @@ pub enum Validator {
     ShareFilter,
 }
 
+/// The unit of a number that people write with a suffix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettingUnit {
+    Milliseconds,
+    Bytes,
+    BytesPerSecond,
+}
+
+impl SettingUnit {
+    pub fn name(self) -> &'static str {
+        match self {
+            SettingUnit::Milliseconds => "ms",
+            SettingUnit::Bytes => "bytes",
+            SettingUnit::BytesPerSecond => "bytes.per.second",
+        }
+    }
+}
+
 /// One row of the table.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
@@ -75,13 +93,26 @@ pub struct Key {
     pub internal: bool,
     /// The description. Empty for a key without effect.
     pub doc: &'static str,
+    /// Set only if the name does not end with the unit. See `keys::unit`.
+    pub(super) unit: Option<SettingUnit>,
 }
 
 impl Key {
     const fn new(name: &'static str, kind: ValueType) -> Key {
         let rule = Validator::Any;
         let mode = UpdateMode::ReadOnly;
-        Key { name, kind, default: None, rule, mode, broker: None, family: &[], internal: false, doc: "" }
+        Key {
+            name,
+            kind,
+            default: None,
+            rule,
+            mode,
+            broker: None,
+            family: &[],
+            internal: false,
+            doc: "",
+            unit: None,
+        }
     }
 
     /// Whether setting it has an effect.
@@ -121,6 +152,12 @@ impl Key {
     }
     pub(super) const fn share_filter(self) -> Key {
         Key { rule: Validator::ShareFilter, ..self }
+    }
+    pub(super) const fn bytes(self) -> Key {
+        Key { unit: Some(SettingUnit::Bytes), ..self }
+    }
+    pub(super) const fn bytes_per_second(self) -> Key {
+        Key { unit: Some(SettingUnit::BytesPerSecond), ..self }
     }
     pub(super) const fn per_broker(self) -> Key {
         Key { mode: UpdateMode::PerBroker, ..self }

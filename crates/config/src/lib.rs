@@ -30,6 +30,7 @@ mod pattern;
 mod priorities;
 mod read;
 mod rules;
+mod secret_mistakes;
 pub mod security;
 mod settings;
 mod share_filter;
@@ -42,14 +43,14 @@ mod unenforced;
 mod validate;
 
 pub use args::{AFTER_HELP, Args};
-pub use broker::{BrokerConfig, HostEnvironment, METADATA_DIR, ReplicationFactor, Roles};
+pub use broker::{BrokerConfig, CORDONED_LOG_DIRS, HostEnvironment, METADATA_DIR, ReplicationFactor, Roles};
 pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use contradictions::check_dynamic_values;
 pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, is_sensitive};
 pub use filter_mistakes::{FilterMistake, SHARE_FILTER};
 pub use http_address::HttpAddress;
-pub use key::{Key, Scope, UpdateMode, Validator, ValueType};
+pub use key::{Key, Scope, SettingUnit, UpdateMode, Validator, ValueType};
 pub use layers::{Layers, Overrides};
 pub use listeners::{HostPort, Listener, SecurityProtocol};
 pub use load::{ConfigError, Loaded, load};
@@ -57,16 +58,19 @@ pub use offset_reset::AutoOffsetReset;
 pub use pattern::{configured_pattern, whole_match, without_quotes};
 pub use priorities::TopicPriorities;
 pub use read::QuorumVoter;
+pub use secret_mistakes::{BACKUP_KEY, SecretMistake};
 pub use security::{Secret, SecurityConfig};
 pub use settings::{
     AddressRanges, BalancerSettings, ClassicGroupSettings, CleanerSettings, CompactionConfig,
     CompressionConfig, ConsoleAccess, ConsumerGroupSettings, GroupCoordinatorSettings, GroupDeadLetters,
     GroupMigration, LogMaintenanceSettings, MonitoringSettings, ORDER_BY_KEY, OffsetSettings,
     RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings, SHARE_ORDER,
-    SchemaRegistrySettings, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults,
-    StreamsGroupSettings, Temporality, TieringConfig, TopicConfig,
+    STREAMS_ASSIGNOR, SchemaRegistrySettings, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings,
+    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, Temporality, TieringConfig,
+    TopicConfig,
 };
 pub use share_filter::ShareFilter;
+pub use sources::kerberos_file;
 pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
 pub use topic::{
     CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, QUEUE_GROUPS, REMOTE_STORAGE,

@@ -4,6 +4,7 @@ use crate::api::{BrokerContext, ControllerContext};
 use crate::http::admits_anonymous;
 use crate::services::access::acls::describe;
 use common::problems::Problem;
+use config::{BACKUP_KEY, SecretMistake};
 use metadata::change::AclBinding;
 use metadata::features::has_format_5;
 
@@ -21,6 +22,34 @@ pub(super) fn unenforced_acls(node: &BrokerContext) -> Vec<Problem> {
         )
         .warning()
     }))
+}
+
+/// Never quotes the value, which is the secret in use.
+pub(super) fn mistaken_secrets(node: &ControllerContext) -> Vec<Problem> {
+    let problem = |(name, mistake): (&str, SecretMistake)| {
+        let (looks, remedy) = match mistake {
+            SecretMistake::Reference => (
+                "an unresolved reference",
+                "write ${provider:…}, and declare the provider in config.providers",
+            ),
+            SecretMistake::Path => {
+                ("the path of a file", "write ${dir:DIRECTORY:FILE}, and declare dir in config.providers")
+            }
+        };
+        let (consequence, afterwards) = if name == BACKUP_KEY {
+            (
+                "backups encrypt credentials with that guessable text, and the intended key cannot restore them",
+                "; take a new backup, and keep the present text for restoring earlier ones",
+            )
+        } else {
+            ("that text itself is used as the secret", "")
+        };
+        let summary = format!("{name} on node {} looks like {looks}", node.config.node_id);
+        Problem::new(summary, consequence, format!("{remedy}; restart the node{afterwards}"))
+            .key(name)
+            .warning()
+    };
+    node.config.secret_mistakes().map(problem).collect()
 }
 
 pub(super) fn inactive_acls(node: &BrokerContext) -> Vec<Problem> {
@@ -69,6 +98,16 @@ pub(super) fn anonymous_registry(node: &BrokerContext) -> Vec<Problem> {
             "remove User:ANONYMOUS from super.users, or require a login on a listener for clients",
         )
         .warning()
+    }))
+}
+
+pub(super) fn missing_tickets(node: &ControllerContext) -> Vec<Problem> {
+    Vec::from_iter(node.security().kerberos_failure().map(|failure| {
+        Problem::new(
+            format!("node {} {failure}", node.config.node_id),
+            "without a valid ticket, it cannot open connections to other nodes",
+            "check the KDC, the node's keytab and its clock",
+        )
     }))
 }
 

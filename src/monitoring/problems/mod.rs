@@ -14,7 +14,7 @@ mod tiering;
 
 use crate::api::{BrokerContext, ControllerContext, Node};
 use crate::services::share_groups::{share_outcomes, share_stats};
-use crate::services::{balancer, mirror};
+use crate::services::{balancer, cordon, mirror};
 use common::problems::{self, Problem};
 use metadata::MetadataImage;
 use per_image::PerImage;
@@ -35,9 +35,11 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("connections", node::connection_limit),
     ("damage", |node| node.quorum.file_problems()),
     ("jwks", node::token_keys),
+    ("kerberos", access::missing_tickets),
     ("quorum", cluster::no_controller),
     ("quorum", cluster::ignored_voters),
     ("setting", node::contradictory_settings),
+    ("setting", access::mistaken_secrets),
     ("setting", node::rejected_listener_settings),
 ];
 
@@ -61,6 +63,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("replication_factor", cluster::impossible_internal_topics),
     ("schedule", |node| node.services.scheduler.problems()),
     ("setting", |node| node.setting_problems()),
+    ("setting", |node| cordon::problems(&node.metadata.image(), &node.config, &node.dirs)),
     ("schema_registry", |node| node.services.schemas.problems()),
     ("access", access::anonymous_registry),
     ("access", access::inactive_acls),

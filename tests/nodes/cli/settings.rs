@@ -1,5 +1,6 @@
 //! Settings: Kafka's checks at startup, and the advertised addresses.
 
+use crate::fixtures::user::drave;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::wire::Wire;
@@ -69,4 +70,13 @@ fn the_file_of_the_configuration_page_starts_a_node() {
     let file = file.replace("node1", "127.0.0.1").replace("9092", "{port}").replace("/disk", "{dir}/disk");
     let broker = Broker::start_with_file(&file);
     assert_eq!(advertised(&broker), [("127.0.0.1".to_owned(), i32::from(broker.port()))]);
+}
+
+#[test]
+fn a_secret_that_is_an_unresolved_reference_is_reported_without_its_value() {
+    let broker =
+        Broker::start(&[("drave.backup.encryption.key", "${file:/etc/drave/backup.properties:key}")]);
+    let status = drave(&broker.address(), "status").ok();
+    assert!(status.contains("warning: drave.backup.encryption.key on node"), "{status}");
+    assert!(status.contains("config.providers") && !status.contains("backup.properties"), "{status}");
 }

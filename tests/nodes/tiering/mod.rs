@@ -1,5 +1,6 @@
 //! Tiered storage and backups.
 
+mod backup_choice;
 mod backups;
 mod restore_points;
 mod streams_backups;

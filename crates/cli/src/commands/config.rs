@@ -45,7 +45,7 @@ enum ConfigAction {
         #[arg(long, value_name = "key", group = "change")]
         reset: Vec<String>,
         /// Skips the confirmation prompt for changes that delete records
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }

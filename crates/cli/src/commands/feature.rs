@@ -31,7 +31,7 @@ enum FeatureAction {
         #[arg(value_name = "feature=level")]
         levels: Vec<WantedLevel>,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }

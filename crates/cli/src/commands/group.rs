@@ -85,7 +85,7 @@ enum GroupAction {
         #[arg(long, value_name = "type", requires = "topics")]
         create: Option<NewGroupType>,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Shows a share group's most recent dead letters and why each record failed
@@ -115,7 +115,7 @@ enum GroupAction {
         #[arg(long, value_name = "topic:partition:offset")]
         record: Option<RecordPlace>,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Deletes groups with no active members
@@ -123,7 +123,7 @@ enum GroupAction {
         #[arg(required = true, add = ArgValueCompleter::new(group_names))]
         groups: Vec<String>,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }

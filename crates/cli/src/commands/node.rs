@@ -33,7 +33,7 @@ enum NodeAction {
     Drain {
         node: i32,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Lets automatic balancing place replicas on a drained node again

@@ -35,7 +35,7 @@ enum PartitionAction {
         #[arg(long, value_name = "node,…", required = true, value_delimiter = ',')]
         to: Vec<i32>,
         /// Skips the confirmation prompt before deleting replicas
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Runs a preferred leader election, which returns leadership to each partition's first replica
@@ -47,7 +47,7 @@ enum PartitionAction {
         #[arg(long, value_name = "topic", requires = "unclean")]
         topic: Vec<String>,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Follows the progress of partition reassignments
@@ -62,7 +62,7 @@ enum PartitionAction {
         #[arg(long)]
         force: bool,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }

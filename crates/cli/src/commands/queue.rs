@@ -69,7 +69,7 @@ struct QueueOptions {
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
     /// Skips the confirmation prompt before an existing topic is converted to a queue
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 

@@ -10,7 +10,9 @@ use crate::operations::groups::ordered_readers;
 use crate::operations::reassignment::rebalance::set_replication_factor;
 use crate::operations::settings::SettingChanges;
 use crate::operations::target::ClusterArgs;
-use crate::operations::topics::{TIMEOUT_MS, add_partitions, contents, creatable, create, delete, show};
+use crate::operations::topics::{
+    TIMEOUT_MS, add_partitions, contents, creatable, create, delete, read_only_notes, show,
+};
 use crate::terminal::arguments::topic_id;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
@@ -98,7 +100,7 @@ enum TopicAction {
         #[arg(short, long, group = "change", conflicts_with_all = ["configs", "reset", "partitions"])]
         replicas: Option<NonZeroUsize>,
         /// Skips the confirmation prompt before a change that deletes records
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Copies records to another topic, in the same or a different cluster
@@ -108,7 +110,7 @@ enum TopicAction {
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Deletes topics and their records. A topic can be restored within drave.topic.restore.ms (one hour by default)
@@ -119,7 +121,7 @@ enum TopicAction {
         #[arg(long)]
         now: bool,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Restores a deleted topic with its records, settings and committed offsets
@@ -132,7 +134,7 @@ enum TopicAction {
         #[arg(long)]
         replace: bool,
         /// Skips the confirmation prompt before deleting the newer topic
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }
@@ -249,6 +251,7 @@ async fn describe(
 ) -> Result<(), CommandError> {
     let (table, problem) = show(cluster, topics).await?;
     screen.show(table)?;
+    read_only_notes(cluster, topics).await.into_iter().try_for_each(|note| screen.tell(note))?;
     problem.map_or(Ok(()), |why| screen.incomplete(why))
 }
 

@@ -2,7 +2,7 @@
 
 mod description;
 
-pub use description::show;
+pub use description::{read_only_notes, show};
 
 use bytes::Bytes;
 use client::{ClientError, ClusterClient, ClusterTopic, Destination, ItemOutcomes, NamedPartition, OffsetAt};

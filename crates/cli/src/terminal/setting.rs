@@ -2,18 +2,23 @@
 
 use super::arguments::assignment;
 use super::duration::parse_duration;
+use config::{SettingUnit, keys};
 
 pub(crate) const EXPECTED_SIZE: &str = "expected a whole number of bytes, optionally followed by KB, MB, \
     GB, TB (powers of 1000) or K, M, G, T, KiB, MiB, GiB, TiB (powers of 1024)";
 
-/// Parses `key=value`. The key shows whether the value is a time or a size. All others are left to the broker.
+/// Parses `key=value`. The key shows whether the value is a time, size or rate. All others are left to the broker.
 pub fn setting(text: &str) -> Result<(String, String), String> {
     let (key, value) = assignment(text)?;
     let trimmed = value.trim();
-    let value = match key.rsplit('.').next() {
+    let value = match keys::unit(&key) {
         _ if trimmed.is_empty() || trimmed.parse::<i128>().is_ok() => value,
-        Some("ms") => parse_duration(trimmed)?.as_millis().to_string(),
-        Some("bytes") => parse_size(trimmed).ok_or(EXPECTED_SIZE)?.to_string(),
+        Some(SettingUnit::Milliseconds) => parse_duration(trimmed)?.as_millis().to_string(),
+        Some(SettingUnit::Bytes) => parse_size(trimmed).ok_or(EXPECTED_SIZE)?.to_string(),
+        // The rate of the log cleaner is a floating-point number.
+        Some(SettingUnit::BytesPerSecond) if trimmed.parse::<f64>().is_err() => {
+            parse_size(trimmed.strip_suffix("/s").unwrap_or(trimmed)).ok_or(EXPECTED_SIZE)?.to_string()
+        }
         _ => value,
     };
     Ok((key, value))
@@ -49,6 +54,12 @@ mod tests {
             ("retention.bytes=10G", "10737418240"),
             ("retention.bytes=10gb", "10000000000"),
             ("retention.bytes=10B", "10"),
+            ("drave.balancer.max.bytes.per.second=50MiB", "52428800"),
+            ("follower.replication.throttled.rate=5 MB/s", "5000000"),
+            ("log.cleaner.io.max.bytes.per.second=1.5E6", "1.5E6"),
+            ("log.cleaner.dedupe.buffer.size=1K", "1024"),
+            ("listener.name.users.connections.max.reauth.ms=1s", "1000"),
+            ("group.max.size=1K", "1K"),
             ("cleanup.policy=7d", "7d"),
             ("drave.ready.message=1GiB", "1GiB"),
         ] {

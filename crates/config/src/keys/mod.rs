@@ -1,4 +1,4 @@
-//! The table of keys, with one row for every key of Kafka 4.3. `settings` has the rows of those that are read as they
+//! The table of keys, with one row for every key of Kafka 4.4. `settings` has the rows of those that are read as they
 //! are.
 //!
 //! Names, types, defaults and limits are those of Kafka, for compatibility with its tools and files. The comparison
@@ -16,7 +16,7 @@ mod unenforced;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
-use super::key::{Key, Scope};
+use super::key::{Key, Scope, SettingUnit};
 use super::security::Mechanism;
 use super::settings::{BROKER_KEYS, TOPIC_KEYS};
 
@@ -48,12 +48,28 @@ pub fn find(scope: Scope, name: &str) -> Option<&'static Key> {
     index.get(&(scope, name)).copied()
 }
 
+/// The unit that the table declares, or else the one at the end of the name. The name may be unknown, or have a prefix.
+pub fn unit(name: &str) -> Option<SettingUnit> {
+    let named = [SettingUnit::Milliseconds, SettingUnit::Bytes, SettingUnit::BytesPerSecond];
+    let is_named =
+        |unit: &SettingUnit| name.strip_suffix(unit.name()).is_some_and(|rest| rest.ends_with('.'));
+    find(Scope::Broker, name).and_then(|key| key.unit).or_else(|| named.into_iter().find(is_named))
+}
+
 /// The key without a SASL mechanism in front, as in `scram-sha-256.sasl.jaas.config`.
 pub fn without_mechanism(name: &str) -> &str {
     let rest = name.split_once('.').filter(|(first, _)| {
         Mechanism::ALL.iter().any(|mechanism| mechanism.name().eq_ignore_ascii_case(first))
     });
     rest.map_or(name, |(_, rest)| rest)
+}
+
+/// Whether `name` is a setting of Kafka that is accepted and ignored.
+pub fn has_no_effect(scope: Scope, name: &str) -> bool {
+    match scope {
+        Scope::Broker => super::load::has_no_effect(name),
+        _ => find(scope, name).is_some_and(|key| !key.has_effect()),
+    }
 }
 
 /// Whether `key` is a security setting without effect.

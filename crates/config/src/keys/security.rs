@@ -28,13 +28,20 @@ pub(super) const KEYS: &[Key] = &[
          nodes. If not set, delegation tokens are disabled.",
     ),
     list("sasl.enabled.mechanisms").default("GSSAPI").per_broker().doc(
-        "The SASL mechanisms that clients can authenticate with. PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and \
-         OAUTHBEARER are supported.",
+        "The SASL mechanisms that clients can authenticate with. PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, \
+         OAUTHBEARER and GSSAPI are supported.",
     ),
     password("sasl.jaas.config").per_broker().doc(
-        "The JAAS configuration that defines PLAIN users and this node's own credentials. It must be set as \
-         listener.name.LISTENER.MECHANISM.sasl.jaas.config.",
+        "The JAAS configuration that defines PLAIN users, the Kerberos keytab and this node's own credentials. \
+         It must be set as listener.name.LISTENER.MECHANISM.sasl.jaas.config.",
     ),
+    list("sasl.kerberos.principal.to.local.rules")
+        .default("DEFAULT")
+        .per_broker()
+        .doc("Rules that map a Kerberos principal to a user name. DEFAULT accepts only the default realm."),
+    text("sasl.kerberos.service.name")
+        .per_broker()
+        .doc("The first component of the nodes' Kerberos principals. Required for GSSAPI between nodes."),
     text("sasl.mechanism.controller.protocol")
         .default("GSSAPI")
         .doc("The SASL mechanism that this node uses to authenticate to controllers."),
@@ -42,6 +49,14 @@ pub(super) const KEYS: &[Key] = &[
         .default("GSSAPI")
         .per_broker()
         .doc("The SASL mechanism that this node uses to authenticate to brokers."),
+    flag("sasl.oauthbearer.allow.unverified.audience").default("false").doc(
+        "Whether sasl.oauthbearer.expected.audience may be unset. Tokens issued for any other service are \
+         then accepted.",
+    ),
+    flag("sasl.oauthbearer.allow.unverified.issuer").default("false").doc(
+        "Whether sasl.oauthbearer.expected.issuer may be unset. Tokens of any issuer that signs with the \
+         same keys are then accepted.",
+    ),
     int("sasl.oauthbearer.clock.skew.seconds")
         .default("30")
         .doc("The tolerated clock skew between the token issuer and this node."),
@@ -69,6 +84,7 @@ pub(super) const KEYS: &[Key] = &[
     class("sasl.server.callback.handler.class")
         .doc("Determines whether OAUTHBEARER tokens must be signed. Not supported for other mechanisms."),
     int("sasl.server.max.receive.size")
+        .bytes()
         .default("524288")
         .doc("The maximum request size before authentication, in bytes."),
     flag("ssl.allow.dn.changes")
@@ -100,11 +116,10 @@ pub(super) const KEYS: &[Key] = &[
     password("ssl.keystore.key").per_broker().doc("The private key, as PEM text in PKCS#8 format."),
     text("ssl.keystore.location")
         .per_broker()
-        .doc("The PKCS#12 or PEM file that contains the private key and the certificate chain."),
+        .doc("The JKS, PKCS#12 or PEM file that contains the private key and the certificate chain."),
     password("ssl.keystore.password").per_broker().doc("The key store password."),
     text("ssl.keystore.type").default("JKS").per_broker().doc(
-        "PKCS12, PEM or JKS. The actual format is detected from the file contents; a file in JKS format \
-         must be converted.",
+        "PKCS12, PEM or JKS. The actual format is detected from the file contents.",
     ),
     text("ssl.principal.mapping.rules")
         .default("DEFAULT")
@@ -114,10 +129,9 @@ pub(super) const KEYS: &[Key] = &[
         .doc("The trusted certificate authority (CA) certificates, as PEM text."),
     text("ssl.truststore.location")
         .per_broker()
-        .doc("The PKCS#12 or PEM file that contains the trusted certificate authority (CA) certificates."),
+        .doc("The JKS, PKCS#12 or PEM file that contains the trusted certificate authority (CA) certificates."),
     password("ssl.truststore.password").per_broker().doc("The trust store password."),
     text("ssl.truststore.type").default("JKS").per_broker().doc(
-        "PKCS12, PEM or JKS. The actual format is detected from the file contents; a file in JKS format \
-         must be converted.",
+        "PKCS12, PEM or JKS. The actual format is detected from the file contents.",
     ),
 ];

@@ -39,6 +39,7 @@ settings! {
         threads: usize = int("log.cleaner.threads").default("1").at_least(1).cluster_wide(),
         /// The memory for deduplicating keys during compaction, divided among the cleaner threads.
         dedupe_buffer_bytes: usize = long("log.cleaner.dedupe.buffer.size")
+            .bytes()
             .default("134217728")
             .at_least(1_048_577)
             .cluster_wide(),

@@ -30,12 +30,14 @@ settings! {
     pub struct ThrottledRates {
         /// The maximum bytes per second that this broker sends to throttled out-of-sync replicas.
         leader: i64 = long("leader.replication.throttled.rate")
+            .bytes_per_second()
             .default("9223372036854775807")
             .at_least(0)
             .cluster_wide()
             .internal(),
         /// The maximum bytes per second that this broker fetches for throttled out-of-sync replicas.
         follower: i64 = long("follower.replication.throttled.rate")
+            .bytes_per_second()
             .default("9223372036854775807")
             .at_least(0)
             .cluster_wide()

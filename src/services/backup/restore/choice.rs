@@ -40,6 +40,10 @@ pub(super) async fn choose_backup(
             break;
         }
     }
+    // A new cluster can have its first users in a backup before anything is restored into it.
+    if found.iter().any(|chosen| !chosen.backup.topics.is_empty()) && options.backup.is_none() {
+        found.retain(|chosen| !chosen.backup.topics.is_empty());
+    }
     let place = cx.place(options.from.as_deref());
     let which = match (options.backup, options.at) {
         (Some(number), _) => format!("backup {number}"),
@@ -57,6 +61,11 @@ pub(super) async fn choose_backup(
             refuse(format!("{count} clusters have backups: choose one from `drave backup list` with --from"))
         }
     }
+}
+
+fn has_content(backup: &ClusterBackup) -> bool {
+    let ClusterBackup { topics, credential_names, acls, quotas, .. } = backup;
+    !(topics.is_empty() && credential_names.is_empty() && acls.is_empty() && quotas.is_empty())
 }
 
 async fn eligible(
@@ -80,7 +89,7 @@ async fn eligible(
         }
         let is_eligible = match &options.topic {
             Some(name) => backup.topics.values().any(|topic| topic.name == *name),
-            None => options.from.is_some() || options.backup.is_some() || !backup.topics.is_empty(),
+            None => options.from.is_some() || options.backup.is_some() || has_content(&backup),
         };
         if is_eligible || !searches_earlier {
             return Ok(is_eligible.then_some(backup));

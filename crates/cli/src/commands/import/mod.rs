@@ -43,7 +43,7 @@ pub struct ImportArgs {
     #[arg(short, long = "topic", value_name = "topic")]
     topics: Vec<String>,
     /// Skips the confirmation prompt
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -6,6 +6,8 @@ use serde_json::Value;
 
 /// The start of every exported line.
 pub const PREFIX: &[u8] = br#"{"topic":"#;
+/// Enough for the names of the fields that precede a large value.
+const INSPECTED_BYTES: usize = 16 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -46,11 +48,28 @@ pub fn is_exported(line: &[u8]) -> bool {
         )
 }
 
+/// Whether the start of an input names most fields of an exported record, in any order and layout.
+pub fn resembles_export(start: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(&start[..start.len().min(INSPECTED_BYTES)]).to_lowercase();
+    let has = |name: &&str| {
+        text.split(&format!("\"{name}\"")).skip(1).any(|rest| rest.trim_start().starts_with(':'))
+    };
+    let (content, place) = (["key", "value", "headers"], ["topic", "partition", "offset", "timestamp"]);
+    // A comment or a code fence can come first.
+    text.trim_start().lines().take(2).any(|line| line.starts_with(['{', '[']))
+        && (content.iter().all(has) || content.into_iter().chain(place).filter(has).count() >= 5)
+}
+
 /// The error is a message.
 pub fn parse(line: &[u8]) -> Result<InputRecord, String> {
     let record: ExportedRecord = serde_json::from_slice(line).map_err(|error| {
         let why = error.to_string().replace(" line 1 column", " column");
-        format!("expected a record in the format of drave consume --output json: {}", why.escape_debug())
+        let is_spread = error.is_eof() || line.trim_ascii_start().starts_with(b"[");
+        let advice = if is_spread { "; write one record per line, as jq -c does" } else { "" };
+        format!(
+            "expected a record in the format of drave consume --output json: {}{advice}",
+            why.escape_debug()
+        )
     })?;
     if record.timestamp.is_some_and(|timestamp| timestamp < -1) {
         return Err("the timestamp is negative".into());
@@ -100,5 +119,24 @@ mod tests {
     fn similar_json_is_not_taken_for_an_export() {
         let line = br#"{"topic":"news","key":"a","value":"b"}"#;
         assert!(parse(line).is_ok() && !is_exported(line));
+    }
+
+    #[test]
+    fn an_edited_export_is_recognised() {
+        for (start, expected) in [
+            (
+                r#"{"headers":[],"key":"a","offset":0,"partition":0,"timestamp":1,"topic":"t","value":"cut"#,
+                true,
+            ),
+            (r#"{"topic":"t","offset":0,"timestamp":1,"key":"a","value":"cut"#, true),
+            ("\n[\n  {\n    \"key\" : null,\n    \"value\": \"b\",\n    \"headers\": []\n  }\n]", true),
+            (r#"{"topic":"news","timestamp":1,"key":"a","value":"b"}"#, false),
+            ("// saved\n{\"key\":null,\"value\":\"b\",\"headers\":[]}", true),
+            (r#"{"columns":["key","value","headers"]}"#, false),
+            (r#"INFO sent {"key":"a","value":"b","headers":[]}"#, false),
+        ] {
+            assert_eq!(resembles_export(start.as_bytes()), expected, "{start}");
+        }
+        assert!(parse(b"{").is_err_and(|why| why.contains("jq -c")));
     }
 }

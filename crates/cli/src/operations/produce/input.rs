@@ -68,8 +68,9 @@ impl InputReader {
         let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
         skip_mark(&mut input)?;
         self.lines.line_end = line_end(&mut input)?;
-        if !input.fill_buf()?.starts_with(exported::PREFIX) {
-            self.format.get_or_insert(InputFormat::Lines);
+        let start = input.fill_buf()?;
+        if !start.starts_with(exported::PREFIX) {
+            self.format.get_or_insert_with(|| plain_lines(start));
         }
         let (mut chunk, mut bytes, mut number) = (vec![], 0, 0);
         let outcome = loop {
@@ -132,10 +133,21 @@ impl InputReader {
 
 fn detect(first_line: &[u8]) -> InputFormat {
     if !exported::is_exported(first_line) {
-        return InputFormat::Lines;
+        return plain_lines(first_line);
     }
     warn(
         "importing the output of drave consume --output json; --input lines would store each line as a value",
     );
     InputFormat::Json
+}
+
+/// The format of input that is no unchanged export. Scripts rely on it, so a resemblance is only a warning.
+fn plain_lines(start: &[u8]) -> InputFormat {
+    if exported::resembles_export(start) {
+        warn(
+            "warning: the input resembles an edited export, but each line becomes a value without a key; to import \
+             records, pass --input json and one record per line (jq -c); --input lines omits this warning",
+        );
+    }
+    InputFormat::Lines
 }

@@ -25,7 +25,7 @@ pub struct RebalanceArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Skips the confirmation prompt
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
 }
 
@@ -148,7 +148,8 @@ async fn delegate_drain(
     }
     match screen {
         Screen::Page(_) => {
-            Ok(screen.tell("The node is marked as draining. The page of nodes shows the progress.".into())?)
+            Ok(screen
+                .tell("The node is marked as draining. The Balancing page shows the progress.".into())?)
         }
         Screen::Terminal(_) => balancer::watch(cluster, screen, nodes).await,
     }

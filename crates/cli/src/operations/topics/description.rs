@@ -1,10 +1,16 @@
 //! The table of `drave topic show`.
 
-use crate::terminal::output::Table;
+use crate::terminal::output::{Table, visible};
 use client::{ClientError, ClusterClient, ClusterTopic, NamedPartition, OffsetAt};
+use common::mirror::MirrorRequest;
 use common::types::ErrorCode;
 use std::collections::BTreeMap;
 use std::slice;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The description of a topic must not depend on the broker that supervises the mirrors.
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A row for each partition, and a message if a storage error hides some of the offsets.
 pub async fn show(
@@ -50,6 +56,18 @@ pub async fn show(
         )
     });
     Ok((table, problem))
+}
+
+/// A line for each of the topics that a mirror makes read-only. Empty if the mirrors cannot be described.
+pub async fn read_only_notes(cluster: &mut ClusterClient, topics: &[String]) -> Vec<String> {
+    let Ok(Ok(mut report)) = timeout(MIRROR_TIMEOUT, cluster.mirror(&MirrorRequest::Describe)).await else {
+        return vec![];
+    };
+    report.topics.retain(|topic| topics.contains(&topic.name) && !topic.link.state.is_writable());
+    let notes = report.topics.iter().map(|topic| {
+        format!("topic {} is read-only: it belongs to mirror {}", topic.name, visible(&topic.link.mirror))
+    });
+    notes.collect()
 }
 
 /// Omits the partitions with a storage error.

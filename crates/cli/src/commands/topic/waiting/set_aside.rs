@@ -35,7 +35,7 @@ pub struct SetAsideArgs {
     #[arg(long, conflicts_with = "resend")]
     discard: bool,
     /// Skips the confirmation prompt
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 
