@@ -65,6 +65,8 @@ struct ActiveTopic {
     kinds: Vec<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     target: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_mirror_paused: bool,
 }
 
 #[derive(Serialize)]
@@ -135,7 +137,8 @@ fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<A
         let own = image.configs.of(&ConfigResource::topic(&topic.name)).map_or(&none, |own| own);
         let target =
             schedule_target(own).filter(|name| cx.may(&image, Operation::Describe, Resource::Topic(name)));
-        ActiveTopic {
+        let link = topic.mirror.as_ref().filter(|_| topic.is_read_only());
+        let mut row = ActiveTopic {
             id: topic.id.to_string(),
             row: TopicRow::new(&image, topic),
             activity: all.topics.remove(&topic.name).unwrap_or_default(),
@@ -145,7 +148,12 @@ fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<A
                 known_kinds.entry(own).or_insert_with(|| kinds(&TopicConfig::resolve(&broker, own))).clone()
             },
             target: target.map(str::to_owned),
-        }
+            is_mirror_paused: link
+                .and_then(|link| image.mirrors.get(&link.mirror))
+                .is_some_and(|it| it.is_paused),
+        };
+        row.kinds.extend(link.map(|_| "read-only mirror"));
+        row
     };
     let is_wanted = |name: &str| query.topics.as_ref().is_none_or(|wanted| wanted.contains(name));
     cx.topics(&image, "", Operation::Describe).filter(|topic| is_wanted(&topic.name)).map(row).collect()

@@ -23,11 +23,15 @@ struct Overview {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct NodeRow {
     id: BrokerId,
     address: Option<String>,
     rack: Option<String>,
     state: &'static str,
+    is_draining: bool,
+    /// It hosts no replica, not even of topics that the user may not see.
+    is_empty: bool,
     /// Partitions with a replica on the node, and those that it leads.
     replicas: usize,
     leading: usize,
@@ -68,6 +72,8 @@ pub fn show(cx: &Context) -> impl Serialize {
             address: listener.map(|listener| format!("{}:{}", listener.host, listener.port)),
             rack: broker.rack.clone(),
             state: state(broker),
+            is_draining: image.balancer.draining.contains(&broker.id),
+            is_empty: image.topics.hosted_by(broker.id).next().is_none(),
             replicas,
             leading,
         }

@@ -25,6 +25,7 @@ const FILES: &[PageFile] = &[
     PageFile { path: "access.js", kind: SCRIPT, text: include_str!("page/access.js") },
     PageFile { path: "api.js", kind: SCRIPT, text: include_str!("page/api.js") },
     PageFile { path: "backups.js", kind: SCRIPT, text: include_str!("page/backups.js") },
+    PageFile { path: "balancing.js", kind: SCRIPT, text: include_str!("page/balancing.js") },
     PageFile { path: "changes.js", kind: SCRIPT, text: include_str!("page/changes.js") },
     PageFile { path: "chart.js", kind: SCRIPT, text: include_str!("page/chart.js") },
     PageFile { path: "conditions.js", kind: SCRIPT, text: include_str!("page/conditions.js") },

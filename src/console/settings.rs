@@ -3,7 +3,7 @@
 use super::error::ConsoleError;
 use cli::ConsoleClient;
 use client::{ConfigOwner, DescribedConfig};
-use config::{Scope, TopicPolicy, UpdateMode, Validator, ValueType, keys};
+use config::{Scope, SettingUnit, TopicPolicy, UpdateMode, Validator, ValueType, keys};
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]
@@ -28,6 +28,7 @@ pub struct SettingRow {
     /// Empty for a setting without effect, and `None` for an unknown one.
     description: Option<&'static str>,
     choices: &'static [&'static str],
+    unit: Option<&'static str>,
 }
 
 pub async fn read(
@@ -62,6 +63,7 @@ pub async fn read(
                 Some((ValueType::Text, Validator::OneOf(words))) => words,
                 _ => &[],
             },
+            unit: keys::unit(&config.name).map(SettingUnit::name),
             name: config.name,
             value: config.value,
         }

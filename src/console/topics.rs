@@ -74,6 +74,7 @@ pub fn kinds(topic: &TopicConfig) -> Vec<&'static str> {
         ("compacted", policy.has(TopicFeature::Compaction)),
         ("queue", policy.has(TopicFeature::Queue)),
         ("schedule", policy.has(TopicFeature::Schedule)),
+        ("tiered", policy.has(TopicFeature::Tiering)),
         ("dead letters", topic.takes_dead_letters),
     ];
     kinds.into_iter().filter_map(|(kind, applies)| applies.then_some(kind)).collect()

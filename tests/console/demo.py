@@ -1,4 +1,4 @@
-"""demo.py DRAVE PORT: three nodes with sample traffic and a mirror, to look at the console. Runs until Ctrl-C.
+"""demo.py DRAVE PORT: three nodes with sample traffic, a mirror and backups, to look at the console. Runs until Ctrl-C.
 
 Uses 30 ports from PORT on, and needs confluent-kafka.
 """
@@ -23,9 +23,9 @@ CLIENT = {"bootstrap.servers": f"127.0.0.1:{PORT}"}
 SOURCE = f"127.0.0.1:{PORT + 5}"
 # Records per second, and options of `drave topic create`.
 TOPICS = {
-    "orders": (40, "-p 6"),
+    "orders": (40, "-p 6 -c remote.storage.enable=true"),
     "page-views": (320, "-p 6 -c retention.ms=1d"),
-    "payments": (25, "-p 3"),
+    "payments": (25, "-p 3 -c remote.storage.enable=true"),
     "inventory": (12, "-p 3 -c cleanup.policy=compact"),
     "emails": (4, "-p 1 -c drave.queue.groups=mailers"),
     "emails.later": (1, "-p 1 -c drave.schedule.target=emails"),
@@ -49,7 +49,8 @@ def node(number, folder):
     settings = f"""process.roles=broker,controller node.id={number + 1} controller.quorum.voters={voters}
         listeners=PLAINTEXT://127.0.0.1:{PORT + number},CONTROLLER://127.0.0.1:{PORT + 10 + number}
         controller.listener.names=CONTROLLER log.dirs={folder}/data{number} default.replication.factor=3
-        min.insync.replicas=2 drave.http.listeners=127.0.0.1:{PORT + 20 + number}"""
+        min.insync.replicas=2 drave.http.listeners=127.0.0.1:{PORT + 20 + number}
+        drave.remote.storage.url=file://{folder}/store"""
     return [DRAVE, *(word for setting in settings.split() for word in ("--override", setting))]
 
 
@@ -103,6 +104,7 @@ with contextlib.suppress(KeyboardInterrupt), tempfile.TemporaryDirectory() as fo
     for line in "ready --wait 60s", "topic create invoices -p 3":
         subprocess.run([DRAVE, *line.split(), "--bootstrap", SOURCE], check=True)
     subprocess.run(drave(f"mirror create legacy --from-bootstrap {SOURCE} --yes"), check=True)
+    subprocess.run(drave("backup create"), check=True, capture_output=True)
     start(drave("consume emails --share mailers"), "mailers")
     print(re.search(r"console: (http\S+)", Path(folder, "log0").read_text())[1], flush=True)
     traffic()

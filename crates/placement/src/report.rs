@@ -54,6 +54,9 @@ pub struct BalancerReport {
     pub planned: usize,
     pub bytes_left: u64,
     pub time_left_ms: Option<u64>,
+    /// The most moves, and the most bytes, that were left since the balancer last had no moves.
+    pub peak_moves: usize,
+    pub peak_bytes: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,6 +72,17 @@ pub struct ReportedMove {
     pub bytes_left: u64,
 }
 
+impl BalancerReport {
+    /// Carries over the amount of work against which progress is measured.
+    pub fn following(self, earlier: &BalancerReport) -> BalancerReport {
+        let (peak_moves, peak_bytes) = match self.running + self.planned {
+            0 => (0, 0),
+            moves => (moves.max(earlier.peak_moves), self.bytes_left.max(earlier.peak_bytes)),
+        };
+        BalancerReport { peak_moves, peak_bytes, ..self }
+    }
+}
+
 impl BalancerPhase {
     pub fn name(self) -> &'static str {
         match self {
@@ -78,6 +92,22 @@ impl BalancerPhase {
             BalancerPhase::Blocked => "blocked",
             BalancerPhase::Moving => "moving",
             BalancerPhase::Balanced => "balanced",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_measured_from_the_peak_until_no_moves_are_left() {
+        let mut report = BalancerReport::default();
+        for (planned, bytes_left, peak) in
+            [(4, 40, (4, 40)), (2, 10, (4, 40)), (0, 0, (0, 0)), (1, 5, (1, 5))]
+        {
+            report = BalancerReport { planned, bytes_left, ..BalancerReport::default() }.following(&report);
+            assert_eq!((report.peak_moves, report.peak_bytes), peak);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 import { permissions } from "./api.js";
 import { changeButton } from "./changes.js";
-import { element, figures, note, notice, pageHead, replace, section, withCode } from "./dom.js";
+import { badge, element, figures, note, notice, pageHead, replace, section, withCode } from "./dom.js";
 import { count, duration, plural, size } from "./format.js";
 import { commandTable } from "./table.js";
 
@@ -25,6 +25,24 @@ function keyFigures(latest) {
   );
 }
 
+/** A backup is complete even if topics are not tiered, and it has none of their records. */
+function stateBadge(isComplete, { uncovered_topics }) {
+  const whole = uncovered_topics ? ["lacks records", "warning"] : ["complete", "good"];
+  return badge(...(isComplete ? whole : ["incomplete", "bad"]));
+}
+
+/** The command prints times in the node's zone. */
+const localTime = (text) => (text ? new Date(text.replace(" ", "T").replace(" ", "")).toLocaleString("sv-SE") : "–");
+
+const CELLS = {
+  store_id: (id, row) => (row.this_cluster ? badge("this cluster", "", `Store id ${id}`) : id),
+  pinned: (isPinned) => (isPinned ? "yes" : "no"),
+  complete: stateBadge,
+  time: localTime,
+  verified: localTime,
+  expires: localTime,
+};
+
 function verifyButton(row) {
   return [changeButton("Verify", ["backup", "verify", `--from=${row.store_id}`, `--backup=${row.number}`])];
 }
@@ -38,6 +56,9 @@ export async function backups(view) {
     empty: "No backups.",
     interval: INTERVAL,
     buttons: verifyButton,
+    cells: CELLS,
+    titles: { store_id: "Cluster", complete: "State" },
+    without: ["this_cluster"],
     headings: () => [],
     updated: ({ facts, heading }) =>
       replace(summary, keyFigures(facts.latest), ...heading.map((line) => notice(...withCode(line)))),

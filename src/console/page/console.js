@@ -3,6 +3,7 @@
 import { access } from "./access.js";
 import { attempt, call, leavePage, permissions } from "./api.js";
 import { backups } from "./backups.js";
+import { balancing } from "./balancing.js";
 import { button, element, field, notice, values } from "./dom.js";
 import { group } from "./group.js";
 import { groups } from "./groups.js";
@@ -22,6 +23,7 @@ const PAGES = {
   queues: [queues],
   subjects: [subjectList, subject],
   nodes: [nodeList, node],
+  balancing: [balancing],
   mirrors: [mirrorList, mirror],
   backups: [backups],
   access: [access],
@@ -35,7 +37,7 @@ const LOGINS = {
     "This connection is not encrypted, so passwords are not accepted. Use https:// if the broker or your proxy has a certificate, or a tunnel: ssh -L 9404:localhost:9404 NODE. For a container whose port is published only on localhost, set drave.console.plaintext.passwords.enable=true.",
   certificate: "Log in with a Kafka client certificate (mTLS). Use https:// and let the browser present it.",
   unsupported:
-    "This broker authenticates clients with tokens. The console only supports passwords and client certificates.",
+    "This broker authenticates clients with tokens or Kerberos. The console only supports passwords and client certificates.",
 };
 
 const LOGIN_KEY = /[#?]key=(\w+)/;
@@ -126,6 +128,7 @@ async function start() {
     const may = await permissions();
     user.append(session.login === "key" ? "" : session.user.replace("User:", ""), end);
     navigation.querySelector("[href='#/access']").hidden = !may.cluster("Describe") && !may.cluster("DescribeConfigs");
+    navigation.querySelector("[href='#/balancing']").hidden = !may.cluster("Describe");
     navigation.querySelector("[href='#/backups']").hidden = !may.cluster("Alter");
     navigation.hidden = false;
     await show();

@@ -44,6 +44,16 @@ export function badge(text, tone = "", title = "") {
   return element("span", { className: `badge ${tone}`, title }, text);
 }
 
+/** A bar of parts, each with its share of the whole and its tone. Without a title, it only repeats a nearby figure. */
+export function bar(title, ...parts) {
+  const part = ([share, className]) => {
+    const filled = element("span", { className, hidden: !(share > 0) });
+    filled.style.width = `${100 * share}%`;
+    return filled;
+  };
+  return element("span", { className: "bar", role: title && "img", title }, ...parts.map(part));
+}
+
 export function notice(...content) {
   return element("p", { className: "notice" }, ...content);
 }

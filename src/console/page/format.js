@@ -21,6 +21,8 @@ export const size = known((bytes) => {
   return `${ROUNDED.format(bytes / 1000 ** unit)} ${units[unit]}`;
 });
 
+export const percent = known((share) => `${Math.floor(100 * share)} %`);
+
 export const byteRate = known((bytes) => `${size(bytes)}/s`);
 
 export const milliseconds = known((ms) => `${ROUNDED.format(ms)} ms`);

@@ -3,9 +3,9 @@
 import { activity, call, keepCurrent, permissions, run } from "./api.js";
 import { CHARTS, charts } from "./chart.js";
 import { badge, element, figures, link, note, pageHead, replace, section, withCode } from "./dom.js";
-import { byteRate, count, plural, rate, size, sum } from "./format.js";
+import { byteRate, count, duration, plural, rate, size, sum } from "./format.js";
 import { GROUP_COLUMNS, withTotals } from "./groups.js";
-import { dataTable, resultTable } from "./table.js";
+import { dataTable } from "./table.js";
 import { TOPIC_COLUMNS, isInternal } from "./topics.js";
 
 const STATUS_INTERVAL = 10_000;
@@ -20,18 +20,29 @@ export function problemList({ rows, facts }, isWanted = () => true) {
   return problems.length > 0 && element("ul", { className: "problems" }, ...problems.map(item));
 }
 
-function status(verdict) {
+/** `showBackups` gets their figures, or null without an object store. */
+function status(verdict, showBackups) {
   const list = element("div", { className: "limited" });
   const part = element("div", {}, list);
   const update = async () => {
     const results = await Promise.all([run(["status"]), run(["partition", "moving"])]).finally(() => replace(verdict));
     const [found, moves] = results.map(({ tables }) => tables[0]);
     const { rows } = found;
-    replace(verdict, rows.length === 0 ? badge("✓ No problems", "good") : badge(plural(rows.length, "problem"), "bad"));
-    replace(list, problemList(found), moves.rows.length > 0 && section("Ongoing reassignments", resultTable(moves)));
+    const tone = found.facts.problems.every(({ isWarning }) => isWarning) ? "warning" : "bad";
+    replace(verdict, rows.length === 0 ? badge("✓ No problems", "good") : badge(plural(rows.length, "problem"), tone));
+    const moving = [`Reassigning ${plural(moves.rows.length, "partition")}. `, link("Show the moves", "balancing")];
+    replace(list, problemList(found), moves.rows.length > 0 && element("p", { className: "notice info" }, ...moving));
+    showBackups(found.facts.backups);
   };
   keepCurrent(part, update, STATUS_INTERVAL);
   return part;
+}
+
+function backupFigure({ ageMs, uncovered }, hasPage) {
+  const age = ageMs === null ? "none" : `${duration(ageMs)} ago`;
+  const why = "Backups contain only the records of tiered topics";
+  const gap = uncovered > 0 && badge(`${plural(uncovered, "topic")} not covered`, "warning", why);
+  return ["Last backup", hasPage ? link(age, "backups") : age, gap || (ageMs !== null && "covers all topics")];
 }
 
 function totals(nodes, topics, groups, isPartial) {
@@ -39,7 +50,7 @@ function totals(nodes, topics, groups, isPartial) {
   const total = (rows, value) => sum(rows.map(value)) ?? 0;
   const traffic = (name) => total(topics, ({ rates }) => rates[name]);
   const active = nodes.filter(({ state }) => state === "running").length;
-  const unhealthy = own.filter(({ problem }) => problem !== null).length;
+  const unhealthy = own.filter(({ problem, isMirrorStopped }) => problem !== null || isMirrorStopped).length;
   const partitions = plural(
     total(own, (topic) => topic.partitions),
     "partition",
@@ -51,8 +62,10 @@ function totals(nodes, topics, groups, isPartial) {
     count(total(groups, (group) => group.lag)),
     groups.some((group) => group.unknown > 0),
   );
-  const reporting = isPartial ? badge("data missing", "warning") : "all active";
-  return figures(
+  const draining = nodes.filter(({ isDraining }) => isDraining).length;
+  const serving = draining > 0 ? badge(`${draining} draining`, "warning") : "all active";
+  const reporting = isPartial ? badge("data missing", "warning") : serving;
+  return [
     ["Nodes", link(count(nodes.length), "nodes"), active < nodes.length ? badge(`${active} active`, "bad") : reporting],
     [
       "Topics",
@@ -63,7 +76,7 @@ function totals(nodes, topics, groups, isPartial) {
     ["Produced", least(rate(traffic("recordsIn"))), least(byteRate(traffic("bytesIn")))],
     ["Consumed", least(rate(traffic("recordsOut"))), least(byteRate(traffic("bytesOut")))],
     ["Total lag", link(lag, "groups"), `in ${plural(groups.length, "group")}`],
-  );
+  ];
 }
 
 function highest(rows, value) {
@@ -95,7 +108,13 @@ export async function overview(view) {
     ),
   );
   const scope = may.hasAuthorizer && note("These figures cover the topics and groups that you may describe.");
-  replace(view, pageHead("Overview", verdict), seesCluster && status(verdict), scope, content);
+  let [sums, backups] = [null, null];
+  const draw = () => replace(numbers, sums && figures(...sums, backups && backupFigure(backups, may.cluster("Alter"))));
+  const showBackups = (latest) => {
+    backups = latest;
+    draw();
+  };
+  replace(view, pageHead("Overview", verdict), seesCluster && status(verdict, showBackups), scope, content);
   keepCurrent(content, async () => {
     const [{ nodes }, { topics, omissions }, listed] = await Promise.all([
       call("cluster"),
@@ -103,7 +122,8 @@ export async function overview(view) {
       activity("groups"),
     ]);
     const groups = listed.groups.map(withTotals);
-    replace(numbers, totals(nodes, topics, groups, omissions.length + listed.omissions.length > 0));
+    sums = totals(nodes, topics, groups, omissions.length + listed.omissions.length > 0);
+    draw();
     lagging.set(highest(groups, (group) => group.lag));
     busiest.set(
       highest(

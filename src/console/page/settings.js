@@ -24,24 +24,24 @@ const SOURCES = {
 };
 
 /** A value for reading and for typing, in the longest unit that represents it exactly. */
-function withUnit(name, value) {
+function withUnit({ name, unit }, value) {
   if (value === LONGEST || (value === "-1" && /retention\.|^drave\.(queue|schedule)\.max/.test(name))) {
     return ["unlimited", value];
   }
-  const unit = name.split(".").at(-1);
-  if (!["ms", "bytes"].includes(unit) || !/^\d+$/.test(value)) {
+  if (unit === null || !/^\d+$/.test(value)) {
     return [value || "not set", value ?? ""];
   }
   const exact = (unit === "ms" ? TIMES : SIZES).find(([, , length]) => value > 0 && BigInt(value) % length === 0n);
+  const [base, perSecond] = unit === "bytes.per.second" ? ["bytes", "/s"] : [unit, ""];
   if (exact === undefined) {
-    return [`${count(value)} ${unit}`, value];
+    return [`${count(value)} ${base}${perSecond}`, value];
   }
   const amount = String(BigInt(value) / exact[2]);
-  return [unit === "ms" ? plural(amount, exact[0]) : `${count(amount)} ${exact[0]}`, amount + exact[1]];
+  return [unit === "ms" ? plural(amount, exact[0]) : `${count(amount)} ${exact[0]}${perSecond}`, amount + exact[1]];
 }
 
-function valueCell(value, { name, isSecret }) {
-  return element("span", { title: value ?? "" }, isSecret ? "hidden" : withUnit(name, value)[0]);
+function valueCell(value, row) {
+  return element("span", { title: value ?? "" }, row.isSecret ? "hidden" : withUnit(row, value)[0]);
 }
 
 function nameCell(name, { description }) {
@@ -49,13 +49,13 @@ function nameCell(name, { description }) {
   return element("div", {}, element("strong", {}, name), note(effect));
 }
 
-function editor(cell, { name, value, choices, isSecret }, set) {
+function editor(cell, { name, unit, value, choices, isSecret }, set) {
   const shown = cell.firstChild;
   const input =
     choices.length === 0
       ? element("input", { type: isSecret ? "password" : "text", autocomplete: "off", spellcheck: false })
       : element("select", {}, ...choices.map((choice) => element("option", {}, choice)));
-  Object.assign(input, { name: "value", ariaLabel: name, value: withUnit(name, value)[1] });
+  Object.assign(input, { name: "value", ariaLabel: name, value: withUnit({ name, unit }, value)[1] });
   const close = () => cell.replaceChildren(shown);
   const plan = ({ value }) => change("Change the setting", set(name, value), { done: close });
   const buttons = actions(element("button", { className: "primary" }, "Show the plan"), button("Cancel", close));

@@ -17,8 +17,8 @@ export function number(title, value, show = count, more = {}) {
 }
 
 /** A column of names that link to their pages. */
-export function linked(title, page, value = (row) => row.name) {
-  return text(title, value, (name) => name !== null && link(name, page, name), { kind: "name" });
+export function linked(title, page, value = (row) => row.name, prefix = "") {
+  return text(title, value, (name) => name !== null && link(prefix + name, page, name), { kind: "name" });
 }
 
 export function buttonColumn(buttons) {
@@ -144,11 +144,15 @@ export function named({ columns, rows }) {
 
 /**
  * The table of a command. `buttons` returns the buttons of a row, and `without` names columns to leave out. `cells` has
- * functions that show the values of some columns, by their names.
+ * functions that show the values of some columns, and `titles` other titles, both by the names of the columns.
  */
-export function resultTable(result, { buttons, without = [], cells = {}, ...options } = {}) {
+export function resultTable(result, { buttons, without = [], cells = {}, titles = {}, ...options } = {}) {
   const rows = named(result);
-  const column = (name) => ({ ...resultColumn(name, rows), ...(cells[name] && { show: cells[name], kind: "" }) });
+  const column = (name) => ({
+    ...resultColumn(name, rows),
+    ...(cells[name] && { show: cells[name], kind: "" }),
+    ...(titles[name] && { title: titles[name] }),
+  });
   const columns = result.columns.filter((name) => !without.includes(name)).map(column);
   const table = dataTable(buttons ? [...columns, buttonColumn(buttons)] : columns, options);
   table.set(rows);

@@ -48,14 +48,14 @@ function replicationFactor(topic) {
   return changeForm("Change the replication factor", fields, build);
 }
 
-async function partitions(view, topic, may) {
+async function partitions(view, topic, may, isReadOnly) {
   const fields = [field("New partition count", "partitions", { type: "number", min: 2, required: true })];
   const grow = ({ partitions }) => command(["topic", "set"], [`--partitions=${partitions}`], topic);
   const damage = element("div");
   view.append(
     damage,
     actions(
-      may.topic("Alter") && changeForm("Add partitions", fields, grow),
+      may.topic("Alter") && !isReadOnly && changeForm("Add partitions", fields, grow),
       may.cluster("Alter") && reassignment(topic),
       may.cluster("Alter") && replicationFactor(topic),
     ),
@@ -130,10 +130,11 @@ export async function topic(view, name, chosen) {
     head.lastChild.hidden = numbers.hidden = topics.length === 0;
     return topics.length === 0 ? [missing] : omissions;
   });
+  const isReadOnly = found.kinds.includes("read-only mirror");
   const source = {
     name,
     isSchedule: found.kinds.includes("schedule"),
-    mayWrite: may.topic("Write") && !isInternal(found),
+    mayWrite: may.topic("Write") && !isInternal(found) && !isReadOnly,
   };
   const empty = "No group that you may describe reads this topic. Consumers without a group are not listed.";
   return tabs(view, ["topics", name], chosen, [
@@ -141,7 +142,7 @@ export async function topic(view, name, chosen) {
     source.mayWrite && ["produce", "Produce", (part) => recordEditor(part, source)],
     ["consumers", "Consumers", (part) => part.append(groupTable(scope, empty))],
     ["traffic", "Traffic", (part) => part.append(charts([CHARTS.bytes, CHARTS.records, CHARTS.lag], () => scope))],
-    ["partitions", "Partitions", (part) => partitions(part, name, may)],
+    ["partitions", "Partitions", (part) => partitions(part, name, may, isReadOnly)],
     may.topic("DescribeConfigs") && [
       "settings",
       "Settings",

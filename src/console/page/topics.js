@@ -10,12 +10,19 @@ import { dataTable, linked, number, text } from "./table.js";
 const STATES = {
   offline: ["no leader", "bad"],
   refusing: ["rejects acks=all", "bad"],
+  stopped: ["mirror stopped", "bad"],
   behind: ["under-replicated", "warning"],
-  null: ["healthy", "good"],
+  paused: ["mirror paused", "warning"],
+  healthy: ["healthy", "good"],
 };
 
+function stateOf({ problem, isMirrorStopped, isMirrorPaused }) {
+  const all = [problem, isMirrorStopped && "stopped", isMirrorPaused && "paused", "healthy"];
+  return Object.keys(STATES).find((state) => all.includes(state));
+}
+
 export const isInternal = ({ kinds }) => kinds.includes("internal");
-export const stateBadge = ({ problem }) => badge(...STATES[problem]);
+export const stateBadge = (topic) => badge(...STATES[stateOf(topic)]);
 export const kindBadges = ({ kinds }) => kinds.map((kind) => badge(kind, "info"));
 
 /** Marks a figure that lacks the partitions whose leaders have not reported. */
@@ -37,7 +44,7 @@ export const TOPIC_COLUMNS = {
   ),
   state: text(
     "State",
-    (row) => Object.keys(STATES).indexOf(String(row.problem)),
+    (row) => Object.keys(STATES).indexOf(stateOf(row)),
     (_, row) => stateBadge(row),
   ),
   partitions: number("Partitions", (row) => row.partitions),

@@ -2,7 +2,7 @@
 //! may add fields.
 
 use super::{ActivityHistory, MINUTE_MS};
-use crate::services::Services;
+use crate::services::{Services, mirror};
 use coordinator::group::command::{ListGroups, ListedGroup};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +69,9 @@ pub struct TopicActivity {
     rates: TrafficRates,
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<ScheduleActivity>,
+    /// A mirror cannot copy one of its partitions.
+    #[serde(rename = "isMirrorStopped", skip_serializing_if = "std::ops::Not::not")]
+    is_mirror_stopped: bool,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -227,6 +230,9 @@ impl ActivityReport {
             let topic = self.topics.entry(observed.topic.to_string()).or_default();
             combine(&mut topic.schedule, Some(schedule), ScheduleActivity::plus);
         }
+        for copied in mirror::observe(services).into_iter().filter(|it| it.position.stopped_by.is_some()) {
+            self.topics.entry(copied.topic.to_string()).or_default().is_mirror_stopped = true;
+        }
         let history = services.activity.lock();
         let (time, traffic) = history.traffic.last_minute();
         for (name, counts) in traffic {
@@ -318,6 +324,7 @@ impl ActivityReport {
             topic.bytes += other.bytes;
             topic.records += other.records;
             topic.rates.add(other.rates);
+            topic.is_mirror_stopped |= other.is_mirror_stopped;
             combine(&mut topic.schedule, other.schedule, ScheduleActivity::plus);
         }
         self.groups.extend(other.groups);

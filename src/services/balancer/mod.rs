@@ -103,7 +103,8 @@ pub async fn run(services: Arc<Services>, dirs: Arc<LogDirs>) {
         let changed = if is_needed && lowest_broker(&image) == Some(broker.id) {
             let driver = driver.get_or_insert_with(|| BalancerDriver::new(&services, &dirs));
             let availability = absences.assess(&image, settings.node_timeout);
-            let status = driver.step(image, &settings, &availability).await;
+            let mut status = driver.step(image, &settings, &availability).await;
+            status.report = status.report.following(&services.balancer.lock().report);
             *services.balancer.lock() = status;
             sleep(MIN_PAUSE).await;
             timeout(driver.idle_time(&settings), images.changed()).await.unwrap_or(Ok(()))

@@ -82,6 +82,7 @@ impl BalancerArgs {
 fn status(report: BalancerReport) -> Table {
     let mut table =
         Table::new(&["state", "running", "planned", "left_bytes", "time_left_ms", "draining", "detail"]);
+    table.add_fact("report", serde_json::json!(report));
     table.push([
         report.phase.name().into(),
         report.running.into(),

@@ -9,6 +9,7 @@ use clap::Args;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedLogDir, OffsetAt};
 use common::seam::Clock;
 use config::TopicPolicy;
+use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -41,7 +42,7 @@ impl DiskArgs {
         if let (Some(node), []) = (self.node, &*nodes) {
             return Err(CommandError::NotFound(format!("node {node} does not exist or is not running")));
         }
-        let mut headings = vec![];
+        let (mut headings, mut directories) = (vec![], vec![]);
         let mut remote: BTreeMap<String, [u64; 2]> = BTreeMap::new();
         let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
         let mut silent = vec![];
@@ -56,7 +57,9 @@ impl DiskArgs {
                 dirs => dirs?,
             };
             for dir in dirs {
-                headings.push(format!("node {node}, {}: {}", dir.path, space(&dir)));
+                let cordon = if dir.is_cordoned { " (cordoned)" } else { "" };
+                headings.push(format!("node {node}, {}{cordon}: {}", dir.path, space(&dir)));
+                directories.push(figures(node, &dir));
                 for replica in dir.replicas {
                     if let Some((uploaded, waiting)) = replica.remote {
                         let sums = remote.entry(replica.place.0.clone()).or_default();
@@ -74,6 +77,7 @@ impl DiskArgs {
         let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
         let mut table = Table::new(if remote.is_empty() { &COLUMNS[..4] } else { COLUMNS });
         headings.into_iter().for_each(|heading| table.add_heading(heading));
+        table.add_fact("directories", directories.into());
         for (name, configs) in cluster.configs(ConfigOwner::Topic, &names).await? {
             let (size, age) = (sizes.get(&name).copied(), ages.get(&name).copied());
             let [uploaded, waiting] = [0, 1].map(|nth| remote.get(&name).map(|sums| sums[nth]).into());
@@ -98,6 +102,21 @@ impl DiskArgs {
         }
         screen.incomplete(format!("the sizes exclude nodes that are not responding: {}", silent.join(", ")))
     }
+}
+
+/// For the bars of the console.
+fn figures(node: i32, dir: &DescribedLogDir) -> Value {
+    json!({
+        "node": node,
+        "path": dir.path,
+        "error": dir.error.map(|error| error.to_string()),
+        "isCordoned": dir.is_cordoned,
+        "logBytes": dir.replicas.iter().map(|replica| replica.size.max(0)).fold(0, i64::saturating_add),
+        "total": dir.volume.map(|volume| volume.total),
+        "free": dir.volume.map(|volume| volume.free),
+        "minFree": dir.min_free,
+        "fullInMs": dir.full_in_ms,
+    })
 }
 
 fn space(dir: &DescribedLogDir) -> String {

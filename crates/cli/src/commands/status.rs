@@ -2,7 +2,7 @@
 
 mod delays;
 
-use crate::operations::backups::status_lines;
+use crate::operations::backups::{status_figures, status_lines};
 use crate::operations::health::{StatusRow, problems, survey, table};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::duration::parse_duration;
@@ -63,7 +63,9 @@ impl StatusArgs {
         if self.delays {
             return delays(cluster, screen).await;
         }
-        Ok(screen.show(table(&problems(cluster).await?))?)
+        let mut table = table(&problems(cluster).await?);
+        table.add_fact("backups", cluster.backup_overview().await.as_ref().map(status_figures).into());
+        Ok(screen.show(table)?)
     }
 
     async fn find_problems(&self) -> Result<(Vec<StatusRow>, Vec<String>), CommandError> {

@@ -2,7 +2,9 @@
 
 use crate::terminal::local_time::local_text;
 use common::problems::{abridged, coverage_warning};
+use common::seam::Clock;
 use config::has_internal_name;
+use serde_json::{Value, json};
 use transport::wire::backup::BackupOverview;
 
 pub fn status_lines(overview: &BackupOverview) -> Vec<String> {
@@ -17,6 +19,14 @@ pub fn status_lines(overview: &BackupOverview) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// The same for the overview of the console.
+pub fn status_figures(overview: &BackupOverview) -> Value {
+    json!({
+        "ageMs": overview.last_complete.map(|time| Clock::wall().unix_ms().saturating_sub(time).max(0)),
+        "uncovered": overview.uncovered_topics.len() + overview.hidden_topics,
+    })
 }
 
 /// The effect that the deletion of these topics has on backups.

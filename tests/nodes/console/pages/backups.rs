@@ -19,9 +19,14 @@ fn a_backup_shows_its_coverage_and_fails_its_verification_without_its_records() 
     site.confirm("Done");
     site.browser.wait_for("1 of 2 topics");
     site.browser.wait_for("drave topic set cache remote.storage.enable=true");
-    site.await_row("", &[("Complete", "true"), ("Uncovered topics", "cache")]);
+    site.await_row("", &[("State", "lacks records"), ("Uncovered topics", "cache")]);
     site.browser.choose("Verify");
     site.confirm("no faults found");
+    site.go("");
+    site.browser.wait_for("1 topic not covered");
+    site.go("topics");
+    site.await_row("orders", &[("Kind", "tiered")]);
+    site.go("backups");
 
     std::fs::remove_dir_all(cluster_dir(store.path()).join("topics")).unwrap();
     site.browser.choose("Verify");

@@ -154,6 +154,7 @@ fn pages_fit_on_a_phone_and_into_the_night() {
         ("groups/readers", "Reset offsets"),
         ("queues", "No schedules"),
         ("nodes", "Largest topics"),
+        ("balancing", "Enable automatic balancing"),
         ("access", "Set a quota"),
     ] {
         site.go(page);

@@ -50,6 +50,12 @@ fn a_mirror_is_verified_promoted_and_deleted() {
 fn a_stopped_mirror_stands_out_and_its_failover_plan_has_the_age_of_the_copy() {
     let (site, mut source, _) = mirrored();
     source.kill9();
+    site.go("topics");
+    site.await_row("payments", &[("Kind", "read-only mirror"), ("State", "mirror stopped")]);
+    site.go("topics/payments/partitions");
+    site.browser.wait_for("topic payments is read-only: it belongs to mirror m");
+    site.assert_absent(&["Produce\n", "Add partitions"]);
+    site.go("mirrors");
     site.await_row("m", &[("State", "stopped")]);
     site.browser.choose("m");
     site.browser.wait_for("1 partition stopped");

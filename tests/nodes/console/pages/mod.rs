@@ -4,6 +4,7 @@ mod backups;
 mod changes;
 mod lists;
 mod mirrors;
+mod nodes;
 mod records;
 mod teams;
 

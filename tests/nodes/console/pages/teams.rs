@@ -41,7 +41,8 @@ fn a_developer_sees_no_errors_and_no_forms_that_they_cannot_use() {
         ("topics/orders/consumers", "readers", &[]),
         ("groups/readers", "Offset", &["Reset", "Delete", "Settings"]),
         ("queues", "No share groups", &[]),
-        ("nodes", "active", &["Balance", "Largest"]),
+        ("nodes", "active", &["Balancing", "Disk", "Largest"]),
+        ("balancing", "requires", &["Enable", "Elect"]),
         ("nodes/1", "requires", &["Drain"]),
         ("access", "users and ACLs requires", &["Add", "Set"]),
     ] {
