@@ -73,6 +73,8 @@ pub struct ClusterClient {
     connector: Connector,
     /// By broker id.
     open: BTreeMap<i32, ClientConnection>,
+    /// The bootstrap address, if no broker advertises it. The advertised addresses may be for another network then.
+    unadvertised_bootstrap: Option<HostPort>,
     pub brokers: BTreeMap<i32, ClusterBroker>,
     pub controller: i32,
     pub cluster_id: String,
@@ -123,6 +125,7 @@ impl ClusterClient {
         let mut client = ClusterClient {
             connector,
             open: BTreeMap::new(),
+            unadvertised_bootstrap: None,
             brokers: BTreeMap::new(),
             controller: -1,
             cluster_id: String::new(),
@@ -132,7 +135,9 @@ impl ClusterClient {
         client.update(&metadata);
         let own =
             client.brokers.values().find(|broker| broker.address == first.address).map(|broker| broker.id);
-        client.open.insert(own.unwrap_or(id), first);
+        let id = own.unwrap_or(id);
+        client.unadvertised_bootstrap = (id == UNKNOWN).then(|| first.address.clone());
+        client.open.insert(id, first);
         Ok(client)
     }
 
@@ -301,7 +306,13 @@ impl ClusterClient {
 
     async fn connect_to(&self, id: i32) -> Result<ClientConnection, ClientError> {
         match self.brokers.get(&id) {
-            Some(broker) => ClientConnection::open(&self.connector, id, &broker.address).await,
+            Some(broker) => {
+                let opened = ClientConnection::open(&self.connector, id, &broker.address).await;
+                opened.map_err(|error| match &self.unadvertised_bootstrap {
+                    Some(bootstrap) => error.advertised_by(id, bootstrap),
+                    None => error,
+                })
+            }
             None => Err(ClientError::Unreachable {
                 address: format!("broker {id}"),
                 why: "it is not in the cluster metadata".into(),

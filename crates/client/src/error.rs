@@ -1,6 +1,7 @@
 //! Errors of a client.
 
 use common::types::ErrorCode;
+use config::HostPort;
 use std::time::Duration;
 use storage::batch::BuildError;
 use thiserror::Error;
@@ -91,6 +92,14 @@ impl ClientError {
     /// The error of a batch that is too large, for example.
     pub fn unwritable(error: BuildError) -> ClientError {
         ClientError::Malformed { address: "the input".into(), api: "Produce".into(), why: error.to_string() }
+    }
+
+    /// Says where an unreachable address came from, since the user gave another one.
+    pub(super) fn advertised_by(mut self, broker: i32, bootstrap: &HostPort) -> ClientError {
+        if let ClientError::Unreachable { address, .. } | ClientError::NotListening { address } = &mut self {
+            *address = format!("{address} (broker {broker} advertises it to clients of {bootstrap})");
+        }
+        self
     }
 
     /// The broker cannot be reached, or closed the connection.

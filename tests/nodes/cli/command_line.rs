@@ -53,6 +53,17 @@ fn exit_codes_tell_the_kind_of_a_failure() {
 }
 
 #[test]
+fn an_unreachable_address_is_attributed_to_the_broker_that_advertises_it() {
+    let unused = Port::reserve();
+    let advertised = format!("127.0.0.1:{}", unused.number());
+    let broker = Broker::start(&[("advertised.listeners", &format!("PLAINTEXT://{advertised}"))]);
+    let output = User::of(&broker.address()).drave("topic create orders");
+    let text =
+        format!("cannot reach {advertised} (broker 1 advertises it to clients of {})", broker.address());
+    assert!(output.status.code() == Some(4) && output.err.contains(&text), "{output}");
+}
+
+#[test]
 #[ignore = "slow"]
 fn partitions_move_to_a_new_node_and_away_from_an_old_one() {
     let mut cluster = Cluster::start(2, &[("offsets.topic.num.partitions", "2")]);
