@@ -7,6 +7,7 @@
 # Nodes authenticate to each other with mutual TLS (mTLS). Clients on this machine use SASL_SSL with the mechanism PLAIN or
 # SCRAM-SHA-512, and trust certificates/ca.pem. The user `admin` is a super user; see docs/operate/users.md to add users and ACLs.
 # Containers on the same network connect to node1:19092 with their own client certificate.
+# If you set DRAVE_HOST_IP, export it before you create the certificates, which must contain that address.
 
 x-healthcheck: &healthcheck
   # Probe the client listener, because the inter-broker listener requires a client certificate.
@@ -26,6 +27,9 @@ x-settings: &settings
     user_admin="${ADMIN_PASSWORD:?set it to the password of the user admin}";
   KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
   KAFKA_SUPER_USERS: User:admin;User:CN=node1;User:CN=node2;User:CN=node3
+  # `docker compose exec node1 drave …` uses the context that is mounted below, and so the node's own certificate.
+  XDG_CONFIG_HOME: /etc
+  DRAVE_CONTEXT: node
 
 services:
   node1:
@@ -34,6 +38,7 @@ services:
     volumes:
       - ${CERTIFICATES:-./certificates}/ca.pem:/certificates/ca.pem:ro
       - ${CERTIFICATES:-./certificates}/node1.pem:/certificates/node.pem:ro
+      - ./packaging/compose/node.properties:/etc/drave/contexts/node.properties:ro
 
   node2:
     environment: *settings
@@ -41,6 +46,7 @@ services:
     volumes:
       - ${CERTIFICATES:-./certificates}/ca.pem:/certificates/ca.pem:ro
       - ${CERTIFICATES:-./certificates}/node2.pem:/certificates/node.pem:ro
+      - ./packaging/compose/node.properties:/etc/drave/contexts/node.properties:ro
 
   node3:
     environment: *settings
@@ -48,3 +54,4 @@ services:
     volumes:
       - ${CERTIFICATES:-./certificates}/ca.pem:/certificates/ca.pem:ro
       - ${CERTIFICATES:-./certificates}/node3.pem:/certificates/node.pem:ro
+      - ./packaging/compose/node.properties:/etc/drave/contexts/node.properties:ro

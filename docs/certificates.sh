@@ -4,9 +4,10 @@
 #   ca.pem     the CA certificate, which nodes and clients trust
 #   ca.key     the CA's private key; keep it in a safe place
 #   HOST.pem   the private key and the certificate of HOST, valid for two years
+# Each certificate is also valid for localhost, and for the IP address in DRAVE_HOST_IP if that is set.
 set -euo pipefail
 if [ $# -lt 2 ]; then
-  sed -n '2,6s/^# //p' "$0" >&2
+  sed -n '2,7s/^# //p' "$0" >&2
   exit 2
 fi
 mkdir -p "$1"
@@ -23,7 +24,7 @@ fi
 for host in "$@"; do
   openssl req "${new_key[@]}" -keyout "$host.key" -out "$host.csr" -subj "/CN=$host" 2>/dev/null
   cat >"$host.ext" <<END
-subjectAltName=DNS:$host,DNS:localhost,IP:127.0.0.1
+subjectAltName=DNS:$host,DNS:localhost,IP:127.0.0.1${DRAVE_HOST_IP:+,IP:$DRAVE_HOST_IP}
 extendedKeyUsage=serverAuth,clientAuth
 END
   openssl x509 -req -in "$host.csr" -CA ca.pem -CAkey ca.key -CAcreateserial -days 730 -extfile "$host.ext" \

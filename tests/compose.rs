@@ -1,5 +1,7 @@
 //! Runs the cluster of `docker-compose.yml` with clients on this machine, and lets containers fail.
 
+#[path = "compose/first_steps.rs"]
+mod first_steps;
 mod support;
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
@@ -31,7 +33,7 @@ const SMALL_DISKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compose/sm
 /// Waits until no other test uses the fixed ports of the file. Fails if another program does.
 fn reserve_ports() -> File {
     let reservation = lock(std::env::temp_dir().join("drave-test-compose"));
-    for port in NODES.map(port) {
+    for port in NODES.map(port).into_iter().chain(9404..=9406).chain(8081..=8083) {
         assert!(
             TcpListener::bind(("0.0.0.0", port)).is_ok(),
             "docker-compose.yml needs port {port}, which is in use"
@@ -103,6 +105,7 @@ fn data_survives_new_containers_and_the_loss_of_one_volume() {
 #[ignore = "slow, needs Kafka tools, Python clients, Docker, openssl"]
 fn a_cluster_with_certificates_and_users_survives_the_loss_of_a_node() {
     let cluster = Compose::up(&[FILE, SECURE]);
+    cluster.inside(1, "drave ready --nodes 3 --in-sync --wait 2m; drave status").ok();
     let login = format!(
         r#"{{"protocol": "SASL_SSL", "mechanism": "PLAIN", "username": "admin", "password": "{ADMIN_PASSWORD}", "ca": "{}"}}"#,
         cluster.certificates.path().join("ca.pem").display()
@@ -119,10 +122,7 @@ fn a_cluster_with_certificates_and_users_survives_the_loss_of_a_node() {
 #[test]
 #[ignore = "slow, needs Docker, S3 servers, openssl"]
 fn the_cluster_with_an_object_store_is_restored_after_the_loss_of_all_volumes() {
-    let weed = support::s3::find("weed");
-    let root = tempfile::tempdir().unwrap();
-    let build = r#"cd "$0"; mkdir -p usr/bin tmp; cp "$1" usr/bin; cp -L --parents /lib*/ld-linux* .; tar c . | docker import - "$2""#;
-    ok("sh", &["-ec", build, root.path().to_str().unwrap(), weed.to_str().unwrap(), STORE_IMAGE]);
+    make_store_image();
     let cluster = Compose::up(&[FILE, TIERED]);
     let drave = |words: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_drave"));
@@ -130,7 +130,7 @@ fn the_cluster_with_an_object_store_is_restored_after_the_loss_of_all_volumes() 
     };
     cluster.create_topic(KEPT);
     cluster.produce();
-    wait_until("the store has started", || drave("backup create").status.success());
+    wait_until("the store has started", || cluster.inside(1, "drave backup create").status.success());
     cluster.compose(&["rm", "--force", "--stop", "node1", "node2", "node3"]);
     for node in NODES {
         ok("docker", &["volume", "rm", &format!("{}_{}", cluster.project, service(node))]);
@@ -140,6 +140,13 @@ fn the_cluster_with_an_object_store_is_restored_after_the_loss_of_all_volumes() 
     drave("backup restore --yes").ok();
     assert_eq!(cluster.produce(), 1);
     assert_eq!(drave(&format!("consume {KEPT} --from start --exit")).ok().lines().count(), 2);
+}
+
+fn make_store_image() {
+    let weed = support::s3::find("weed");
+    let root = tempfile::tempdir().unwrap();
+    let build = r#"cd "$0"; mkdir -p usr/bin tmp; cp "$1" usr/bin; cp -L --parents /lib*/ld-linux* .; tar c . | docker import - "$2""#;
+    ok("sh", &["-ec", build, root.path().to_str().unwrap(), weed.to_str().unwrap(), STORE_IMAGE]);
 }
 
 /// Starts processes with the lowest priority. All containers together may get only the CPU share of one process outside
@@ -254,8 +261,10 @@ struct Compose {
     command: &'static [&'static str],
     project: String,
     files: &'static [&'static str],
-    /// An earlier image with the same name, which gets the name back at the end.
-    image: String,
+    /// `DRAVE_HOST_IP`; empty for the default.
+    host_ip: &'static str,
+    /// The temporary name of an earlier image `drave`, which gets its name back at the end.
+    earlier_image: Option<String>,
     /// For `docker-compose.secure.yml`.
     certificates: TempDir,
     _ports: File,
@@ -263,20 +272,40 @@ struct Compose {
 
 impl Compose {
     fn up(files: &'static [&'static str]) -> Compose {
+        let cluster = Compose::prepare(files, "");
+        cluster.start();
+        cluster
+    }
+
+    /// A project without containers and without an image.
+    fn prepare(files: &'static [&'static str], host_ip: &'static str) -> Compose {
         require(&["openssl"]);
         let (command, _ports) = (compose_command(), reserve_ports());
-        let image = ok("docker", &["images", "--quiet", IMAGE]);
         let project = format!("drave-test-{}", std::process::id());
         let certificates = tempfile::tempdir().unwrap();
         let create = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/certificates.sh");
-        ok("bash", &[create, certificates.path().to_str().unwrap(), "node1", "node2", "node3"]);
-        let cluster = Compose { command, project, files, image, certificates, _ports };
+        let mut script = Command::new("bash");
+        script.arg(create).arg(certificates.path()).args(NODES.map(service));
+        run(script.env("DRAVE_HOST_IP", host_ip), b"").ok();
+        let has_image = !ok("docker", &["images", "--quiet", &format!("{IMAGE}:latest")]).is_empty();
+        let earlier_image = has_image.then(|| format!("{IMAGE}:before-{project}"));
+        if let Some(name) = &earlier_image {
+            ok("docker", &["tag", IMAGE, name]);
+            ok("docker", &["rmi", IMAGE]);
+        }
+        Compose { command, project, files, host_ip, earlier_image, certificates, _ports }
+    }
+
+    fn start(&self) {
         make_images(IMAGE);
-        cluster.compose(&["up", "--detach"]);
+        self.compose(&["up", "--detach"]);
+        self.until_healthy();
+    }
+
+    fn until_healthy(&self) {
         wait_until("healthy containers", || {
-            cluster.containers(&["--filter", "health=healthy"]).lines().count() == NODES.len()
+            self.containers(&["--filter", "health=healthy"]).lines().count() == NODES.len()
         });
-        cluster
     }
 
     /// Replaces the container and the volume of a node.
@@ -344,7 +373,7 @@ impl Compose {
         let line = self.command_line(args);
         let mut command = Command::new(&line[0]);
         command.env("CERTIFICATES", self.certificates.path()).env("ADMIN_PASSWORD", ADMIN_PASSWORD);
-        run(command.env("STORE_IMAGE", STORE_IMAGE).args(&line[1..]), b"")
+        run(command.env("STORE_IMAGE", STORE_IMAGE).env("DRAVE_HOST_IP", self.host_ip).args(&line[1..]), b"")
     }
 
     /// A Compose command for this project.
@@ -450,8 +479,9 @@ impl Drop for Compose {
         let _ = Command::new("docker").args(["rm", "--force", "--volumes"]).args(guests).output();
         report(&self.run(&["down", "--volumes"]));
         attempt(&["docker", "rmi", IMAGE]);
-        if !self.image.is_empty() {
-            attempt(&["docker", "tag", &self.image, IMAGE]);
+        if let Some(name) = &self.earlier_image {
+            attempt(&["docker", "tag", name, IMAGE]);
+            attempt(&["docker", "rmi", name]);
         }
     }
 }
