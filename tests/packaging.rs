@@ -15,6 +15,7 @@ use support::docker::{compose_command, make_images, ok, require_engine};
 use support::lock::{cache_dir, lock};
 use support::port::Port;
 use support::process::{Output, Running, poll, require, run, run_long, wait_until};
+use support::python::client_command;
 use support::quorum_table::members;
 use support::wire::{Wire, batch};
 
@@ -227,7 +228,7 @@ impl Starter {
 
     fn check(&self) {
         let port = Port::reserve();
-        let publish = format!("--publish={}:{}", port.number(), self.port);
+        let publish = format!("--publish=127.0.0.1:{}:{}", port.number(), self.port);
         let variables = self.variables();
         let entry = format!("--entrypoint={}", self.entry);
         let mut options = vec![publish.as_str()];
@@ -264,6 +265,22 @@ fn write_a_record(port: &Port, name: &str) {
 fn test_libraries_start_the_image() {
     images();
     STARTERS.iter().for_each(Starter::check);
+}
+
+#[test]
+#[ignore = "slow, needs Docker, Python clients"]
+fn testcontainers_for_python_starts_the_image_with_and_without_kraft() {
+    images();
+    // `with_kraft()` reads the tag as a version of Confluent Platform.
+    let image = format!("{IMAGE}:8.1.0");
+    ok("docker", &["tag", IMAGE, &image]);
+    // The clean-up container of Testcontainers would have to be pulled.
+    let said = run_long(
+        client_command("containers.py").arg(&image).env("TESTCONTAINERS_RYUK_DISABLED", "true"),
+        b"",
+    );
+    ok("docker", &["rmi", &image]);
+    assert_eq!(said.ok(), "ok\n");
 }
 
 /// A Compose project of one of the files. Dropping it removes its volumes too.
@@ -348,7 +365,7 @@ fn scripts_for_the_first_start_run_once() {
 fn the_image_serves_without_settings() {
     images();
     let port = Port::reserve();
-    let container = Container::start(&[&format!("--publish={}:9092", port.number())], &[]);
+    let container = Container::start(&[&format!("--publish=127.0.0.1:{}:9092", port.number())], &[]);
     container.wait_for("ready on localhost:9092");
     write_a_record(&port, "no settings");
     let run_in = |args: &[&str]| run(Command::new("docker").args(["exec", &container.0]).args(args), b"");
