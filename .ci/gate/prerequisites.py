@@ -83,7 +83,7 @@ def python_clients() -> None:
 
 
 def python_linters() -> None:
-    os.environ["LINTERS"] = str(virtualenv("linters", "--no-compile ruff==0.17.8 mypy==2.5.0"))
+    os.environ["LINTERS"] = str(virtualenv("linters", "--no-compile ruff==0.17.8 mypy==2.5.0 pytest==9.2.0"))
 
 
 def shared(name: str, variable: str = "DRAVE_SHARED") -> Path:
@@ -156,6 +156,13 @@ def s3_servers() -> None:
     conda_directory("DRAVE_S3_SERVERS", "s3", "'seaweedfs>=4.18' minio-server garage")
 
 
+def kerberos() -> None:
+    debian("krb5-kdc krb5-admin-server krb5-user", "/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local", "kinit")
+    # For kcat and kafka-python.
+    debian("libsasl2-modules-gssapi-mit", "/usr/share/doc/libsasl2-modules-gssapi-mit")
+    debian("python3-gssapi", "/usr/lib/python3/dist-packages/gssapi")
+
+
 def root() -> None:
     if not IS_ROOT:
         raise Missing("only root can run this", IS_CI)
@@ -183,6 +190,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "Docker": docker,
     "Go client": partial(debian, "golang-go golang-github-shopify-sarama-dev", "go", SARAMA),
     "Karapace": partial(installed, "DRAVE_KARAPACE"),
+    "Kerberos": kerberos,
     "Kubernetes": partial(conda_directory, "DRAVE_KUBERNETES", "kubernetes", KUBERNETES),
     "Protobuf files": protobuf_files,
     "Python clients": python_clients,

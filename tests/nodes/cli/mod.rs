@@ -3,8 +3,8 @@
 mod command_guards;
 pub mod command_line;
 mod copied_records;
-mod edited_exports;
 mod dev;
+mod edited_exports;
 mod exit_status;
 mod large_batches;
 mod log_output;
