@@ -40,6 +40,23 @@ fn a_member_receives_a_record_once_its_predecessor_is_accepted() {
 }
 
 #[test]
+fn no_member_acquires_only_offsets_that_compaction_has_removed() {
+    for order in ["key", "none"] {
+        let mut cluster = Cluster::start(1, &[("log.cleaner.backoff.ms", "100")]);
+        let (user, topic) = ordered(&mut cluster, "a:0\na:1\na:2\n");
+        let settings = format!("drave.share.order={order} drave.share.record.limit.enable=true");
+        user.drave(&format!("config set group workers {settings}")).ok();
+        user.drave("topic set jobs cleanup.policy=compact segment.ms=1 min.cleanable.dirty.ratio=0 --yes")
+            .ok();
+        user.run("drave", &["produce", TOPIC, "--key", "b"], "3\n").ok();
+        wait_until("the batch is compacted", || {
+            user.drave("consume jobs --from start --exit").ok() == "2\n3\n"
+        });
+        assert_eq!(Member::connect(&user.address, "first", topic).receive(1), [2], "{order}");
+    }
+}
+
+#[test]
 fn a_client_reads_the_records_of_one_key_from_rebuilt_batches() {
     let mut cluster = Cluster::start(1, &[]);
     let values: String = (0..50).map(|nth| format!("{nth:0100}\n")).collect();

@@ -38,6 +38,8 @@ pub trait ShareLog: Send + Sync + 'static {
     /// `drave.record.ttl.enable`: records can have a time to live of their own.
     fn has_record_ttl(&self) -> bool;
 
+    fn is_compacted(&self) -> bool;
+
     /// Counts the bytes and records that a member receives.
     fn count_sent(&self, bytes: usize, acquired: &[AcquiredRange]);
 }
@@ -84,6 +86,10 @@ impl ShareLog for Replica {
 
     fn has_record_ttl(&self) -> bool {
         Replica::has_record_ttl(self)
+    }
+
+    fn is_compacted(&self) -> bool {
+        Replica::is_compacted(self)
     }
 
     fn count_sent(&self, bytes: usize, acquired: &[AcquiredRange]) {

@@ -43,7 +43,7 @@ impl ExpiredRecords {
         let expiry =
             RecordExpiry { now, time_to_live: settings.time_to_live, reads_headers: log.has_record_ttl() };
         // The filter must not complete younger records before any member has asked for them.
-        let unfiltered = RecordChecks { expiry, filter: None, is_probe: false };
+        let unfiltered = RecordChecks { expiry, filter: None, finds_holes: false };
         let withheld = unfiltered.clone().withheld(&read).await;
         let mut skipped = without_records(first, &read.batches, settings.reads_committed);
         skipped.extend(withheld.unwanted);

@@ -27,13 +27,14 @@ pub struct RecordChecks {
     pub expiry: RecordExpiry,
     /// `drave.share.filter`
     pub filter: Option<Arc<ShareFilter>>,
-    /// The circuit breaker is open. Offsets without a record that a worker sees are no probes.
-    pub is_probe: bool,
+    /// Offsets without a record that a worker sees must not be acquired: they are no probe of the circuit breaker, and
+    /// librdkafka does not acknowledge a response that has nothing else.
+    pub finds_holes: bool,
 }
 
 impl RecordChecks {
     pub fn are_needed(&self) -> bool {
-        self.expiry.is_enabled() || self.filter.is_some() || self.is_probe
+        self.expiry.is_enabled() || self.filter.is_some() || self.finds_holes
     }
 
     /// Like [`RecordChecks::check_records`], but decodes nothing if there is nothing to check.

@@ -32,7 +32,7 @@ impl LedPartition {
         let mut heads = next_heads();
         for nth in 0..MAX_SCANS {
             // A probe is one of all heads, or a failing key would hide the keys behind it.
-            let is_enough = heads.len() == max_records && !reading.checks.is_probe;
+            let is_enough = heads.len() == max_records && !reading.is_probe;
             if is_enough || nth > 0 && !heads.is_empty() {
                 break;
             }

@@ -81,6 +81,8 @@ pub(super) struct PartitionReading<'a> {
     /// The end of the readable records.
     pub end: Offset,
     pub checks: RecordChecks,
+    /// The circuit breaker is open.
+    pub is_probe: bool,
     is_ordered: bool,
     /// `drave.share.record.limit.enable`
     limits_records: bool,
@@ -193,13 +195,15 @@ impl LedPartition {
             time_to_live: inner.settings.time_to_live,
             reads_headers: self.log.has_record_ttl(),
         };
-        let checks = RecordChecks { expiry, filter: inner.settings.filter.clone(), is_probe };
+        let finds_holes = is_probe || inner.settings.limits_records && self.log.is_compacted();
+        let checks = RecordChecks { expiry, filter: inner.settings.filter.clone(), finds_holes };
         Ok(Some(PartitionReading {
             partition: self,
             wanted,
             lockable_last,
             end: offsets.readable_end(isolation),
             checks,
+            is_probe,
             is_ordered,
             limits_records: inner.settings.limits_records,
             copies,

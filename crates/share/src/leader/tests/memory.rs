@@ -154,6 +154,10 @@ impl ShareLog for MemoryLog {
         false
     }
 
+    fn is_compacted(&self) -> bool {
+        false
+    }
+
     fn count_sent(&self, _: usize, _: &[crate::partition::AcquiredRange]) {}
 }
 
