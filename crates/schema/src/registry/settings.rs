@@ -68,11 +68,12 @@ impl<'a> RegistryCall<'a> {
     pub fn set_config(&mut self, subject: Option<&str>) -> RegistryResult<String> {
         let mut config = self.state.settings(CONFIG, subject).cloned().unwrap_or_default();
         let (mut accepted, mut unknown) = (SubjectSettings::new(), None);
-        for (name, value) in self.body::<SubjectSettings>()?.into_iter().filter(|(_, value)| !value.is_null())
-        {
+        // Some clients send null for each setting that they leave alone.
+        let (nulls, values): (Vec<_>, Vec<_>) =
+            self.body::<SubjectSettings>()?.into_iter().partition(|(_, value)| value.is_null());
+        for (name, value) in values {
             if let Some(value) = checked_setting(&name, value)? {
-                config
-                    .insert(if name == "compatibility" { LEVEL.into() } else { name.clone() }, value.clone());
+                config.insert(stored_name(&name).into(), value.clone());
                 accepted.insert(name, value);
             } else {
                 unknown = Some(name);
@@ -82,6 +83,11 @@ impl<'a> RegistryCall<'a> {
             if let Some(name) = unknown {
                 return Err(InvalidCompatibility.because(format!(
                     "Unknown setting '{name:.100}': nothing was changed. The level is set with 'compatibility'"
+                )));
+            }
+            if let Some((name, _)) = nulls.iter().find(|(name, _)| config.contains_key(stored_name(name))) {
+                return Err(InvalidCompatibility.because(format!(
+                    "A null does not reset '{name}': DELETE the configuration, and set the other settings again"
                 )));
             }
             return reply(json!({"compatibility": self.level(subject.unwrap_or_default())}));
@@ -147,6 +153,10 @@ impl<'a> RegistryCall<'a> {
             self.records.extend(self.state.tombstones(&RecordKey::new(keytype, subject)));
         }
     }
+}
+
+fn stored_name(name: &str) -> &str {
+    if name == "compatibility" { LEVEL } else { name }
 }
 
 /// `None` for an unknown setting, which a newer client may send.

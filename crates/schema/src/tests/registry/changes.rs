@@ -86,6 +86,8 @@ fn a_change_is_made_or_refused() {
         POST /subjects/a/versions?future=1 {"schema":"\"int\"","schemaTagsToAdd":[],"propagateSchemaTags":true,"future":1} => {"id":1}
         PUT /config/a {"compatibilty":"NONE"} => Unknown setting 'compatibilty'
         PUT /config/a {"compatibility":"NONE","future":1} => {"compatibility":"NONE"}
+        PUT /config/a {"compatibility":null} => A null does not reset 'compatibility'
+        PUT /config/a {"alias":null} => {"compatibility":"NONE"}
         POST /subjects/a/versions long => {"id":2}
         POST /subjects/a/versions {"schema":"\"int\"","version":-1} => {"id":1}
         POST /subjects/a/versions {"schema":"\"int\"","version":-1} => {"id":1}
