@@ -36,7 +36,7 @@ pub struct ListedQuotas {
 impl QuotaOwner {
     const ALL: [QuotaOwner; 3] = [QuotaOwner::User, QuotaOwner::ClientId, QuotaOwner::Ip];
 
-    fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             QuotaOwner::User => "user",
             QuotaOwner::ClientId => "client-id",
@@ -54,7 +54,18 @@ impl ClusterClient {
         let components = owners.iter().map(|(owner, name)| component(*owner, name));
         let request =
             DescribeClientQuotasRequest::default().with_components(components.collect()).with_strict(true);
-        let response = self.call(Destination::Any, i16::MAX, &request).await?;
+        self.describe_quotas(&request).await
+    }
+
+    pub async fn all_quotas(&mut self) -> Result<Vec<ListedQuotas>, ClientError> {
+        self.describe_quotas(&DescribeClientQuotasRequest::default().with_strict(false)).await
+    }
+
+    async fn describe_quotas(
+        &mut self,
+        request: &DescribeClientQuotasRequest,
+    ) -> Result<Vec<ListedQuotas>, ClientError> {
+        let response = self.call(Destination::Any, i16::MAX, request).await?;
         ClientError::check("quotas", response.error_code, response.error_message.as_deref())?;
         let listed = response.entries.unwrap_or_default().into_iter().map(|entry| {
             let owner = entry.entity.iter().filter_map(|part| {

@@ -4,11 +4,12 @@
 use super::acls::AccessState;
 use super::groups::ProgressState;
 use super::logs::LogState;
+use super::quotas::QuotaState;
 use super::schemas::SchemaState;
 use super::settings::SettingsState;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, check_cluster};
-use client::ClusterClient;
+use client::{ClientError, ClusterClient};
 use common::mirror::{MirrorDifference, MirrorOptions, MirroredTopic, NameMatcher, NamePatterns};
 
 pub(super) type Differences = Vec<MirrorDifference>;
@@ -27,6 +28,7 @@ pub(super) struct ClusterState {
     pub access: AccessState,
     pub progress: ProgressState,
     pub schemas: SchemaState,
+    pub quotas: QuotaState,
 }
 
 pub(super) struct ClusterComparison {
@@ -53,6 +55,16 @@ impl ClusterComparison {
                 log.source_end = original.and_then(|it| it.partition(*index as usize)).map(|it| it.end);
             }
         }
+    }
+}
+
+/// Only a lost connection ends a comparison.
+pub(super) fn unless_outage<T>(
+    result: Result<T, ClientError>,
+) -> Result<Result<T, ClientError>, ClientError> {
+    match result {
+        Err(error) if error.is_outage() => Err(error),
+        result => Ok(result),
     }
 }
 
@@ -90,6 +102,7 @@ impl Mirror {
             settings: SettingsState::of_local(self, &scope).await?,
             access: AccessState::of_local(self, &scope).await?,
             schemas: SchemaState::of_local(self, &scope).await?,
+            quotas: QuotaState::of_local(self),
         };
         let source = ClusterState {
             logs: LogState::of_source(self, source, &scope, &local.logs).await?,
@@ -97,6 +110,7 @@ impl Mirror {
             access: AccessState::of_source(self, source, &scope).await?,
             progress: ProgressState::of_source(self, source, &scope).await?,
             schemas: SchemaState::of_source(self, source, &scope).await?,
+            quotas: QuotaState::of_source(source).await?,
         };
         Ok(ClusterComparison { differences: differences(&source, &local, &scope), scope, source, local })
     }
@@ -104,12 +118,13 @@ impl Mirror {
 
 /// Names every field, so that a new kind of state does not compile until it is compared.
 fn differences(source: &ClusterState, local: &ClusterState, scope: &ComparisonScope) -> Differences {
-    let (ClusterState { logs, settings, access, progress, schemas }, mut found) = (source, vec![]);
+    let (ClusterState { logs, settings, access, progress, schemas, quotas }, mut found) = (source, vec![]);
     LogState::compare(logs, &local.logs, &mut found);
     SettingsState::compare(settings, &local.settings, scope, &mut found);
     AccessState::compare(access, &local.access, scope, &mut found);
     ProgressState::compare(progress, &local.progress, scope, &mut found);
     SchemaState::compare(schemas, &local.schemas, scope, &mut found);
+    QuotaState::compare(quotas, &local.quotas, &mut found);
     found.sort();
     found
 }

@@ -23,6 +23,7 @@ mod logs;
 mod merge;
 mod problems;
 mod promote;
+mod quotas;
 mod rejoin;
 mod report;
 mod requests;

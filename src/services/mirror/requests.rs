@@ -125,7 +125,7 @@ impl Mirror {
         topics.map(|(topic, _)| topic.clone()).collect()
     }
 
-    /// Returns the chosen topics of an unfinished promotion or failover to the mirror. Tells whether there were any.
+    /// Returns the chosen topics of an unfinished switch to the mirror. Tells whether there were any.
     pub(super) async fn undo_promotions(&self, is_chosen: impl Fn(&str) -> bool) -> MirrorResult<bool> {
         let mut topics = self.switching_topics(MirrorState::Promoting);
         topics.retain(|topic| is_chosen(&topic.name));

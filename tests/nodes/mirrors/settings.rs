@@ -75,6 +75,20 @@ fn no_topic_is_added_while_the_acls_cannot_follow() {
 }
 
 #[test]
+fn verify_warns_about_quotas_until_they_are_equal() {
+    let ((_source, old), (_destination, new)) = (node_with_acls(), node_with_acls());
+    let quota = "quota set --user ann --client app producer_byte_rate=5000";
+    old.drave("topic create orders -p 1").ok();
+    old.drave(quota).ok();
+    new.drave(&format!("mirror create m --from-bootstrap {} --acls --yes", old.address)).ok();
+    new.await_success("mirror verify m");
+    let warning = "only the source has producer_byte_rate=5000 for user ann with client-id app";
+    assert!(new.drave("mirror verify m").ok().contains(warning));
+    new.drave(quota).ok();
+    wait_until("the warning ends", || !new.drave("mirror verify m").ok().contains("quotas"));
+}
+
+#[test]
 fn missing_users_are_listed_and_a_failover_advises_a_failback_with_acls() {
     let ((_source, old), (_destination, new)) = (node_with_acls(), node_with_acls());
     old.drave("topic create orders -p 1").ok();

@@ -42,6 +42,7 @@ pub enum DifferenceKind {
     User,
     Schema,
     Source,
+    Quota,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -102,6 +103,7 @@ impl DifferenceKind {
             DifferenceKind::User => "user",
             DifferenceKind::Schema => "schema",
             DifferenceKind::Source => "source",
+            DifferenceKind::Quota => "quota",
         }
     }
 }

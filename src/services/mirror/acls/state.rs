@@ -4,11 +4,11 @@ use super::scope::{AclScope, NameSet, covers};
 use super::{Acls, binding, is_denial, last_copy, merge_acl};
 use crate::services::access::acls::describe;
 use crate::services::backup::abridged;
-use crate::services::mirror::compare::{ComparisonScope, Differences};
+use crate::services::mirror::compare::{ComparisonScope, Differences, unless_outage};
 use crate::services::mirror::merge::MergeStep;
 use crate::services::mirror::topics::awaits_failback;
 use crate::services::mirror::{Mirror, MirrorResult, item_error};
-use client::{AclOperation, ClientError, ClusterClient};
+use client::{AclOperation, ClusterClient};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference};
 use common::types::ErrorCode;
@@ -97,14 +97,6 @@ impl AccessState {
             (_, _, None) => (Warning, "they are not mirrored; use --acls, or add them here".into()),
         };
         vec![MirrorDifference::new(effect, DifferenceKind::Acl, "ACLs", detail)]
-    }
-}
-
-/// Only a lost connection ends a comparison.
-fn unless_outage<T>(result: Result<T, ClientError>) -> Result<Result<T, ClientError>, ClientError> {
-    match result {
-        Err(error) if error.is_outage() => Err(error),
-        result => Ok(result),
     }
 }
 

@@ -23,6 +23,8 @@ impl MirrorCommand<'_> {
             self.tell_all(rest.as_slice())?;
         }
         self.tell_all(&[differences::ages(&report), report.notes.clone()].concat())?;
+        self.screen
+            .tell("broker settings are neither mirrored nor compared; see drave mirror check".into())?;
         check_errors(&report)?;
         let (name, counts) = (&self.name, differences::counts(&report.differences));
         if report.differences.iter().any(MirrorDifference::fails_verification) {
