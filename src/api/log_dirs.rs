@@ -49,8 +49,10 @@ impl Api for DescribeLogDirsRequest {
         let forecast =
             services.tiering.store.as_ref().and_then(|_| services.activity.lock().forecast(&cx.node.dirs));
         let window = services.activity.lock().traffic_window;
+        let image = cx.image();
         let dirs = cx.node.dirs.all().iter().map(|dir| {
             let mut response = dir_response(dir, &replicas, &futures, window);
+            response.is_cordoned = image.brokers.cordoned_dirs(cx.node.id).contains(&dir.id());
             if let Some((_, time)) = forecast.filter(|(fullest, _)| fullest.id() == dir.id()) {
                 response
                     .unknown_tagged_fields
@@ -196,6 +198,9 @@ fn alter(
     partition: i32,
     dir: &Arc<DirHandle>,
 ) -> Result<(), ErrorCode> {
+    if image.brokers.cordoned_dirs(cx.node.id).contains(&dir.id()) {
+        return Err(ErrorCode::InvalidReplicaAssignment);
+    }
     let moves = cx.node.replicas.moves();
     let found = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition);
     let found = found.and_then(|topic| cx.replica(topic, partition)).map_err(|code| match code {

@@ -123,6 +123,8 @@ routes! {
         error_code,
         responses.partitions.error_code;
     DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, broker: error_code, responses.error_code;
+    StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse, broker: error_code;
+    UnregisterControllerRequest => UnregisterControllerResponse, any_node: error_code;
 }
 
 /// Has a codec of its own.

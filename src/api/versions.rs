@@ -3,15 +3,15 @@
 use super::context::{Context, ControllerContext, Envelope, Node};
 use super::{Api, ApiReply, Handled, ROUTES, reply};
 use common::types::ErrorCode;
-use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::protocol::{Request, StrBytes};
 use metadata::change::SupportedFeature;
 use metadata::features;
+use transport::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use transport::messages::{
     AlterShareGroupOffsetsRequest, ApiVersionsRequest, ApiVersionsResponse, DeleteShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequest, GetTelemetrySubscriptionsRequest, PushTelemetryRequest,
     ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
-    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
 };
 use transport::wire::response::Outgoing;
 
@@ -30,7 +30,11 @@ const SHARE: [i16; 7] = [
     DeleteShareGroupOffsetsRequest::KEY,
 ];
 /// Advertised once `streams.version` enables streams groups.
-const STREAMS: [i16; 2] = [StreamsGroupHeartbeatRequest::KEY, StreamsGroupDescribeRequest::KEY];
+const STREAMS: [i16; 3] = [
+    StreamsGroupHeartbeatRequest::KEY,
+    StreamsGroupDescribeRequest::KEY,
+    StreamsGroupTopologyDescriptionUpdateRequest::KEY,
+];
 /// First version with the name and version of the client's software.
 const SOFTWARE_SINCE: i16 = 3;
 /// First version whose clients can read a feature with the lowest level 0 (KIP-1022).
@@ -39,14 +43,27 @@ const LEVEL_0_SINCE: i16 = 4;
 impl Api<Node> for ApiVersionsRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<ApiVersionsResponse> {
         if !is_valid(&self, cx.version()) {
-            let invalid = ErrorCode::InvalidRequest.code();
-            return Ok(ApiReply::Now(ApiVersionsResponse::default().with_error_code(invalid)));
+            return Err(ErrorCode::InvalidRequest);
+        }
+        if is_misrouted(&self, &cx.node) {
+            return Err(ErrorCode::RebootstrapRequired);
         }
         if cx.version() >= SOFTWARE_SINCE {
             cx.peer.count_software(&self.client_software_name, &self.client_software_version);
         }
         Ok(ApiReply::Now(with_features(served_apis(&cx.node), &cx.node, cx.version())))
     }
+
+    fn refuse(code: ErrorCode) -> ApiVersionsResponse {
+        ApiVersionsResponse::default().with_error_code(code.code())
+    }
+}
+
+/// Whether the client expects another cluster or broker at this address (KIP-1242). As in Kafka, controller listeners
+/// do not check.
+fn is_misrouted(request: &ApiVersionsRequest, node: &Node) -> bool {
+    let (Some(cluster), Node::Broker(broker)) = (request.cluster_id.as_deref(), node) else { return false };
+    request.node_id != broker.id.0 || broker.metadata.image().cluster_id.as_deref() != Some(cluster)
 }
 
 /// The response to an unsupported version of ApiVersions: all served versions, so that the client can choose one.
@@ -75,9 +92,10 @@ fn served_apis(node: &Node) -> ApiVersionsResponse {
 }
 
 fn is_valid(request: &ApiVersionsRequest, version: i16) -> bool {
-    version < SOFTWARE_SINCE
-        || is_software_text(&request.client_software_name)
-            && is_software_text(&request.client_software_version)
+    let names_software =
+        is_software_text(&request.client_software_name) && is_software_text(&request.client_software_version);
+    let names_both_or_neither = request.cluster_id.is_some() == (request.node_id != -1);
+    names_both_or_neither && (version < SOFTWARE_SINCE || names_software)
 }
 
 fn with_features(

@@ -1,4 +1,4 @@
-//! AddRaftVoter and RemoveRaftVoter: change the voters of the metadata quorum (KIP-853).
+//! AddRaftVoter, RemoveRaftVoter and UnregisterController: change the members of the metadata quorum (KIP-853).
 
 use super::authorizer::Resource;
 use super::context::{Context, ControllerContext, Node};
@@ -7,6 +7,7 @@ use super::{Api, ApiReply, Handled};
 use common::types::{BrokerId, ErrorCode, Uuid, millis};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
+use metadata::features;
 use peer::{QuorumError, ReplicaKey};
 use std::time::Duration;
 use transport::messages::*;
@@ -60,6 +61,26 @@ impl Api<Node> for RemoveRaftVoterRequest {
 
     fn refuse(code: ErrorCode) -> RemoveRaftVoterResponse {
         RemoveRaftVoterResponse::default().with_error_code(code.code())
+    }
+}
+
+impl Api<Node> for UnregisterControllerRequest {
+    async fn handle(self, cx: Context<Node>) -> Handled<UnregisterControllerResponse> {
+        cx.authorize(Operation::Alter, Resource::Cluster)?;
+        let unregistered = if features::has_format_5(&cx.node.metadata.image()) {
+            cx.node.quorum.unregister_controller(BrokerId(self.controller_id)).await
+        } else {
+            let why = features::format_5_needs("Requests to unregister a controller");
+            Err(QuorumError { code: ErrorCode::UnsupportedVersion, why })
+        };
+        Ok(ApiReply::Now(match unregistered {
+            Ok(()) => UnregisterControllerResponse::default().with_error_message(None),
+            Err(refusal) => Self::refuse(refusal.code).with_error_message(message(refusal.why)),
+        }))
+    }
+
+    fn refuse(code: ErrorCode) -> UnregisterControllerResponse {
+        UnregisterControllerResponse::default().with_error_code(code.code()).with_error_message(None)
     }
 }
 

@@ -8,6 +8,7 @@ use super::metadata_runtime::MetadataRuntime;
 use super::registration::{RETRY_INTERVAL, Registration, register};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
+use crate::services::cordon;
 use common::types::{BrokerId, ErrorCode, Uuid};
 use metadata::controller::{BeginShutdown, Command, FenceBroker, ReportLostTails, UnfenceBroker};
 use metadata::{Metadata, features};
@@ -114,6 +115,7 @@ impl RegisteredBroker {
         let metadata = metadata.metadata();
         self.context.replicas.caught_up(metadata.image().applied.index).await;
         self.report_lost_tails(&metadata).await?;
+        cordon::published(&metadata, &self.context.config, &self.context.dirs).await;
         submit_until_decided(&metadata, UnfenceBroker { id: self.id(), epoch: self.registration.epoch })
             .await?;
         self.context.replicas.caught_up(metadata.image().applied.index).await;

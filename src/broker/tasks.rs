@@ -13,7 +13,7 @@ use crate::services::lag::group_lag;
 use crate::services::leaders::events;
 use crate::services::share_groups::{share_outcomes, share_state, share_stats};
 use crate::services::transactions::hanging_transactions;
-use crate::services::{Services, activity, balancer, mirror, queues, scrub, tiering};
+use crate::services::{Services, activity, balancer, cordon, mirror, queues, scrub, tiering};
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
@@ -103,7 +103,7 @@ pub fn spawn(
         seam::spawn(truncated::run(table.clone(), dirs.clone(), metadata.clone(), clock)),
         // Transactions whose marker or coordinator state was lost.
         seam::spawn(hanging_transactions::run(services.clone())),
-        // Failed and full log directories.
+        // Failed, full and cordoned log directories.
         seam::spawn(step_down_offline(table, role_changes, components.failures())),
         seam::spawn(report_failed_dirs(
             dirs.clone(),
@@ -113,6 +113,7 @@ pub fn spawn(
             epoch,
         )),
         seam::spawn(make_room(dirs.clone(), metadata.clone(), context.id, clock)),
+        seam::spawn(cordon::publish(metadata.clone(), components.config.clone(), dirs.clone(), epoch)),
         // Automatic balancing.
         seam::spawn(balancer::run(services.clone(), dirs.clone())),
         seam::spawn(balancer::move_between_directories(services.clone(), dirs.clone())),

@@ -90,6 +90,7 @@ pub struct Observation {
     pub offline_replicas: usize,
     pub damage: ObservedDamage,
     pub log_dirs: Vec<Arc<DirHandle>>,
+    pub cordoned_dirs: Vec<common::types::Uuid>,
     /// Whether partitions have metrics of their own.
     pub shows_partitions: bool,
     pub groups: GroupLags,
@@ -213,6 +214,7 @@ impl Observation {
             partitions,
             offline_replicas: broker.map_or(0, |broker| broker.replicas.offline().len()),
             damage: broker.map(ObservedDamage::of).unwrap_or_default(),
+            cordoned_dirs: broker.map_or(vec![], |broker| image.brokers.cordoned_dirs(broker.id).to_vec()),
             log_dirs: broker.map_or(vec![], |broker| broker.dirs.all().to_vec()),
             groups: broker.map(|broker| broker.services.group_lags.borrow().clone()).unwrap_or_default(),
             shared: broker

@@ -12,6 +12,7 @@ pub mod access;
 pub mod activity;
 pub mod backup;
 pub mod balancer;
+pub mod cordon;
 pub mod lag;
 pub mod leaders;
 pub mod mirror;

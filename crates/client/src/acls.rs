@@ -86,9 +86,9 @@ impl ClusterClient {
 
     /// The Allow ACLs for an [`AclHost::Range`] that are in effect in this cluster.
     pub async fn activated_acls(&mut self) -> Result<Vec<Acl>, ClientError> {
-        let features = self.features(Destination::Any).await?.features;
-        let level = |name: &str| features.iter().find(|it| it.name == name).map(|it| it.level);
-        let is_kafka = level("drave.version").is_none();
+        let features = self.features(Destination::Any).await?;
+        let level = |name: &str| features.features.iter().find(|it| it.name == name).map(|it| it.level);
+        let is_kafka = !features.is_drave();
         let mut acls = self.describe_acls().await?;
         acls.retain(|(acl, _)| !acl.is_denial && AclHost::parse(&acl.host).range().is_some());
         acls.retain(

@@ -196,6 +196,17 @@ impl ClusterClient {
         ClientError::check(&format!("broker {id}"), response.error_code, response.error_message.as_deref())
     }
 
+    /// Forgets a stopped controller that is no voter.
+    pub async fn unregister_controller(&mut self, id: i32) -> Result<(), ClientError> {
+        let request = transport::messages::UnregisterControllerRequest::default().with_controller_id(id);
+        let response = self.call(Destination::Controller, i16::MAX, &request).await?;
+        ClientError::check(
+            &format!("controller {id}"),
+            response.error_code,
+            response.error_message.as_deref(),
+        )
+    }
+
     /// Sends a request with `newest` as its highest version. A connection that fails is not used again.
     pub async fn call<R: Request>(
         &mut self,

@@ -29,6 +29,12 @@ pub struct ClusterFeature {
     pub level: i16,
 }
 
+impl ClusterFeatures {
+    pub fn is_drave(&self) -> bool {
+        self.features.iter().any(|feature| feature.name == "drave.version")
+    }
+}
+
 /// A feature with a level that it should get. Its text is `feature=level`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WantedLevel {

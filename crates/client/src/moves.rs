@@ -11,16 +11,17 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use kafka_protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, DescribeLogDirsRequest,
-    ElectLeadersRequest, ListPartitionReassignmentsRequest, TopicName,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, ElectLeadersRequest,
+    ListPartitionReassignmentsRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::disk::Volume;
+use transport::messages::DescribeLogDirsRequest;
+use transport::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
 use transport::wire::{tagged, text};
 
 const TIMEOUT_MS: i32 = 60_000;
@@ -40,6 +41,8 @@ pub enum ElectionKind {
 pub struct DescribedLogDir {
     pub path: String,
     pub error: Option<ErrorCode>,
+    /// It receives no new replicas (KIP-1066).
+    pub is_cordoned: bool,
     /// `None` if the directory is offline, or the broker older than KIP-827.
     pub volume: Option<Volume>,
     /// The broker refuses records below this number of free bytes. Kafka has no such limit.
@@ -267,6 +270,7 @@ impl DescribedLogDir {
         DescribedLogDir {
             path: dir.log_dir.to_string(),
             error: ErrorCode::from_code(dir.error_code),
+            is_cordoned: dir.is_cordoned,
             volume: volume.map(|(total, free)| Volume { total, free }),
             min_free: number(tagged::MIN_FREE_BYTES),
             unresponsive_ms: number(tagged::UNRESPONSIVE_MS).unwrap_or(0),

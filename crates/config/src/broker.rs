@@ -13,6 +13,7 @@ use crate::BrokerId;
 
 /// The directory of the metadata log, in `metadata.log.dir`.
 pub const METADATA_DIR: &str = "drave-metadata";
+pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +145,16 @@ impl BrokerConfig {
     /// Whether this node supports feature levels that are not complete yet.
     pub fn unstable_features(&self) -> bool {
         ConfigReader::of(&self.layers).flag("unstable.feature.versions.enable")
+    }
+
+    /// The log directories that receive no new replicas (KIP-1066). `dynamic` overrides the static value.
+    pub fn cordoned_dirs(&self, dynamic: Option<&str>) -> Vec<&PathBuf> {
+        let fixed = self.layers.fixed.get(CORDONED_LOG_DIRS).map(String::as_str);
+        let names = crate::check::split_list(dynamic.or(fixed).unwrap_or_default());
+        let is_named = |dir: &&PathBuf| {
+            names.iter().any(|name| name == "*" || self.host_environment.working_dir.join(name) == **dir)
+        };
+        self.log_dirs.iter().filter(is_named).collect()
     }
 
     /// The same configuration with other dynamic values: `default` for all brokers, `own` for this one.

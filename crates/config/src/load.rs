@@ -205,7 +205,7 @@ fn warnings(settings: &BTreeMap<String, Setting>) -> Vec<String> {
     unknown.chain(without_effect).collect()
 }
 
-fn has_no_effect(name: &str) -> bool {
+pub(super) fn has_no_effect(name: &str) -> bool {
     let base = unenforced::listener_key(name).map_or(name, |(_, base)| keys::without_mechanism(base));
     let known = keys::find(Scope::Broker, base);
     known.map_or(keys::is_prefixed(name), |key| !key.has_effect()) && !name.starts_with(PROVIDERS)

@@ -104,7 +104,7 @@ fn zookeeper(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
 
 /// `cordoned.log.dirs` is `*` or some of the log directories.
 pub(super) fn cordoned(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
-    let name = "cordoned.log.dirs";
+    let name = crate::CORDONED_LOG_DIRS;
     let cordoned = read.list(name);
     let dirs = read.list(if read.is_set("log.dirs") { "log.dirs" } else { "log.dir" });
     let why = match cordoned.iter().find(|dir| !dirs.contains(dir)) {
@@ -136,7 +136,9 @@ pub(super) fn groups(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
         if !least.is_empty() {
             ordered(read, least, value)?;
         }
-        ordered(read, value, most)?;
+        if !most.is_empty() {
+            ordered(read, value, most)?;
+        }
     }
     LESS.iter().try_for_each(|(low, high)| less(read, low, high))
 }

@@ -33,6 +33,8 @@ pub(super) const GROUP_BOUNDS: &[(&str, &str, &str)] = &[
     bounds!("streams", "heartbeat.interval.ms"),
     bounds!("streams", "session.timeout.ms"),
     ("streams.num.standby.replicas", "", "group.streams.max.standby.replicas"),
+    ("streams.num.warmup.replicas", "", "group.streams.max.warmup.replicas"),
+    ("streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms", ""),
 ];
 
 /// The properties of clients that a metrics subscription can match.

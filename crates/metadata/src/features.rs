@@ -31,8 +31,9 @@ struct Feature {
 
 /// Features of Kafka without a level above 0 are not listed, such as eligible leader replicas.
 const FEATURES: &[Feature] = &[
-    // 7 is 3.3-IV3, 29 is 4.2-IV1, 30 is 4.3-IV0.
-    Feature { name: METADATA_VERSION, min: 7, max: 30, unstable: 30 },
+    // 7 is 3.3-IV3, 29 is 4.2-IV1, 30 is 4.3-IV0. Kafka has not frozen 31 to 33, which announce dead letters, ACLs for
+    // ranges and UnregisterController. Here these depend on `drave.version` alone.
+    Feature { name: METADATA_VERSION, min: 7, max: 30, unstable: 33 },
     // 2 allows ACLs and SCRAM users, 3 quotas and delegation tokens, 4 to 6 the settings in `SETTINGS_SINCE`, 5 the
     // restore of deleted topics and requests of other nodes for the users of their consoles, 6 format 4, and
     // 7 format 5.
@@ -41,8 +42,8 @@ const FEATURES: &[Feature] = &[
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2, unstable: 2 },
     // 1 enables the consumer protocol (KIP-848).
     Feature { name: GROUP_VERSION, min: 0, max: 1, unstable: 1 },
-    // 1 enables share groups (KIP-932).
-    Feature { name: SHARE_VERSION, min: 0, max: 1, unstable: 1 },
+    // 1 enables share groups (KIP-932). 2 comes with `metadata.version` 31, and announces dead letters.
+    Feature { name: SHARE_VERSION, min: 0, max: 1, unstable: 2 },
     // 1 enables streams groups (KIP-1071).
     Feature { name: STREAMS_VERSION, min: 0, max: 1, unstable: 1 },
 ];
@@ -64,6 +65,12 @@ const QUOTAS_SINCE: i16 = 3;
 /// first level of `drave.version` with them.
 const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("errors.deadletterqueue.", "Dead-letter topics", 4),
+    ("remote.copy.lag.", "Delayed uploads", FORMAT_5_SINCE),
+    ("streams.acceptable.recovery.lag", KAFKA_4_4, FORMAT_5_SINCE),
+    ("streams.assignor.name", KAFKA_4_4, FORMAT_5_SINCE),
+    ("streams.num.warmup.replicas", KAFKA_4_4, FORMAT_5_SINCE),
+    ("streams.rack.aware.assignment.tags", KAFKA_4_4, FORMAT_5_SINCE),
+    ("streams.task.offset.interval.ms", KAFKA_4_4, FORMAT_5_SINCE),
     ("confluent.", "The settings for schema validation", FORMAT_4_SINCE),
     ("drave.balancer.", "The settings of the balancer", FORMAT_4_SINCE),
     ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
@@ -73,6 +80,7 @@ const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("drave.share.record.limit.", "Record limits for share groups", FORMAT_5_SINCE),
     ("drave.", "Settings that begin with 'drave.'", QUEUES_SINCE),
 ];
+const KAFKA_4_4: &str = "The group settings of Kafka 4.4";
 /// First level of `drave.version` with schedule topics, and with back-off, expiry and redrive in share groups.
 const QUEUES_SINCE: i16 = 5;
 /// First level of `drave.version` with deleted topics that can be restored.
@@ -158,6 +166,11 @@ pub fn supports_format_5(image: &MetadataImage, broker: BrokerId) -> bool {
 /// The error message for a cluster without [`has_format_4`].
 pub fn format_4_needs(subject: &str) -> String {
     needs(subject, FORMAT_4_SINCE)
+}
+
+/// The error message for a cluster without [`has_format_5`].
+pub fn format_5_needs(subject: &str) -> String {
+    needs(subject, FORMAT_5_SINCE)
 }
 
 /// The error message for a cluster without [`has_console_users`].

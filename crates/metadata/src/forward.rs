@@ -130,6 +130,7 @@ commands! {
     40, 1, EndElectionWaits;
     41, 1, RecordLeaseEvent;
     42, 1, RecordBackupEvent;
+    43, 1, CordonDirectories;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

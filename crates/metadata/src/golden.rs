@@ -5,6 +5,7 @@
 //! new version of a change go to a new file; existing files never change. `private-messages.txt` has the messages
 //! between nodes.
 
+mod cordon;
 mod mirror_memory;
 mod tiering;
 
@@ -448,7 +449,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .chain(&tiering::object_store())
         .chain(&mirrors())
         .chain(&mirror_memory::changes())
-        .chain([&activated_acl(), &tiering::store_lease(), &tiering::backups()])
+        .chain([&activated_acl(), &cordon::change(), &tiering::store_lease(), &tiering::backups()])
     {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
@@ -488,7 +489,7 @@ const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1), (29, 1), (30, 1), (31, 1)];
 
 /// The kinds and versions that are written from `drave.version` 7 on.
-const LEVEL_7: &[(u16, u8)] = &[(32, 1), (33, 1), (34, 1), (35, 1), (36, 1)];
+const LEVEL_7: &[(u16, u8)] = &[(32, 1), (33, 1), (34, 1), (35, 1), (36, 1), (37, 1)];
 
 #[test]
 fn every_change_belongs_to_a_level() {

@@ -1,6 +1,7 @@
 //! The quorum for administrators. Any node can be asked, and forwards the request to the leader.
 
 mod clocks;
+mod unregister;
 
 use super::member_address::MemberAddress;
 use super::message::{decode, encode};
@@ -46,13 +47,18 @@ enum AdminRequest {
     Features,
     /// Read the clock. Every member answers. Releases up to 0.4.0 refuse it.
     Clock,
+    /// Forget this stopped controller. Releases up to 0.4.0 refuse it.
+    Unregister(BrokerId),
 }
 
 impl AdminRequest {
     /// Whether the refusal may mean that the change was already made.
     fn may_be_done(&self, refusal: ErrorCode) -> bool {
         match self {
-            AdminRequest::Describe | AdminRequest::Features | AdminRequest::Clock => false,
+            AdminRequest::Describe
+            | AdminRequest::Features
+            | AdminRequest::Clock
+            | AdminRequest::Unregister(_) => false,
             AdminRequest::Add(..) => refusal == ErrorCode::DuplicateVoter,
             AdminRequest::Remove(_) => refusal == ErrorCode::VoterNotFound,
         }
@@ -62,7 +68,10 @@ impl AdminRequest {
     fn is_done(&self, voters: &[QuorumReplica]) -> bool {
         let is_voter = |voter: &ReplicaKey| voters.iter().any(|replica| replica.matches(*voter));
         match self {
-            AdminRequest::Describe | AdminRequest::Features | AdminRequest::Clock => false,
+            AdminRequest::Describe
+            | AdminRequest::Features
+            | AdminRequest::Clock
+            | AdminRequest::Unregister(_) => false,
             AdminRequest::Add(voter, _) => is_voter(voter),
             AdminRequest::Remove(voter) => !is_voter(voter),
         }
@@ -301,6 +310,7 @@ impl QuorumAdmin {
             Some(AdminRequest::Remove(voter)) => {
                 encode(&self.handle_remove(voter, Instant::now() + REMOVE_VOTER_TIMEOUT).await)
             }
+            Some(AdminRequest::Unregister(node)) => encode(&self.handle_unregister(node).await),
             None => encode(&Err::<(), _>(QuorumError::from(ErrorCode::UnsupportedVersion))),
         }
     }

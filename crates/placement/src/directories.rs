@@ -6,6 +6,7 @@ use crate::model::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Directory {
+    is_cordoned: bool,
     space: DiskSpace,
     stored: f64,
     added: f64,
@@ -47,12 +48,12 @@ impl NodeModel {
     /// Replaces a replica and its partial copy by the result of its move to the directory `to`.
     pub fn assume_moved(&mut self, partition: usize, to: usize) {
         let mut whole = 0;
-        for DirectoryModel { space, replicas } in &mut self.directories {
+        for DirectoryModel { space, replicas, .. } in &mut self.directories {
             for (_, bytes) in replicas.extract_if(.., |(at, _)| *at == partition) {
                 (whole, space.free) = (whole.max(bytes), space.free.saturating_add(bytes));
             }
         }
-        let DirectoryModel { space, replicas } = &mut self.directories[to];
+        let DirectoryModel { space, replicas, .. } = &mut self.directories[to];
         space.free = space.free.saturating_sub(whole);
         replicas.push((partition, whole));
     }
@@ -63,6 +64,7 @@ impl Directory {
         let movable =
             model.replicas.iter().filter(|(at, bytes)| *bytes > NEGLIGIBLE_BYTES && is_movable(*at));
         Directory {
+            is_cordoned: model.is_cordoned,
             space: model.space,
             stored: model.replicas.iter().map(|(_, bytes)| *bytes as f64).sum(),
             added: 0.0,
@@ -86,7 +88,7 @@ fn next_move(directories: &[Directory]) -> Option<(usize, usize, (u64, usize))> 
     let mut pairs = order.iter().rev().flat_map(|fuller| order.iter().map(move |emptier| (fuller, emptier)));
     pairs.find_map(|(&(from, source), &(to, target))| {
         let ideal = (source.fill() - target.fill()) / (1.0 / source.capacity() + 1.0 / target.capacity());
-        if ideal <= Measure::Bytes.tolerance(source.stored + source.added - ideal) {
+        if target.is_cordoned || ideal <= Measure::Bytes.tolerance(source.stored + source.added - ideal) {
             return None;
         }
         let sizes = source.movable.range(..((2.0 * MAX_TRANSFER * ideal) as u64, 0));
@@ -102,8 +104,11 @@ mod tests {
     #[test]
     fn a_running_move_is_not_planned_again_with_another_replica() {
         const GB: u64 = 1 << 30;
-        let directory =
-            |replicas| DirectoryModel { space: DiskSpace { total: 100 * GB, free: 90 * GB }, replicas };
+        let directory = |replicas| DirectoryModel {
+            space: DiskSpace { total: 100 * GB, free: 90 * GB },
+            replicas,
+            is_cordoned: false,
+        };
         let directories = vec![directory(vec![(0, GB), (1, GB)]), directory(vec![(0, GB / 100)])];
         let partition = |is_pinned| PartitionModel { replicas: vec![1], is_pinned, ..Default::default() };
         let mut cluster = ClusterModel {

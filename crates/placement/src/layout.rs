@@ -48,8 +48,11 @@ pub(crate) struct LayoutNode {
     pub movable: BTreeSet<(usize, u64, usize)>,
     /// Each follower and the index of the movable partitions that it leads.
     pub led: BTreeSet<(usize, usize)>,
+    /// All its directories are cordoned. It can give up replicas and take leaderships.
+    pub is_cordoned: bool,
     space: DiskSpace,
-    /// The directory with the most free space.
+    /// The directories that are not cordoned, and the one of them with the most free space.
+    open: DiskSpace,
     roomiest: DiskSpace,
     original_bytes: f64,
 }
@@ -62,14 +65,19 @@ pub(crate) struct TopicShare {
 
 impl LayoutNode {
     fn new(model: &NodeModel, rack: usize) -> LayoutNode {
-        let spaces = || model.directories.iter().map(|directory| directory.space);
-        let sum = |part: fn(DiskSpace) -> u64| spaces().map(part).fold(0, u64::saturating_add);
+        let open = || model.directories.iter().filter(|it| !it.is_cordoned).map(|it| it.space);
+        let add = |sum: DiskSpace, part: DiskSpace| DiskSpace {
+            total: sum.total.saturating_add(part.total),
+            free: sum.free.saturating_add(part.free),
+        };
         LayoutNode {
             id: model.id,
             rack,
             condition: model.condition,
-            space: DiskSpace { total: sum(|space| space.total), free: sum(|space| space.free) },
-            roomiest: spaces().max_by_key(|space| space.free).unwrap_or_default(),
+            is_cordoned: !model.directories.is_empty() && open().next().is_none(),
+            space: model.directories.iter().map(|it| it.space).fold(DiskSpace::default(), add),
+            open: open().fold(DiskSpace::default(), add),
+            roomiest: open().max_by_key(|space| space.free).unwrap_or_default(),
             ..LayoutNode::default()
         }
     }
@@ -84,7 +92,8 @@ impl LayoutNode {
 
     /// Replicas that leave free their space too late to count.
     pub fn has_room_for(&self, bytes: u64) -> bool {
-        self.space.has_room_beside((self.bytes() - self.original_bytes).max(0.0), bytes)
+        !self.is_cordoned
+            && self.open.has_room_beside((self.bytes() - self.original_bytes).max(0.0), bytes)
             && self.roomiest.has_room_for(bytes)
     }
 

@@ -41,6 +41,8 @@ pub enum NodeCondition {
 
 #[derive(Clone, Debug, Default)]
 pub struct DirectoryModel {
+    /// It receives no replicas.
+    pub is_cordoned: bool,
     pub space: DiskSpace,
     /// Indexes of [`ClusterModel::partitions`], each with the size of this replica.
     pub replicas: Vec<(usize, u64)>,

@@ -29,7 +29,10 @@ impl DraftLayout<'_> {
         if model.is_pinned {
             return Err(PlacementObstacle::Pinned);
         }
-        let (factor, nodes) = (model.new_factor.unwrap_or(model.replicas.len()).max(1), self.active.len());
+        let factor = model.new_factor.unwrap_or(model.replicas.len()).max(1);
+        let can_host =
+            |node: &&usize| !self.nodes[**node].is_cordoned || self.replicas[partition].contains(node);
+        let nodes = self.active.iter().filter(can_host).count();
         let obstacle = if factor > nodes {
             PlacementObstacle::TooFewNodes { factor, nodes }
         } else {

@@ -23,7 +23,7 @@ fn cluster(nodes: usize, racks: usize, partitions: &[(usize, &[i32], u64)]) -> C
 }
 
 fn disk(total: u64, free: u64) -> DirectoryModel {
-    DirectoryModel { space: DiskSpace { total: total * GB, free: free * GB }, replicas: vec![] }
+    DirectoryModel { space: DiskSpace { total: total * GB, free: free * GB }, ..DirectoryModel::default() }
 }
 
 fn moves(cluster: &ClusterModel) -> Vec<String> {
@@ -92,6 +92,30 @@ fn log_directories_are_filled_in_proportion_to_their_size() {
     cluster.nodes[0].directories = vec![DirectoryModel { replicas, ..disk(100, 20) }, disk(300, 300)];
     let targets = Vec::from_iter(cluster.plan(PlanScope::All).moves.iter().map(|planned| planned.directory));
     assert_eq!(targets, [Some((0, 1)); 6]);
+}
+
+#[test]
+fn a_cordoned_node_receives_nothing_but_is_relieved() {
+    let cordoned = |free| vec![DirectoryModel { is_cordoned: true, ..disk(100, free) }];
+    let mut cluster = cluster(2, 0, &[(0, &[0], 75), (0, &[0], 10)]);
+    cluster.nodes[0].directories = cordoned(15);
+    assert_eq!(moves(&cluster), ["1 to [1], 10 GB: disk space"]);
+    cluster.nodes[1].directories = cordoned(100);
+    assert!(moves(&cluster).is_empty());
+    cluster.nodes[0].condition = NodeCondition::Draining;
+    let obstacle = PlacementObstacle::TooFewNodes { factor: 1, nodes: 0 };
+    assert_eq!(cluster.plan(PlanScope::All).unplaced, [(0, obstacle), (1, obstacle)]);
+}
+
+#[test]
+fn a_cordoned_directory_receives_nothing() {
+    let mut cluster = cluster(1, 0, &[(0, &[0][..], 10); 8]);
+    let replicas = (0..8).map(|partition| (partition, 10 * GB)).collect();
+    let cordoned = DirectoryModel { is_cordoned: true, ..disk(300, 300) };
+    cluster.nodes[0].directories =
+        vec![DirectoryModel { replicas, ..disk(100, 20) }, cordoned, disk(100, 100)];
+    let targets = Vec::from_iter(cluster.plan(PlanScope::All).moves.iter().map(|planned| planned.directory));
+    assert_eq!(targets, [Some((0, 2)); 4]);
 }
 
 #[test]

@@ -6,9 +6,10 @@ use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
+use crate::services::cordon;
 use crate::services::topics::configs::overrides;
 use common::types::ErrorCode;
-use config::{Overrides, SHARE_ORDER, validate_dynamic};
+use config::{Overrides, SHARE_ORDER, keys, validate_dynamic};
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_request,
@@ -64,6 +65,11 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
         }
         let own = own_listeners(&cx, &mut resources, &mut rows);
         let known = resources.iter().map(|changed| changed.resource.clone()).collect();
+        let ignored =
+            Vec::from_iter(resources.iter().filter(|_| !self.validate_only).filter_map(|changed| {
+                let set = changed.changes.iter().filter(|change| change.operation != ConfigOperation::Delete);
+                without_effect(&changed.resource, set.map(|change| &change.key))
+            }));
         let command =
             AlterConfigs { resources, validate_only: self.validate_only, requester: Some(requester(&cx)) };
         let outcomes = outcomes(known, cx.node.metadata.submit(command).await);
@@ -72,9 +78,34 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
             reload(&cx, &own, false);
         }
         rows.extend(outcomes);
-        cx.reconciled().await;
+        finish(&cx, ignored, &rows).await;
         let responses = rows.into_iter().map(incremental_response).collect();
         Ok(ApiReply::Now(IncrementalAlterConfigsResponse::default().with_responses(responses)))
+    }
+}
+
+/// The resource with those of the keys that are ignored. `None` if all have an effect.
+fn without_effect<'a>(
+    resource: &ConfigResource,
+    set: impl Iterator<Item = &'a String>,
+) -> Option<(ConfigResource, String)> {
+    let ignored = set.filter(|key| keys::has_no_effect(resource.kind.scope(), key));
+    let ignored = Vec::from_iter(ignored.map(String::as_str));
+    (!ignored.is_empty()).then(|| (resource.clone(), ignored.join(", ")))
+}
+
+/// Logs the ignored keys that were stored, and waits until the others are in effect on this node.
+async fn finish(cx: &Context<Node>, ignored: Vec<(ConfigResource, String)>, rows: &[Row]) {
+    let accepted = rows.iter().filter(|row| row.refused.is_none());
+    let accepted: HashSet<_> = accepted.map(|row| (row.kind, row.name.as_str())).collect();
+    for (ConfigResource { kind, name }, keys) in &ignored {
+        if accepted.contains(&(type_code(*kind), name.as_str())) {
+            tracing::warn!(?kind, ?name, "settings that have no effect in Drave: {}", keys.escape_debug());
+        }
+    }
+    cx.reconciled().await;
+    if let Node::Broker(broker) = &cx.node {
+        cordon::published(&broker.metadata, &broker.config, &broker.dirs).await;
     }
 }
 
@@ -249,10 +280,14 @@ impl Api<Node> for AlterConfigsRequest {
             }
         }
         let known = resources.iter().map(|changed| changed.resource.clone()).collect();
+        let ignored =
+            Vec::from_iter(resources.iter().filter(|_| !self.validate_only).filter_map(|replaced| {
+                without_effect(&replaced.resource, replaced.values.iter().map(|(key, _)| key))
+            }));
         let command =
             ReplaceConfigs { resources, validate_only: self.validate_only, requester: Some(requester(&cx)) };
         rows.extend(outcomes(known, cx.node.metadata.submit(command).await));
-        cx.reconciled().await;
+        finish(&cx, ignored, &rows).await;
         let responses = rows.into_iter().map(replacement_response).collect();
         Ok(ApiReply::Now(AlterConfigsResponse::default().with_responses(responses)))
     }

@@ -9,11 +9,12 @@ use common::types::ErrorCode;
 use coordinator::group::command::*;
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::machine::GroupMachine;
-use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::*;
 use metadata::change::Operation;
 use std::sync::Arc;
+use transport::messages::delete_groups_response::DeletableGroupResult;
+use transport::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 /// First version of DescribeGroups with authorized operations.
 const DESCRIBE_OPERATIONS_SINCE: i16 = 3;
@@ -152,7 +153,15 @@ fn delete_response(
 ) -> DeleteGroupsResponse {
     replies.extend(denied.into_iter().map(|name| (name, Err(ErrorCode::GroupAuthorizationFailed))));
     let results = replies.into_iter().map(|(name, reply)| {
-        DeletableGroupResult::default().with_group_id(GroupId(text(name))).with_error_code(code(&reply))
+        let advice = match reply {
+            Err(ErrorCode::NonEmptyGroup) => Some("The group has members: stop them first."),
+            Err(ErrorCode::GroupIdNotFound) => Some("The group does not exist."),
+            _ => None,
+        };
+        DeletableGroupResult::default()
+            .with_group_id(GroupId(text(name)))
+            .with_error_code(code(&reply))
+            .with_error_message(advice.map(text))
     });
     DeleteGroupsResponse::default().with_results(results.collect())
 }

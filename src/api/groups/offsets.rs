@@ -91,7 +91,7 @@ impl Api for OffsetCommitRequest {
 }
 
 /// The topic id, or nil if the client names the topic.
-fn id_of(key: &TopicKey) -> Uuid {
+pub(super) fn id_of(key: &TopicKey) -> Uuid {
     match key {
         TopicKey::Name(_) => Uuid::nil(),
         TopicKey::Id(id) => *id,

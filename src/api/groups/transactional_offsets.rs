@@ -1,15 +1,16 @@
 //! TxnOffsetCommit: offsets that become committed if the producer's transaction commits.
 
-use super::offsets::{all_failed, commit_topic, deleted, fail_deleted, validated, with_reply};
+use super::offsets::{all_failed, commit_topic, deleted, fail_deleted, id_of, validated, with_reply};
 use super::queue_commits::reset_invalid_offsets;
 use super::{code_of, string, text};
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
+use crate::api::fetch::session::TopicKey;
 use crate::api::request_merge::merged;
 use crate::api::topics::by_name;
 use crate::api::transactions::{Verification, verify};
 use crate::api::{Api, ApiReply, Handled};
-use common::types::{ErrorCode, ProducerIdAndEpoch};
+use common::types::{ErrorCode, ProducerIdAndEpoch, Uuid};
 use coordinator::group::command::*;
 use metadata::change::Operation;
 use metadata::controller::OFFSETS_TOPIC;
@@ -24,6 +25,8 @@ const LOAD_IN_PROGRESS_SINCE: i16 = 2;
 const ABORTABLE_SINCE: i16 = 4;
 /// First version in which the broker adds the group's partition to the transaction (KIP-890).
 const ADDS_PARTITION_SINCE: i16 = 5;
+/// First version with topic ids instead of names, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
+const TOPIC_IDS_SINCE: i16 = 6;
 
 impl Api for TxnOffsetCommitRequest {
     async fn handle(self, cx: Context) -> Handled<TxnOffsetCommitResponse> {
@@ -33,13 +36,16 @@ impl Api for TxnOffsetCommitRequest {
 
 async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let image = cx.image();
+    let has_ids = cx.version() >= TOPIC_IDS_SINCE;
     let requested = merged(request.topics.into_iter().map(|topic| {
+        let key = if has_ids { TopicKey::Id(topic.topic_id) } else { by_name(&topic.name) };
         let partitions = topic.partitions.into_iter();
-        (by_name(&topic.name), partitions.map(|partition| (partition.partition_index, offset(partition))))
+        (key, partitions.map(|partition| (partition.partition_index, offset(partition))))
     }));
+    let ids = requested.keys().map(id_of).collect();
     let may_write = cx.authorize(Operation::Write, Resource::TransactionalId(&request.transactional_id));
     if let Err(code) = may_write.and_then(|_| super::authorize(cx, Operation::Read, &request.group_id)) {
-        return response(all_failed(&requested, code));
+        return response(ids, all_failed(&requested, code));
     }
     let results = validated(cx, &image, &requested);
     let accepted = requested.iter().zip(&results);
@@ -47,8 +53,8 @@ async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommi
         group: request.group_id.to_string(),
         member: string(&request.member_id),
         instance: request.group_instance_id.as_ref().map(string),
-        generation: request.generation_id,
-        knows_member_epoch: false,
+        generation: request.generation_id_or_member_epoch,
+        knows_member_epoch: has_ids,
         retention: None,
         topics: accepted
             .filter_map(|((_, partitions), result)| commit_topic(&image, partitions, result))
@@ -78,7 +84,7 @@ async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommi
         code => code,
     });
     let deleted = deleted(&cx.image(), topics);
-    response(fail_deleted(&deleted, with_reply(results, reply)))
+    response(ids, fail_deleted(&deleted, with_reply(results, reply)))
 }
 
 /// The fields are those of OffsetCommit.
@@ -120,8 +126,10 @@ async fn verified(
     Ok(TransactionalCommit { producer, guard })
 }
 
-fn response(results: Vec<TopicResult>) -> TxnOffsetCommitResponse {
-    TxnOffsetCommitResponse::default().with_topics(results.into_iter().map(committed_topic).collect())
+/// Each version has either the ids or the names of topics.
+fn response(ids: Vec<Uuid>, results: Vec<TopicResult>) -> TxnOffsetCommitResponse {
+    let topics = ids.into_iter().zip(results).map(|(id, result)| committed_topic(result).with_topic_id(id));
+    TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }
 
 fn committed_topic(topic: TopicResult) -> TxnOffsetCommitResponseTopic {

@@ -86,6 +86,24 @@ pub(super) const METRICS: &[Metric] = &[
     )
     .by(DIRECTORY),
     gauge(
+        MetricName::Bean("log", "LogManager", "CordonedLogDirectoryCount"),
+        "Log directories that receive no new replicas.",
+        |at, out| out.gauge(&[], at.cordoned_dirs.len()),
+    ),
+    gauge(
+        MetricName::Bean("log", "LogManager", "LogDirectoryCordoned"),
+        "1 if a log directory is cordoned.",
+        |at, out| {
+            for dir in &at.log_dirs {
+                out.gauge(
+                    &[&dir.path().display().to_string()],
+                    u8::from(at.cordoned_dirs.contains(&dir.id())),
+                );
+            }
+        },
+    )
+    .by(DIRECTORY),
+    gauge(
         MetricName::Plain("drave_log_directory_size_bytes"),
         "The capacity of the log directory's file system.",
         |at, out| each_space(at, out, |space| space.volume.total),

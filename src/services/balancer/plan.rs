@@ -98,7 +98,8 @@ impl Survey<'_> {
                     model.is_pinned |= is_delicate && !model.replicas.iter().any(is_leaving);
                     replicas.push((index, replica.bytes));
                 }
-                directories.push(DirectoryModel { space: directory.space, replicas });
+                let is_cordoned = self.image.brokers.cordoned_dirs(id).contains(&directory.id);
+                directories.push(DirectoryModel { is_cordoned, space: directory.space, replicas });
             }
             let is_silent = condition == NodeCondition::Active && directories.is_empty();
             let condition = if is_silent { NodeCondition::Away } else { condition };
@@ -168,8 +169,9 @@ impl Survey<'_> {
             [&model.replicas, &planned.replicas].map(|ids| Vec::from_iter(ids.iter().copied().map(BrokerId)));
         let added = to.iter().filter(|id| !from.contains(id)).filter_map(|&broker| {
             let taken = |id| i128::from(reserved.get(&id).copied().unwrap_or(0));
-            let roomiest =
-                load.directories(broker).iter().max_by_key(|it| i128::from(it.space.free) - taken(it.id))?;
+            let cordoned = self.image.brokers.cordoned_dirs(broker);
+            let open = load.directories(broker).iter().filter(|it| !cordoned.contains(&it.id));
+            let roomiest = open.max_by_key(|it| i128::from(it.space.free) - taken(it.id))?;
             *reserved.entry(roomiest.id).or_default() += model.bytes.max(1);
             Some(ReplicaPlacement { broker, directory: roomiest.id })
         });
@@ -221,7 +223,7 @@ impl Survey<'_> {
                 format!("use drave partition move, or `drave topic set {topic} drave.balancer.exclude=false`")
             }
             PlacementObstacle::TooFewNodes { .. } => {
-                "start or add a node, or undo a drain with drave node undrain".into()
+                "start or add a node, undo a drain with drave node undrain, or reset cordoned.log.dirs".into()
             }
             PlacementObstacle::NoSpace => "add a node, or free disk space".into(),
         };

@@ -4,8 +4,8 @@
 
 use common::types::Wall;
 use config::security::{
-    ClientAuth, KeyLocation, ListenerSecurity, Mechanism, MechanismSettings, PrincipalRules, SignedTokens,
-    StoreSettings, StoreSource, TlsSettings, TlsVersion, TokenSettings,
+    ClientAuth, KerberosRules, KeyLocation, ListenerSecurity, Mechanism, MechanismSettings, PrincipalRules,
+    SignedTokens, StoreSettings, StoreSource, TlsSettings, TlsVersion, TokenSettings,
 };
 use config::{BrokerConfig, HostEnvironment, Layers, Secret};
 use libfuzzer_sys::fuzz_target;
@@ -25,6 +25,7 @@ fn mechanism_settings(mechanism: Mechanism) -> MechanismSettings {
         users: [("al".to_owned(), Secret::new("a"))].into(),
         max_session: None,
         tokens: (mechanism == Mechanism::OauthBearer).then(token_settings),
+        kerberos: None,
     }
 }
 
@@ -57,13 +58,18 @@ fn read_keys(text: &[u8]) {
         refresh: Duration::MAX,
         retry: (Duration::MAX, Duration::MAX),
         trust_store: None,
-        audiences: vec!["drave".into()],
-        issuer: "issuer".into(),
+        audiences: Some(vec!["drave".into()]),
+        issuer: Some("issuer".into()),
     };
     let tokens = TokenSettings { signed: Some(signed), ..token_settings() };
     let mechanism = Mechanism::OauthBearer;
-    let settings =
-        MechanismSettings { mechanism, users: Default::default(), max_session: None, tokens: Some(tokens) };
+    let settings = MechanismSettings {
+        mechanism,
+        users: Default::default(),
+        max_session: None,
+        tokens: Some(tokens),
+        kerberos: None,
+    };
     let listener = ListenerSecurity { tls: None, mechanisms: vec![settings] };
     let login = Login::new(Arc::new(SaslServer::new(&listener, keys)));
     login.begin(mechanism.name(), false);
@@ -105,6 +111,9 @@ fuzz_target!(|input: (u8, &[u8])| {
         2 => {
             if let Ok(rules) = PrincipalRules::parse(&text()) {
                 rules.apply("CN=al,OU=users,O=example");
+            }
+            if let Ok(rules) = KerberosRules::parse(&text()) {
+                rules.apply("al/admin@EXAMPLE", Some("EXAMPLE"));
             }
         }
         3 => _ = distinguished_name(bytes),

@@ -61,7 +61,7 @@ fn a_newer_api_versions_request_gets_a_version_0_response_with_all_ranges() {
     let broker = Broker::start(&[]);
     let mut wire = Wire::connect(&broker.address());
     let mut frame = BytesMut::new();
-    let header = RequestHeader::default().with_request_api_key(18).with_request_api_version(5);
+    let header = RequestHeader::default().with_request_api_key(18).with_request_api_version(6);
     header.encode(&mut frame, 2).unwrap();
     wire.frame(&frame).unwrap();
     let mut answer = wire.receive().unwrap();
@@ -73,7 +73,7 @@ fn a_newer_api_versions_request_gets_a_version_0_response_with_all_ranges() {
 }
 
 fn exercise(wire: &mut Wire, key: i16, version: i16, id: uuid::Uuid) {
-    let Ok(known) = ApiKey::try_from(key) else { return streams_groups(wire, key, version) };
+    let Ok(known) = ApiKey::try_from(key) else { return later_api(wire, key, version) };
     match known {
         ApiKey::Produce => produce(wire, version, id),
         ApiKey::Fetch => fetch(wire, version, id),
@@ -565,6 +565,21 @@ fn consumer_group(wire: &mut Wire, key: i16, version: i16) {
         let codes: Vec<i16> =
             wire.call(version, &request).groups.iter().map(|group| group.error_code).collect();
         assert_eq!(codes, [0, 69]);
+    }
+}
+
+/// An API that `kafka_protocol` lacks.
+fn later_api(wire: &mut Wire, key: i16, version: i16) {
+    match key {
+        UnregisterControllerRequest::KEY => {
+            let request = UnregisterControllerRequest::default().with_controller_id(99);
+            assert_eq!(wire.call(version, &request).error_code, 136);
+        }
+        StreamsGroupTopologyDescriptionUpdateRequest::KEY => {
+            let request = StreamsGroupTopologyDescriptionUpdateRequest::default().with_group_id(group());
+            assert_eq!(wire.call(version, &request).error_code, UNSUPPORTED_VERSION);
+        }
+        _ => streams_groups(wire, key, version),
     }
 }
 

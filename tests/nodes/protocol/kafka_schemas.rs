@@ -28,7 +28,7 @@ fn every_stable_version_for_clients_is_served() {
     assert!(missing.is_empty(), "\n{}", missing.join("\n"));
 }
 
-/// The difference between the versions of a request and those that this build serves.
+/// The versions of a request that this build lacks. It may have those of a later release of Kafka too.
 fn missing(schema: &Value) -> Option<String> {
     let key = schema["apiKey"].as_i64()?;
     let is_for_brokers = schema["listeners"].as_array()?.contains(&"broker".into());
@@ -40,7 +40,8 @@ fn missing(schema: &Value) -> Option<String> {
     let route = ROUTES.iter().find(|route| i64::from(route.key) == key);
     let served = route.map(|route| (route.min, route.max));
     let name = &schema["name"];
-    (served != Some((first, last))).then(|| format!("{name} {first}-{last}, but found {served:?}"))
+    let is_served = served.is_some_and(|(min, max)| min == first && max >= last);
+    (!is_served).then(|| format!("{name} {first}-{last}, but found {served:?}"))
 }
 
 /// `None` for an API that Kafka has removed.

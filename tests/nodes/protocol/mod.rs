@@ -9,6 +9,7 @@ mod full_answers;
 mod grouped_requests;
 mod hostile;
 mod hostile_contents;
+mod kafka_4_4;
 mod kafka_schemas;
 mod lenient_requests;
 mod open_file_limit;

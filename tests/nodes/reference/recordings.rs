@@ -33,8 +33,7 @@ fn the_share_state_topic() {
 #[ignore = "nightly, needs Kafka broker"]
 fn the_effects_of_rights() {
     let kafka = LocalKafka::start_at(rights::settings);
-    check_recording(
-        "rights.txt",
-        &Vec::from_iter(rights::results(&kafka.address()).lines().map(String::from)),
-    );
+    let file = crate::fixtures::recordings::recording("rights.txt");
+    let found = rights::results(&kafka.address(), false) + &file[file.find(rights::UNRECORDED).unwrap()..];
+    check_recording("rights.txt", &Vec::from_iter(found.lines().map(String::from)));
 }

@@ -13,7 +13,7 @@ use storage::batch::batches;
 const TOPIC: &str = "moved";
 
 /// Requests a move of one partition to `dir`. Returns the error code.
-fn move_to(wire: &mut Wire, topic: &str, partition: i32, dir: &str) -> i16 {
+pub(super) fn move_to(wire: &mut Wire, topic: &str, partition: i32, dir: &str) -> i16 {
     let topic = TopicName(text(topic));
     let topic = AlterReplicaLogDirTopic::default().with_name(topic).with_partitions(vec![partition]);
     let dir = AlterReplicaLogDir::default().with_path(text(dir)).with_topics(vec![topic]);

@@ -4,6 +4,7 @@ mod check_command;
 mod clocks;
 mod cold;
 mod compacted_topics;
+mod cordon;
 mod damage;
 mod full_disk;
 mod hanging_disk;

@@ -1,6 +1,7 @@
 //! Upgrades from earlier releases, and downgrades.
 
 mod feature_levels;
+mod kafka_4_4;
 mod mirrors;
 mod released_paths;
 mod releases_page;

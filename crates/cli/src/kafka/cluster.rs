@@ -27,6 +27,14 @@ enum ClusterAction {
         #[arg(short, long)]
         id: i32,
     },
+    /// Removes a stopped controller that is no longer a voter from the quorum's observers
+    UnregisterController {
+        #[command(flatten)]
+        connection: ConnectionOptions,
+        /// The controller's node id
+        #[arg(short, long)]
+        id: i32,
+    },
     /// Shows each broker's host, port and rack
     ListEndpoints {
         #[command(flatten)]
@@ -54,6 +62,10 @@ impl ToolOptions for ClusterOptions {
             ClusterAction::Unregister { connection, id } => {
                 connection.connect().await?.unregister(id).await?;
                 Ok(writeln!(stdout(), "Broker {id} is no longer registered.")?)
+            }
+            ClusterAction::UnregisterController { connection, id } => {
+                connection.connect().await?.unregister_controller(id).await?;
+                Ok(writeln!(stdout(), "Controller {id} is no longer registered.")?)
             }
             ClusterAction::ListEndpoints { connection, include_fenced_brokers } => {
                 let mut cluster = connection.connect().await?;

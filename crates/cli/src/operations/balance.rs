@@ -96,7 +96,11 @@ impl ClusterSurvey {
             self.model.partitions[index].add_replica(size, replica.rates);
             Some((index, size))
         });
-        self.model.nodes[node].directories.push(DirectoryModel { space, replicas: replicas.collect() });
+        self.model.nodes[node].directories.push(DirectoryModel {
+            is_cordoned: dir.is_cordoned,
+            space,
+            replicas: replicas.collect(),
+        });
         self.paths.entry(self.model.nodes[node].id).or_default().push(dir.path);
     }
 

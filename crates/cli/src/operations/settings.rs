@@ -58,18 +58,22 @@ impl SettingChanges<'_> {
         Ok(())
     }
 
+    fn scope(self) -> Scope {
+        match self.owner {
+            ConfigOwner::Topic => Scope::Topic,
+            ConfigOwner::Node => Scope::Broker,
+            ConfigOwner::ClientMetrics => Scope::ClientMetrics,
+            ConfigOwner::Group => Scope::Group,
+        }
+    }
+
     /// A message if neither this program nor the cluster knows the key.
     async fn unknown_key(
         self,
         cluster: &mut ClusterClient,
         key: &str,
     ) -> Result<Option<String>, ClientError> {
-        let scope = match self.owner {
-            ConfigOwner::Topic => Scope::Topic,
-            ConfigOwner::Node => Scope::Broker,
-            ConfigOwner::ClientMetrics => Scope::ClientMetrics,
-            ConfigOwner::Group => Scope::Group,
-        };
+        let scope = self.scope();
         if keys::find(scope, key).is_some() || (scope == Scope::Broker && key.starts_with("listener.name.")) {
             return Ok(None);
         }

@@ -1,5 +1,6 @@
 //! Keys of consumer, share and streams groups.
 
+use crate::STREAMS_ASSIGNOR;
 use crate::key::{Key, flag, int, list, long, text};
 
 pub(super) const KEYS: &[Key] = &[
@@ -105,11 +106,17 @@ pub(super) const KEYS: &[Key] = &[
         .at_least(1)
         .broker("group.share.session.timeout.ms")
         .doc("How long a share group member can go without a heartbeat before it is removed."),
+    long("streams.acceptable.recovery.lag")
+        .default("10000")
+        .at_least(0)
+        .broker("group.streams.acceptable.recovery.lag")
+        .doc("The changelog lag, in offsets, up to which a member considers a task caught up."),
     int("streams.assignment.interval.ms")
         .default("1000")
         .at_least(0)
         .broker("group.streams.assignment.interval.ms")
         .doc("The minimum interval between task assignments in a streams group."),
+    text("streams.assignor.name").one_of(&[STREAMS_ASSIGNOR]).doc("The task assignor of a streams group."),
     int("streams.heartbeat.interval.ms")
         .default("5000")
         .at_least(1)
@@ -125,9 +132,25 @@ pub(super) const KEYS: &[Key] = &[
         .at_least(0)
         .broker("group.streams.num.standby.replicas")
         .doc("The number of standby replicas per stateful task."),
+    int("streams.num.warmup.replicas")
+        .default("2")
+        .at_least(0)
+        .broker("group.streams.num.warmup.replicas")
+        .internal(),
+    list("streams.rack.aware.assignment.tags")
+        .default("")
+        .broker("group.streams.rack.aware.assignment.tags")
+        .doc(
+            "The client tags that a member is warned about if it lacks them. The assignor does not use them.",
+        ),
     int("streams.session.timeout.ms")
         .default("45000")
         .at_least(1)
         .broker("group.streams.session.timeout.ms")
         .doc("How long a streams group member can go without a heartbeat before it is removed."),
+    int("streams.task.offset.interval.ms")
+        .default("60000")
+        .at_least(1)
+        .broker("group.streams.task.offset.interval.ms")
+        .doc("How often a streams group member reports the changelog offsets of its tasks."),
 ];

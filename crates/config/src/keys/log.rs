@@ -80,6 +80,16 @@ pub(super) const KEYS: &[Key] = &[
         .at_least(-2)
         .cluster_wide()
         .doc("How long the uploaded records of a tiered topic also remain on disk."),
+    long("log.remote.copy.lag.bytes")
+        .default("-1")
+        .at_least(-1)
+        .cluster_wide()
+        .doc("The size of newer records at which a delayed segment is uploaded; -1 uses local retention."),
+    long("log.remote.copy.lag.ms")
+        .default("0")
+        .at_least(-1)
+        .cluster_wide()
+        .doc("How long the upload of a closed segment is delayed; -1 uses local retention."),
     long("log.retention.bytes")
         .default("-1")
         .cluster_wide()

@@ -38,6 +38,10 @@ pub(super) const KEYS: &[Key] = &[
         "How long a broker can go without a heartbeat before the controller fences it. The default is \
              raised to at least four heartbeat intervals if broker.heartbeat.interval.ms is set.",
     ),
+    list("cordoned.log.dirs").default("").per_broker().doc(
+        "The log directories that receive no new replicas, written as in log.dirs, or * for all of them. \
+         Their existing replicas stay.",
+    ),
     list("log.dir").default("drave-data").doc(
         "The log directory used if log.dirs is not set. A relative path is resolved against the working \
              directory.",

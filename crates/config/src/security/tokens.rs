@@ -51,9 +51,10 @@ pub struct SignedTokens {
     pub retry: (Duration, Duration),
     /// The certificates that the server of the keys must have; `None` for those of the system.
     pub trust_store: Option<StoreSettings>,
-    /// A token must be for one of them.
-    pub audiences: Vec<String>,
-    pub issuer: String,
+    /// A token must be for one of them. `None` if any audience is accepted.
+    pub audiences: Option<Vec<String>>,
+    /// `None` if any issuer is accepted.
+    pub issuer: Option<String>,
 }
 
 /// The place of the issuer's public keys (JWKS).
@@ -156,11 +157,13 @@ impl SignedTokens {
         module: Option<&LoginModule>,
     ) -> Result<SignedTokens, InvalidSetting> {
         // Without it, a token that the issuer made for another service would log in here.
-        let required = |key| {
+        let expected = |key, waiver| {
+            let is_waived =
+                reader.text_for(mechanism, waiver).1.is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
             let (name, value) = reader.text_for(mechanism, key);
             let why =
                 "this setting is required; without it, tokens issued for other services would be accepted";
-            value.ok_or_else(|| refused(name, why))
+            if value.is_some() || is_waived { Ok(value) } else { Err(refused(name, why)) }
         };
         let time = |key| {
             let ms = reader.number_for(mechanism, key)?;
@@ -180,8 +183,9 @@ impl SignedTokens {
                 time("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")?,
             ),
             trust_store,
-            audiences: split_list(&required(AUDIENCE)?),
-            issuer: required(ISSUER)?,
+            audiences: expected(AUDIENCE, "sasl.oauthbearer.allow.unverified.audience")?
+                .map(|all| split_list(&all)),
+            issuer: expected(ISSUER, "sasl.oauthbearer.allow.unverified.issuer")?,
         })
     }
 }

@@ -39,7 +39,7 @@ pub use share::{
     DeadLetterTopicSettings, GroupDeadLetters, ORDER_BY_KEY, SHARE_ORDER, ShareGroupDefaults,
     ShareGroupSettings, ShareStateSettings,
 };
-pub use streams::{StreamsGroupDefaults, StreamsGroupSettings};
+pub use streams::{STREAMS_ASSIGNOR, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings};
 pub use tiering::{RemoteStorageSettings, TieringConfig};
 pub use topics::{CompactionConfig, CompressionConfig, TopicConfig, TopicManagement};
 pub use transactions::TransactionSettings;

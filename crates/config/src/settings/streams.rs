@@ -3,8 +3,12 @@
 use super::groups::{cluster_number, group_number, group_time};
 use super::settings;
 use crate::Overrides;
-use crate::key::{Key, int};
+use crate::check::split_list;
+use crate::key::{Key, int, list, long};
 use std::time::Duration;
+
+/// The name of the only task assignor.
+pub const STREAMS_ASSIGNOR: &str = "sticky";
 
 settings! {
     /// The defaults of streams groups, and the limits for their own settings.
@@ -38,6 +42,16 @@ settings! {
         standby_replicas: i32 = int("group.streams.num.standby.replicas").default("0").at_least(0),
         /// The maximum number of standby replicas that a streams group can set.
         max_standby_replicas: i32 = int("group.streams.max.standby.replicas").default("2").at_least(0),
+        /// The changelog lag, in offsets, up to which a member considers a task caught up.
+        acceptable_recovery_lag: i64 = long("group.streams.acceptable.recovery.lag").default("10000").at_least(0),
+        /// How often a streams group member reports the changelog offsets of its tasks.
+        task_offset_interval_ms: i32 = int("group.streams.task.offset.interval.ms").default("60000").at_least(1),
+        /// The minimum interval for task offsets that a streams group can set.
+        min_task_offset_interval_ms: i32 = int("group.streams.min.task.offset.interval.ms")
+            .default("15000")
+            .at_least(1),
+        /// The client tags that a streams group member is warned about if it lacks them.
+        required_tags: Vec<String> = list("group.streams.rack.aware.assignment.tags").default(""),
     }
 }
 
@@ -54,7 +68,32 @@ pub struct StreamsGroupSettings {
     pub standby_replicas: i32,
 }
 
+/// The settings of one streams group that concern only its members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsMemberSettings {
+    pub acceptable_recovery_lag: i64,
+    pub task_offset_interval_ms: i32,
+    pub required_tags: Vec<String>,
+}
+
 impl StreamsGroupDefaults {
+    /// For the members of a group with its own values `group`.
+    pub fn for_members(&self, group: Option<&Overrides>) -> StreamsMemberSettings {
+        let own = |key: &str| group.and_then(|values| values.get(key));
+        let lag = own("streams.acceptable.recovery.lag").and_then(|lag| lag.trim().parse().ok());
+        let tags = own("streams.rack.aware.assignment.tags");
+        StreamsMemberSettings {
+            acceptable_recovery_lag: lag.unwrap_or(self.acceptable_recovery_lag),
+            task_offset_interval_ms: group_number(
+                group,
+                "streams.task.offset.interval.ms",
+                self.task_offset_interval_ms,
+                self.min_task_offset_interval_ms..=i32::MAX,
+            ),
+            required_tags: tags.map_or_else(|| self.required_tags.clone(), |tags| split_list(tags)),
+        }
+    }
+
     /// The settings of a group with its own values `group`. `all_brokers` has the dynamic values for all brokers.
     pub fn of(&self, group: Option<&Overrides>, all_brokers: Option<&Overrides>) -> StreamsGroupSettings {
         let time = |key, default, least, most| group_time(group, key, default, least..=most);

@@ -67,6 +67,14 @@ settings! {
             .default("-2")
             .at_least(-2)
             .broker("log.local.retention.ms"),
+        /// How long after its newest record a closed segment is uploaded; -1 uses local.retention.ms.
+        copy_lag_ms: i64 = long("remote.copy.lag.ms").default("0").at_least(-1).broker("log.remote.copy.lag.ms"),
+        /// The size of newer records at which a segment is uploaded despite remote.copy.lag.ms; -1 uses
+        /// local.retention.bytes.
+        copy_lag_bytes: i64 = long("remote.copy.lag.bytes")
+            .default("-1")
+            .at_least(-1)
+            .broker("log.remote.copy.lag.bytes"),
         /// Whether uploads are suspended. Records in the object store remain readable.
         is_copy_disabled: bool = flag("remote.log.copy.disable").default("false"),
         /// Confirms that disabling remote.storage.enable deletes the records that are only in the object store.

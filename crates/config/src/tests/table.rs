@@ -63,8 +63,20 @@ const LIMITED_IN_CODE: &[&str] = &[
     "share.coordinator.state.topic.compression.codec",
 ];
 
-/// The beginning of the keys of Kafka 4.4, which the list does not have.
-const LATER_KEYS: &str = "errors.deadletterqueue.";
+/// Parts of the keys of Kafka 4.4, which the list does not have.
+const LATER_KEYS: &[&str] = &[
+    "errors.deadletterqueue.",
+    "remote.copy.lag.",
+    "sasl.oauthbearer.allow.unverified.",
+    "share.dlq.manager.class.name",
+    "streams.acceptable.recovery.lag",
+    "streams.assignor.name",
+    "streams.assignors",
+    "streams.rack.aware.assignment.tags",
+    "streams.topology.description.plugin.class",
+    "task.offset.interval.ms",
+    "warmup.replicas",
+];
 
 /// Broker keys that are per-broker in Kafka's list, but that Kafka also accepts as the default of all brokers.
 const ALSO_CLUSTER_WIDE: &[&str] = &[
@@ -152,8 +164,10 @@ fn keys_match_those_of_kafka() {
         lines.map(|line| line.split('\t').collect::<Vec<_>>()).map(|row| ((row[0], row[1]), row)).collect();
     let ours: Vec<_> =
         SCOPES.iter().flat_map(|(n, scope)| keys::of(*scope).map(move |key| (*n, key))).collect();
-    let is_other =
-        |key: &Key| ["drave.", "confluent.", LATER_KEYS].iter().any(|start| key.name.starts_with(start));
+    let is_other = |key: &Key| {
+        ["drave.", "confluent."].iter().any(|start| key.name.starts_with(start))
+            || LATER_KEYS.iter().any(|part| key.name.contains(part))
+    };
     let ours = ours.into_iter().filter(|(_, key)| !is_other(key));
     let ours: BTreeMap<_, _> = ours.map(|(scope, key)| ((scope, key.name), key)).collect();
     for (id, theirs) in &kafka {

@@ -177,7 +177,7 @@ pub struct CommitOffsets {
     pub member: String,
     pub instance: Option<String>,
     pub generation: i32,
-    /// The client supports member epochs and `GroupIdNotFound` (version 9 and later). Older clients get
+    /// The client supports member epochs and `GroupIdNotFound` (OffsetCommit 9, TxnOffsetCommit 6). Older clients get
     /// `IllegalGeneration`.
     pub knows_member_epoch: bool,
     /// From versions 2 to 4. `None` for -1 and in other versions.

@@ -38,7 +38,7 @@ impl GroupMachine {
         };
         let image = (self.metadata)();
         let epochs = self.epochs_for(&commit, transaction.is_some());
-        let CommitOffsets { group, member, generation, retention, topics, .. } = commit;
+        let CommitOffsets { group, member, generation, retention, topics, knows_member_epoch, .. } = commit;
         let mut events = Vec::new();
         let mut outcomes = Vec::with_capacity(topics.len());
         for CommitTopic { name, id, partitions } in topics {
@@ -48,9 +48,11 @@ impl GroupMachine {
                 let at = TopicPartition { topic: id, partition: offset.partition };
                 let stale =
                     epochs.and_then(|epochs| epochs.check_commit(&member, generation, &name, at).err());
-                // Transactional producers do not know member epochs.
+                // TxnOffsetCommit has this error only from version 6 on (KIP-1319).
                 let stale = stale.map(|error| match error {
-                    ErrorCode::StaleMemberEpoch if transaction.is_some() => ErrorCode::IllegalGeneration,
+                    ErrorCode::StaleMemberEpoch if transaction.is_some() && !knows_member_epoch => {
+                        ErrorCode::IllegalGeneration
+                    }
                     error => error,
                 });
                 let error =

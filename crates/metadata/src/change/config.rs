@@ -1,6 +1,7 @@
 //! Resources of dynamic configuration.
 
 use common::types::BrokerId;
+use config::Scope;
 use serde::{Deserialize, Serialize};
 
 /// The target of a dynamic value. For brokers and groups, an empty name means the cluster-wide default.
@@ -17,6 +18,17 @@ pub enum ResourceKind {
     Broker,
     Group,
     ClientMetrics,
+}
+
+impl ResourceKind {
+    pub fn scope(self) -> Scope {
+        match self {
+            ResourceKind::Topic => Scope::Topic,
+            ResourceKind::Broker => Scope::Broker,
+            ResourceKind::Group => Scope::Group,
+            ResourceKind::ClientMetrics => Scope::ClientMetrics,
+        }
+    }
 }
 
 impl ConfigResource {

@@ -99,6 +99,7 @@ pub enum Change {
     StoreLeaseChanged(Box<StoreLease>),
     BackupsChanged(Box<BackupCatalog>),
     MirrorMemorySet(MirrorMemorySet),
+    DirectoriesCordoned(DirectoriesCordoned),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -121,6 +122,13 @@ pub struct BrokerFencingChanged {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BrokerUnregistered {
     pub broker: BrokerId,
+}
+
+/// All log directories of a broker that receive no new replicas (KIP-1066).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DirectoriesCordoned {
+    pub broker: BrokerId,
+    pub directories: Vec<Uuid>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

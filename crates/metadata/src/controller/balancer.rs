@@ -157,6 +157,7 @@ fn may_start(
     let is_usable = |copy: &ReplicaPlacement| {
         let broker = image.brokers.get(copy.broker).filter(|broker| !state.draining.contains(&broker.id));
         broker.is_some_and(|broker| broker.is_active() && broker.directories.contains(&copy.directory))
+            && !image.brokers.cordoned_dirs(copy.broker).contains(&copy.directory)
     };
     !state.is_paused
         && !state.moves.contains_key(&at)

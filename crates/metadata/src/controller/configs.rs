@@ -176,7 +176,7 @@ impl KeyChange {
         let value = self.value.as_deref().unwrap_or_default();
         let list = |change| {
             let present = values.get(&self.key).map(String::as_str);
-            config::change_list(scope(kind), &self.key, present, change, value).map_err(invalid_config)
+            config::change_list(kind.scope(), &self.key, present, change, value).map_err(invalid_config)
         };
         let new = match self.operation {
             ConfigOperation::Set => value.to_owned(),
@@ -407,15 +407,6 @@ fn settle_if_needed(
 /// The dynamic values of `resource`.
 pub(super) fn values_of(image: &MetadataImage, resource: &ConfigResource) -> Overrides {
     image.configs.of(resource).map(|values| Overrides::clone(values)).unwrap_or_default()
-}
-
-fn scope(kind: ResourceKind) -> Scope {
-    match kind {
-        ResourceKind::Topic => Scope::Topic,
-        ResourceKind::Broker => Scope::Broker,
-        ResourceKind::Group => Scope::Group,
-        ResourceKind::ClientMetrics => Scope::ClientMetrics,
-    }
 }
 
 fn invalid_request(message: impl Into<String>) -> ApiError {

@@ -1,5 +1,6 @@
 //! Adds partitions to topics.
 
+use super::cordon::check_uncordoned;
 use super::create_topics::{PlacementContext, check_partition_limit};
 use super::draft::distinct;
 use super::placement::AssignedReplicas;
@@ -99,6 +100,7 @@ fn assignments(
     }
     for (index, brokers) in (present..).zip(assignments) {
         check_brokers(index, brokers, factor, &context.draft.image().brokers)?;
+        check_uncordoned(index, brokers, &context.draft.image().brokers)?;
     }
     Ok(assignments.clone())
 }

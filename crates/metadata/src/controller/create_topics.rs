@@ -1,6 +1,7 @@
 //! Creates topics.
 
 use super::configs::check_lengths;
+use super::cordon::check_uncordoned;
 use super::draft::{Draft, distinct};
 use super::names::{collision, is_reserved, topic_name_error};
 use super::placement::{AssignedReplicas, Placer};
@@ -246,6 +247,7 @@ fn manual(
             ));
         }
         check_brokers(*index, brokers, sorted[0].1.len(), &image.brokers)?;
+        check_uncordoned(*index, brokers, &image.brokers)?;
     }
     Ok(sorted.into_iter().map(|(_, brokers)| brokers.clone()).collect())
 }

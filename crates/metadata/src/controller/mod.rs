@@ -12,6 +12,7 @@ mod brokers;
 mod client_quotas;
 mod configs;
 mod coordinator_topics;
+mod cordon;
 mod create_partitions;
 mod create_topics;
 mod dead_letters;
@@ -59,6 +60,7 @@ pub use config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, has_inter
 pub use configs::{
     AlterConfigs, ConfigOperation, KeyChange, ReplaceConfigs, ResourceChanges, ResourceValues,
 };
+pub use cordon::CordonDirectories;
 pub use create_partitions::{CreatePartitions, NewPartitions};
 pub use create_topics::{CreateTopics, CreatedTopic, NewTopic};
 pub use dead_letters::dead_letter_topic_fault;

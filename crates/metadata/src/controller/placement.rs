@@ -18,7 +18,7 @@ pub(super) struct Placer {
 }
 
 impl Placer {
-    /// Refuses a replication factor that exceeds the number of brokers.
+    /// Refuses a replication factor that exceeds the number of brokers that are not cordoned.
     pub fn new(image: &MetadataImage, replication_factor: usize, seed: u64) -> ItemResult<Placer> {
         let (mut active, mut inactive): (Vec<_>, Vec<_>) =
             image.brokers.iter().partition(|broker| broker.is_active());
@@ -27,6 +27,17 @@ impl Placer {
         if replication_factor > registered {
             return refuse(format!(
                 "Replication factor {replication_factor} exceeds the number of registered brokers, {registered}."
+            ));
+        }
+        for brokers in [&mut active, &mut inactive] {
+            brokers.retain(|broker| !image.brokers.is_cordoned(broker.id));
+        }
+        let open = active.len() + inactive.len();
+        if replication_factor > open || (active.is_empty() && open < registered) {
+            return refuse(format!(
+                "Replication factor {replication_factor} cannot be reached: {} of the {registered} registered \
+                 broker(s) have all their log directories cordoned. Change their cordoned.log.dirs, or add a broker.",
+                registered - open
             ));
         }
         let stays = |id| !image.balancer.draining.contains(&id);

@@ -5,6 +5,7 @@
 //! ```
 //! `leadership` completes a reassignment with the change that brings the last added replica into the ISR.
 
+use super::cordon::check_uncordoned;
 use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::leadership::{changed, settle};
@@ -96,6 +97,8 @@ fn check_target(
     brokers: &Brokers,
 ) -> ItemResult<()> {
     check_brokers(before.index, target, target.len(), brokers)?;
+    let added = Vec::from_iter(target.iter().copied().filter(|id| before.replica_on(*id).is_none()));
+    check_uncordoned(before.index, &added, brokers)?;
     let present = before.settled_replicas().count();
     if can_resize || target.len() == present {
         Ok(())

@@ -40,6 +40,7 @@ pub(super) fn check_brokers(
 /// Chooses log directories for replicas: on each broker, the one with the fewest.
 pub(super) struct Directories {
     topics: TopicsImage,
+    brokers: Brokers,
     /// The number of replicas in each directory. Counted only if a broker has several, as it takes a pass over all
     /// partitions.
     load: Option<BTreeMap<Uuid, usize>>,
@@ -48,18 +49,20 @@ pub(super) struct Directories {
 impl Directories {
     /// For a decision on the basis of `image`.
     pub fn new(image: &MetadataImage) -> Directories {
-        Directories { topics: image.topics.clone(), load: None }
+        Directories { topics: image.topics.clone(), brokers: image.brokers.clone(), load: None }
     }
 
-    /// A directory of `broker` for a new replica. Nil if it has none.
+    /// A directory of `broker` for a new replica. Nil if it has none, and cordoned only if all are.
     pub fn choose(&mut self, broker: Option<&Arc<BrokerRegistration>>) -> Uuid {
         let directories = broker.map(|broker| broker.directories.as_slice()).unwrap_or_default();
         if let [] | [_] = directories {
             return directories.first().copied().unwrap_or_default();
         }
         let load = self.load.get_or_insert_with(|| count(&self.topics));
-        let held = |directory: &Uuid| load.get(directory).copied().unwrap_or(0);
-        let chosen = directories.iter().copied().min_by_key(held).unwrap_or_default();
+        let cordoned = broker.map(|broker| self.brokers.cordoned_dirs(broker.id)).unwrap_or_default();
+        let rank =
+            |directory: &Uuid| (cordoned.contains(directory), load.get(directory).copied().unwrap_or(0));
+        let chosen = directories.iter().copied().min_by_key(rank).unwrap_or_default();
         *load.entry(chosen).or_default() += 1;
         chosen
     }

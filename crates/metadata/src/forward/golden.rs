@@ -264,6 +264,12 @@ fn the_end_of_election_waits_keeps_its_bytes() {
 }
 
 #[test]
+fn a_cordon_keeps_its_bytes() {
+    let cordon = CordonDirectories { id: BrokerId(1), epoch: BrokerEpoch(2), directories: vec![DIRECTORY] };
+    pin("cordon_directories", cordon, ());
+}
+
+#[test]
 fn the_report_of_lost_tails_keeps_its_bytes() {
     let partitions = vec![TopicPartition { topic: TOPIC, partition: 3 }];
     let report = ReportLostTails { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), partitions };

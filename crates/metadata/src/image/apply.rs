@@ -57,6 +57,7 @@ impl MetadataImage {
             Change::BrokerRegistered(broker) => self.brokers.put(broker.clone()),
             Change::BrokerFencingChanged(fencing) => return self.brokers.set_fencing(fencing),
             Change::BrokerUnregistered(gone) => return self.brokers.remove(gone.broker),
+            Change::DirectoriesCordoned(cordoned) => self.brokers.cordon(cordoned),
             Change::TopicCreated(topic) => return self.topics.create(topic.id, &topic.name),
             Change::PartitionChanged(new) => {
                 return self.topics.put_partition(new.topic, new.partition.clone());

@@ -1,22 +1,26 @@
 //! The registered brokers.
 
-use crate::change::{BrokerFencingChanged, BrokerRegistration};
-use common::types::BrokerId;
+use crate::change::{BrokerFencingChanged, BrokerRegistration, DirectoriesCordoned};
+use common::types::{BrokerId, Uuid};
 use rpds::RedBlackTreeMapSync;
 use std::sync::Arc;
 
 /// All registered brokers, by id.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Brokers(RedBlackTreeMapSync<BrokerId, Arc<BrokerRegistration>>);
+pub struct Brokers {
+    registered: RedBlackTreeMapSync<BrokerId, Arc<BrokerRegistration>>,
+    /// No list is empty. A list survives the next registration, so that a restart opens no directory for a moment.
+    cordoned: RedBlackTreeMapSync<BrokerId, Vec<Uuid>>,
+}
 
 impl Brokers {
     pub fn get(&self, id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
-        self.0.get(&id)
+        self.registered.get(&id)
     }
 
     /// Every registered broker, by ascending id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
-        self.0.values()
+        self.registered.values()
     }
 
     /// The unfenced brokers, by ascending id.
@@ -33,19 +37,43 @@ impl Brokers {
         self.get(id).is_some_and(|broker| broker.is_active())
     }
 
+    /// The log directories of the broker that receive no new replicas.
+    pub fn cordoned_dirs(&self, id: BrokerId) -> &[Uuid] {
+        self.cordoned.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether all usable log directories of the broker are cordoned.
+    pub fn is_cordoned(&self, id: BrokerId) -> bool {
+        let Some((broker, cordoned)) = self.get(id).zip(self.cordoned.get(&id)) else { return false };
+        broker.directories.iter().all(|directory| cordoned.contains(directory))
+    }
+
+    pub(super) fn cordons(&self) -> impl Iterator<Item = DirectoriesCordoned> {
+        self.cordoned.iter().map(|(id, all)| DirectoriesCordoned { broker: *id, directories: all.clone() })
+    }
+
+    pub(super) fn cordon(&mut self, DirectoriesCordoned { broker, directories }: &DirectoriesCordoned) {
+        if directories.is_empty() {
+            self.cordoned.remove_mut(broker);
+        } else {
+            self.cordoned.insert_mut(*broker, directories.clone());
+        }
+    }
+
     pub(super) fn put(&mut self, broker: BrokerRegistration) {
-        self.0.insert_mut(broker.id, Arc::new(broker));
+        self.registered.insert_mut(broker.id, Arc::new(broker));
     }
 
     /// False if the broker is not registered.
     pub(super) fn set_fencing(&mut self, change: &BrokerFencingChanged) -> bool {
-        let Some(broker) = self.0.get_mut(&change.broker).map(Arc::make_mut) else { return false };
+        let Some(broker) = self.registered.get_mut(&change.broker).map(Arc::make_mut) else { return false };
         broker.fenced = change.fenced;
         broker.shutting_down = change.shutting_down;
         true
     }
 
     pub(super) fn remove(&mut self, id: BrokerId) -> bool {
-        self.0.remove_mut(&id)
+        self.cordoned.remove_mut(&id);
+        self.registered.remove_mut(&id)
     }
 }

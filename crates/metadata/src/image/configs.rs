@@ -3,7 +3,7 @@
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use config::{
     GroupDeadLetters, QUEUE_GROUPS, ShareGroupDefaults, ShareGroupSettings, StreamsGroupDefaults,
-    StreamsGroupSettings,
+    StreamsGroupSettings, StreamsMemberSettings,
 };
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
@@ -35,6 +35,10 @@ impl ConfigsImage {
     pub fn streams_group(&self, group: &str, defaults: &StreamsGroupDefaults) -> StreamsGroupSettings {
         let values = |resource| self.of(&resource).map(|values| &**values);
         defaults.of(values(ConfigResource::group(group)), values(ConfigResource::all_brokers()))
+    }
+
+    pub fn streams_members(&self, group: &str, defaults: &StreamsGroupDefaults) -> StreamsMemberSettings {
+        defaults.for_members(self.of(&ConfigResource::group(group)).map(|own| &**own))
     }
 
     /// The dead letters of a share group. `None` if it has no topic for them.

@@ -62,6 +62,7 @@ impl MetadataImage {
     pub fn to_changes(&self) -> impl Iterator<Item = Change> + '_ {
         let brokers =
             self.brokers.iter().map(|broker| Change::BrokerRegistered(BrokerRegistration::clone(broker)));
+        let brokers = brokers.chain(self.brokers.cordons().map(Change::DirectoriesCordoned));
         let deleted = self
             .topics
             .deleted()

@@ -193,7 +193,8 @@ impl TieringTask {
             writer = self.replace_from(writer, start).await?;
         }
         writer = self.verify_or_replace(writer).await?;
-        for segment in local.sealed_segments() {
+        let due_end = self.upload_due_end(&local).await;
+        for segment in local.sealed_segments().into_iter().filter(|segment| segment.start < due_end) {
             let is_stable = segment.end <= self.replica.published_offsets().last_stable;
             if writer.head().end() < segment.end && is_stable && self.can_extend(writer.head()) {
                 let start = self.upload_start(writer.head(), &segment, true);
@@ -211,6 +212,14 @@ impl TieringTask {
         let swept = writer.sweep(&mut self.unused).await;
         self.writer = self.compact(writer).await;
         swept
+    }
+
+    /// Closed segments that begin below this offset are uploaded. A backup overrides the topic's copy lag.
+    async fn upload_due_end(&self, local: &Arc<LogView>) -> Offset {
+        let Some(lag) = self.replica.copy_lag() else { return Offset::MAX };
+        let (local, now) = (local.clone(), self.clock.now().wall);
+        let due_end = seam::run_blocking(move || lag.due_end(&local.extents(), now)).await;
+        due_end.max(*self.tier.backup_end.lock())
     }
 
     async fn report_loss(&self, offsets: Range<Offset>) {

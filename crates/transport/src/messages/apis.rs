@@ -97,6 +97,8 @@ macro_rules! every_request {
             DescribeShareGroupOffsetsRequest,
             AlterShareGroupOffsetsRequest,
             DeleteShareGroupOffsetsRequest,
+            StreamsGroupTopologyDescriptionUpdateRequest,
+            UnregisterControllerRequest,
         )
     };
 }

@@ -1,9 +1,11 @@
 """Writes the codecs of messages from Kafka's schemas.
 
-usage: generate.py KAFKA_CLIENTS_JAR API...
+usage: generate.py SCHEMAS API...
+
+SCHEMAS is the jar of kafka-clients, or the folder common/message in the resources of its sources.
 
 For each API, such as ShareFetch, this writes a Rust file for the request and one for the response, with all versions
-that the jar has. mod.rs lists the files.
+that the schema has. mod.rs lists the files.
 """
 
 import json
@@ -164,13 +166,13 @@ class Message:
             yield "ignorable"
 
 
-def main(jar: str, *apis: str) -> None:
-    with zipfile.ZipFile(jar) as schemas:
-        for name in [api + suffix for api in apis for suffix in ("Request", "Response")]:
-            schema = schemas.read(f"common/message/{name}.json").decode()
-            message = Message(json.loads(re.sub(r"^\s*//.*$", "", schema, flags=re.MULTILINE)))
-            file = Path(__file__).with_name(snake_case(name) + ".rs")
-            file.write_text("\n".join(message.text()) + "\n")
+def main(source: str, *apis: str) -> None:
+    schemas = Path(source) if Path(source).is_dir() else zipfile.Path(source, "common/message/")
+    for name in [api + suffix for api in apis for suffix in ("Request", "Response")]:
+        schema = (schemas / f"{name}.json").read_text(encoding="utf-8")
+        message = Message(json.loads(re.sub(r"^\s*//.*$", "", schema, flags=re.MULTILINE)))
+        file = Path(__file__).with_name(snake_case(name) + ".rs")
+        file.write_text("\n".join(message.text()) + "\n")
 
 
 if __name__ == "__main__":

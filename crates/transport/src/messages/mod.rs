@@ -5,7 +5,11 @@
 
 pub mod add_raft_voter_request;
 pub mod add_raft_voter_response;
+pub mod api_versions_request;
+pub mod api_versions_response;
 pub mod apis;
+pub mod delete_groups_request;
+pub mod delete_groups_response;
 pub mod describe_log_dirs_request;
 pub mod describe_log_dirs_response;
 pub mod describe_share_group_offsets_request;
@@ -25,12 +29,22 @@ pub mod streams_group_describe_request;
 pub mod streams_group_describe_response;
 pub mod streams_group_heartbeat_request;
 pub mod streams_group_heartbeat_response;
+pub mod streams_group_topology_description_update_request;
+pub mod streams_group_topology_description_update_response;
 #[cfg(test)]
 mod tests;
+pub mod txn_offset_commit_request;
+pub mod txn_offset_commit_response;
+pub mod unregister_controller_request;
+pub mod unregister_controller_response;
 mod value;
 
 pub use add_raft_voter_request::AddRaftVoterRequest;
 pub use add_raft_voter_response::AddRaftVoterResponse;
+pub use api_versions_request::ApiVersionsRequest;
+pub use api_versions_response::ApiVersionsResponse;
+pub use delete_groups_request::DeleteGroupsRequest;
+pub use delete_groups_response::DeleteGroupsResponse;
 pub use describe_log_dirs_request::DescribeLogDirsRequest;
 pub use describe_log_dirs_response::DescribeLogDirsResponse;
 pub use describe_share_group_offsets_request::DescribeShareGroupOffsetsRequest;
@@ -50,3 +64,9 @@ pub use streams_group_describe_request::StreamsGroupDescribeRequest;
 pub use streams_group_describe_response::StreamsGroupDescribeResponse;
 pub use streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 pub use streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+pub use streams_group_topology_description_update_request::StreamsGroupTopologyDescriptionUpdateRequest;
+pub use streams_group_topology_description_update_response::StreamsGroupTopologyDescriptionUpdateResponse;
+pub use txn_offset_commit_request::TxnOffsetCommitRequest;
+pub use txn_offset_commit_response::TxnOffsetCommitResponse;
+pub use unregister_controller_request::UnregisterControllerRequest;
+pub use unregister_controller_response::UnregisterControllerResponse;

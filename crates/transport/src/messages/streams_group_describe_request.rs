@@ -4,7 +4,7 @@ use super::schema::*;
 
 request! {
     StreamsGroupDescribeRequest => StreamsGroupDescribeResponse,
-    key 89, versions 0..=0, flexible since 0
+    key 89, versions 0..=1, flexible since 0
 }
 
 structs! {
@@ -13,5 +13,7 @@ structs! {
         group_ids (with_group_ids): Vec<GroupId>;
         /// Whether to include authorized operations.
         include_authorized_operations (with_include_authorized_operations): bool;
+        /// Whether to include the full topology description from the topology description plugin in the response.
+        include_topology_description (with_include_topology_description): bool, since(1);
     }
 }

@@ -4,7 +4,7 @@ use super::schema::*;
 
 response! {
     StreamsGroupDescribeResponse,
-    key 89, versions 0..=0, flexible since 0
+    key 89, versions 0..=1, flexible since 0
 }
 
 structs! {
@@ -36,6 +36,19 @@ structs! {
         members (with_members): Vec<Member>;
         /// 32-bit bitfield to represent authorized operations for this group.
         authorized_operations (with_authorized_operations): i32 = -2147483648;
+        /// The full topology description for this group. Non-null if and only if TopologyDescriptionStatus is AVAILABLE
+        /// (3); null otherwise.
+        topology_description (with_topology_description): Option<TopologyDescription>, since(1);
+        /// The status of the topology description for this group, paired with TopologyDescription: 0=NOT_REQUESTED
+        /// (client did not set IncludeTopologyDescription; TopologyDescription is null); 1=NOT_STORED (no description
+        /// recorded for this group; TopologyDescription is null); 2=ERROR (broker failed to fetch the description, see
+        /// broker logs; TopologyDescription is null); 3=AVAILABLE (TopologyDescription is non-null and carries the
+        /// description).
+        topology_description_status (with_topology_description_status): i8, since(1);
+        /// The task assignor that the group coordinator will use for the next assignment computation. This may differ
+        /// from the assignor that computed the current assignment, because changing the assignor configuration does not
+        /// trigger a rebalance. Null in case of a describe error.
+        assignor_name (with_assignor_name): Option<StrBytes>, since(1), ignorable;
     }
 
     Topology {
@@ -142,5 +155,44 @@ structs! {
         subtopology_id (with_subtopology_id): StrBytes;
         /// The partitions of the input topics processed by this member.
         partitions (with_partitions): Vec<i32>;
+    }
+
+    TopologyDescription {
+        /// The subtopologies that make up this topology.
+        subtopologies (with_subtopologies): Vec<TopologyDescriptionSubtopology>, since(1);
+        /// Global state stores used by this topology.
+        global_stores (with_global_stores): Vec<TopologyDescriptionGlobalStore>, since(1);
+    }
+
+    TopologyDescriptionSubtopology {
+        /// The subtopology identifier, unique within the topology.
+        subtopology_id (with_subtopology_id): StrBytes, since(1);
+        /// The processing nodes in this subtopology.
+        nodes (with_nodes): Vec<TopologyDescriptionNode>, since(1);
+    }
+
+    TopologyDescriptionNode {
+        /// The name of this node (e.g., KSTREAM-SOURCE-0000000000).
+        name (with_name): StrBytes, since(1);
+        /// The type of this node: 1=SOURCE, 2=PROCESSOR, 3=SINK.
+        node_type (with_node_type): i8, since(1);
+        /// The source topics this node reads from. Defined only for source nodes, may be empty if source topics are
+        /// dynamically determined.
+        source_topics (with_source_topics): Vec<TopicName>, since(1);
+        /// The topic this node writes to. Defined only for sink nodes, may be null if sink topic is dynamically
+        /// determined.
+        sink_topic (with_sink_topic): Option<TopicName>, since(1);
+        /// The state store names accessed by this node. Defined only for processor nodes.
+        stores (with_stores): Vec<StrBytes>, since(1);
+        /// The names of successor nodes in the processing graph. Predecessor relationships are reconstructed from this
+        /// field.
+        successors (with_successors): Vec<StrBytes>, since(1);
+    }
+
+    TopologyDescriptionGlobalStore {
+        /// The source node providing data to the global store.
+        source (with_source): TopologyDescriptionNode, since(1);
+        /// The processor node that populates the global store.
+        processor (with_processor): TopologyDescriptionNode, since(1);
     }
 }

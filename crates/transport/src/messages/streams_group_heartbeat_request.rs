@@ -4,7 +4,7 @@ use super::schema::*;
 
 request! {
     StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse,
-    key 88, versions 0..=0, flexible since 0
+    key 88, versions 0..=1, flexible since 0
 }
 
 structs! {

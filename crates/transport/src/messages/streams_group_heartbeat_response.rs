@@ -4,7 +4,7 @@ use super::schema::*;
 
 response! {
     StreamsGroupHeartbeatResponse,
-    key 88, versions 0..=0, flexible since 0
+    key 88, versions 0..=1, flexible since 0
 }
 
 structs! {
@@ -22,11 +22,15 @@ structs! {
         member_epoch (with_member_epoch): i32;
         /// The heartbeat interval in milliseconds.
         heartbeat_interval_ms (with_heartbeat_interval_ms): i32;
-        /// The maximal lag a warm-up task can have to be considered caught-up.
-        acceptable_recovery_lag (with_acceptable_recovery_lag): i32;
+        /// Deprecated. The maximum acceptable lag (number of offsets to catch up) for a client to be considered caught-
+        /// up enough to receive an active task assignment. Use AcceptableRecoveryLag instead.
+        acceptable_recovery_lag_legacy (with_acceptable_recovery_lag_legacy): i32, until(0);
         /// The interval in which the task changelog offsets on a client are updated on the broker. The offsets are sent
         /// with the next heartbeat after this time has passed.
         task_offset_interval_ms (with_task_offset_interval_ms): i32;
+        /// The maximum acceptable lag (number of offsets to catch up) for a client to be considered caught-up enough to
+        /// receive an active task assignment. A value of -1 indicates the broker does not support this configuration.
+        acceptable_recovery_lag (with_acceptable_recovery_lag): i64 = -1, since(1), ignorable;
         /// Indicate zero or more status for the group.
         status (with_status): Option<Vec<Status>> = Some(Default::default());
         /// Assigned active tasks for this client. Null if unchanged since last heartbeat.
@@ -35,9 +39,14 @@ structs! {
         standby_tasks (with_standby_tasks): Option<Vec<TaskIds>>;
         /// Assigned warm-up tasks for this client. Null if unchanged since last heartbeat.
         warmup_tasks (with_warmup_tasks): Option<Vec<TaskIds>>;
+        /// True if the broker does not have an up-to-date topology description for this group. The client should send
+        /// the topology description via StreamsGroupTopologyDescriptionUpdate.
+        topology_description_required (with_topology_description_required): bool, since(1);
         /// The endpoint epoch set in the response
         endpoint_information_epoch (with_endpoint_information_epoch): i32;
-        /// Global assignment information used for IQ. Null if unchanged since last heartbeat.
+        /// Global assignment information used for IQ. There is one entry per member, so several entries carry the same
+        /// UserEndpoint when a client runs more than one stream thread; clients must union the entries of an endpoint.
+        /// Null if unchanged since last heartbeat.
         partitions_by_user_endpoint (with_partitions_by_user_endpoint): Option<Vec<EndpointToPartitions>>;
     }
 
@@ -58,9 +67,11 @@ structs! {
     EndpointToPartitions {
         /// User-defined endpoint to connect to the node
         user_endpoint (with_user_endpoint): Endpoint;
-        /// All topic partitions materialized by active tasks on the node
+        /// The source topic partitions, including repartition source topics, of the active tasks assigned to this
+        /// member
         active_partitions (with_active_partitions): Vec<TopicPartition>;
-        /// All topic partitions materialized by standby tasks on the node
+        /// The source topic partitions, including repartition source topics, of the standby and warm-up tasks assigned
+        /// to this member
         standby_partitions (with_standby_partitions): Vec<TopicPartition>;
     }
 

@@ -1,4 +1,5 @@
 //! Tests of the messages that this folder defines.
 
 mod kafka;
+mod kafka_4_4;
 mod rules;

@@ -294,17 +294,19 @@ fn is_supported(key: &Jwk) -> bool {
 /// Refuses tokens that the issuer made for another service, and tokens of others.
 fn check_service(claims: &Claims, signed: &SignedTokens) -> Result<(), TokenError> {
     let is_expected = |audience: &Value| {
-        audience.as_str().is_some_and(|audience| signed.audiences.iter().any(|expected| expected == audience))
+        audience
+            .as_str()
+            .is_some_and(|audience| signed.audiences.iter().flatten().any(|expected| expected == audience))
     };
     let is_for_us = match claims.get("aud") {
         Some(Value::Array(all)) => all.iter().any(is_expected),
         Some(audience) => is_expected(audience),
         None => false,
     };
-    if claims.get("iss").and_then(Value::as_str) != Some(&signed.issuer) {
+    if signed.issuer.is_some() && claims.get("iss").and_then(Value::as_str) != signed.issuer.as_deref() {
         return Err(TokenError::Issuer);
     }
-    if is_for_us { Ok(()) } else { Err(TokenError::Audience) }
+    if is_for_us || signed.audiences.is_none() { Ok(()) } else { Err(TokenError::Audience) }
 }
 
 /// The claims of a token with the algorithm `none`.
@@ -341,10 +343,23 @@ mod tests {
             refresh: Duration::MAX,
             retry: (Duration::MAX, Duration::MAX),
             trust_store: None,
-            audiences: vec!["drave".into()],
-            issuer: "https://issuer".into(),
+            audiences: Some(vec!["drave".into()]),
+            issuer: Some("https://issuer".into()),
         });
         TokenSettings { signed, subject_claim: "sub".into(), clock_skew: Duration::from_secs(30) }
+    }
+
+    #[test]
+    fn a_waived_check_leaves_the_other_in_force() {
+        let strict = settings(true).signed.unwrap();
+        let any_audience = SignedTokens { audiences: None, ..strict.clone() };
+        let any_issuer = SignedTokens { issuer: None, ..strict.clone() };
+        let accepted = |claims: Value| {
+            let claims: Claims = serde_json::from_value(claims).unwrap();
+            [&strict, &any_audience, &any_issuer].map(|signed| check_service(&claims, signed).is_ok())
+        };
+        assert_eq!(accepted(json!({"iss": "https://issuer", "aud": "other"})), [false, true, false]);
+        assert_eq!(accepted(json!({"aud": "drave"})), [false, false, true]);
     }
 
     /// A key of the issuer, and its entry in the set of keys.

@@ -1,9 +1,10 @@
-//! StreamsGroupDescribe (KIP-1071).
+//! StreamsGroupDescribe (KIP-1071) and StreamsGroupTopologyDescriptionUpdate.
 
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
+use crate::api::groups::authorize;
 use crate::api::groups::describe::{DescribeRequest, Description, describe};
-use crate::api::{Api, Handled};
+use crate::api::{Api, ApiReply, Handled};
 use common::types::ErrorCode;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::streams::command::*;
@@ -14,15 +15,47 @@ use metadata::change::Operation;
 use metadata::{MetadataImage, features};
 use std::sync::Arc;
 use transport::messages::streams_group_describe_response::*;
-use transport::messages::{GroupId, StreamsGroupDescribeRequest, TopicName};
+use transport::messages::{
+    GroupId, StreamsGroupDescribeRequest, StreamsGroupTopologyDescriptionUpdateRequest,
+    StreamsGroupTopologyDescriptionUpdateResponse, TopicName,
+};
 use transport::wire::text;
+
+/// The status of a requested description that the broker does not have.
+const NOT_STORED: i8 = 1;
 
 impl Api for StreamsGroupDescribeRequest {
     async fn handle(self, cx: Context) -> Handled<StreamsGroupDescribeResponse> {
         let request =
             DescribeRequest { groups: self.group_ids, has_operations: self.include_authorized_operations };
-        let response = |groups| StreamsGroupDescribeResponse::default().with_groups(groups);
-        describe::<StreamsGroupDescription, _>(cx, request, response).await
+        let respond =
+            if self.include_topology_description { response_without_descriptions } else { response };
+        describe::<StreamsGroupDescription, _>(cx, request, respond).await
+    }
+}
+
+fn response(groups: Vec<DescribedGroup>) -> StreamsGroupDescribeResponse {
+    StreamsGroupDescribeResponse::default().with_groups(groups)
+}
+
+fn response_without_descriptions(mut groups: Vec<DescribedGroup>) -> StreamsGroupDescribeResponse {
+    for group in groups.iter_mut().filter(|group| group.error_code == 0) {
+        group.topology_description_status = NOT_STORED;
+    }
+    response(groups)
+}
+
+/// Kafka stores the descriptions of topologies only with a plugin (KIP-1331), and without one responds like this. No
+/// heartbeat asks a client for one.
+impl Api for StreamsGroupTopologyDescriptionUpdateRequest {
+    async fn handle(self, cx: Context) -> Handled<StreamsGroupTopologyDescriptionUpdateResponse> {
+        authorize(&cx, Operation::Read, &self.group_id)?;
+        let why = text("This broker does not store topology descriptions.");
+        Ok(ApiReply::Now(Self::refuse(ErrorCode::UnsupportedVersion).with_error_message(Some(why))))
+    }
+
+    fn refuse(code: ErrorCode) -> StreamsGroupTopologyDescriptionUpdateResponse {
+        StreamsGroupTopologyDescriptionUpdateResponse::default().with_error_code(code.code())
     }
 }
 
@@ -52,6 +85,7 @@ impl Description for StreamsGroupDescription {
             .with_topology(self.topology.map(|topology| described_topology(image, &topology)))
             .with_members(self.members.into_iter().map(member).collect())
             .with_authorized_operations(operations)
+            .with_assignor_name(Some(text(config::STREAMS_ASSIGNOR)))
     }
 
     fn failed(id: GroupId, code: i16, message: Option<StrBytes>) -> DescribedGroup {

@@ -10,6 +10,7 @@ use crate::api::context::Context;
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
 use common::types::ErrorCode;
+use config::StreamsMemberSettings;
 use coordinator::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::machine::GroupMachine;
@@ -26,6 +27,8 @@ use transport::messages::{StreamsGroupHeartbeatRequest, TopicName};
 
 /// Limit of tasks in a request. Each takes much more memory in a set than on the wire.
 const TASKS_MAX: usize = 1_000_000;
+/// First version with the recovery lag in 64 bits, and with MISSING_CLIENT_TAGS.
+const MEMBER_SETTINGS_SINCE: i16 = 1;
 
 /// The error for a request, and the reason for the user of the client, which logs it.
 type Refused = (ErrorCode, String);
@@ -42,8 +45,10 @@ impl Api for StreamsGroupHeartbeatRequest {
         find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
         let explain = limit_explainer(&cx, &heartbeat.group);
+        let settings = (cx.version() >= MEMBER_SETTINGS_SINCE && heartbeat.epoch != LEAVE_EPOCH)
+            .then(|| cx.image().configs.streams_members(&heartbeat.group, &cx.node.config.streams_groups));
         let respond = |reply| {
-            let mut response = response(member, reply);
+            let mut response = response(member, reply, settings);
             explain(response.error_code, &mut response.error_message);
             response
         };
@@ -155,17 +160,27 @@ async fn execute(
     Ok(accepted)
 }
 
-fn response(member: String, reply: StreamsHeartbeatReply) -> StreamsGroupHeartbeatResponse {
-    let accepted = match reply {
+fn response(
+    member: String,
+    reply: StreamsHeartbeatReply,
+    settings: Option<StreamsMemberSettings>,
+) -> StreamsGroupHeartbeatResponse {
+    let mut accepted = match reply {
         Ok(accepted) => accepted,
         Err(code) => return StreamsGroupHeartbeatRequest::refuse(code),
     };
+    let mut response = StreamsGroupHeartbeatResponse::default();
+    if let Some(settings) = settings {
+        response.acceptable_recovery_lag = settings.acceptable_recovery_lag;
+        response.task_offset_interval_ms = settings.task_offset_interval_ms;
+        accepted.statuses.extend(missing_tags(settings.required_tags, &accepted.tag_keys));
+    }
     // A member that leaves sends no more heartbeats.
     let interval = if accepted.epoch < 0 { 0 } else { accepted.interval.as_millis() as i32 };
     let tasks = accepted.tasks.as_ref();
     let [active, standby, warmup] = TaskRole::ALL.map(|role| tasks.map(|tasks| task_ids(tasks, role)));
     let endpoints = accepted.endpoints.map(|all| all.into_iter().map(endpoint).collect());
-    StreamsGroupHeartbeatResponse::default()
+    response
         .with_member_id(text(member))
         .with_member_epoch(accepted.epoch)
         .with_heartbeat_interval_ms(interval)
@@ -175,6 +190,17 @@ fn response(member: String, reply: StreamsHeartbeatReply) -> StreamsGroupHeartbe
         .with_warmup_tasks(warmup)
         .with_endpoint_information_epoch(accepted.endpoint_epoch)
         .with_partitions_by_user_endpoint(endpoints)
+}
+
+fn missing_tags(mut required: Vec<String>, present: &[String]) -> Option<StreamsStatus> {
+    required.retain(|tag| !tag.is_empty() && !present.contains(tag));
+    (!required.is_empty()).then(|| StreamsStatus {
+        code: StreamsStatusCode::MissingClientTags,
+        detail: format!(
+            "The group expects these client tags: {}. Set client.tag.<name> for each.",
+            required.join(", ")
+        ),
+    })
 }
 
 fn task_ids(tasks: &TaskSet, role: TaskRole) -> Vec<TaskIds> {

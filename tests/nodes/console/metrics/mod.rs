@@ -1,6 +1,7 @@
 //! Metrics and health checks of three nodes, as Prometheus and orchestrators read them.
 
 mod balancer;
+mod cordon;
 mod damage;
 mod mirrors;
 mod schemas;

@@ -36,6 +36,9 @@ const UNCHANGED: &[&str] = &[
     "drave_schema_registry_failed_requests_total",
     // Needs too many connections: see `open_file_limit`.
     "drave_connections_rejected_total",
+    // Need a cordoned directory: see `metrics::cordon`.
+    "kafka_log_logmanager_cordonedlogdirectorycount",
+    "kafka_log_logmanager_logdirectorycordoned",
     // Need a failed disk.
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka_log_logmanager_offlinelogdirectorycount",

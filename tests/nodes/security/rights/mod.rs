@@ -1,4 +1,5 @@
-//! Calls every API with different rights. `tests/data/rights.txt` has the results of Apache Kafka 4.3.1.
+//! Calls every API with different rights. `tests/data/rights.txt` has the results of Apache Kafka 4.3.1, and after
+//! [`UNRECORDED`] those that the source code of Kafka 4.4 prescribes.
 //!
 //! One user has no rights, and one has all of them. For each right, there is a user with only this one (`+`), and a
 //! user with all others (`-`).
@@ -15,6 +16,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::*;
 use std::collections::BTreeMap;
 
+pub const UNRECORDED: &str = "# Added in Kafka 4.4. Read in its source code, not recorded.\n";
 const ADMIN: &str = "admin";
 const NONE: &str = "none";
 const ALL: &str = "all";
@@ -164,7 +166,7 @@ fn await_tokens(admin: &mut Wire) {
 
 /// The results of all requests at this broker. Of users with one right, and of those that lack one, only results are
 /// listed that the right has changed.
-pub fn results(address: &str) -> String {
+pub fn results(address: &str, has_kafka_4_4: bool) -> String {
     let mut admin = Wire::log_in(address, ADMIN, ADMIN);
     let setup = requests::Setup::create(&mut admin);
     grant(&mut admin);
@@ -172,7 +174,13 @@ pub fn results(address: &str) -> String {
     let mut text = String::new();
     let mut connections: BTreeMap<_, _> =
         users.keys().map(|user| (user.as_str(), Wire::log_in(address, user, user))).collect();
-    for (name, call) in requests::all(&setup) {
+    let recorded = requests::all(&setup);
+    let first_later = recorded.len();
+    let later = requests::of_kafka_4_4(&setup).into_iter().filter(|_| has_kafka_4_4);
+    for (nth, (name, call)) in recorded.into_iter().chain(later).enumerate() {
+        if nth == first_later {
+            text += UNRECORDED;
+        }
         if name == "DescribeDelegationToken" {
             await_tokens(&mut admin);
         }
@@ -225,7 +233,7 @@ fn the_session_of_a_member_is_renewed_only_after_a_login_with_the_right_to_its_g
 #[test]
 fn rights_have_the_effects_that_they_have_in_kafka() {
     let (broker, _ports) = start_broker();
-    let found = results(&broker.address());
+    let found = results(&broker.address(), true);
     let expected = recording("rights.txt");
     let free =
         ["SaslHandshake", "SaslAuthenticate", "ApiVersions", "GetTelemetrySubscriptions", "PushTelemetry"];

@@ -58,8 +58,17 @@ fn topic(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
+/// The APIs to which Kafka 4.4 has added one version.
+const RAISED_IN_4_4: [i16; 4] = [
+    DeleteGroupsRequest::KEY,
+    TxnOffsetCommitRequest::KEY,
+    StreamsGroupHeartbeatRequest::KEY,
+    StreamsGroupDescribeRequest::KEY,
+];
+
 fn newest<R: Request>() -> i16 {
-    ROUTES.iter().find(|route| route.key == R::KEY).expect("the API is served").max
+    let served = ROUTES.iter().find(|route| route.key == R::KEY).expect("the API is served").max;
+    served - i16::from(RAISED_IN_4_4.contains(&R::KEY))
 }
 
 /// All error codes in a response.
@@ -115,6 +124,28 @@ pub fn all(setup: &Setup) -> Vec<(&'static str, Call)> {
     all.extend(cluster());
     all.extend(tokens(&setup.token));
     all
+}
+
+/// The requests that Kafka 4.3.1 does not have.
+pub fn of_kafka_4_4(setup: &Setup) -> Vec<(&'static str, Call)> {
+    use txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+    let commit = |id| {
+        let partitions = vec![TxnOffsetCommitRequestPartition::default()];
+        let asked = TxnOffsetCommitRequestTopic::default().with_topic_id(id).with_partitions(partitions);
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(TransactionalId(text(TRANSACTION)))
+            .with_group_id(GroupId(text(GROUP)))
+            .with_producer_id(ProducerId(1 << 40));
+        ask(6, request.with_topics(vec![asked]))
+    };
+    let update =
+        StreamsGroupTopologyDescriptionUpdateRequest::default().with_group_id(GroupId(text(APPLICATION)));
+    vec![
+        ("TxnOffsetCommit by id", commit(setup.topic_id)),
+        ("TxnOffsetCommit by an unknown id", commit(Uuid::max())),
+        ("StreamsGroupTopologyDescriptionUpdate", call(update)),
+        ("UnregisterController", call(UnregisterControllerRequest::default().with_controller_id(99))),
+    ]
 }
 
 fn records(id: Uuid) -> Vec<(&'static str, Call)> {
@@ -478,7 +509,7 @@ fn transactions() -> Vec<(&'static str, Call)> {
         let asked =
             TxnOffsetCommitRequestTopic::default().with_name(topic(TOPIC)).with_partitions(partitions);
         let request = TxnOffsetCommitRequest::default().with_transactional_id(id()).with_group_id(group());
-        request.with_producer_id(producer).with_generation_id(-1).with_topics(vec![asked])
+        request.with_producer_id(producer).with_topics(vec![asked])
     };
     let describe = |id| call(DescribeTransactionsRequest::default().with_transactional_ids(vec![id]));
     vec![

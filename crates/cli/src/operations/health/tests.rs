@@ -76,6 +76,7 @@ fn log_dir() -> DescribedLogDir {
     DescribedLogDir {
         path,
         error: None,
+        is_cordoned: false,
         volume,
         min_free: None,
         unresponsive_ms: 0,

@@ -3,8 +3,8 @@
 use super::SettingChanges;
 use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
-use client::{ClusterClient, ConfigOwner};
-use config::{ORDER_BY_KEY, QUEUE_GROUPS, SHARE_ORDER};
+use client::{ClusterClient, ConfigOwner, Destination};
+use config::{ORDER_BY_KEY, QUEUE_GROUPS, SHARE_ORDER, keys};
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -26,11 +26,23 @@ impl SettingChanges<'_> {
         warnings.extend(self.unknown_topics(cluster).await);
         warnings.extend(self.capped_backoff(cluster).await);
         warnings.extend(self.order_with_gaps(cluster).await);
+        warnings.extend(self.without_effect(cluster).await);
         warnings.iter().try_for_each(|warning| screen.warn(format!("warning: {warning}")))
     }
 
     fn value(&self, key: &str) -> Option<&str> {
         self.values.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
+    }
+
+    async fn without_effect(self, cluster: &mut ClusterClient) -> Option<String> {
+        let names = self.values.iter().map(|(key, _)| key.as_str());
+        let ignored = Vec::from_iter(names.filter(|key| keys::has_no_effect(self.scope(), key)));
+        if ignored.is_empty() {
+            return None;
+        }
+        // Apache Kafka applies them.
+        let is_drave = cluster.features(Destination::Any).await.ok()?.is_drave();
+        is_drave.then(|| format!("settings that have no effect in Drave: {}", ignored.join(", ")))
     }
 
     async fn unknown_groups(self, cluster: &mut ClusterClient) -> Vec<String> {

@@ -40,6 +40,8 @@ pub struct StreamsHeartbeatAccepted {
     /// `None` if they have not changed.
     pub tasks: Option<TaskSet>,
     pub statuses: Vec<StreamsStatus>,
+    /// The keys of the member's client tags.
+    pub tag_keys: Vec<String>,
     /// Internal topics that the client needs. Its next heartbeat brings its tasks if they exist by then.
     pub missing_topics: Vec<InternalTopic>,
     /// Changes with the tasks of members that have an endpoint.
@@ -64,6 +66,7 @@ pub enum StreamsStatusCode {
     MissingInternalTopics = 3,
     ShutdownApplication = 4,
     AssignmentDelayed = 5,
+    MissingClientTags = 6,
 }
 
 /// The partitions whose state the application at an endpoint can query.

@@ -242,11 +242,14 @@ fn accepted(
     let waits = !lacks_sources && (has_new_epoch || current.state == ReconciliationState::Waiting);
     let interval = heartbeat_interval(draft.settings.heartbeat_interval, waits, draft.group.member_count());
     let has_endpoints = heartbeat.endpoint_epoch == draft.group.endpoint_epoch;
+    let member = draft.group.members.get(&heartbeat.member);
+    let tag_keys = member.iter().flat_map(|member| member.tags.keys().cloned()).collect();
     StreamsHeartbeatAccepted {
         epoch: current.epoch,
         interval,
         tasks,
         statuses,
+        tag_keys,
         missing_topics: draft.plan().missing.clone(),
         endpoint_epoch: draft.group.endpoint_epoch,
         endpoints: (!has_endpoints).then(|| draft.group.endpoints(draft.image)),

@@ -34,6 +34,7 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
             world.submit(BeginShutdown { id: broker(&words), epoch: epoch(&words, world) }, nothing)
         }
         "directories-failed" => world.submit(directories_failed(&words, world), nothing),
+        "cordon" => world.submit(cordon(&words, world), nothing),
         "logs-failed" => world.submit(logs_failed(&words, &items, world), nothing),
         "logs-missing" => world.submit(logs_missing(&words, &items, world), nothing),
         "unregister" => world.submit(UnregisterBroker { id: broker(&words) }, nothing),
@@ -374,6 +375,11 @@ fn directories(text: &str) -> Vec<Uuid> {
 fn directories_failed(words: &Words<'_>, world: &World) -> DirectoriesFailed {
     let directories = directories(words.value("dirs").expect("dirs"));
     DirectoriesFailed { id: broker(words), epoch: epoch(words, world), directories }
+}
+
+fn cordon(words: &Words<'_>, world: &World) -> CordonDirectories {
+    let directories = words.value("dirs").map(directories).unwrap_or_default();
+    CordonDirectories { id: broker(words), epoch: epoch(words, world), directories }
 }
 
 fn logs_failed(words: &Words<'_>, items: &[Words<'_>], world: &World) -> LogsFailed {

@@ -119,6 +119,9 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
             format!("broker {} {state}", change.broker)
         }
         Change::BrokerUnregistered(gone) => format!("broker {} unregistered", gone.broker),
+        Change::DirectoriesCordoned(cordoned) => {
+            format!("broker {} cordons {} directories", cordoned.broker, cordoned.directories.len())
+        }
         Change::TopicCreated(new) => format!("topic {} #{}", name(&new.name), new.id.as_u128()),
         Change::PartitionChanged(new) => {
             format!("{}/{}", name(&topic(&new.topic)), partition(&new.partition))

@@ -9,6 +9,7 @@ mod append;
 mod backup;
 mod batches;
 mod compaction;
+mod copy_lag;
 mod damage;
 pub mod deletion;
 mod faults;

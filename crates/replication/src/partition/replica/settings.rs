@@ -1,5 +1,6 @@
 //! The parts of a topic's configuration that a replica uses.
 
+use super::copy_lag::CopyLag;
 use super::queue::QueueSettings;
 use super::tier::TierSettings;
 use common::timing::{TargetRules, TimingRules};
@@ -69,6 +70,7 @@ impl ReplicaSettings {
             queue: QueueSettings::of(topic),
             tier: topic.tiering.is_enabled.then(|| TierSettings {
                 uploads: !topic.tiering.is_copy_disabled,
+                copy_lag: CopyLag::of(topic, &policy.local_retention),
                 stays_on_disk: false,
                 retention_ms: policy.retention.ms,
                 retention_bytes: policy.retention.bytes,

@@ -1,6 +1,7 @@
 //! The replica's side of tiered storage: the state that it shares with `partition::tiering`, and total retention.
 
 use super::backup::ReplicaBackup;
+use super::copy_lag::CopyLag;
 use super::deletion::DeletionReason;
 use super::{FetchedAt, Replica};
 use crate::partition::changes::BackgroundTask;
@@ -15,6 +16,7 @@ use tokio::sync::Notify;
 #[derive(Clone, Debug, PartialEq)]
 pub struct TierSettings {
     pub uploads: bool,
+    pub copy_lag: Option<CopyLag>,
     /// The object store only has a copy. Records that the disk lacks are downloaded.
     pub stays_on_disk: bool,
     /// The limits for both tiers together.
@@ -57,6 +59,10 @@ impl Replica {
 
     pub(in crate::partition) fn uploads(&self) -> bool {
         self.settings.load().tier.as_ref().is_some_and(|tier| tier.uploads)
+    }
+
+    pub(in crate::partition) fn copy_lag(&self) -> Option<CopyLag> {
+        self.settings.load().tier.as_ref()?.copy_lag
     }
 
     pub(in crate::partition) fn remote_compaction(&self) -> Option<CompactionPolicy> {
@@ -260,6 +266,7 @@ mod tests {
         };
         let limits = TierSettings {
             uploads: true,
+            copy_lag: None,
             stays_on_disk: false,
             retention_bytes,
             retention_ms,

@@ -20,7 +20,7 @@ fn orders() -> TopicName {
     TopicName(text("orders"))
 }
 
-fn encoded(message: &impl Encodable, version: i16) -> Bytes {
+pub(super) fn encoded(message: &impl Encodable, version: i16) -> Bytes {
     let mut buf = BytesMut::new();
     message.encode(&mut buf, version).unwrap();
     assert_eq!(message.compute_size(version).unwrap(), buf.len());
@@ -373,7 +373,7 @@ fn streams_group_heartbeat() {
         .with_task_offsets(offset(8))
         .with_task_end_offsets(offset(9))
         .with_shutdown_application(true);
-    is_encoded_as_by_kafka("StreamsGroupHeartbeatRequest", |_| request.clone());
+    check("StreamsGroupHeartbeatRequest", 0, &request);
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn streams_group_heartbeat_responses() {
         .with_member_id(text("me"))
         .with_member_epoch(4)
         .with_heartbeat_interval_ms(500)
-        .with_acceptable_recovery_lag(5)
+        .with_acceptable_recovery_lag_legacy(5)
         .with_task_offset_interval_ms(6)
         .with_status(Some(vec![Status::default().with_status_code(3).with_status_detail(text("how"))]))
         .with_active_tasks(tasks(1))
@@ -400,7 +400,7 @@ fn streams_group_heartbeat_responses() {
         .with_warmup_tasks(tasks(3))
         .with_endpoint_information_epoch(2)
         .with_partitions_by_user_endpoint(Some(vec![endpoint]));
-    is_encoded_as_by_kafka("StreamsGroupHeartbeatResponse", |_| response.clone());
+    check("StreamsGroupHeartbeatResponse", 0, &response);
 }
 
 #[test]
@@ -409,7 +409,7 @@ fn streams_group_describe() {
     let request = StreamsGroupDescribeRequest::default()
         .with_group_ids(vec![GroupId(text("counter"))])
         .with_include_authorized_operations(true);
-    is_encoded_as_by_kafka("StreamsGroupDescribeRequest", |_| request.clone());
+    check("StreamsGroupDescribeRequest", 0, &request);
     let setting = KeyValue::default().with_key(text("k")).with_value(text("v"));
     let info = TopicInfo::default().with_name(orders()).with_partitions(5).with_replication_factor(3);
     let info = vec![info.with_topic_configs(vec![setting.clone()])];
@@ -454,5 +454,5 @@ fn streams_group_describe() {
         .with_members(vec![member])
         .with_authorized_operations(7);
     let response = StreamsGroupDescribeResponse::default().with_throttle_time_ms(12).with_groups(vec![group]);
-    is_encoded_as_by_kafka("StreamsGroupDescribeResponse", |_| response.clone());
+    check("StreamsGroupDescribeResponse", 0, &response);
 }

@@ -46,8 +46,8 @@ fn listener(authority: &Authority, port: u16) -> ListenerSecurity {
         refresh: Duration::from_secs(3600),
         retry: (Duration::from_millis(10), Duration::from_millis(10)),
         trust_store: authority.trust_store(),
-        audiences: vec!["drave".into()],
-        issuer: "issuer".into(),
+        audiences: Some(vec!["drave".into()]),
+        issuer: Some("issuer".into()),
     };
     let tokens =
         TokenSettings { signed: Some(signed), subject_claim: "sub".into(), clock_skew: Duration::ZERO };
@@ -56,6 +56,7 @@ fn listener(authority: &Authority, port: u16) -> ListenerSecurity {
         max_session: None,
         users: Default::default(),
         tokens: Some(tokens),
+        kerberos: None,
     };
     ListenerSecurity { tls: None, mechanisms: vec![mechanism] }
 }
@@ -91,7 +92,7 @@ async fn the_keys_of_a_provider_stay_while_it_is_down() {
     reload(&settings_of_node);
     assert!(knows_key(&security));
     let mut other = settings_of_node;
-    other.mechanisms[0].tokens.as_mut().unwrap().signed.as_mut().unwrap().issuer = "other".into();
+    other.mechanisms[0].tokens.as_mut().unwrap().signed.as_mut().unwrap().issuer = Some("other".into());
     reload(&other);
     assert!(!knows_key(&security), "the keys belong to another provider");
 }

@@ -91,6 +91,10 @@ fn earlier_versions_are_encoded_as_by_kafka_protocol() {
     agree!(
         AddRaftVoterRequest,
         AddRaftVoterResponse,
+        ApiVersionsRequest,
+        ApiVersionsResponse,
+        DeleteGroupsRequest,
+        DeleteGroupsResponse,
         DescribeLogDirsRequest,
         DescribeLogDirsResponse,
         ListOffsetsRequest,
@@ -99,6 +103,8 @@ fn earlier_versions_are_encoded_as_by_kafka_protocol() {
         OffsetCommitResponse,
         OffsetFetchRequest,
         OffsetFetchResponse,
+        TxnOffsetCommitRequest,
+        TxnOffsetCommitResponse,
     );
 }
 
@@ -111,6 +117,7 @@ fn the_list_of_requests_is_complete() {
     every_request!(list);
     let mut known: Vec<i16> = ApiKey::iter().map(|key| key as i16).collect();
     known.extend([StreamsGroupHeartbeatRequest::KEY, StreamsGroupDescribeRequest::KEY]);
+    known.extend([StreamsGroupTopologyDescriptionUpdateRequest::KEY, UnregisterControllerRequest::KEY]);
     known.sort();
     assert_eq!(listed, known, "sorted by key");
 }
