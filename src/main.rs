@@ -40,6 +40,10 @@ fn main() -> ExitCode {
     // RUST_BACKTRACE would collect a backtrace for every error, even for a malformed request.
     // SAFETY: no other thread runs yet.
     unsafe { std::env::set_var("RUST_LIB_BACKTRACE", "0") };
+    if let Some(file) = config::kerberos_file().filter(|_| std::env::var_os("KRB5_CONFIG").is_none()) {
+        // SAFETY: as above.
+        unsafe { std::env::set_var("KRB5_CONFIG", file) };
+    }
     if let Err(error) = logging::start() {
         let _ = writeln!(std::io::stderr(), "drave: cannot start a thread: {error}");
         return ExitCode::FAILURE;

@@ -76,8 +76,13 @@ fn counting() -> Duration {
 /// The broker's part of a login.
 fn login() -> Result<Duration> {
     let mechanism = Mechanism::ScramSha512;
-    let settings =
-        MechanismSettings { mechanism, max_session: None, users: Default::default(), tokens: None };
+    let settings = MechanismSettings {
+        mechanism,
+        max_session: None,
+        users: Default::default(),
+        tokens: None,
+        kerberos: None,
+    };
     let listener = ListenerSecurity { tls: None, mechanisms: vec![settings] };
     let server = Arc::new(SaslServer::new(&listener, Arc::default()));
     let salt = b"salt".to_vec();

@@ -13,7 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use std::sync::LazyLock;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
-use transport::sasl::{ClientExchange, LoginStep, MechanismChoice};
+use transport::sasl::{ClientExchange, KerberosError, LoginStep, MechanismChoice};
 use transport::wire::response::{Outgoing, ResponseChunk, ResponseFrame};
 use transport::wire::{ClientInfo, RequestHeader};
 
@@ -23,6 +23,7 @@ const HEADERS_SINCE: i16 = 1;
 const NOT_LOGGED_IN: &str = "the client has not authenticated, or its session has expired";
 const LOGIN_FAILED: &str = "authentication failed";
 const KEYS_UNKNOWN: &str = "the signing key for an OAUTHBEARER token is still being fetched";
+const REPLAYED: &str = "the client sent a Kerberos token that has been used before";
 
 static REFUSED_TOKENS: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 /// Checks one password of a browser at a time. Its hash costs milliseconds, which strangers must not multiply.
@@ -68,7 +69,7 @@ impl Api<Node> for SaslHandshakeRequest {
 impl Api<Node> for SaslAuthenticateRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<SaslAuthenticateResponse> {
         let response = SaslAuthenticateResponse::default().with_error_message(Some(StrBytes::default()));
-        Ok(match step(&cx, &self.auth_bytes) {
+        Ok(match respond(&cx, &self.auth_bytes).await {
             LoginStep::Continue(token) | LoginStep::RefusedToken { answer: token, .. } => {
                 ApiReply::Now(response.with_auth_bytes(token.into()))
             }
@@ -82,6 +83,7 @@ impl Api<Node> for SaslAuthenticateRequest {
                 ApiReply::Last(response.with_error_message(Some(StrBytes::from_string(text))), LOGIN_FAILED)
             }
             LoginStep::Unavailable => ApiReply::Close(KEYS_UNKNOWN),
+            LoginStep::Replayed => ApiReply::Close(REPLAYED),
             LoginStep::IllegalState => {
                 let text = "SaslAuthenticate request received after successful authentication";
                 let response = Self::refuse(ErrorCode::IllegalSaslState);
@@ -97,7 +99,10 @@ impl Api<Node> for SaslAuthenticateRequest {
 
 /// Serves a token without a request header. The response has none either, and a failed login gets no response.
 pub async fn serve_bare_token(cx: Context<Node>, token: Bytes) -> Outgoing {
-    match step(&cx, &token) {
+    match respond(&cx, &token).await {
+        LoginStep::Done { .. } if cx.peer.login.as_ref().is_some_and(|login| login.is_by_kerberos()) => {
+            Outgoing::Nothing
+        }
         LoginStep::Continue(token)
         | LoginStep::RefusedToken { answer: token, .. }
         | LoginStep::Done { token, .. } => {
@@ -105,11 +110,22 @@ pub async fn serve_bare_token(cx: Context<Node>, token: Bytes) -> Outgoing {
             Outgoing::Now(ResponseFrame(vec![ResponseChunk::Bytes(frame.into())]))
         }
         LoginStep::Unavailable => Outgoing::Close(KEYS_UNKNOWN),
+        LoginStep::Replayed => Outgoing::Close(REPLAYED),
         LoginStep::Failed(_) | LoginStep::IllegalState => {
             delay_refusal(&cx).await;
             Outgoing::Close(LOGIN_FAILED)
         }
     }
+}
+
+async fn respond(cx: &Context<Node>, token: &[u8]) -> LoginStep {
+    let Some(login) = &cx.peer.login else { return LoginStep::IllegalState };
+    let (client, listener) = (cx.peer.remote, &cx.peer.listener);
+    let report = |why: &KerberosError| {
+        CONNECTIONS.login(listener, false);
+        REFUSED_TOKENS.warn(format_args!("rejected the Kerberos login from {client} ({listener}): {why}"));
+    };
+    login.accept_ticket(token, report).await.unwrap_or_else(|| step(cx, token))
 }
 
 fn step(cx: &Context<Node>, token: &[u8]) -> LoginStep {
@@ -138,7 +154,7 @@ fn step(cx: &Context<Node>, token: &[u8]) -> LoginStep {
 pub async fn log_in(cx: &Context<Node>, user: String, password: Secret) -> bool {
     let attempt = cx.clone();
     let try_mechanisms = move || {
-        let mut mechanisms = Mechanism::ALL.into_iter().filter(|known| *known != Mechanism::OauthBearer);
+        let mut mechanisms = Mechanism::ALL.into_iter().filter(|known| known.has_password());
         mechanisms.any(|mechanism| {
             let (user, password) = (user.clone(), password.clone());
             exchange(&attempt, NodeLogin { mechanism, user, password })

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use storage::dirs::DirsError;
 use thiserror::Error;
 use tiered::TierError;
-use transport::tls::TlsError;
+use transport::tls::InvalidSecurity;
 
 #[derive(Debug, Error)]
 pub enum BrokerError {
@@ -26,7 +26,7 @@ pub enum BrokerError {
     #[error(transparent)]
     RemoteStore(#[from] TierError),
     #[error("connections to other nodes: {0}")]
-    Tls(#[from] TlsError),
+    Dialers(#[from] InvalidSecurity),
     #[error(transparent)]
     Metadata(#[from] MetadataRuntimeError),
     #[error("{0}")]

@@ -78,7 +78,7 @@ pub enum LoginMethod {
     Unencrypted,
     /// With the certificate of a Kafka client.
     Certificate,
-    /// Clients of the broker need tokens, which the console does not support.
+    /// Clients of the broker need tokens or Kerberos tickets, which the console does not support.
     Unsupported,
     /// With the key in the log of the node. Clients of the broker do not log in.
     Key,
@@ -167,7 +167,7 @@ impl LoginMethod {
             if needs_certificate { LoginMethod::Certificate } else { LoginMethod::Key }
         } else if needs_certificate && !has_certificate {
             LoginMethod::Certificate
-        } else if mechanisms.all(|mechanism| mechanism == Mechanism::OauthBearer) {
+        } else if !mechanisms.any(Mechanism::has_password) {
             LoginMethod::Unsupported
         } else if may_send_password {
             LoginMethod::Password
@@ -374,6 +374,16 @@ mod tests {
             LoginMethod::for_visitor(&users, &visitor([10, 0, 0, 1], false, None)),
             LoginMethod::Password
         );
+    }
+
+    #[test]
+    fn a_listener_with_only_kerberos_accepts_neither_a_password_nor_the_key() {
+        let mut listener = config("B:PLAINTEXT,C:SASL_PLAINTEXT", "none").security.listeners["C"].clone();
+        listener.mechanisms.push(listener.mechanisms[0].clone());
+        listener.mechanisms[0].mechanism = Mechanism::Gssapi;
+        assert_eq!(LoginMethod::of(&listener, true, false), LoginMethod::Password);
+        listener.mechanisms.pop();
+        assert_eq!(LoginMethod::of(&listener, true, false), LoginMethod::Unsupported);
     }
 
     #[test]

@@ -22,6 +22,7 @@ pub struct Broker {
     dir: TempDir,
     port: Port,
     args: Vec<String>,
+    variables: Vec<(&'static str, String)>,
     /// Binary to run; may be another release.
     program: PathBuf,
     child: Option<Process>,
@@ -59,7 +60,7 @@ impl Broker {
             "group.initial.rebalance.delay.ms=0".to_owned(),
         ];
         let args = own.into_iter().chain(keys).flat_map(|key| ["--override".to_owned(), key]).collect();
-        Broker { dir, port, args, program: this_build().into(), child: None }
+        Broker { dir, port, args, variables: vec![], program: this_build().into(), child: None }
     }
 
     /// Starts a broker with only this configuration file, in which `{dir}` and `{port}` are filled in.
@@ -71,7 +72,8 @@ impl Broker {
         let file = dir.path().join("server.properties");
         std::fs::write(&file, text).unwrap();
         let args = vec![file.display().to_string()];
-        let mut broker = Broker { args, dir, port, program: this_build().into(), child: None };
+        let mut broker =
+            Broker { args, variables: vec![], dir, port, program: this_build().into(), child: None };
         broker.restart();
         broker
     }
@@ -147,6 +149,11 @@ impl Broker {
         self.args.retain(|arg| arg != "--override");
         self.args.push(start + value);
         self.args = self.args.drain(..).flat_map(|pair| ["--override".to_owned(), pair]).collect();
+    }
+
+    /// Adds environment variables from the next start on.
+    pub fn set_variables(&mut self, variables: &[(&'static str, String)]) {
+        self.variables.extend_from_slice(variables);
     }
 
     /// The configured value of a key.
@@ -235,7 +242,11 @@ impl Broker {
         std::env::vars().filter(|(name, _)| name.starts_with("KAFKA_")).for_each(|(name, _)| {
             command.env_remove(name);
         });
-        command.args(&self.args).current_dir(self.dir.path()).stdin(Stdio::null());
+        command
+            .envs(self.variables.clone())
+            .args(&self.args)
+            .current_dir(self.dir.path())
+            .stdin(Stdio::null());
         Process::spawn(command.stdout(log.try_clone().unwrap()).stderr(log))
     }
 }

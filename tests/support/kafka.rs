@@ -85,7 +85,7 @@ impl LocalKafka {
     /// Starts with the keys for its first port. The next one is free for another listener.
     pub fn start_at(settings: impl Fn(u16) -> Vec<(&'static str, String)>) -> LocalKafka {
         let lines = |port| settings(port).iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        LocalKafka(LocalCluster::of(None, 1, lines))
+        LocalKafka(LocalCluster::single(None, &[], lines))
     }
 
     /// Stops it cleanly. Its log directory stays until this is dropped.

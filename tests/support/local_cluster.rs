@@ -23,6 +23,7 @@ pub struct LocalCluster {
     running: BTreeMap<i32, Running>,
     /// The binary of the nodes. `None` for Apache Kafka.
     program: Option<&'static Path>,
+    variables: Vec<(&'static str, String)>,
     nodes: i32,
     folder: TempDir,
     ports: Vec<Port>,
@@ -31,7 +32,7 @@ pub struct LocalCluster {
 impl LocalCluster {
     /// Starts [`NODES`] nodes with these `key=value` pairs. Returns once they know each other.
     pub fn start(program: Option<&'static Path>, settings: &[&str]) -> LocalCluster {
-        LocalCluster::of(program, NODES, |_| settings.join("\n")).await_brokers()
+        LocalCluster::of(program, NODES, &[], |_| settings.join("\n")).await_brokers()
     }
 
     /// Like [`LocalCluster::start`], with the further listener CLIENTS, which requires SASL.
@@ -47,7 +48,16 @@ listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CLIENTS:
                 settings.join("\n")
             )
         };
-        LocalCluster::of(program, NODES, lines).await_brokers()
+        LocalCluster::of(program, NODES, &[], lines).await_brokers()
+    }
+
+    /// Starts one node with these environment variables. The two ports after its client port are free for listeners.
+    pub fn single(
+        program: Option<&'static Path>,
+        variables: &[(&'static str, String)],
+        settings: impl Fn(u16) -> String,
+    ) -> LocalCluster {
+        LocalCluster::of(program, 1, variables, settings)
     }
 
     fn await_brokers(self) -> LocalCluster {
@@ -61,16 +71,23 @@ listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CLIENTS:
     }
 
     /// `settings` returns the last lines of the configuration of the node with a client port.
-    pub(super) fn of(
+    fn of(
         program: Option<&'static Path>,
         nodes: i32,
+        variables: &[(&'static str, String)],
         settings: impl Fn(u16) -> String,
     ) -> LocalCluster {
         let distances =
             (0..NODES as u16).flat_map(|nth| [nth, CONTROLLER_PORT_DISTANCE + nth, SASL_PORT_DISTANCE + nth]);
         let ports = Port::reserve_at(&Vec::from_iter(distances));
-        let mut cluster =
-            LocalCluster { running: BTreeMap::new(), program, nodes, folder: data_dir(), ports };
+        let mut cluster = LocalCluster {
+            running: BTreeMap::new(),
+            program,
+            variables: variables.to_vec(),
+            nodes,
+            folder: data_dir(),
+            ports,
+        };
         for node in 1..=nodes {
             let file = cluster.file(node, "properties");
             std::fs::write(&file, cluster.properties(node) + &settings(cluster.port(node))).unwrap();
@@ -113,6 +130,7 @@ group.initial.rebalance.delay.ms=0
 
     fn begin(&mut self, node: i32) {
         let mut command = self.program.map_or_else(|| tool_command("kafka-server-start"), Command::new);
+        command.envs(self.variables.clone());
         let running = Running::start(command.arg(self.file(node, "properties")), &self.file(node, "log"));
         self.running.insert(node, running);
     }

@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod docker;
 pub mod java;
 pub mod kafka;
+pub mod kdc;
 pub mod local_cluster;
 pub mod lock;
 pub mod port;

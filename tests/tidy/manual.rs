@@ -67,6 +67,8 @@ fn pages() -> BTreeMap<String, String> {
 
 /// The files and sections to which a page links.
 fn links(path: &str, text: &str) -> Vec<(String, String)> {
+    // Code spans can look like links.
+    let text = String::from_iter(text.lines().flat_map(|line| line.split('`').step_by(2).chain(["\n"])));
     let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
     let targets = targets.filter(|target| !target.contains("://"));
     let link = |target: &str| {

@@ -2,7 +2,7 @@
 
 use super::layers::{Layers, Overrides};
 use super::listeners::{HostPort, SecurityProtocol};
-use super::security::PeerSecurity;
+use super::security::{KerberosKeys, PeerSecurity, Secret, client_module};
 use super::sources::{self, Providers, Setting};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,6 +12,7 @@ const LISTENER: &str = "CLIENT";
 const PREFIX: &str = "listener.name.client.";
 const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const BOOTSTRAP: &str = "bootstrap.servers";
+const JAAS: &str = "sasl.jaas.config";
 const TRUST_STORE: &str = "ssl.truststore.location";
 /// Keys whose values are files.
 const FILES: &[&str] = &["ssl.keystore.location", TRUST_STORE, "schema.registry.ssl.truststore.location"];
@@ -35,20 +36,35 @@ pub struct ClientConfig {
 }
 
 impl ClientConfig {
+    /// The content of a keytab in Base64, which replaces the file that `sasl.jaas.config` names.
+    pub const KEYTAB: &str = "drave.sasl.kerberos.keytab";
+
     /// Reads a properties file. The error is a message.
     pub fn from_file(path: &Path) -> Result<ClientConfig, String> {
         ClientConfig::read(&ClientConfig::properties(path)?)
             .map_err(|why| format!("{}: {why}", path.display()))
     }
 
-    /// The settings in a properties file by key. Its values may name configuration providers.
+    /// The settings in a properties file by key. Its values may name configuration providers. As in Kafka, the JAAS
+    /// file in `KAFKA_OPTS` stands in for a missing `sasl.jaas.config`.
     pub fn properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
         let settings = settings(path)?;
         let variables: Vec<(String, String)> = std::env::vars_os()
             .map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
             .collect();
         let providers = Providers::new(&settings, &variables).map_err(|wrong| wrong.join("\n"))?;
-        settings.values().map(|setting| Ok((setting.key.clone(), providers.resolve(setting)?))).collect()
+        let resolved =
+            settings.values().map(|setting| Ok((setting.key.clone(), providers.resolve(setting)?)));
+        let mut properties = resolved.collect::<Result<Overrides, String>>()?;
+        let protocol =
+            properties.get("security.protocol").and_then(|name| SecurityProtocol::by_name(name.trim()));
+        if protocol.is_some_and(|protocol| protocol.has_sasl())
+            && !properties.contains_key(JAAS)
+            && let Some(file) = sources::jaas_file(&variables)?
+        {
+            properties.extend(client_module(&file.value)?.map(|module| (JAAS.to_owned(), module)));
+        }
+        Ok(properties)
     }
 
     /// The content of a properties file in a form that is valid in any working directory. `addresses` replaces its
@@ -95,7 +111,7 @@ impl ClientConfig {
         let mut fixed: Overrides =
             properties.keys().filter(is_security).map(|key| (key.clone(), properties[key].clone())).collect();
         fixed.insert(MECHANISM.into(), mechanism.into());
-        if let Some(module) = value("sasl.jaas.config") {
+        if let Some(module) = value(JAAS) {
             fixed.insert(format!("{PREFIX}{}.sasl.jaas.config", mechanism.to_lowercase()), module.into());
         }
         if value(TRUST_STORE).or(value("ssl.truststore.certificates")).is_none()
@@ -104,14 +120,19 @@ impl ClientConfig {
             fixed.insert(TRUST_STORE.into(), (*system).into());
         }
         let layers = Layers { fixed, ..Layers::default() };
-        let security = PeerSecurity::of_client(&layers, LISTENER, protocol, MECHANISM).map_err(|error| {
-            let is_misnamed = |(other, own): &&(&str, &str)| value(other).is_some() && value(own).is_none();
-            if let Some((other, own)) = OF_LIBRDKAFKA.iter().find(is_misnamed) {
-                return format!("{other} is a librdkafka setting: set {own}, its Java client equivalent");
-            }
-            let own = format!("{PREFIX}{}.", mechanism.to_lowercase());
-            error.to_string().replace(&own, "").replace(PREFIX, "").replace(MECHANISM, "sasl.mechanism")
-        })?;
+        let mut security =
+            PeerSecurity::of_client(&layers, LISTENER, protocol, MECHANISM).map_err(|error| {
+                let is_misnamed =
+                    |(other, own): &&(&str, &str)| value(other).is_some() && value(own).is_none();
+                if let Some((other, own)) = OF_LIBRDKAFKA.iter().find(is_misnamed) {
+                    return format!("{other} is a librdkafka setting: set {own}, its Java client equivalent");
+                }
+                let own = format!("{PREFIX}{}.", mechanism.to_lowercase());
+                error.to_string().replace(&own, "").replace(PREFIX, "").replace(MECHANISM, "sasl.mechanism")
+            })?;
+        if let (Some(login), Some(content)) = (&mut security.kerberos, value(Self::KEYTAB)) {
+            login.keys = KerberosKeys::KeytabContent(Secret::new(content));
+        }
         Ok(ClientConfig { bootstrap: ClientConfig::addresses(value(BOOTSTRAP).unwrap_or(""))?, security })
     }
 
@@ -181,6 +202,26 @@ mod tests {
                 ..Default::default()
             }
         );
+    }
+
+    #[test]
+    fn kerberos_keys_come_from_a_keytab_or_a_ticket_cache() {
+        let keys = |options: &str| {
+            let class = "com.sun.security.auth.module.Krb5LoginModule";
+            let module = client_module(&format!("KafkaClient {{ {class} required {options}; }};"));
+            let module = module.unwrap().unwrap();
+            let lines = [
+                ("security.protocol", "SASL_SSL"),
+                ("sasl.kerberos.service.name", "kafka"),
+                (JAAS, &*module),
+            ];
+            read(&lines).map(|config| config.security.kerberos.unwrap().keys)
+        };
+        let keytab = keys(r#"useKeyTab=true keyTab="file:/a\\b\"" principal="al" serviceName=kafka"#);
+        assert_eq!(keytab, Ok(KerberosKeys::Keytab(r#"/a\b""#.into())));
+        assert_eq!(keys("useTicketCache=TRUE"), Ok(KerberosKeys::TicketCache(None)));
+        assert!(keys(r#"useKeyTab=true keyTab="/a""#).unwrap_err().starts_with("sasl.jaas.config: Krb5"));
+        assert!(keys("useTicketCache=true serviceName=other").unwrap_err().contains("differs"));
     }
 
     #[test]

@@ -3,9 +3,10 @@
 use crate::change::{Change, MirrorSet};
 use crate::{MetadataEntry, MetadataImage};
 use common::mirror::MirrorSource;
+use config::ClientConfig;
 
-/// The client settings with a password or a private key.
-const SECRET_KEYS: [&str; 2] = ["sasl.jaas.config", "ssl.keystore.key"];
+/// The client settings with a password, a private key or a keytab.
+const SECRET_KEYS: [&str; 3] = ["sasl.jaas.config", "ssl.keystore.key", ClientConfig::KEYTAB];
 
 /// Whether `new` lacks a secret of `old`.
 pub(crate) fn drops_secret(old: &MetadataImage, new: &MetadataImage) -> bool {
@@ -74,7 +75,8 @@ mod tests {
 
     #[test]
     fn only_the_end_of_a_password_or_a_key_drops_a_secret() {
-        let cases: [(Settings<'_>, Settings<'_>, bool); 8] = [
+        let cases: [(Settings<'_>, Settings<'_>, bool); 9] = [
+            (Some(&[(ClientConfig::KEYTAB, "1")]), Some(&[(ClientConfig::KEYTAB, "2")]), true),
             (None, Some(&[LOGIN]), false),
             (Some(&[LOGIN]), Some(&[LOGIN, ADDRESS]), false),
             (Some(&[ADDRESS]), None, false),

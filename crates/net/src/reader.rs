@@ -378,9 +378,10 @@ async fn fill_up(socket: &mut StreamInput<'_>, buf: &mut BytesMut, full: usize) 
     Ok(())
 }
 
+/// An empty frame is a token of GSSAPI without a request header. In any other place, the header parser refuses it.
 fn check_length(claimed: i32, max: usize) -> Result<usize, ReceiveError> {
     match usize::try_from(claimed) {
-        Err(_) | Ok(0) => Err(ReceiveError::InvalidLength(claimed)),
+        Err(_) => Err(ReceiveError::InvalidLength(claimed)),
         Ok(len) if len > max => Err(ReceiveError::TooLarge { len, max }),
         Ok(len) => Ok(len),
     }

@@ -1,13 +1,13 @@
 //! Opens connections to other nodes, with TLS and a login if their listeners need them.
 
 use super::resolver::RESOLVER;
-use crate::sasl::ClientExchange;
-use crate::tls::{ClientTls, Stream, TlsError, is_alert};
+use crate::sasl::{ClientExchange, KerberosClient, KerberosError};
+use crate::tls::{ClientTls, InvalidSecurity, Stream, TlsError, is_alert};
 use crate::wire::sasl_login::{self, LoginAnswer};
 use crate::wrong_addresses::WrongAddresses;
 use arc_swap::ArcSwapOption;
 use common::seam::net::{self, TcpStream};
-use config::security::PeerSecurity;
+use config::security::{Mechanism, PeerSecurity};
 use config::{HostPort, SecurityConfig};
 use std::io;
 use std::sync::Arc;
@@ -33,7 +33,13 @@ pub struct Dialer {
 #[derive(Debug)]
 struct ClientSecurity {
     tls: Option<ClientTls>,
-    login: Option<ClientExchange>,
+    login: Option<DialerLogin>,
+}
+
+#[derive(Clone, Debug)]
+enum DialerLogin {
+    Password(Arc<ClientExchange>),
+    Kerberos(Arc<KerberosClient>),
 }
 
 /// The dialers of a node.
@@ -60,7 +66,7 @@ pub struct Dialed {
 }
 
 impl Dialers {
-    pub fn new(security: &SecurityConfig) -> Result<Dialers, TlsError> {
+    pub fn new(security: &SecurityConfig) -> Result<Dialers, InvalidSecurity> {
         Ok(Dialers {
             to_brokers: Dialer::new(&security.to_brokers)?,
             to_controllers: Dialer::new(&security.to_controllers)?,
@@ -75,6 +81,16 @@ impl Dialers {
         })
     }
 
+    /// The reason why this node has recently failed to obtain a Kerberos ticket.
+    pub fn kerberos_failure(&self) -> Option<KerberosError> {
+        [&self.to_brokers, &self.to_controllers].into_iter().find_map(|dialer| {
+            match &dialer.security.load_full()?.login {
+                Some(DialerLogin::Kerberos(client)) => client.failure(),
+                _ => None,
+            }
+        })
+    }
+
     /// Takes over the TLS and SASL state of `new` for later connections.
     pub fn replace(&self, new: &Dialers) {
         for (present, new) in
@@ -86,18 +102,26 @@ impl Dialers {
 }
 
 impl Dialer {
-    pub fn new(settings: &PeerSecurity) -> Result<Dialer, TlsError> {
-        Ok(Dialer::with_tls(settings, settings.tls.as_ref().map(ClientTls::new).transpose()?))
+    pub fn new(settings: &PeerSecurity) -> Result<Dialer, InvalidSecurity> {
+        let tls = settings.tls.as_ref().map(ClientTls::new).transpose()?;
+        let login = match &settings.kerberos {
+            Some(kerberos) => Some(DialerLogin::Kerberos(KerberosClient::shared(kerberos)?)),
+            None => settings
+                .login
+                .clone()
+                .map(|login| DialerLogin::Password(Arc::new(ClientExchange::new(login)))),
+        };
+        Ok(Dialer::of(settings, tls, login))
     }
 
     fn with_current_trust(&self, settings: &PeerSecurity) -> Result<Dialer, TlsError> {
-        let tls = self.security.load_full().and_then(|present| present.tls.clone());
+        let present = self.security.load_full();
+        let tls = present.as_ref().and_then(|present| present.tls.clone());
         let tls = tls.zip(settings.tls.as_ref()).map(|(tls, settings)| tls.with_current_trust(settings));
-        Ok(Dialer::with_tls(settings, tls.transpose()?))
+        Ok(Dialer::of(settings, tls.transpose()?, present.and_then(|present| present.login.clone())))
     }
 
-    fn with_tls(settings: &PeerSecurity, tls: Option<ClientTls>) -> Dialer {
-        let login = settings.login.clone().map(ClientExchange::new);
+    fn of(settings: &PeerSecurity, tls: Option<ClientTls>, login: Option<DialerLogin>) -> Dialer {
         let is_secured = tls.is_some() || login.is_some();
         let security = is_secured.then(|| ClientSecurity { tls, login });
         let security = Arc::new(ArcSwapOption::from_pointee(security));
@@ -136,7 +160,7 @@ impl Dialer {
         };
         let lifetime = match login {
             None => None,
-            Some(exchange) => log_in(&mut stream, exchange, remote).await?,
+            Some(login) => log_in(&mut stream, login, &address.host, remote).await?,
         };
         let expires = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(USED_LIFETIME));
         Ok(Dialed { stream, expires })
@@ -165,7 +189,8 @@ pub async fn connect(address: &HostPort) -> io::Result<TcpStream> {
 /// Returns the lifetime of the login, if it is limited.
 async fn log_in(
     stream: &mut Stream,
-    exchange: &ClientExchange,
+    login: &DialerLogin,
+    host: &str,
     remote: RemoteKind,
 ) -> io::Result<Option<Duration>> {
     let version = match remote {
@@ -175,17 +200,53 @@ async fn log_in(
             sasl_login::read_versions(answer).map_err(io::Error::other)?
         }
     };
-    let mut login = exchange.begin();
-    let answer = call(stream, &sasl_login::handshake(exchange.mechanism().name())).await?;
-    sasl_login::read_handshake(answer).map_err(io::Error::other)?;
-    let mut received = LoginAnswer::default();
-    let mut lifetime = None;
+    let last = match login {
+        DialerLogin::Password(exchange) => by_password(stream, exchange, version).await?,
+        DialerLogin::Kerberos(client) => Box::pin(by_kerberos(stream, client, host, version)).await?,
+    };
+    Ok(last.lifetime)
+}
+
+async fn by_password(
+    stream: &mut Stream,
+    exchange: &ClientExchange,
+    version: i16,
+) -> io::Result<LoginAnswer> {
+    choose(stream, exchange.mechanism()).await?;
+    let (mut login, mut received) = (exchange.begin(), LoginAnswer::default());
     while let Some(token) = login.next(&received.token).map_err(io::Error::other)? {
-        let answer = call(stream, &sasl_login::authenticate(token, version)).await?;
-        received = sasl_login::read_authenticate(answer, version).map_err(io::Error::other)?;
-        lifetime = received.lifetime;
+        received = send_token(stream, token, version).await?;
     }
-    Ok(lifetime)
+    Ok(received)
+}
+
+async fn by_kerberos(
+    stream: &mut Stream,
+    client: &Arc<KerberosClient>,
+    host: &str,
+    version: i16,
+) -> io::Result<LoginAnswer> {
+    choose(stream, Mechanism::Gssapi).await?;
+    let (attempt, ticket) = client.begin(host).await.map_err(io::Error::other)?;
+    let proof = send_token(stream, ticket, version).await.inspect_err(|error| {
+        if error.kind() == io::ErrorKind::Other {
+            client.note_rejection();
+        }
+    })?;
+    let attempt = attempt.verify_broker(proof.token.to_vec()).await.map_err(io::Error::other)?;
+    let offer = send_token(stream, vec![], version).await?;
+    let choice = attempt.accept_offer(&offer.token).map_err(io::Error::other)?;
+    send_token(stream, choice, version).await
+}
+
+async fn choose(stream: &mut Stream, mechanism: Mechanism) -> io::Result<()> {
+    let answer = call(stream, &sasl_login::handshake(mechanism.name())).await?;
+    sasl_login::read_handshake(answer).map_err(io::Error::other)
+}
+
+async fn send_token(stream: &mut Stream, token: Vec<u8>, version: i16) -> io::Result<LoginAnswer> {
+    let answer = call(stream, &sasl_login::authenticate(token, version)).await?;
+    sasl_login::read_authenticate(answer, version).map_err(io::Error::other)
 }
 
 async fn call(stream: &mut Stream, request: &[u8]) -> io::Result<bytes::Bytes> {

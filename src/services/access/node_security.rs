@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use storage::sync::Mutex;
 use transport::dialer::Dialers;
+use transport::sasl::KerberosError;
 use transport::tls::{InvalidSecurity, ReloadError, ServerSecurity, TlsError, report_own_certificates};
 
 /// Clones share their state.
@@ -41,7 +42,7 @@ pub enum ReloadRefusal {
     #[error("listener {listener}: {reason}")]
     Listener { listener: String, reason: ReloadError },
     #[error("connections to other nodes: {0}")]
-    Dialers(#[from] TlsError),
+    Dialers(#[from] InvalidSecurity),
 }
 
 /// The dynamic values of a resource.
@@ -84,6 +85,11 @@ impl NodeSecurity {
     /// Whether a trust store file has changed, but could not be applied.
     pub fn has_rejected_trust_store(&self) -> bool {
         self.trust_store_error.lock().is_some()
+    }
+
+    /// The reason why this node has recently failed to obtain a Kerberos ticket.
+    pub fn kerberos_failure(&self) -> Option<KerberosError> {
+        self.dialers.kerberos_failure()
     }
 
     /// Applies changed trust store files. Key stores stay as they are: others may not trust a new certificate yet.

@@ -63,7 +63,7 @@ pub fn remove_user(wire: &mut Wire, user: &str) {
 }
 
 /// The certificate that a listener shows.
-fn shown_certificate(address: &str) -> String {
+pub fn shown_certificate(address: &str) -> String {
     let (host, port) = address.split_once(':').unwrap();
     let program = format!("import ssl; print(ssl.get_server_certificate(('{host}', {port})))");
     run(Command::new("python3").args(["-c", &program]), b"").ok()
@@ -71,7 +71,7 @@ fn shown_certificate(address: &str) -> String {
 
 /// Sets the key store of the listener SECURE of a node, as `kafka-configs.sh` does when an operator has replaced the
 /// file.
-fn set_key_store(address: &str, node: &str, path: &Path) -> AlterConfigsResourceResponse {
+pub fn set_key_store(address: &str, node: &str, path: &Path) -> AlterConfigsResourceResponse {
     let key = "listener.name.secure.ssl.keystore.location";
     let config = AlterableConfig::default().with_name(text(key));
     let config = config.with_value(Some(text(path.to_str().unwrap())));

@@ -1,5 +1,6 @@
 //! The client settings that a mirror accepts, and the topic settings that it copies.
 
+use config::security::KerberosKeys;
 use config::{ClientConfig, Overrides, Scope, validate};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -20,10 +21,12 @@ pub enum TopicSettingRule {
 }
 
 impl MirrorSource {
-    /// None of them names a file, a URL or a configuration provider.
+    /// None of them names a URL or a configuration provider. The files in `sasl.jaas.config` are never opened.
     pub const KEYS: &[&str] = &[
         "bootstrap.servers",
+        ClientConfig::KEYTAB,
         "sasl.jaas.config",
+        "sasl.kerberos.service.name",
         "sasl.mechanism",
         "security.protocol",
         "ssl.cipher.suites",
@@ -40,10 +43,24 @@ impl MirrorSource {
 
     /// Inherits nothing from the broker's configuration. The error is a message.
     pub fn config(&self) -> Result<ClientConfig, String> {
-        match self.0.keys().find(|key| !Self::KEYS.contains(&key.as_str())) {
-            Some(key) => Err(format!("a mirror does not accept the client setting {key}")),
-            None => ClientConfig::read(&self.0),
+        if let Some(key) = self.0.keys().find(|key| !Self::KEYS.contains(&key.as_str())) {
+            return Err(format!("a mirror does not accept the client setting {key}"));
         }
+        let config = ClientConfig::read(&self.0)?;
+        // Any other keytab or ticket cache would be the broker's own.
+        match config.security.kerberos.as_ref().map(|login| (&login.keys, &login.principal)) {
+            None | Some((KerberosKeys::KeytabContent(_), Some(_))) => Ok(config),
+            Some(_) => {
+                Err("a mirror requires a keytab of its own for GSSAPI: set useKeyTab=true, keyTab and \
+                            principal in the sasl.jaas.config of --from-config"
+                    .into())
+            }
+        }
+    }
+
+    /// Whether it has settings that nodes below `drave.version` 7 refuse.
+    pub fn has_kerberos_settings(&self) -> bool {
+        self.0.keys().any(|key| key.contains("sasl.kerberos."))
     }
 }
 
@@ -101,6 +118,26 @@ mod tests {
         for key in ["ssl.keystore.location", "ssl.truststore.location", "config.providers"] {
             assert!(source(&[(key, "a")]).config().unwrap_err().contains(key));
         }
+    }
+
+    #[test]
+    fn a_source_cannot_use_the_keytab_or_the_tickets_of_the_broker() {
+        let module = |options| format!("com.sun.security.auth.module.Krb5LoginModule required {options};");
+        let keytab = module(r#"useKeyTab=true keyTab="/etc/broker.keytab" principal="kafka/a""#);
+        let keys = |jaas: &str, content: &str| {
+            let pairs = [
+                ("security.protocol", "SASL_PLAINTEXT"),
+                ("sasl.kerberos.service.name", "kafka"),
+                ("sasl.jaas.config", jaas),
+                (ClientConfig::KEYTAB, content),
+            ];
+            source(&pairs).config().map(|config| config.security.kerberos.unwrap().keys)
+        };
+        for (jaas, content) in [(&*keytab, ""), (&*module("useTicketCache=true"), ""), ("", ""), ("", "BQI=")]
+        {
+            assert!(keys(jaas, content).unwrap_err().contains("a keytab of its own"), "{jaas}");
+        }
+        assert!(matches!(keys(&keytab, "BQI="), Ok(KerberosKeys::KeytabContent(_))));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use std::str::Chars;
 pub(crate) const FILE_KEY: &str = "java.security.auth.login.config";
 /// The section for a broker. A listener's own section has its name in front.
 const SECTION: &str = "KafkaServer";
+const CLIENT_SECTION: &str = "KafkaClient";
 const CONTROL_FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
 /// Malformed text. Never quotes it: it contains passwords.
@@ -72,6 +73,16 @@ impl JaasFile {
         let own = self.0.get(&format!("{listener}.{SECTION}"));
         own.or(self.0.get(SECTION))?.iter().find(|module| module.class == class).cloned()
     }
+}
+
+/// The first module for clients in the text of a JAAS file, as a value of `sasl.jaas.config`. The error is a message.
+pub(crate) fn client_module(file: &str) -> Result<Option<String>, String> {
+    let sections = parse_file(file).map_err(|error| format!("{FILE_KEY}: {error}"))?;
+    let option = |(key, value): (&String, &String)| {
+        format!(r#" {key}="{}""#, value.replace('\\', r"\\").replace('"', r#"\""#))
+    };
+    let module = sections.get(CLIENT_SECTION).and_then(|modules| modules.first());
+    Ok(module.map(|it| format!("{} required{};", it.class, String::from_iter(it.options.iter().map(option)))))
 }
 
 /// Whether `sasl.jaas.config` may have this text.

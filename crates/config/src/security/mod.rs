@@ -4,6 +4,8 @@
 
 mod authorizer;
 mod jaas;
+mod kerberos;
+mod kerberos_rules;
 mod listener_reader;
 mod principal_rules;
 mod sasl;
@@ -11,7 +13,9 @@ mod tls;
 mod tokens;
 
 pub use authorizer::AuthorizerSettings;
-pub(super) use jaas::{FILE_KEY as JAAS_FILE, is_jaas};
+pub(super) use jaas::{FILE_KEY as JAAS_FILE, client_module, is_jaas};
+pub use kerberos::{KerberosKeys, KerberosLogin, KerberosService};
+pub use kerberos_rules::KerberosRules;
 pub use principal_rules::PrincipalRules;
 pub use sasl::{Mechanism, MechanismSettings, NodeLogin};
 pub use tls::{ClientAuth, StoreSettings, StoreSource, TlsSettings, TlsVersion};
@@ -96,8 +100,10 @@ pub struct PeerSecurity {
     pub listener: String,
     /// `None` without TLS.
     pub tls: Option<TlsSettings>,
-    /// `None` without SASL.
+    /// `None` without PLAIN or SCRAM.
     pub login: Option<NodeLogin>,
+    /// `None` without GSSAPI.
+    pub kerberos: Option<KerberosLogin>,
 }
 
 /// The listeners whose security settings are read.
@@ -201,8 +207,19 @@ impl PeerSecurity {
         mechanism: &'static str,
     ) -> Result<PeerSecurity, InvalidSetting> {
         let tls = protocol.has_tls().then(|| TlsSettings::for_peers(reader)).transpose()?;
-        let login = protocol.has_sasl().then(|| NodeLogin::read(reader, mechanism)).transpose()?;
-        Ok(PeerSecurity { listener: listener.to_owned(), tls, login })
+        let (login, kerberos) = match reader.text(mechanism) {
+            _ if !protocol.has_sasl() => (None, None),
+            Some(name) if name == Mechanism::Gssapi.name() => {
+                (None, Some(KerberosLogin::read(reader, mechanism)?))
+            }
+            _ => (Some(NodeLogin::read(reader, mechanism)?), None),
+        };
+        Ok(PeerSecurity { listener: listener.to_owned(), tls, login, kerberos })
+    }
+
+    /// `None` without SASL.
+    fn mechanism(&self) -> Option<Mechanism> {
+        self.login.as_ref().map(|login| login.mechanism).or(self.kerberos.as_ref().map(|_| Mechanism::Gssapi))
     }
 }
 
@@ -211,13 +228,13 @@ fn check_own_login(
     bound: &BTreeMap<String, ListenerSecurity>,
     to_brokers: &PeerSecurity,
 ) -> Result<(), InvalidSetting> {
-    let (Some(listener), Some(login)) = (bound.get(&to_brokers.listener), &to_brokers.login) else {
+    let (Some(listener), Some(mechanism)) = (bound.get(&to_brokers.listener), to_brokers.mechanism()) else {
         return Ok(());
     };
-    if listener.mechanisms.iter().any(|enabled| enabled.mechanism == login.mechanism) {
+    if listener.mechanisms.iter().any(|enabled| enabled.mechanism == mechanism) {
         return Ok(());
     }
-    let mechanism = login.mechanism.name();
+    let mechanism = mechanism.name();
     let name = &to_brokers.listener;
     let why = format!("{mechanism} is not in sasl.enabled.mechanisms for listener {name}");
     Err(refused("sasl.mechanism.inter.broker.protocol", why))

@@ -26,7 +26,7 @@ enum Rule {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Case {
+pub(super) enum Case {
     Kept,
     Lower,
     Upper,
@@ -83,11 +83,17 @@ impl Rule {
         }
         // Java replaces every match of the pattern, which may be shorter than the whole name.
         let replaced = pattern.replace_all(name, |found: &regex::Captures<'_>| expand(replacement, found));
-        Some(match case {
-            Case::Kept => replaced.into_owned(),
-            Case::Lower => replaced.to_lowercase(),
-            Case::Upper => replaced.to_uppercase(),
-        })
+        Some(case.apply(&replaced))
+    }
+}
+
+impl Case {
+    pub fn apply(self, name: &str) -> String {
+        match self {
+            Case::Kept => name.to_owned(),
+            Case::Lower => name.to_lowercase(),
+            Case::Upper => name.to_uppercase(),
+        }
     }
 }
 
@@ -121,7 +127,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Fills in the groups `$1`, `$2` … A number without a group stays as it is.
-fn expand(replacement: &str, found: &regex::Captures<'_>) -> String {
+pub(super) fn expand(replacement: &str, found: &regex::Captures<'_>) -> String {
     let mut text = String::new();
     let mut rest = replacement.chars().peekable();
     while let Some(c) = rest.next() {

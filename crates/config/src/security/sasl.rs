@@ -2,7 +2,7 @@
 
 use super::jaas::LoginModule;
 use super::listener_reader::ListenerReader;
-use super::{Secret, TokenSettings, refused};
+use super::{KerberosService, Secret, TokenSettings, refused};
 use crate::check::InvalidSetting;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,6 +19,7 @@ pub enum Mechanism {
     ScramSha256,
     ScramSha512,
     OauthBearer,
+    Gssapi,
 }
 
 /// An enabled mechanism of a listener.
@@ -31,6 +32,8 @@ pub struct MechanismSettings {
     pub users: BTreeMap<String, Secret>,
     /// For OAUTHBEARER.
     pub tokens: Option<TokenSettings>,
+    /// For GSSAPI.
+    pub kerberos: Option<KerberosService>,
 }
 
 /// The credentials that this node sends.
@@ -42,8 +45,13 @@ pub struct NodeLogin {
 }
 
 impl Mechanism {
-    pub const ALL: [Mechanism; 4] =
-        [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::ScramSha512, Mechanism::OauthBearer];
+    pub const ALL: [Mechanism; 5] = [
+        Mechanism::Plain,
+        Mechanism::ScramSha256,
+        Mechanism::ScramSha512,
+        Mechanism::OauthBearer,
+        Mechanism::Gssapi,
+    ];
 
     /// The name of the mechanism in SASL.
     pub fn name(self) -> &'static str {
@@ -52,6 +60,7 @@ impl Mechanism {
             Mechanism::ScramSha256 => "SCRAM-SHA-256",
             Mechanism::ScramSha512 => "SCRAM-SHA-512",
             Mechanism::OauthBearer => "OAUTHBEARER",
+            Mechanism::Gssapi => "GSSAPI",
         }
     }
 
@@ -59,11 +68,22 @@ impl Mechanism {
         Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
-    fn login_module(self) -> &'static str {
+    /// Whether its users log in with a name and a password.
+    pub fn has_password(self) -> bool {
+        match self {
+            Mechanism::Plain | Mechanism::ScramSha256 | Mechanism::ScramSha512 => true,
+            Mechanism::OauthBearer | Mechanism::Gssapi => false,
+        }
+    }
+
+    pub(super) fn login_module(self) -> &'static str {
         match self {
             Mechanism::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
             Mechanism::OauthBearer => "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
-            _ => "org.apache.kafka.common.security.scram.ScramLoginModule",
+            Mechanism::Gssapi => "com.sun.security.auth.module.Krb5LoginModule",
+            Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
+                "org.apache.kafka.common.security.scram.ScramLoginModule"
+            }
         }
     }
 }
@@ -102,6 +122,9 @@ fn settings(reader: &ListenerReader<'_>, mechanism: Mechanism) -> Result<Mechani
     let tokens = (mechanism == Mechanism::OauthBearer)
         .then(|| TokenSettings::read(reader, &lower, module.as_ref()))
         .transpose()?;
+    let kerberos = (mechanism == Mechanism::Gssapi)
+        .then(|| KerberosService::read(reader, module.as_ref()))
+        .transpose()?;
     let users = match (mechanism, module) {
         (Mechanism::Plain, Some(module)) => users(module),
         (Mechanism::Plain, None) => {
@@ -112,7 +135,7 @@ fn settings(reader: &ListenerReader<'_>, mechanism: Mechanism) -> Result<Mechani
     };
     let max_ms = reader.number_for(&lower, "connections.max.reauth.ms")?;
     let max_session = u64::try_from(max_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
-    Ok(MechanismSettings { mechanism, max_session, users, tokens })
+    Ok(MechanismSettings { mechanism, max_session, users, tokens, kerberos })
 }
 
 fn users(module: LoginModule) -> BTreeMap<String, Secret> {
@@ -130,7 +153,7 @@ impl NodeLogin {
         if mechanism == Mechanism::OauthBearer {
             return Err(refused(
                 key,
-                "nodes cannot authenticate to each other with OAUTHBEARER: use PLAIN, SCRAM or mutual TLS",
+                "nodes cannot authenticate to each other with OAUTHBEARER: use PLAIN, SCRAM, GSSAPI or mutual TLS",
             ));
         }
         let module = reader.login_module(mechanism.name(), mechanism.login_module())?;

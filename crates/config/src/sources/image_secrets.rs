@@ -4,6 +4,7 @@
 //!   KAFKA_SSL_KEYSTORE_FILENAME=broker.p12           a file in /etc/kafka/secrets
 //!   KAFKA_SSL_KEYSTORE_CREDENTIALS=password.txt      a file there that holds the password
 //!   KAFKA_OPTS=-Djava.security.auth.login.config=F   a JAAS file
+//!   KAFKA_OPTS=-Djava.security.krb5.conf=F           the Kerberos configuration
 //! ```
 
 use super::{Origin, Setting};
@@ -37,13 +38,22 @@ fn read_text(path: &str) -> Result<String, String> {
     decode_text(&bytes).map_err(str::to_owned)
 }
 
+/// The value of `-Dname=value` among the options of a JVM.
+fn java_property<'a>(options: &'a str, name: &str) -> Option<&'a str> {
+    let option = format!("-D{name}=");
+    let value = options.split_whitespace().find_map(|word| word.strip_prefix(&option))?;
+    Some(value.trim_matches(['"', '\'']))
+}
+
+/// The Kerberos configuration file that `KAFKA_OPTS` names.
+pub fn kerberos_file() -> Option<String> {
+    java_property(&std::env::var(OPTIONS).ok()?, "java.security.krb5.conf").map(str::to_owned)
+}
+
 /// The content of the JAAS file, as a setting of its own.
 pub(crate) fn jaas_file(variables: &[(String, String)]) -> Result<Option<Setting>, String> {
-    let option = format!("-D{JAAS_FILE}=");
-    let options = variables.iter().filter(|(name, _)| name == OPTIONS);
-    let path =
-        options.flat_map(|(_, value)| value.split_whitespace()).find_map(|word| word.strip_prefix(&option));
-    let Some(path) = path.map(|path| path.trim_matches(['"', '\''])) else { return Ok(None) };
+    let mut options = variables.iter().filter(|(name, _)| name == OPTIONS);
+    let Some(path) = options.find_map(|(_, value)| java_property(value, JAAS_FILE)) else { return Ok(None) };
     let value = read_text(path).map_err(|error| format!("{OPTIONS}: cannot read {path}: {error}"))?;
     Ok(Some(Setting { key: JAAS_FILE.into(), value, origin: Origin::Environment(OPTIONS.into()) }))
 }

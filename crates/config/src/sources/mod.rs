@@ -14,6 +14,7 @@ use properties::Property;
 pub(super) use environment::{cluster_id, from_environment};
 pub(super) use image_defaults::add_image_defaults;
 pub(super) use image_secrets::jaas_file;
+pub use image_secrets::kerberos_file;
 pub(super) use providers::{PROVIDERS, Providers};
 
 /// The place of a setting.

@@ -284,6 +284,11 @@ impl MirrorEditor<'_> {
 
     fn define(&self, old: Option<&MirrorDefinition>, new: Option<&MirrorDefinition>) -> EditOutcome {
         require([old, new].contains(&self.definition().ok().map(|present| &**present)))?;
+        if new.is_some_and(|new| new.source.has_kerberos_settings()) && !has_format_5(self.image) {
+            let message = "a source with Kerberos requires drave.version 7: once all nodes run this release, \
+                           run drave feature upgrade";
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
+        }
         if let Some(new) = new.filter(|_| self.definition().is_ok()) {
             return self.redefine(|definition| definition.clone_from(new));
         }

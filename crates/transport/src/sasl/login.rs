@@ -1,6 +1,7 @@
 //! The state of a client's login on one connection.
 
 use super::client::nonce;
+use super::kerberos::{KerberosAcceptor, KerberosError, KerberosExchange};
 use super::oauth::{TokenError, TokenKeys, TokenUser, TokenVerifier};
 use super::plain::PlainUsers;
 use super::scram::{ClientFirst, ScramCredential, ScramHash, ServerExchange};
@@ -46,6 +47,8 @@ pub struct SaslServer {
     users: PlainUsers,
     /// For OAUTHBEARER.
     tokens: Option<TokenVerifier>,
+    /// For GSSAPI.
+    kerberos: Option<KerberosAcceptor>,
     /// Derives the salts of users that do not exist.
     secret: [u8; 16],
 }
@@ -80,6 +83,9 @@ pub enum LoginStep {
     IllegalState,
     /// The connection must close without a response.
     Unavailable,
+    /// The Kerberos token has been used before. The connection must close without a response, so that the client tries
+    /// again: two honest logins can have the same timestamp.
+    Replayed,
 }
 
 /// The name in the first message of a SCRAM login.
@@ -137,6 +143,7 @@ enum Step {
     Versions,
     Chosen(Mechanism),
     Scram(Mechanism, Box<ServerExchange>, Option<TokenOwner>),
+    Kerberos(Box<KerberosExchange>),
     /// The client has to acknowledge that its token is invalid.
     Refused(Mechanism, TokenError),
     Complete,
@@ -153,12 +160,19 @@ impl SaslServer {
         let all = settings.mechanisms.iter();
         let plain = all.clone().find(|enabled| enabled.mechanism == Mechanism::Plain);
         let tokens = all.clone().find_map(|enabled| enabled.tokens.clone());
+        let kerberos = all.clone().find_map(|enabled| enabled.kerberos.clone());
         SaslServer {
+            kerberos: kerberos.map(KerberosAcceptor::new),
             tokens: tokens.map(|settings| TokenVerifier::new(settings, keys)),
             mechanisms: all.map(|enabled| (enabled.mechanism, enabled.max_session)).collect(),
             users: plain.map(|plain| PlainUsers::new(&plain.users)).unwrap_or_default(),
             secret: *uuid::Uuid::new_v4().as_bytes(),
         }
+    }
+
+    /// Fails if GSSAPI is enabled, and its library or its key is missing.
+    pub(crate) fn check_kerberos(&self) -> Result<(), KerberosError> {
+        self.kerberos.iter().try_for_each(KerberosAcceptor::check)
     }
 
     pub fn mechanisms(&self) -> impl Iterator<Item = &'static str> {
@@ -261,7 +275,34 @@ impl Login {
         MechanismChoice::Accepted
     }
 
-    /// Handles a token. `find` returns the account of a user or delegation token.
+    /// Whether the login is by GSSAPI, whose last bare token gets no response.
+    pub fn is_by_kerberos(&self) -> bool {
+        matches!(self.phase.lock().principal, Some((_, Mechanism::Gssapi)))
+    }
+
+    /// Handles the first token of GSSAPI, which needs another thread. `None` if another token is expected. `report`
+    /// gets the reason for a refusal, which the client does not learn.
+    pub async fn accept_ticket(
+        &self,
+        token: &[u8],
+        report: impl FnOnce(&KerberosError),
+    ) -> Option<LoginStep> {
+        let is_expected = matches!(self.phase.lock().step, Step::Chosen(Mechanism::Gssapi));
+        let acceptor = self.server.kerberos.as_ref().filter(|_| is_expected)?;
+        let accepted = acceptor.accept(token).await.inspect_err(report);
+        let mut phase = self.phase.lock();
+        phase.step = Step::New;
+        Some(match accepted {
+            Ok((exchange, response)) => {
+                phase.step = Step::Kerberos(Box::new(exchange));
+                LoginStep::Continue(response)
+            }
+            Err(KerberosError::Replay) => LoginStep::Replayed,
+            Err(_) => phase.failed(Mechanism::Gssapi, LoginFailure::Malformed),
+        })
+    }
+
+    /// Handles any other token. `find` returns the account of a user or delegation token.
     pub fn continue_with(
         &self,
         token: &[u8],
@@ -281,8 +322,21 @@ impl Login {
                 (None, Some(tokens)) if mechanism == Mechanism::OauthBearer => {
                     (mechanism, tokens.authenticate(token, now).map(Identity::of_token))
                 }
-                _ => (mechanism, self.server.users.authenticate(token).map(Identity::of_user)),
+                _ if mechanism == Mechanism::Plain => {
+                    (mechanism, self.server.users.authenticate(token).map(Identity::of_user))
+                }
+                _ => (mechanism, Err(LoginFailure::Malformed)),
             },
+            Step::Kerberos(mut exchange) => {
+                if let Some(offer) = exchange.take_offer() {
+                    phase.step = Step::Kerberos(exchange);
+                    return LoginStep::Continue(offer);
+                }
+                (
+                    Mechanism::Gssapi,
+                    exchange.finish(token).map(Identity::of_user).ok_or(LoginFailure::Malformed),
+                )
+            }
             Step::Scram(mechanism, exchange, owner) => {
                 let finished = exchange.finish(token);
                 (mechanism, finished.map(|(user, answer)| Identity::of_scram(user, answer, owner)))
@@ -361,7 +415,7 @@ impl Identity {
 impl Step {
     /// Whether the client may send a token of the exchange that it has begun.
     fn is_exchange(&self) -> bool {
-        matches!(self, Step::Chosen(_) | Step::Scram(..) | Step::Refused(..))
+        matches!(self, Step::Chosen(_) | Step::Scram(..) | Step::Kerberos(_) | Step::Refused(..))
     }
 }
 

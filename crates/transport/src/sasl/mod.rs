@@ -1,12 +1,13 @@
-//! SASL: how clients log in at a listener, and this node at others. Pure: no I/O.
+//! SASL: how clients log in at a listener, and this node at others. Only `kerberos` performs I/O.
 //!
 //! ```text
 //!   SaslHandshake     the client chooses a mechanism        ─► Login::begin
-//!   SaslAuthenticate  tokens, until the exchange is over    ─► Login::continue_with ─► plain, scram, oauth
+//!   SaslAuthenticate  tokens, until the exchange is over    ─► Login::continue_with ─► plain, scram, oauth, kerberos
 //! ```
 //! [`Login`] enforces the order of these requests for one connection, and the lifetime of the login (KIP-368).
 
 mod client;
+mod kerberos;
 mod login;
 mod oauth;
 mod plain;
@@ -14,6 +15,8 @@ pub mod scram;
 mod token;
 
 pub use client::{ClientExchange, nonce};
+pub(crate) use kerberos::KerberosClient;
+pub use kerberos::{KerberosError, read_keytab};
 pub use login::{Login, LoginStep, MechanismChoice, SaslServer, ScramAccount, ScramLogin, TokenOwner};
 pub use oauth::{KeySetError, MIN_REFRESH, TokenError, TokenKeys};
 pub use scram::{ScramCredential, ScramHash};

@@ -46,7 +46,7 @@ impl ScramHash {
         match mechanism {
             Mechanism::ScramSha256 => Some(ScramHash::Sha256),
             Mechanism::ScramSha512 => Some(ScramHash::Sha512),
-            Mechanism::Plain | Mechanism::OauthBearer => None,
+            Mechanism::Plain | Mechanism::OauthBearer | Mechanism::Gssapi => None,
         }
     }
 

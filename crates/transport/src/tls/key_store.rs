@@ -1,5 +1,6 @@
-//! Key stores and trust stores: PKCS#12 files, whatever their extension, and PEM.
+//! Key stores and trust stores: JKS, PKCS#12 and PEM, whatever the extension of the file.
 
+use super::jks::{self, JksEntry, JksError};
 use super::pem::{self, PemSection};
 use super::private_key::{KeyError, private_key};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -11,8 +12,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The first bytes of the format that Java wrote by default before version 9.
-const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+/// The first bytes of a variant of JKS with another key encryption.
+const JCEKS: [u8; 4] = [0xce; 4];
 /// The first byte of PKCS#12.
 const SEQUENCE: u8 = 0x30;
 /// The largest store, in bytes.
@@ -24,13 +25,15 @@ pub enum StoreError {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
     #[error(
-        "{0} is in the legacy JKS format; convert it with: keytool -importkeystore -srckeystore {0} \
-         -destkeystore {0}.p12 -deststoretype PKCS12"
+        "{0} is in the JCEKS format; convert it with: keytool -importkeystore -srckeystore {0} \
+         -srcstoretype JCEKS -destkeystore {0}.p12 -deststoretype PKCS12"
     )]
-    Jks(String),
+    Jceks(String),
+    #[error("{0} is a truncated or corrupt JKS file")]
+    MalformedJks(String),
     #[error("cannot open {0}: the password is wrong, or the file is corrupt")]
     Locked(String),
-    #[error("{0} is neither PKCS#12 nor PEM")]
+    #[error("{0} is not a JKS, PKCS#12 or PEM file")]
     UnknownFormat(String),
     #[error("{0} contains no private key with a certificate; a PEM file must contain both")]
     NoKey(String),
@@ -58,6 +61,7 @@ pub(super) struct KeyAndChain {
 }
 
 enum Content {
+    Jks(Vec<u8>),
     Pkcs12(Vec<u8>),
     Pem(String),
 }
@@ -73,6 +77,7 @@ pub(super) fn name_of(store: &StoreSettings) -> String {
 pub(super) fn read_key(store: &StoreSettings) -> Result<KeyAndChain, StoreError> {
     let name = name_of(store);
     match content(store)? {
+        Content::Jks(bytes) => jks_key(&bytes, store),
         Content::Pkcs12(bytes) if is_certificate(&bytes) => Err(StoreError::NoKey(name)),
         Content::Pkcs12(bytes) => {
             let opened = open(&bytes, store, Pkcs12ImportPolicy::Relaxed)?;
@@ -96,9 +101,36 @@ pub(super) fn read_key(store: &StoreSettings) -> Result<KeyAndChain, StoreError>
     }
 }
 
+/// Of several keys, the one with the first alias is used, as for PKCS#12.
+fn jks_key(bytes: &[u8], store: &StoreSettings) -> Result<KeyAndChain, StoreError> {
+    let name = name_of(store);
+    let entries = open_jks(bytes, store)?.into_iter().filter(|entry| !entry.chain.is_empty());
+    let mut keys = entries.filter_map(|entry| Some((entry.key?, entry)));
+    let (key, JksEntry { alias, chain, .. }) = keys.next().ok_or_else(|| StoreError::NoKey(name.clone()))?;
+    if keys.next().is_some() {
+        tracing::info!("{name} contains several private keys; using the one with the alias {alias:?}");
+    }
+    let password = store.key_password.as_ref().or(store.password.as_ref()).map_or("", Secret::expose);
+    match jks::decrypt_key(key, password) {
+        Ok(key) => Ok(KeyAndChain { key: PrivatePkcs8KeyDer::from(key).into(), chain }),
+        Err(JksError::Locked) => Err(StoreError::LockedKey(name)),
+        Err(JksError::Malformed) => Err(StoreError::MalformedJks(name)),
+    }
+}
+
+fn open_jks<'a>(bytes: &'a [u8], store: &StoreSettings) -> Result<Vec<JksEntry<'a>>, StoreError> {
+    jks::entries(bytes, store.password.as_ref().map(Secret::expose)).map_err(|error| match error {
+        JksError::Locked => StoreError::Locked(name_of(store)),
+        JksError::Malformed => StoreError::MalformedJks(name_of(store)),
+    })
+}
+
 pub(super) fn read_trusted(store: &StoreSettings) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let name = name_of(store);
     let trusted = match content(store)? {
+        Content::Jks(bytes) => {
+            open_jks(&bytes, store)?.into_iter().filter_map(|entry| entry.chain.into_iter().next()).collect()
+        }
         Content::Pem(text) => {
             certificates(pem::sections(&text).ok_or_else(|| StoreError::UnknownFormat(name.clone()))?)
         }
@@ -170,7 +202,8 @@ fn content(store: &StoreSettings) -> Result<Content, StoreError> {
     let name = name_of(store);
     match bytes.first() {
         Some(&SEQUENCE) => Ok(Content::Pkcs12(bytes)),
-        _ if bytes.starts_with(&JKS) => Err(StoreError::Jks(name)),
+        _ if bytes.starts_with(&jks::MAGIC) => Ok(Content::Jks(bytes)),
+        _ if bytes.starts_with(&JCEKS) => Err(StoreError::Jceks(name)),
         _ => match decode_text(&bytes) {
             Ok(text) if text.contains("-----BEGIN ") => Ok(Content::Pem(text)),
             _ => Err(StoreError::UnknownFormat(name)),

@@ -10,6 +10,7 @@
 mod authority;
 mod certificate;
 mod handshake_config;
+mod jks;
 mod key_source;
 mod key_store;
 mod pem;

@@ -61,14 +61,16 @@ pub(super) fn private_key(
     })
 }
 
+/// The algorithm and the data of an `EncryptedPrivateKeyInfo`.
+pub(super) fn encrypted_parts(der: &[u8]) -> pkcs8::der::Result<(AlgorithmIdentifierRef<'_>, &[u8])> {
+    SliceReader::new(der)?.sequence(|reader| {
+        Ok((AlgorithmIdentifierRef::decode(reader)?, <&OctetStringRef>::decode(reader)?.as_bytes()))
+    })
+}
+
 /// Decrypts an `EncryptedPrivateKeyInfo`.
 fn pkcs8(der: &[u8], password: &str) -> Decrypted {
-    let parse = || -> pkcs8::der::Result<(AlgorithmIdentifierRef<'_>, &[u8])> {
-        SliceReader::new(der)?.sequence(|reader| {
-            Ok((AlgorithmIdentifierRef::decode(reader)?, <&OctetStringRef>::decode(reader)?.as_bytes()))
-        })
-    };
-    let (algorithm, data) = parse().map_err(|_| KeyError::Locked)?;
+    let (algorithm, data) = encrypted_parts(der).map_err(|_| KeyError::Locked)?;
     let kind = algorithm.oid.to_string();
     if kind == PBES2 {
         let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| KeyError::Encryption(kind))?;

@@ -2,7 +2,7 @@
 
 use super::handshake_config::{IdentityChange, ServerTls, TlsError};
 use super::key_source::{self, KeySourceError};
-use crate::sasl::{SaslServer, TokenKeys};
+use crate::sasl::{KerberosError, SaslServer, TokenKeys};
 use arc_swap::ArcSwapOption;
 use config::security::{ListenerSecurity, MechanismSettings, NameChanges, SignedTokens};
 use std::sync::Arc;
@@ -21,13 +21,15 @@ struct ProviderKeys {
     keys: Arc<TokenKeys>,
 }
 
-/// Settings of a listener that cannot be honoured.
+/// Settings of a listener or a dialer that cannot be honoured.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSecurity {
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error("cannot load the OAUTHBEARER public keys (JWKS): {0}")]
     Keys(#[from] KeySourceError),
+    #[error(transparent)]
+    Kerberos(#[from] KerberosError),
 }
 
 /// New settings that a running listener refuses. It keeps the present ones.
@@ -70,9 +72,11 @@ impl ServerSecurity {
         let signed = settings.mechanisms.iter().find_map(signed);
         let provider = signed.map(|signed| ProviderKeys::open(signed, present)).transpose()?;
         let keys = provider.as_ref().map_or_else(Arc::default, |provider| provider.keys.clone());
+        let sasl = has_sasl.then(|| SaslServer::new(settings, keys));
+        sasl.iter().try_for_each(SaslServer::check_kerberos)?;
         Ok(ServerSecurity {
             tls: ArcSwapOption::from_pointee(tls),
-            sasl: ArcSwapOption::from_pointee(has_sasl.then(|| SaslServer::new(settings, keys))),
+            sasl: ArcSwapOption::from_pointee(sasl),
             keys: ArcSwapOption::from_pointee(provider),
         })
     }

@@ -1,6 +1,7 @@
 //! TLS connections over local sockets. The stores in `tests/data/certificates` were created with keytool and openssl.
 
 mod authorities;
+mod java_stores;
 mod provider;
 
 use super::handshake_config::{ClientTls, ServerTls, TlsError};
@@ -116,8 +117,8 @@ async fn both_sides_send_at_the_same_time() {
 
 #[tokio::test]
 async fn stores_of_keytool_and_openssl_are_read() {
-    let key_stores = ["keytool.jks", "openssl.p12", "encrypted.pem", "plain.pem"];
-    let trust_stores = ["keytool-trust.p12", "openssl-trust.p12", "authority.pem"];
+    let key_stores = ["keytool.jks", "old.jks", "openssl.p12", "encrypted.pem", "plain.pem"];
+    let trust_stores = ["keytool-trust.p12", "trust.jks", "openssl-trust.p12", "authority.pem"];
     for (keys, trusted) in
         key_stores.iter().flat_map(|keys| trust_stores.iter().map(move |trusted| (keys, trusted)))
     {
@@ -180,12 +181,11 @@ fn unusable_stores_are_refused_with_the_reason() {
     let with_password = |name: &str, password: Option<&str>| {
         stored(name).map(|store| StoreSettings { password: password.map(Secret::new), ..store })
     };
-    assert!(refused(stored("old.jks")).contains("convert it with: keytool -importkeystore"));
     assert!(refused(with_password("keytool.jks", Some("wrong"))).contains("the password is wrong"));
     assert!(refused(with_password("encrypted.pem", Some("wrong"))).contains("ssl.key.password is wrong"));
     assert!(refused(with_password("encrypted.pem", None)).contains("ssl.key.password is wrong or missing"));
     assert!(refused(stored("authority.pem")).contains("no private key"));
-    assert!(refused(stored("names.txt")).contains("neither PKCS#12 nor PEM"));
+    assert!(refused(stored("names.txt")).contains("not a JKS, PKCS#12 or PEM file"));
     assert!(refused(stored("absent.p12")).contains("absent.p12"));
 }
 

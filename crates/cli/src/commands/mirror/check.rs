@@ -103,10 +103,13 @@ impl Findings {
     fn mechanism(&mut self, name: &str) {
         let (verdict, advice) = match Mechanism::by_name(name) {
             None => {
-                (Verdict::Unsupported, "move its clients to SCRAM, PLAIN, OAUTHBEARER or client certificates")
+                (Verdict::Unsupported, "move its clients to SCRAM, PLAIN, OAUTHBEARER, GSSAPI or mutual TLS")
             }
             Some(Mechanism::Plain) => {
                 (Verdict::NotMirrored, "enable it, and copy its users from the JAAS configuration")
+            }
+            Some(Mechanism::Gssapi) => {
+                (Verdict::NotMirrored, "enable it, with a keytab and the MIT Kerberos library on each node")
             }
             Some(_) => (Verdict::NotMirrored, "enable it in sasl.enabled.mechanisms"),
         };

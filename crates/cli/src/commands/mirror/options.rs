@@ -5,8 +5,10 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::parse_size;
 use clap::Args;
 use common::mirror::{MirrorOptions, MirrorSource};
+use config::security::KerberosKeys;
 use config::{ClientConfig, Overrides};
 use std::path::PathBuf;
+use transport::sasl::read_keytab;
 use transport::tls::{export_key, export_trusted};
 
 const UNLIMITED: u64 = u64::MAX;
@@ -116,9 +118,19 @@ fn no_address() -> CommandError {
     CommandError::Usage("name the source cluster with --from-bootstrap host:port".into())
 }
 
-/// Replaces key stores and trust stores by their contents. The error is a message.
+/// Replaces key stores, trust stores and keytabs by their contents. The error is a message.
 fn without_files(mut properties: Overrides) -> Result<MirrorSource, String> {
-    if let Some(tls) = ClientConfig::read(&properties)?.security.tls {
+    let security = ClientConfig::read(&properties)?.security;
+    match security.kerberos.map(|login| login.keys) {
+        Some(KerberosKeys::Keytab(path)) => {
+            let content =
+                read_keytab(&path).map_err(|error| format!("cannot read the keytab {path}: {error}"))?;
+            properties.insert(ClientConfig::KEYTAB.into(), content);
+        }
+        Some(_) => {}
+        None => properties.retain(|key, _| !key.contains("sasl.kerberos.")),
+    }
+    if let Some(tls) = security.tls {
         // Otherwise the brokers use the authorities of their own systems.
         if let Some(store) = tls.trust_store.filter(|_| properties.contains_key("ssl.truststore.location")) {
             properties.insert(
