@@ -66,7 +66,16 @@ kdc = FILE:{dir}/kdc.log
 
     /// Leaves requests unanswered, as a firewall would.
     pub fn freeze(&self) {
-        kill_process(Pid::from_child(self.process.as_ref().expect("the KDC runs")), Signal::STOP).unwrap();
+        self.signal(Signal::STOP);
+    }
+
+    /// Answers the requests that have waited.
+    pub fn thaw(&self) {
+        self.signal(Signal::CONT);
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.process.as_ref().expect("the KDC runs")), signal).unwrap();
     }
 
     /// Runs lines of kadmin.

@@ -87,12 +87,18 @@ impl ClusterClient {
     pub async fn connect(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
         let dialer = Dialer::new(&config.security)
             .map_err(|error| ClientError::Login { address: "any broker".into(), why: error.to_string() })?;
-        let connector = Connector::Network(dialer);
+        let connector = Connector::Network(dialer.clone());
         let mut last = None;
-        for address in &config.bootstrap {
-            match ClientConnection::open(&connector, UNKNOWN, address).await {
-                Ok(first) => return ClusterClient::of(connector, UNKNOWN, first).await,
-                Err(error) => last = Some(error),
+        for is_repeated in [false, true] {
+            // The tickets end with the dialer, so a later call would wait for a slow KDC in vain again.
+            if is_repeated && !dialer.await_late_ticket().await {
+                break;
+            }
+            for address in &config.bootstrap {
+                match ClientConnection::open(&connector, UNKNOWN, address).await {
+                    Ok(first) => return ClusterClient::of(connector, UNKNOWN, first).await,
+                    Err(error) => last = Some(error),
+                }
             }
         }
         Err(last.unwrap_or(ClientError::Unreachable {

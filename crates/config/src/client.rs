@@ -81,9 +81,9 @@ impl ClientConfig {
                 *file = absolute.map_err(|error| format!("{key}: {error}"))?.to_string_lossy().into();
             }
         }
-        if let Some((key, path)) =
-            properties.iter().find_map(|(key, value)| Some((key, relative_path(value)?)))
-        {
+        let keytab = relative_keytab(&properties);
+        let provided = properties.iter().find_map(|(key, value)| Some((key.as_str(), relative_path(value)?)));
+        if let Some((key, path)) = provided.or(keytab.as_deref().map(|path| (JAAS, path))) {
             return Err(format!(
                 "{key}: {path} must be an absolute path, because a context can be used from any directory"
             ));
@@ -154,6 +154,14 @@ fn relative_path(value: &str) -> Option<&str> {
         let path = placeholder.split(':').nth(1).filter(|_| placeholder.matches(':').count() == 2);
         path.is_some_and(|path| !path.is_empty() && !path.starts_with('/'))
     })
+}
+
+/// The keytab in `sasl.jaas.config`, if it is used and its path is relative.
+fn relative_keytab(properties: &Overrides) -> Option<String> {
+    match ClientConfig::read(properties).ok()?.security.kerberos?.keys {
+        KerberosKeys::Keytab(path) if !path.starts_with(['/', '$']) => Some(path),
+        _ => None,
+    }
 }
 
 /// The settings of a file by key. The last one of a key takes effect.
@@ -243,6 +251,19 @@ mod tests {
                 here.join("ca.pem").display()
             )
         );
+    }
+
+    #[test]
+    fn a_relative_keytab_prevents_a_context() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (keytab, is_portable) in [("al.keytab", false), ("/al.keytab", true), ("${env:KEYTAB}", true)] {
+            let content = format!(
+                "security.protocol=SASL_PLAINTEXT\nsasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule \
+                 required useKeyTab=true keyTab=\"{keytab}\" principal=al serviceName=kafka;"
+            );
+            std::fs::write(&file, content).unwrap();
+            assert_eq!(ClientConfig::portable(Some(file.path()), None).is_ok(), is_portable, "{keytab}");
+        }
     }
 
     #[test]

@@ -138,6 +138,14 @@ impl Dialer {
         &self.listener
     }
 
+    /// Waits for a Kerberos ticket that has come too late for a login. Returns whether another attempt can succeed.
+    pub async fn await_late_ticket(&self) -> bool {
+        match self.security.load_full().and_then(|security| security.login.clone()) {
+            Some(DialerLogin::Kerberos(client)) => client.await_late_ticket().await,
+            _ => false,
+        }
+    }
+
     /// Connects to the node at `address`, and logs in.
     pub async fn dial(&self, address: &HostPort) -> io::Result<Dialed> {
         self.open(address, RemoteKind::Node).await

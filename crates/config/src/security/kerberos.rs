@@ -75,6 +75,15 @@ impl KerberosService {
 }
 
 impl KerberosLogin {
+    /// Unlike a command, a node must not fall back on the tickets of the account under which it runs.
+    pub(super) fn require_module(reader: &ListenerReader<'_>, key: &str) -> Result<(), InvalidSetting> {
+        if reader.login_module(Mechanism::Gssapi.name(), Mechanism::Gssapi.login_module())?.is_some() {
+            return Ok(());
+        }
+        let why = format!("GSSAPI, the default of {key}, requires a Krb5LoginModule with {KEYTAB_OPTIONS}");
+        Err(refused(reader.own_name(JAAS), why))
+    }
+
     /// `key` is the setting that has selected GSSAPI.
     pub(super) fn read(reader: &ListenerReader<'_>, key: &str) -> Result<KerberosLogin, InvalidSetting> {
         let module = reader.login_module(Mechanism::Gssapi.name(), Mechanism::Gssapi.login_module())?;

@@ -61,6 +61,11 @@ impl KerberosRules {
         Ok(KerberosRules { text: text.to_owned(), rules: rules.into() })
     }
 
+    /// Whether no principal has a user name unless there is a default realm.
+    pub fn needs_default_realm(&self) -> bool {
+        self.rules.iter().all(|rule| matches!(rule, Rule::Default))
+    }
+
     /// The user name of `name@REALM` or `name/instance@REALM`. `None` if no rule matches, or if the first one that does
     /// leaves a `/` or an `@` in the name.
     pub fn apply(&self, principal: &str, default_realm: Option<&str>) -> Option<String> {
@@ -161,6 +166,7 @@ mod tests {
             ("RULE:[1:$1@$0](.*@OTHER)s/@.*//, DEFAULT", "al@OTHER", Some("al")),
             ("RULE:[1:$1@$0](.*@OTHER)s/@.*//, DEFAULT", "al@OTHERS", None),
             ("RULE:[1:$1@$0](.*@OTHER)s/@.*//, DEFAULT", "al/x@OTHER", None),
+            (r"RULE:[1:$1@$0](.*@\QA.B\E$)s/@\QA.B\E$//", "al@A.B", Some("al")),
             ("RULE:[1:$1@$0],DEFAULT", "al@HOME", None),
             ("RULE:[2:$2-$1]/L", "Al/Admin@OTHER", Some("admin-al")),
             ("RULE:[1:$1]s/a/o/", "banana@HOME", Some("bonana")),

@@ -129,7 +129,11 @@ impl SecurityConfig {
             Ok((listener.name.clone(), security))
         };
         let peers = |(listener, protocol), mechanism| {
-            PeerSecurity::read(&reader(listener), listener, protocol, mechanism)
+            let peers = PeerSecurity::read(&reader(listener), listener, protocol, mechanism)?;
+            if peers.kerberos.is_some() {
+                KerberosLogin::require_module(&reader(listener), mechanism)?;
+            }
+            Ok::<_, InvalidSetting>(peers)
         };
         let bound =
             listeners.bound.iter().filter(secured).map(read).collect::<Result<BTreeMap<_, _>, _>>()?;

@@ -13,6 +13,7 @@ use crate::support::cluster::{BOTH, Cluster};
 use crate::support::kdc::{Kdc, SERVICE};
 use crate::support::local_cluster::LocalCluster;
 use crate::support::process::{Output, run, wait_until};
+use std::net::TcpListener;
 use std::path::Path;
 
 /// The name `bad` keeps its realm, and is therefore refused.
@@ -125,7 +126,7 @@ fn prepared_node(kdc: &Kdc, jaas: &str) -> (Cluster, String) {
 
 #[test]
 #[ignore = "slow, needs Kerberos"]
-fn a_missing_library_or_key_stops_the_start() {
+fn a_missing_library_key_or_realm_stops_the_start() {
     let kdc = Kdc::start(&["alice"]);
     let refusal = |jaas: &str, variables: &[(&'static str, String)]| {
         let (mut cluster, _) = prepared_node(&kdc, jaas);
@@ -139,6 +140,12 @@ fn a_missing_library_or_key_stops_the_start() {
     assert!(said.contains("absent.keytab' not found; install a keytab"), "{said}");
     let said = refusal(&kdc.jaas(SERVICE).replace("kafka_localhost", "alice"), &[]);
     assert!(said.contains("No key table entry found for kafka/localhost"), "{said}");
+    let other = [("KRB5_CONFIG", kdc.file("other.conf").display().to_string())];
+    let said = refusal(&kdc.jaas(SERVICE), &other);
+    assert!(said.contains("set default_realm"), "{said}");
+    std::fs::write(kdc.file("other.conf"), "[libdefaults\n").unwrap();
+    let said = refusal(&kdc.jaas(SERVICE), &other);
+    assert!(said.contains("correct krb5.conf"), "{said}");
     // The loader gives up at the first file with this name.
     std::fs::write(kdc.file("libgssapi_krb5.so.2"), "").unwrap();
     let hidden = [("LD_LIBRARY_PATH", kdc.file("").display().to_string())];
@@ -179,6 +186,38 @@ fn commands_use_the_ticket_cache_or_a_jaas_file_and_explain_failures() {
     list(bare).ok();
     let said = list(&kdc.client("SASL_PLAINTEXT", "alice")).failed();
     assert!(said.contains("the KDC is not responding"), "{said}");
+}
+
+#[test]
+#[ignore = "slow, needs Kerberos"]
+fn a_command_waits_for_a_slow_kdc() {
+    let kdc = Kdc::start(&["alice"]);
+    let (mut cluster, address) = prepared_node(&kdc, &kdc.jaas(SERVICE));
+    cluster.begin();
+    // The command tries this address once its first login has stopped waiting for the ticket.
+    let second = TcpListener::bind("127.0.0.1:0").unwrap();
+    second.set_nonblocking(true).unwrap();
+    let user = User::of(&format!("{address},{}", second.local_addr().unwrap()));
+    let alice = kdc.client("SASL_PLAINTEXT", "alice");
+    kdc.freeze();
+    std::thread::scope(|scope| {
+        scope.spawn(|| with_properties(&kdc, &user, &alice, "topic list").ok());
+        wait_until("the first login has timed out", || second.accept().is_ok());
+        kdc.thaw();
+    });
+}
+
+#[test]
+#[ignore = "slow, needs Kerberos"]
+fn a_mirror_names_a_keytab_without_its_key() {
+    let kdc = Kdc::start(&["alice"]);
+    let (mut cluster, address) = prepared_node(&kdc, &kdc.jaas(SERVICE));
+    cluster.begin();
+    let file = kdc.file("mirror.properties");
+    std::fs::write(&file, kdc.client("SASL_PLAINTEXT", "alice").replace("alice@", "bob@")).unwrap();
+    let words = format!("mirror create m --from-bootstrap {address} --from-config {} --yes", file.display());
+    let said = drave(&kdc, &User::of(&cluster.bootstrap()), &words).failed();
+    assert!(said.contains("cannot use the keytab of sasl.jaas.config for bob@"), "{said}");
 }
 
 #[test]

@@ -29,14 +29,18 @@ impl KerberosAcceptor {
         KerberosAcceptor(Arc::new(settings))
     }
 
-    /// Fails if the library or the key is missing.
+    /// Fails if the library, the key or the realm of the users is missing.
     pub fn check(&self) -> Result<(), KerberosError> {
-        self.credential().map(drop)
+        self.credential()?;
+        if self.0.rules.needs_default_realm() && library::default_realm().is_none() {
+            return Err(KerberosError::NoDefaultRealm);
+        }
+        Ok(())
     }
 
     /// Reads the keytab, so that a new key takes effect with the next login.
     fn credential(&self) -> Result<GssCredential, KerberosError> {
-        key_of(&self.0.principal, &self.0.keytab)
+        key_of(&self.0.principal, &self.0.keytab, &self.0.keytab)
     }
 
     /// Validates the first token. Returns the response too.
@@ -73,13 +77,14 @@ impl KerberosExchange {
     }
 }
 
-/// The key of a principal in the keytab at `path`.
-pub(super) fn key_of(principal: &str, path: &str) -> Result<GssCredential, KerberosError> {
+/// The key of a principal in the keytab at `path`, which messages call `name`.
+pub(super) fn key_of(principal: &str, path: &str, name: &str) -> Result<GssCredential, KerberosError> {
     library::require()?;
     match GssCredential::acquire(GssUsage::Accept, Some(principal), &[(c"keytab", &format!("FILE:{path}"))]) {
         Ok((credential, _)) => Ok(credential),
+        Err(why) if !library::has_valid_configuration() => Err(KerberosError::Configuration(why.to_string())),
         Err(why) => Err(KerberosError::Keytab {
-            keytab: path.into(),
+            keytab: name.into(),
             principal: principal.into(),
             why: why.to_string(),
         }),

@@ -23,6 +23,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Shorter than the time that a command waits for a connection, so that it names the cause.
 const KDC_TIMEOUT: Duration = Duration::from_secs(4);
+/// The further time for a slow KDC. Each unreachable server in `krb5.conf` can delay every request by a second.
+const SLOW_KDC_TIMEOUT: Duration = Duration::from_secs(12);
 /// The shortest time before a failed request to the KDC is repeated, or rejected tickets are replaced.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// A failure is no longer reported after this time without another attempt.
@@ -55,6 +57,8 @@ struct State {
     tickets: Option<Arc<TicketSet>>,
     /// A broker has rejected a ticket, perhaps because its key has changed.
     is_rejected: bool,
+    /// A login has stopped waiting for the KDC.
+    has_timed_out: bool,
     /// The last failure for each host.
     failures: BTreeMap<String, (Instant, KerberosError)>,
     renewal: Option<JoinHandle<()>>,
@@ -102,7 +106,8 @@ impl KerberosClient {
             KerberosKeys::TicketCache(_) => (None, None),
         };
         if let Some(path) = &keytab {
-            key_of(settings.principal.as_deref().unwrap_or_default(), path)?;
+            let name = if content.is_some() { "of sasl.jaas.config" } else { path.as_str() };
+            key_of(settings.principal.as_deref().unwrap_or_default(), path, name)?;
         }
         let mut all = CLIENTS.lock();
         all.retain(|client| client.strong_count() > 0);
@@ -124,10 +129,19 @@ impl KerberosClient {
             Some(tickets) => in_turn(&LOCAL_TURNS, move || client.begin_with(&tickets, &own_host)).await,
             None => {
                 let asked = timeout(KDC_TIMEOUT, in_turn(&self.kdc_turn, move || client.ask_kdc(&own_host)));
-                asked.await.unwrap_or_else(|_| Err(self.no_ticket(host, "the KDC is not responding")))
+                asked.await.unwrap_or_else(|_| {
+                    self.state.lock().has_timed_out = true;
+                    Err(self.no_ticket(host, "the KDC is not responding"))
+                })
             }
         };
         begun.map(|(attempt, progress)| (attempt, progress.token))
+    }
+
+    /// Waits for a request to the KDC that has outlasted its login. Returns whether one has ended.
+    pub async fn await_late_ticket(&self) -> bool {
+        let has_timed_out = std::mem::take(&mut self.state.lock().has_timed_out);
+        has_timed_out && timeout(SLOW_KDC_TIMEOUT, self.kdc_turn.acquire()).await.is_ok()
     }
 
     /// Has the tickets replaced soon.

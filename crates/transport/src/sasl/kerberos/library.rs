@@ -210,6 +210,10 @@ pub(super) fn require() -> Outcome<()> {
     library().map(drop)
 }
 
+pub(super) fn has_valid_configuration() -> bool {
+    library().is_ok_and(|library| library.with_context(|_| ()).is_some())
+}
+
 pub(super) fn default_realm() -> Option<String> {
     let library = library().ok()?;
     // SAFETY: after a success, `realm` is a text that ends with NUL.

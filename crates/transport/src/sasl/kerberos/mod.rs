@@ -37,6 +37,13 @@ pub enum KerberosError {
         "cannot use the keytab {keytab} for {principal}: {why}; install a keytab with this principal's key"
     )]
     Keytab { keytab: String, principal: String, why: String },
+    #[error("cannot load the Kerberos configuration: {0}; correct krb5.conf")]
+    Configuration(String),
+    #[error(
+        "the rule DEFAULT of sasl.kerberos.principal.to.local.rules requires a default realm: set default_realm in \
+         /etc/krb5.conf, or name another file in KRB5_CONFIG"
+    )]
+    NoDefaultRealm,
     #[error("cannot obtain a Kerberos ticket for {subject}: {why}")]
     NoTicket { subject: String, why: String },
     #[error("sasl.kerberos.principal.to.local.rules yields no user name for {0:?}")]
