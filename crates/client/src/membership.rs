@@ -92,10 +92,8 @@ impl ClusterClient {
         for _ in 1..ATTEMPTS {
             match self.try_join(member).await {
                 Err(error) if is_outdated(&error) || error.is_transient() => sleep(ATTEMPT_INTERVAL).await,
-                // The other members may take longer than this client waits for a response.
-                Err(ClientError::Unreachable { .. } | ClientError::Closed { .. }) => {
-                    sleep(ATTEMPT_INTERVAL).await
-                }
+                // The coordinator has stopped, or the other members take longer than this client waits.
+                Err(error) if error.is_outage() => sleep(ATTEMPT_INTERVAL).await,
                 outcome => return outcome,
             }
         }
@@ -162,9 +160,7 @@ impl ClusterClient {
         let check = |code| ClientError::check(&subject(&member.group), code, None);
         match response.and_then(|response| check(response.error_code)) {
             Ok(()) => Ok(true),
-            Err(
-                ClientError::Refused { .. } | ClientError::Unreachable { .. } | ClientError::Closed { .. },
-            ) => Ok(false),
+            Err(error) if error.code().is_some() || error.is_outage() => Ok(false),
             Err(error) => Err(error),
         }
     }
@@ -189,9 +185,18 @@ impl ClusterClient {
         let request = commit_request(&member.group, offsets)
             .with_member_id(member.member.clone())
             .with_generation_id_or_member_epoch(member.generation);
-        match self.send_commit(&member.group, &request).await {
-            Err(error) if is_outdated(&error) => Ok(()),
-            outcome => outcome,
+        let deadline = Instant::now() + ATTEMPT_INTERVAL * ATTEMPTS;
+        loop {
+            let error = match self.send_commit(&member.group, &request).await {
+                Err(error) if is_outdated(&error) => return Ok(()),
+                Err(error) if error.is_outage() && Instant::now() < deadline => error,
+                outcome => return outcome,
+            };
+            // Another broker replaces a stopped coordinator, unless none responds.
+            if self.coordinator(&member.group).await.is_err_and(|it| it.is_outage()) {
+                return Err(error);
+            }
+            sleep(ATTEMPT_INTERVAL).await;
         }
     }
 
@@ -199,7 +204,9 @@ impl ClusterClient {
         let request = LeaveGroupRequest::default()
             .with_group_id(id(&member.group))
             .with_member_id(member.member.clone());
-        self.call(member.coordinator, LEAVE_GROUP, &request).await.map(drop)
+        // It may have moved since the last heartbeat.
+        let coordinator = self.coordinator(&member.group).await.unwrap_or(member.coordinator);
+        self.call(coordinator, LEAVE_GROUP, &request).await.map(drop)
     }
 }
 
