@@ -10,6 +10,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -44,7 +45,8 @@ impl<'a> DevCluster<'a> {
     /// Checks the options. No node runs yet.
     pub fn new(options: &'a DevOptions) -> Result<DevCluster<'a>, DevError> {
         settings::topics(&options.topics)?;
-        let parent = std::env::temp_dir();
+        let parent = std::env::var_os("TMPDIR").filter(|it| !it.is_empty()).unwrap_or_else(|| "/tmp".into());
+        let parent = PathBuf::from(parent);
         let directory = DevDirectory::create(&parent).map_err(|error| {
             DevError::Failed(format!(
                 "cannot create a directory in {}: {error}; set TMPDIR",

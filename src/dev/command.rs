@@ -2,16 +2,12 @@
 
 use super::children::TiedChild;
 use super::cluster::DevCluster;
+use super::processes::{ProcessTree, is_in_foreground};
 use super::{DevError, Ending, exit_code_for};
 use rustix::process::Signal;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
-use std::time::Duration;
-use tokio::time::timeout;
-
-/// Between SIGTERM and SIGKILL, after the parent has exited.
-const GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the exit code of the command. The cluster serves until then, also after a signal: tests clean up.
 pub(super) async fn run(
@@ -30,6 +26,8 @@ pub(super) async fn run(
     // SIGTERM lets a wrapper, such as npm, stop its own children.
     let spawned = TiedChild::spawn(&mut command, Signal::TERM);
     let mut child = spawned.map_err(|error| DevError::Command(program.to_owned(), error))?;
+    // Empty unless the command is interrupted: it may mean to leave a daemon behind, as Gradle does.
+    let mut interrupted = ProcessTree::default();
     let status = loop {
         tokio::select! {
             status = child.exit() => break status?,
@@ -37,23 +35,19 @@ pub(super) async fn run(
             cause = ending.next() => match cause {
                 // Ctrl-C has reached the command already, and a second interrupt would abort its cleanup.
                 Some(Signal::INT) if is_in_foreground() => {}
-                Some(signal) => child.signal(signal),
+                Some(signal) => {
+                    interrupted.add(child.child.id());
+                    child.signal(signal);
+                }
                 None => {
-                    child.signal(Signal::TERM);
-                    let _ = timeout(GRACE, child.exit()).await;
+                    interrupted.add(child.child.id());
+                    interrupted.end().await;
                     child.signal(Signal::KILL);
                     break child.exit().await?;
                 }
             },
         }
     };
+    interrupted.end().await;
     Ok(status.signal().map_or_else(|| status.code().unwrap_or(1) as u8, exit_code_for))
-}
-
-/// Whether the keys of a terminal signal this process group.
-fn is_in_foreground() -> bool {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // After the program's name: state, parent, group, session, terminal, and the terminal's foreground group.
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    matches!(fields[..], [_, _, group, _, _, foreground, ..] if group == foreground)
 }

@@ -18,8 +18,13 @@ pub struct DevDirectory {
 
 impl DevDirectory {
     pub fn create(parent: &Path) -> io::Result<DevDirectory> {
+        let parent = std::path::absolute(parent)?;
+        // The nodes would write to other directories, which nothing removes.
+        if parent.to_str().is_none_or(|text| text.contains(',')) {
+            return Err(io::Error::other("log.dirs cannot name a path that has a comma or is not UTF-8"));
+        }
         loop {
-            let path = std::path::absolute(parent)?.join(format!("{PREFIX}{}", Uuid::new_v4().simple()));
+            let path = parent.join(format!("{PREFIX}{}", Uuid::new_v4().simple()));
             DirBuilder::new().mode(0o700).create(&path)?;
             // Until it is locked, another process can take it for a leftover.
             match File::open(&path).and_then(|lock| lock.lock().map(|()| lock)) {

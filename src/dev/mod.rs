@@ -8,6 +8,7 @@ mod cluster;
 mod command;
 mod directory;
 pub mod node;
+mod processes;
 mod settings;
 
 use crate::signals::Signals;
@@ -64,6 +65,11 @@ pub fn run(options: &DevOptions) -> Result<u8, DevError> {
 
 async fn supervise(options: &DevOptions) -> Result<u8, DevError> {
     let mut ending = Ending { parent: getppid(), signals: Signals::new()? };
+    if processes::is_adopted() {
+        return Err(DevError::Failed(
+            "the parent process has exited, and drave dev ends with it; for a lasting server, use drave serve".into(),
+        ));
+    }
     let mut cluster = DevCluster::new(options)?;
     tokio::select! {
         formed = cluster.form() => formed?,

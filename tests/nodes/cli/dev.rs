@@ -128,7 +128,8 @@ fn twenty_simultaneous_starts_do_not_collide() {
 
 #[test]
 fn nothing_remains_after_the_parent_is_killed() {
-    for arguments in ["--nodes 3", "-- sh -c 'echo started; exec sleep 1000'"] {
+    let stubborn_grandchild = r#"-- sh -c '(trap "" TERM; echo started; exec sleep 1000); true'"#;
+    for arguments in ["--nodes 3", "-- sh -c 'echo started; exec sleep 1000'", stubborn_grandchild] {
         let temp = tempdir().unwrap();
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("\"$0\" dev {arguments} & wait")]).arg(this_build());
@@ -139,6 +140,69 @@ fn nothing_remains_after_the_parent_is_killed() {
         wait_until("all processes end", || processes(&temp) == 0);
         assert_nothing_remains(&temp);
     }
+}
+
+#[test]
+fn nothing_starts_if_the_parent_has_exited_already() {
+    let temp = tempdir().unwrap();
+    let script = r#"exec 3<&0; (read -r _ <&3; exec "$0" dev --stdin 2>&1) &"#;
+    let mut shell = Command::new("setsid");
+    shell.args(["--wait", "sh", "-c", script]).arg(this_build());
+    let mut parent = Session::start(shell.env("TMPDIR", temp.path()));
+    assert_eq!(parent.exit_code(), Some(0));
+    drop(parent.process.stdin.take());
+    let said = parent.line();
+    assert!(said.contains("the parent process has exited"), "{said}");
+    wait_until("all processes end", || processes(&temp) == 0);
+    assert_nothing_remains(&temp);
+}
+
+#[test]
+fn the_children_of_an_interrupted_command_end_with_it() {
+    let temp = tempdir().unwrap();
+    let script = "(echo started; exec sleep 1000); true";
+    let mut session = Session::start(&mut dev(&temp, &["--", "sh", "-c", script]));
+    assert_eq!(session.line(), "started\n");
+    session.signal(Signal::TERM);
+    assert_eq!(session.exit_code(), Some(143));
+    assert_nothing_remains(&temp);
+}
+
+#[test]
+fn a_comma_in_tmpdir_is_refused_and_an_empty_one_is_ignored() {
+    let temp = tempdir().unwrap();
+    let odd = temp.path().join("a,b");
+    fs::create_dir(&odd).unwrap();
+    let said = run(dev(&temp, &["--", "true"]).env("TMPDIR", &odd).current_dir(&temp), b"").failed();
+    assert!(said.contains("has a comma"), "{said}");
+    run(dev(&temp, &["--", "true"]).env("TMPDIR", "").current_dir(&temp), b"").ok();
+    assert_eq!(entries(&temp), [odd]);
+}
+
+#[test]
+fn a_consumer_in_a_group_outlasts_its_coordinator() {
+    let temp = tempdir().unwrap();
+    let mut cluster = Session::start(&mut dev(&temp, &["--nodes", "3", "--stdin", "--topic", "orders"]));
+    let state = cluster.state();
+    let drave = |words: &str| {
+        let mut command = Command::new(this_build());
+        command.args(words.split(' ')).args(["--bootstrap", text(&state["bootstrap_servers"])]);
+        command
+    };
+    let mut consumer = Session::start(&mut drave("consume orders --group billing --from start"));
+    let is_committed = |offset: i64| {
+        let rows = run(&mut drave("group show billing --output json"), b"").out;
+        rows.lines().any(|row| serde_json::from_str::<Value>(row).unwrap()["offset"] == offset)
+    };
+    run(&mut drave("produce orders"), b"one\n").ok();
+    assert_eq!(consumer.line(), "one\n");
+    let offsets = run(&mut drave("topic show __consumer_offsets --output json"), b"").ok();
+    let leader = |row: &str| serde_json::from_str::<Value>(row).unwrap()["leader"].as_i64();
+    cluster.ask(&format!("kill {}", offsets.lines().find_map(leader).unwrap()));
+    run(&mut drave("produce orders"), b"two\n").ok();
+    assert_eq!(consumer.line(), "two\n");
+    wait_until("the new coordinator has the offset", || is_committed(2));
+    assert!(consumer.process.try_wait().unwrap().is_none());
 }
 
 #[test]
