@@ -32,6 +32,8 @@ fn an_import_with_a_fault_anywhere_changes_nothing() {
     for part in ["nothing was imported", "invalid@1", "old@1", "frozen@1", "taken@1", "retired@1"] {
         assert!(said.contains(part), "{part}: {said}");
     }
+    let said = user.run("drave", &["schema", "import", "-"], r#" [{"versions": []}]"#).failed();
+    assert!(said.contains("this is a JSON array") && said.contains("jq -c '.[]'"), "{said}");
     assert_eq!(user.drave("schema export").ok(), before);
     assert_eq!(user.register("new", "string"), 3);
 }

@@ -56,6 +56,11 @@ pub async fn import(
 }
 
 fn parse(text: &str) -> Result<Vec<ExportedSubject>, String> {
+    if text.trim_start().starts_with('[') {
+        return Err("this is a JSON array, and an export has one object on each line; \
+            if the array contains those objects, convert it with jq -c '.[]'"
+            .into());
+    }
     let subjects: Vec<ExportedSubject> = serde_json::Deserializer::from_str(text)
         .into_iter()
         .collect::<Result<_, _>>()
