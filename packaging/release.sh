@@ -1,6 +1,6 @@
 #!/bin/bash
 # release.sh VERSION [DIR]   writes the release files to DIR, by default target/release-VERSION: the archive, the Debian package, both images for `docker load`,
-# the Helm chart, their checksums, and the release notes. Builds for this machine's architecture. Needs Docker, Python, dpkg-deb, bash-static and busybox-static.
+# the Python wheel, the Helm chart, their checksums, and the release notes. Builds for this machine's architecture. Needs Docker, Python, dpkg-deb, bash-static and busybox-static.
 set -euo pipefail
 umask 022
 version=${1:?usage: release.sh VERSION [DIR]}
@@ -32,6 +32,7 @@ mkdir -p "$files"
 archive=$(packaging/tarball.sh)
 package=$(packaging/deb.sh)
 cp "$archive" "$package" "$files"
+packaging/python/build.py "$files" >/dev/null
 # Reproducible, because the checksums of every architecture list the one published chart.
 tar --owner=0 --group=0 --mode=go=rX --sort=name --mtime=2000-01-01T00:00Z --transform='s|^LICENSE|drave/&|' \
   -czf "$files/drave-$version-chart.tgz" LICENSE -C packaging/helm drave

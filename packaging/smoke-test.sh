@@ -1,7 +1,7 @@
 #!/bin/bash
 # smoke-test.sh ARTEFACT...   checks the licence notices of each artefact, starts a node from it, and produces and consumes a record.
 # An artefact is a file that release.sh writes, a directory of such files, or the name of a local image. The chart and the checksums are only compared.
-# The archive and the Debian package run from a temporary directory, on $PORT (default 9092). Image files stay loaded in Docker.
+# The archive, the Debian package and the wheel run from a temporary directory, on $PORT (default 9092). Image files stay loaded in Docker.
 set -euo pipefail
 : "${1:?usage: smoke-test.sh ARTEFACT...}"
 here=$(dirname "$0")
@@ -64,6 +64,15 @@ test_package() {
   test_binary "$work/usr/bin/drave" "$work/etc/drave/server.properties"
 }
 
+test_wheel() {
+  python3 -m zipfile --extract "$1" "$work"
+  check_notices "$work"/drave-*.dist-info/licenses
+  # Unlike pip, zipfile ignores the modes.
+  install "$work"/drave-*.data/scripts/drave "$work/server"
+  : >"$work/server.properties"
+  test_binary "$work/server" "$work/server.properties"
+}
+
 test_image() {
   local patterns=('^libc6 ' '^libgcc-s1 ' 'GNU LESSER GENERAL PUBLIC LICENSE')
   container=$(docker create --pull=never --network=none "$1")
@@ -108,6 +117,7 @@ test_artefact() (
     *-image-*.tar.gz) test_image_file "$1" ;;
     *.tar.gz) test_archive "$1" ;;
     *.deb) test_package "$1" ;;
+    *.whl) test_wheel "$1" ;;
     *-chart.tgz) test_chart "$1" ;;
     *.sha256) (cd "$(dirname "$1")" && sha256sum --check --quiet "${1##*/}") ;;
     *)

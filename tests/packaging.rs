@@ -703,8 +703,8 @@ fn smoke_test(files: &Path) {
     let port = Port::reserve();
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/smoke-test.sh"));
     let said = run_long(script.arg(files).env("PORT", port.number().to_string()), b"").ok();
-    // The archive, the package, two images, the chart and the checksums.
-    assert_eq!(said.matches("passed: ").count(), 6, "{said}");
+    // The archive, the package, two images, the wheel, the chart and the checksums.
+    assert_eq!(said.matches("passed: ").count(), 7, "{said}");
 }
 
 #[test]

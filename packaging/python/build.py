@@ -4,6 +4,8 @@
 The wheel contains the server and the pytest fixtures. $DRAVE_BINARY selects an existing binary instead of building one.
 """
 
+from __future__ import annotations
+
 import base64
 import hashlib
 import platform

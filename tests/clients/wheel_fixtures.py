@@ -1,5 +1,7 @@
 """The tests of a user of the wheel. tests/nodes/packaging/wheel.rs runs them with pytest."""
 
+import os
+import signal
 import time
 
 import pytest
@@ -57,6 +59,22 @@ def test_mistakes_raise_errors(drave: Cluster) -> None:
         drave.kill(2)
     with pytest.raises(DraveError, match="missing"):
         drave.leader("missing")
+
+
+def test_an_interrupted_command_does_not_answer_the_next(drave_cluster: Cluster) -> None:
+    drave_cluster.kill(3)
+    frozen = [node.pid for node in drave_cluster.nodes if node.pid]
+    # Node 3 cannot start while the others are frozen.
+    for pid in frozen:
+        os.kill(pid, signal.SIGSTOP)
+    signal.signal(signal.SIGALRM, signal.default_int_handler)
+    with pytest.raises(KeyboardInterrupt):
+        signal.alarm(1)
+        drave_cluster.start(3)
+    for pid in frozen:
+        os.kill(pid, signal.SIGCONT)
+    drave_cluster.kill(2)
+    assert [node.id for node in drave_cluster.nodes if node.pid is None] == [2]
 
 
 def test_closing_removes_the_data() -> None:

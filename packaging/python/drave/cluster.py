@@ -56,6 +56,8 @@ class Cluster:
         self._lock = threading.Lock()
         self._log = tempfile.TemporaryFile()  # noqa: SIM115 (`close` closes it)
         self._final_log = b""
+        # The answers that are due. More than one if an exception, such as a test's timeout, interrupted a command.
+        self._unread = 1
         # In a session of its own, the cluster still serves the fixtures that clean up after Ctrl-C.
         self._process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log, text=True, start_new_session=True
@@ -98,6 +100,7 @@ class Cluster:
 
     @property
     def nodes(self) -> list[Node]:
+        """As of the last successful `kill`, `stop` or `start`."""
         return [Node(it["id"], it["pid"], it["address"], it["schema_registry_url"]) for it in self._state["nodes"]]
 
     def kill(self, *nodes: int) -> None:
@@ -163,11 +166,15 @@ class Cluster:
             # If the process has exited, reading gives the reason.
             with suppress(BrokenPipeError):
                 os.write(self._process.stdin.fileno(), f"{verb} {' '.join(map(str, nodes))}\n".encode())
+            self._unread += 1
             self._state = self._read_state()
 
     def _read_state(self) -> dict[str, Any]:
         assert self._process.stdout
-        line = self._process.stdout.readline()
+        line = ""
+        while self._unread:
+            line = self._process.stdout.readline()
+            self._unread -= 1
         if not line:
             raise DraveError(f"drave dev exited with {self._process.wait()}:\n{self.log()}")
         state: dict[str, Any] = json.loads(line)
