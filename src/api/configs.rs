@@ -1,6 +1,7 @@
 //! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
 
 mod alter;
+pub(super) mod ignored;
 mod share_order;
 mod show;
 mod warnings;

@@ -198,15 +198,17 @@ fn alter(
     partition: i32,
     dir: &Arc<DirHandle>,
 ) -> Result<(), ErrorCode> {
-    if image.brokers.cordoned_dirs(cx.node.id).contains(&dir.id()) {
-        return Err(ErrorCode::InvalidReplicaAssignment);
-    }
     let moves = cx.node.replicas.moves();
     let found = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition);
     let found = found.and_then(|topic| cx.replica(topic, partition)).map_err(|code| match code {
         ErrorCode::NotLeaderOrFollower => ErrorCode::ReplicaNotAvailable,
         code => code,
     });
+    // A request for the replica's own directory cancels a move.
+    let stays = found.as_ref().is_ok_and(|replica| replica.dir().id() == dir.id());
+    if !stays && image.brokers.cordoned_dirs(cx.node.id).contains(&dir.id()) {
+        return Err(ErrorCode::InvalidReplicaAssignment);
+    }
     match &found {
         Ok(replica) => moves.ask(replica, dir).map_err(|_| ErrorCode::KafkaStorageError)?,
         Err(ErrorCode::KafkaStorageError) => {}

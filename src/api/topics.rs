@@ -2,6 +2,7 @@
 //! applied it.
 
 use super::authorizer::Resource;
+use super::configs::ignored::{log_ignored, without_effect};
 use super::context::Context;
 use super::fetch::session::TopicKey;
 use super::limits::MutationQuota;
@@ -26,6 +27,7 @@ use metadata::controller::{
     ApiError, CreatePartitions, CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic, NewPartitions,
     NewTopic, TopicRef,
 };
+use metadata::image::ConfigResource;
 use std::collections::HashMap;
 use transport::wire::tagged;
 
@@ -86,6 +88,8 @@ pub(super) async fn create_topics(
                     quota.put_back(counted.get(&name).copied().unwrap_or_default());
                 } else if !validate_only {
                     log_topic_change(cx, &name, TopicChange::Created);
+                    let set = overrides.get(&name).into_iter().flat_map(Overrides::keys);
+                    without_effect(&ConfigResource::topic(&name), set).into_iter().for_each(log_ignored);
                 }
                 created(cx, &name, outcome, overrides.get(&name))
             });

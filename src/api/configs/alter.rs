@@ -1,5 +1,6 @@
 //! AlterConfigs and IncrementalAlterConfigs. The controller accepts or refuses each resource separately.
 
+use super::ignored::{log_ignored, without_effect};
 use super::share_order::changeable;
 use super::{Refused, authorize, authorize_target, requester, resource, type_code};
 use crate::api::authorizer::Resource;
@@ -9,7 +10,7 @@ use crate::api::{Api, ApiReply, Handled};
 use crate::services::cordon;
 use crate::services::topics::configs::overrides;
 use common::types::ErrorCode;
-use config::{Overrides, SHARE_ORDER, keys, validate_dynamic};
+use config::{Overrides, SHARE_ORDER, validate_dynamic};
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_request,
@@ -84,25 +85,13 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
     }
 }
 
-/// The resource with those of the keys that are ignored. `None` if all have an effect.
-fn without_effect<'a>(
-    resource: &ConfigResource,
-    set: impl Iterator<Item = &'a String>,
-) -> Option<(ConfigResource, String)> {
-    let ignored = set.filter(|key| keys::has_no_effect(resource.kind.scope(), key));
-    let ignored = Vec::from_iter(ignored.map(String::as_str));
-    (!ignored.is_empty()).then(|| (resource.clone(), ignored.join(", ")))
-}
-
 /// Logs the ignored keys that were stored, and waits until the others are in effect on this node.
 async fn finish(cx: &Context<Node>, ignored: Vec<(ConfigResource, String)>, rows: &[Row]) {
     let accepted = rows.iter().filter(|row| row.refused.is_none());
     let accepted: HashSet<_> = accepted.map(|row| (row.kind, row.name.as_str())).collect();
-    for (ConfigResource { kind, name }, keys) in &ignored {
-        if accepted.contains(&(type_code(*kind), name.as_str())) {
-            tracing::warn!(?kind, ?name, "settings that have no effect in Drave: {}", keys.escape_debug());
-        }
-    }
+    let is_stored =
+        |resource: &ConfigResource| accepted.contains(&(type_code(resource.kind), resource.name.as_str()));
+    ignored.into_iter().filter(|(resource, _)| is_stored(resource)).for_each(log_ignored);
     cx.reconciled().await;
     if let Node::Broker(broker) = &cx.node {
         cordon::published(&broker.metadata, &broker.config, &broker.dirs).await;

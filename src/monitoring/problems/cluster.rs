@@ -147,6 +147,8 @@ fn voter_mismatch(
 pub(super) fn impossible_internal_topics(node: &BrokerContext) -> Vec<Problem> {
     let (image, config) = (node.metadata.image(), &node.config);
     let brokers = image.brokers.iter().count();
+    let cordoned =
+        Vec::from_iter(image.brokers.iter().map(|it| it.id).filter(|id| image.brokers.is_cordoned(*id)));
     let topics = [
         (OFFSETS_TOPIC, &config.offsets.topic_replication_factor, "offsets.topic", "consumer groups"),
         (
@@ -164,16 +166,26 @@ pub(super) fn impossible_internal_topics(node: &BrokerContext) -> Vec<Problem> {
     ];
     let mut found = vec![];
     for (topic, factor, prefix, feature) in topics {
-        if factor.explicit && factor.wanted as usize > brokers && image.topics.by_name(topic).is_none() {
-            let problem = Problem::new(
-                format!(
-                    "{topic} cannot be created: it requires {} brokers, but the cluster has {brokers}",
-                    factor.wanted
-                ),
-                format!("{feature} are unavailable"),
+        let needed = factor.with_brokers(brokers) as usize;
+        let (cause, remedy) = if factor.explicit && needed > brokers {
+            (
+                format!("it requires {needed} brokers, but the cluster has {brokers}"),
                 format!("add brokers, or lower {prefix}.replication.factor and restart the nodes"),
-            );
-            found.push(problem.warning());
+            )
+        } else if !cordoned.is_empty() && needed + cordoned.len() > brokers {
+            (
+                format!(
+                    "it requires {needed} of the {brokers} brokers, but these are cordoned: {}",
+                    id_list(&cordoned)
+                ),
+                "add brokers, or reset cordoned.log.dirs until the topic's first use".to_owned(),
+            )
+        } else {
+            continue;
+        };
+        if image.topics.by_name(topic).is_none() {
+            let summary = format!("{topic} cannot be created: {cause}");
+            found.push(Problem::new(summary, format!("{feature} are unavailable"), remedy).warning());
         }
     }
     found

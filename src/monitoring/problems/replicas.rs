@@ -64,7 +64,7 @@ fn below_minimum(image: &MetadataImage, topic: &TopicImage, minimum: usize) -> O
         0 => (String::new(), ""),
         count => (format!(" and {count} more"), ", and likewise for the others"),
     };
-    let spare = image.brokers.iter().map(|broker| broker.id);
+    let spare = image.brokers.iter().map(|broker| broker.id).filter(|id| !image.brokers.is_cordoned(*id));
     let spare = spare.filter(|id| image.brokers.is_active(*id) && first.replica_on(*id).is_none());
     // With one replica more than the minimum, the partition stays writable while a node is down.
     let to: Vec<_> = first.replica_brokers().chain(spare).take(minimum + 1).collect();

@@ -360,6 +360,14 @@ fn logins_and_records_can_cross_the_network_with_tls() {
 }
 
 #[test]
+fn a_plan_warns_of_a_key_without_effect() {
+    let (mut cluster, page) = with_console(1, &[]);
+    cluster.begin();
+    let plan = page.with_link(cluster.node(1)).drave("config set node 1 num.io.threads=9", "", false);
+    assert!(plan.to_string().contains("no effect in Drave: num.io.threads"), "{plan}");
+}
+
+#[test]
 fn changes_happen_once_their_plan_is_confirmed() {
     let (mut cluster, page) = with_console(
         1,

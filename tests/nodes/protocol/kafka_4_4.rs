@@ -239,3 +239,12 @@ fn a_key_without_effect_is_stored_with_a_warning() {
         user.await_text(&format!("config show {owner}"), key);
     }
 }
+
+#[test]
+fn a_new_topic_with_a_key_without_effect_is_logged() {
+    let (broker, user) = node(&[]);
+    let warning = "settings that have no effect in Drave: preallocate";
+    let said = user.drave("topic create orders -p 1 --config preallocate=true").err;
+    assert!(said.contains(warning), "{said}");
+    broker.await_log(warning);
+}

@@ -7,6 +7,7 @@ use crate::support::broker::Broker;
 use crate::support::cluster::{BROKER, Cluster};
 use crate::support::process::wait_until;
 use crate::support::wire::Wire;
+use serde_json::json;
 use transport::messages::DescribeLogDirsRequest;
 
 const INVALID_REPLICA_ASSIGNMENT: i16 = 39;
@@ -46,6 +47,41 @@ fn a_cordoned_directory_receives_no_replica() {
     user.drave("config set node 1 --reset cordoned.log.dirs").ok();
     user.drave("topic create third -p 1").ok();
     assert_eq!(usage(&address), [(false, 3), (true, 6)]);
+}
+
+#[test]
+fn a_move_out_of_a_cordoned_directory_can_be_cancelled() {
+    let broker = Broker::start(&[("log.dirs", "one,two"), ("cordoned.log.dirs", "two")]);
+    let (address, user) = (broker.address(), User::of(&broker.address()));
+    fill(&user, "orders", 1, &[4]);
+    let dirs = Wire::connect(&address).call(5, &DescribeLogDirsRequest::default()).results;
+    let file = user.home.path().join("move.json");
+    let target =
+        json!({"topic": "orders", "partition": 0, "replicas": [1], "log_dirs": [dirs[1].log_dir.as_str()]});
+    std::fs::write(&file, json!({"version": 1, "partitions": [target]}).to_string()).unwrap();
+    let reassign = |action| {
+        let args =
+            ["--bootstrap-server", &address, "--reassignment-json-file", file.to_str().unwrap(), action];
+        user.run("kafka-reassign-partitions", &args, "")
+    };
+    let said = reassign("--execute").err;
+    assert!(said.contains("Cannot move orders-0 to a cordoned directory of broker 1"), "{said}");
+
+    user.drave("config set node 1 cordoned.log.dirs=one replica.alter.log.dirs.io.max.bytes.per.second=1")
+        .ok();
+    reassign("--execute").ok();
+    assert_eq!(usage(&address), [(true, 1), (false, 1)]);
+    reassign("--cancel").ok();
+    assert_eq!(usage(&address), [(true, 1), (false, 0)]);
+}
+
+#[test]
+fn status_warns_of_internal_topics_that_a_cordon_prevents() {
+    let broker = Broker::start(&[("cordoned.log.dirs", "*")]);
+    let user = User::of(&broker.address());
+    user.await_text("status", "__consumer_offsets cannot be created: it requires 1 of the 1 brokers");
+    user.drave("config set node 1 cordoned.log.dirs=").ok();
+    user.await_text("status", "no problems");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};
 use client::{ClusterClient, ConfigOwner, NamedPartition, OngoingMove};
+use common::types::ErrorCode;
 use placement::PlanScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -214,6 +215,10 @@ impl ReassignOptions {
                 let own = own.map(|((place, _), dir)| (place.clone(), dir.clone())).collect();
                 for (place, error) in cluster.move_to_dirs(broker, &own).await? {
                     let name = names([&place]);
+                    if error == Some(ErrorCode::InvalidReplicaAssignment) {
+                        let why = format!("Cannot move {name} to a cordoned directory of broker {broker}");
+                        return Err(CommandError::Refused(why));
+                    }
                     if let Some(dir) = error.is_none().then(|| dirs.remove(&(place, broker))).flatten() {
                         writeln!(
                             stdout(),
