@@ -131,21 +131,14 @@ impl KeyIndex {
         }
         self.keys.insert(offset, key);
         self.memory.resize(self.keys.len() * RECORD_BYTES);
-        if key == HashedKey::NULL {
-            return self.update(offset, key, delivery, ranges);
-        }
-        let head = first_of(&self.queues, key);
-        self.queues.insert((key, offset));
-        self.blocked += usize::from(head.is_some());
-        match (head, delivery.member) {
-            (None, None) => include(&mut self.available, offset, delivery.is_acquirable()),
-            (Some(head), None) if head < offset => {}
-            // A redriven record precedes the head, or a member holds this one.
-            _ => {
-                head.iter().for_each(|head| _ = self.available.remove(head));
-                self.update(offset, key, delivery, ranges);
+        if key != HashedKey::NULL {
+            if let Some(head) = first_of(&self.queues, key) {
+                self.blocked += 1;
+                self.available.remove(&head);
             }
+            self.queues.insert((key, offset));
         }
+        self.update(offset, key, delivery, ranges);
     }
 
     /// Follows a change that `ranges` already contains. A record leaves only once its end is written, because a failed
@@ -210,10 +203,7 @@ impl KeyIndex {
             return include(&mut self.available, offset, delivery.is_acquirable());
         }
         include(&mut self.locked, (key, offset), delivery.member.is_some());
-        let locks_head = delivery.member.is_some() && self.available.remove(&offset);
-        if !locks_head {
-            self.update_head(key, ranges);
-        }
+        self.update_head(key, ranges);
     }
 
     fn update_head(&mut self, key: HashedKey, ranges: &RangeTree) {

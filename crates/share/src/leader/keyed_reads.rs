@@ -126,8 +126,7 @@ pub fn read_heads(
         }
         let close = rest.windows(2).take_while(|pair| pair[1] - pair[0] <= MAX_DISTANCE).count();
         match read(log, &BatchSelection { first, last: rest[close], max_bytes: READ_BYTES, ..*wanted }) {
-            Ok((bytes, stored)) if !stored.is_empty() => {
-                found.bytes.reserve(bytes.len().min(wanted.max_bytes.saturating_sub(found.bytes.len())));
+            Ok((_, stored)) if !stored.is_empty() => {
                 stored.iter().for_each(|(_, batch)| found.add_stored(batch, heads, wanted, cache));
             }
             // The error recurs when this head is the first one.

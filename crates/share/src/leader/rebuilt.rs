@@ -49,14 +49,7 @@ impl DecodedBatch {
 
     /// The wanted records with their offsets, timestamps and headers. The stored batch, unless that halves the size.
     pub fn with_only(&self, is_wanted: impl Fn(Offset) -> bool) -> Bytes {
-        let may_halve = 2 * self.value_bytes(&is_wanted) < self.stored.bytes.len();
-        may_halve.then(|| self.rebuild(is_wanted)).flatten().unwrap_or_else(|| self.stored.bytes.clone())
-    }
-
-    /// A lower bound for the size of a rebuilt batch, which costs no copy.
-    fn value_bytes(&self, is_wanted: impl Fn(Offset) -> bool) -> usize {
-        let records = self.records.iter().flat_map(|records| records.iter().map_while(Result::ok));
-        records.filter(|record| is_wanted(record.offset)).filter_map(|it| it.value).map(<[u8]>::len).sum()
+        self.rebuild(is_wanted).unwrap_or_else(|| self.stored.bytes.clone())
     }
 
     fn rebuild(&self, is_wanted: impl Fn(Offset) -> bool) -> Option<Bytes> {
