@@ -97,6 +97,7 @@ fn missing_users_are_listed_and_a_failover_advises_a_failback_with_acls() {
     new.await_text("mirror verify m", "only the source has SCRAM credentials");
     let failover = new.drave("mirror failover m --yes");
     assert!(failover.err.contains("--failback --acls"), "{failover}");
+    assert!(failover.err.contains("any number of records from the last"), "even without lag: {failover}");
 }
 
 #[test]

@@ -29,9 +29,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// First level of `drave.version` at which records return from their copies, and accepted ones do not.
 const COPIES_SINCE: i16 = 6;
 /// The reasons for which a record does not return.
-const SKIPPED: &str = "accepted, discarded, never dead-lettered, or lost in an unclean election";
-const DELETED: &str =
-    "deleted from the topic (already accepted or discarded, or no usable dead-letter copy exists)";
+const SKIPPED: &str =
+    "accepted, discarded, never dead-lettered in this cluster, or lost in an unclean election";
+const DELETED: &str = "deleted from the topic (already accepted or discarded, dead-lettered in a mirror's source, \
+                       or without a usable dead-letter copy)";
 
 type CountsByPartition = BTreeMap<NamedPartition, RedriveOutcome>;
 

@@ -185,7 +185,7 @@ impl Findings {
             self.add(
                 Verdict::NotMirrored,
                 format!("user {}", user.name),
-                "Kafka does not reveal passwords; create it with drave user",
+                "its password cannot be read; create it with drave user",
             );
         }
         Ok(())
@@ -268,7 +268,9 @@ fn broker_setting(name: &str, value: Option<&str>) -> Option<(Verdict, String)> 
         Some(key) if key.mode == UpdateMode::ClusterWide => {
             (Verdict::NotMirrored, "set it with drave config set node default")
         }
-        None if !["super.users", "allow.everyone.if.no.acl.found"].contains(&name) => {
+        None if !["super.users", "allow.everyone.if.no.acl.found"].contains(&name)
+            && !name.starts_with("config.providers.") =>
+        {
             (Verdict::NoEffect, "Drave does not know it")
         }
         _ => (Verdict::NotMirrored, "set it in the configuration of each node"),
@@ -286,6 +288,7 @@ mod tests {
         for (key, value, verdict) in [
             ("node.id", "3", None),
             ("log.retention.ms", "5000", Some(NotMirrored)),
+            ("config.providers.dir.param.allowed.paths", "/etc", Some(NotMirrored)),
             ("background.threads", "3", Some(NoEffect)),
             ("create.topic.policy.class.name", "org.apache.kafka.Policy", Some(Unsupported)),
             ("authorizer.class.name", "com.example.Authorizer", Some(Unsupported)),

@@ -113,7 +113,9 @@ impl MirrorCommand<'_> {
     fn show_ends(&mut self, report: &MirrorReport, is_failover: bool) -> Result<(), CommandError> {
         self.screen.show(tables::ends(report))?;
         let ages = report.topics.iter().flat_map(|topic| topic.positions.values()).filter_map(|it| it.lag_ms);
-        if let Some(age) = ages.max().filter(|ms| *ms > 0 && is_failover).map(duration_text) {
+        if is_failover {
+            // A copy counts as complete until its source has been silent for some seconds.
+            let age = ages.max().filter(|ms| *ms > 0).map_or("few seconds".into(), duration_text);
             self.screen.tell(format!("warning: any number of records from the last {age} can be missing"))?;
         }
         // Brokers after 0.4.0 report losses and open transactions as differences.
