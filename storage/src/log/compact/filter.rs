@@ -47,6 +47,9 @@ pub(super) struct Filter<'a> {
     pub latest: &'a OffsetMap,
     /// The map contains all keys below this offset. Later records stay.
     pub end: Offset,
+    /// The retention of tombstones from here on begins with this round, even if they were copied with the delete
+    /// horizon of another replica: until now, consumers of this one could read the values that they delete.
+    pub first_dirty: Offset,
     pub aborted: &'a AbortedTxns,
     /// Producers with a batch since their last marker. Such a transaction is not empty.
     pub with_data: BTreeSet<i64>,
@@ -103,7 +106,8 @@ impl Filter<'_> {
 
     fn data(&mut self, batch: &RawBatch) -> Result<Kept, CompactionError> {
         let header = &batch.header;
-        let is_expired = self.is_expired(header);
+        let is_aging = header.delete_horizon().is_some() && header.next_offset() <= self.first_dirty;
+        let is_expired = is_aging && self.is_expired(header);
         let mut has_tombstone = false;
         let kept = select(batch, |record| {
             let stays = self.stays(record, is_expired);
@@ -116,11 +120,11 @@ impl Filter<'_> {
         if !kept.contains(&true) {
             return self.without_records(header);
         }
-        let needs_horizon = has_tombstone && header.delete_horizon().is_none() && self.may_age(header);
+        let needs_horizon = has_tombstone && !is_aging && self.may_age(header);
         if !kept.contains(&false) && !needs_horizon {
             return Ok(Kept::All);
         }
-        rebuilt(batch, &kept, header.delete_horizon().or(needs_horizon.then(|| self.new_horizon())))
+        rebuilt(batch, &kept, header.delete_horizon().max(needs_horizon.then(|| self.new_horizon())))
     }
 
     fn stays(&self, record: &Record<'_>, tombstones_expired: bool) -> bool {

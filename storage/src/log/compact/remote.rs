@@ -54,6 +54,8 @@ impl BatchCompactor {
         segment_end: Offset,
     ) -> Result<Option<RawBatch>, CompactionError> {
         let mut filter = Filter {
+            // The object store has only one copy.
+            first_dirty: Offset::MAX,
             rules: &self.rules,
             latest: &self.latest,
             end: self.dirty.end,

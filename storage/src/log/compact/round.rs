@@ -63,8 +63,15 @@ impl Compactable {
         let from = if rules.is_first_round { self.view.segments[0].base_offset() } else { self.first_dirty };
         let end = self.fill(from, map, &aborted, pace)?;
         let count = self.segments().iter().take_while(|segment| segment.base_offset() < end).count();
-        let mut filter =
-            Filter { rules, latest: map, end, aborted: &aborted, with_data: BTreeSet::new(), purged_end: 0 };
+        let mut filter = Filter {
+            rules,
+            latest: map,
+            end,
+            first_dirty: self.first_dirty,
+            aborted: &aborted,
+            with_data: BTreeSet::new(),
+            purged_end: 0,
+        };
         let (mut installed, mut first) = (Vec::new(), 0);
         loop {
             let rewritten = self.rewrite(first..count, &mut filter, install.is_some(), pace);

@@ -324,6 +324,21 @@ fn a_tombstone_stays_for_its_retention_time_and_is_then_removed() {
 }
 
 #[test]
+fn a_tombstone_with_the_horizon_of_another_replica_starts_its_retention_again() {
+    let mut world = World::new();
+    world.put(0, false, &[(1, false)], Codec::None);
+    for (is_new_replica, expected) in [(false, 1), (true, 1), (false, 0)] {
+        (0..10).for_each(|_| world.put(0, false, &[(2, true)], Codec::None));
+        if is_new_replica {
+            world.log.borrow_mut().set_compacted_end(0);
+        }
+        assert!(world.compact(100).unwrap());
+        assert_eq!(world.read_committed().values().filter(|put| put.value.is_none()).count(), expected);
+        world.now += 2 * DELETE_RETENTION_MS as i64;
+    }
+}
+
+#[test]
 fn a_marker_stays_as_long_as_a_batch_of_its_transaction() {
     let mut world = World::new();
     world.put(1, true, &[(1, true)], Codec::None);
