@@ -240,10 +240,12 @@ impl Promotion<'_> {
 /// of the groups' progress can still remove some.
 fn blocks(difference: &MirrorDifference, state: MirrorState) -> bool {
     let is_progress = matches!(difference.kind, DifferenceKind::Offset | DifferenceKind::ShareState);
-    match (difference.is_lag, state) {
-        (false, _) => difference.blocks_promotion(),
-        (true, MirrorState::Promoting) => difference.effect != DifferenceEffect::Warning,
-        (true, _) => difference.blocks_promotion() && !is_progress,
+    if !difference.is_lag {
+        difference.blocks_promotion()
+    } else if matches!(state, MirrorState::Promoting) {
+        difference.effect != DifferenceEffect::Warning
+    } else {
+        difference.blocks_promotion() && !is_progress
     }
 }
 

@@ -156,10 +156,12 @@ async fn read_ids(
         let (batches, _) = log.read(registry.end).await.map_err(message)?;
         registry = seam::run_blocking(move || registry.apply(batches)).await?;
     }
-    let ids = match registry.end >= offsets.end {
-        _ if registry.bytes > MAX_BYTES => Err(format!("it exceeds {} MiB", MAX_BYTES >> 20)),
-        true => Ok(registry.state.ids().collect()),
-        false => Err("it is still being loaded".into()),
+    let ids = if registry.bytes > MAX_BYTES {
+        Err(format!("it exceeds {} MiB", MAX_BYTES >> 20))
+    } else if registry.end < offsets.end {
+        Err("it is still being loaded".into())
+    } else {
+        Ok(registry.state.ids().collect())
     };
     registries.lock().insert(mirror.name.clone(), registry);
     ids
