@@ -9,7 +9,7 @@ and compared with the acknowledgements. --clients repeats some of the faults wit
 (tests/clients/requirements.txt). The first run injects no fault: it shows the gaps that the clients and the machine cause.
 --earlier starts another cluster with an earlier build and performs a rolling upgrade to DRAVE.
 Exits with 1 if Drave lost, duplicated or reordered a record, or if its run was cut short; missed targets are only printed.
---trace writes the acknowledgements over time around a leader failure to FILE, which `drave-bench report` plots.
+--trace writes the figures, and the acknowledgements over time around a leader failure, to FILE for `drave-bench`.
 """
 
 import argparse
@@ -175,8 +175,10 @@ def kafka_program(home: pathlib.Path, cluster: Cluster) -> list[str]:
     return [str(home / "bin" / "kafka-server-start.sh")]
 
 
-def write_trace(traces: dict[str, Any], file: pathlib.Path) -> None:
-    file.write_text(json.dumps({"mishap": TRACED.what, "bucket_ms": BUCKET_MS, "systems": traces}))
+def write_trace(given: argparse.Namespace, results: dict[str, Result], traces: dict[str, Any]) -> None:
+    figures = {"version": run(given.drave, "--version").strip(), "figures": {it: results[it].rows for it in results}}
+    plot = {"mishap": TRACED.what, "bucket_ms": BUCKET_MS, "systems": traces}
+    given.trace.write_text(json.dumps(figures | plot) + "\n")
 
 
 def is_chosen(fault: Fault, only: list[str] | None) -> bool:
@@ -279,7 +281,7 @@ def main() -> None:
         network.remove()
     tables(results)
     if given.trace:
-        write_trace(traces, given.trace)
+        write_trace(given, results, traces)
     sys.exit(0 if verdict(results["Drave"]) else 1)
 
 

@@ -12,7 +12,7 @@ mod work;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -36,6 +36,8 @@ enum Command {
     Checks,
     /// Write tables and plots from the raw results of a run.
     Report(report::Options),
+    /// Rewrite the figures of the README and the manual from benches/results. Run it in the repository's root.
+    Publish,
 }
 
 #[derive(clap::Args, Clone, Debug)]
@@ -43,6 +45,9 @@ pub struct Options {
     /// Do a short run to check that everything works. The results are not representative.
     #[arg(long)]
     quick: bool,
+    /// Run the workloads and rounds that the manual publishes, and write the results to benches/results.
+    #[arg(long, conflicts_with_all = ["quick", "rounds", "slow_rounds", "earlier", "also", "systems"])]
+    published: bool,
     /// Run only the workloads whose names start with one of these comma-separated prefixes. An unknown
     /// prefix lists all workloads.
     #[arg(long, value_delimiter = ',')]
@@ -78,7 +83,7 @@ pub struct Options {
     #[arg(long, default_value = "target")]
     scratch: PathBuf,
     /// File for the raw results. Default: target/benchmark.json, or target/benchmark-quick.json after a quick
-    /// run.
+    /// run, or benches/results/benchmark.json with --published.
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -95,7 +100,8 @@ enum Choice {
 impl Options {
     /// A quick run must not replace the results of a full one.
     fn out(&self) -> PathBuf {
-        let own = if self.quick { "target/benchmark-quick.json" } else { "target/benchmark.json" };
+        let full = if self.published { report::manual::RESULTS } else { "target/benchmark.json" };
+        let own = if self.quick { "target/benchmark-quick.json" } else { full };
         self.out.clone().unwrap_or_else(|| own.into())
     }
 }
@@ -111,6 +117,7 @@ fn main() -> Result<()> {
         Some(Command::Floor(options)) => floor::run(options).context("the floor"),
         Some(Command::Checks) => checks::run(),
         Some(Command::Report(options)) => report::run(&options),
+        Some(Command::Publish) => report::manual::publish(Path::new(".")),
         None => run::run(&arguments.run),
     }
 }

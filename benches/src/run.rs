@@ -3,7 +3,7 @@
 use crate::record::{Found, Machine, Record, Round};
 use crate::report;
 use crate::system::{Build, Kind, Programs, Setup, System, Zones, isolate_ports, kafka_home, on_path};
-use crate::work::{BEDS, Bed, DRAVE, JIT_SHARE, Run, Scale, Work, warm_round};
+use crate::work::{BEDS, Bed, DRAVE, JIT_SHARE, Run, Scale, Work, published, warm_round};
 use crate::{Choice, Options};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::path::{Path, PathBuf};
@@ -31,7 +31,8 @@ pub fn run(options: &Options) -> Result<()> {
     if options.keep {
         record.rounds = others(&out, &record, &options.only)?;
     }
-    let mut session = Session { programs, scale, record, out, chosen: options.systems.clone(), kafka: None };
+    let (chosen, is_published) = (options.systems.clone(), options.published);
+    let mut session = Session { programs, scale, record, out, chosen, is_published, kafka: None };
     let begun = Instant::now();
     let mut beds: Vec<&Bed> = BEDS.iter().collect();
     // Beds that can share a warm Kafka follow each other.
@@ -39,21 +40,25 @@ pub fn run(options: &Options) -> Result<()> {
         (!bed.works.iter().any(is_shared), bed.has_zones, bed.has_tls, bed.has_share_groups, bed.nodes)
     });
     for bed in beds {
-        let works: Vec<&Work> = bed.works.iter().filter(|work| is_wanted(work, &options.only)).collect();
+        let works: Vec<&Work> = bed.works.iter().filter(|work| is_wanted(work, options)).collect();
         if !works.is_empty() {
             session.in_bed(bed, &works)?;
         }
     }
     let out = &session.out;
     eprintln!("done after {:.0?}; raw results: {}", begun.elapsed(), out.display());
-    report::of(out)?;
+    if options.published {
+        eprintln!("next: measure the failover times, then run `drave-bench publish`");
+    } else {
+        report::of(out)?;
+    }
     let failed = session.record.rounds.iter().filter(|round| round.failed.is_some()).count();
     ensure!(failed == 0, "{failed} of {} rounds failed", session.record.rounds.len());
     Ok(())
 }
 
-fn is_wanted(work: &Work, only: &[String]) -> bool {
-    is_named(work.id, only)
+fn is_wanted(work: &Work, options: &Options) -> bool {
+    is_named(work.id, &options.only) && (!options.published || published::rounds(work.id).is_some())
 }
 
 fn is_shared(work: &Work) -> bool {
@@ -83,6 +88,7 @@ struct Session {
     out: PathBuf,
     /// Empty for all systems.
     chosen: Vec<Choice>,
+    is_published: bool,
     /// Still running from the last bed.
     kafka: Option<(Setup, System)>,
 }
@@ -113,7 +119,7 @@ impl Session {
             if needs_systems { kinds.iter().map(start).collect() } else { vec![] };
         for work in works {
             eprintln!("  {}", work.title);
-            for round in 0..work.rounds(&self.scale) {
+            for round in 0..self.rounds(work) {
                 for nth in in_turn(kinds.len(), round) {
                     let found = match work.run {
                         Run::Shared(run) | Run::Client(_, run) => running(&systems[nth]).and_then(|system| {
@@ -129,6 +135,10 @@ impl Session {
         let kafka = systems.into_iter().flatten().find(|system| system.kind == Kind::Kafka);
         self.kafka = kafka.map(|kafka| (kafka_setup, kafka));
         Ok(())
+    }
+
+    fn rounds(&self, work: &Work) -> usize {
+        published::rounds(work.id).filter(|_| self.is_published).unwrap_or_else(|| work.rounds(&self.scale))
     }
 
     /// The works that can run on this machine.
@@ -212,8 +222,10 @@ fn programs(options: &Options) -> Result<Programs> {
         Some(home) => ensure!(home.join("bin").is_dir(), "{} holds no Apache Kafka", home.display()),
         None => eprintln!("Apache Kafka is left out: DRAVE_KAFKA_HOME does not name one"),
     }
+    // The manual describes the binary that its readers build. Packages take less CPU time.
+    let profile = if options.published { "release" } else { "dist" };
     Ok(Programs {
-        drave: Build::measured(options.drave.clone().map_or_else(build, Ok)?),
+        drave: Build::measured(options.drave.clone().map_or_else(|| build(profile), Ok)?),
         earlier: options
             .earlier
             .iter()
@@ -229,16 +241,17 @@ fn programs(options: &Options) -> Result<Programs> {
     })
 }
 
-/// Builds Drave with the profile of packages and published figures; returns its path.
-fn build() -> Result<PathBuf> {
+/// Builds Drave and returns its path.
+fn build(profile: &str) -> Result<PathBuf> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let built = Command::new(cargo).args(["build", "--profile", "dist", "--package", "drave"]).status();
+    let built = Command::new(cargo).args(["build", "--profile", profile, "--package", "drave"]).status();
     ensure!(
         built.context("cargo cannot be run: name a binary with --drave")?.success(),
         "Drave does not build"
     );
     let own = std::env::current_exe()?;
-    let beside = own.parent().and_then(Path::parent).context("no target directory")?.join("dist/drave");
+    let beside =
+        own.parent().and_then(Path::parent).context("no target directory")?.join(profile).join("drave");
     ensure!(beside.exists(), "no {}: name a binary with --drave", beside.display());
     Ok(beside)
 }

@@ -3,15 +3,20 @@
 mod axis;
 mod compare;
 mod failover;
+mod goals;
+mod kafka_leads;
+pub mod manual;
 mod plot;
 mod plots;
 mod table;
 mod text;
 
 use crate::record::Record;
-use crate::work::BEDS;
+use crate::work::{BEDS, Bed};
 use anyhow::{Context, Result};
 use failover::Trace;
+use plots::Image;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const PAGE: &str = "benchmarks.md";
@@ -53,20 +58,50 @@ pub fn of(file: &Path) -> Result<()> {
 
 fn write(record: &Record, trace: Option<&Trace>, into: &Path) -> Result<()> {
     let images = plots::all(record, BEDS, trace)?;
-    let text = text::all(record, BEDS, &images);
-    let plots = into.join(PLOTS);
-    std::fs::create_dir_all(&plots).with_context(|| format!("{} cannot be made", plots.display()))?;
-    for image in &images {
-        std::fs::write(plots.join(&image.file), &image.svg)?;
-    }
-    let page = into.join(PAGE);
-    let before = page.exists().then(|| std::fs::read_to_string(&page)).transpose()?;
-    let after = replace_figures(before.as_deref(), &text)
-        .with_context(|| format!("{} has no place for figures", page.display()))?;
-    std::fs::write(&page, after).with_context(|| format!("{} cannot be written", page.display()))?;
+    let text = with_goals(record, BEDS, &images);
+    let (page, plots) = (into.join(PAGE), images.len());
+    let mut files = Files::default();
+    files.add_page(page.clone(), &text)?;
+    files.add_plots(into, images);
+    files.write()?;
     println!("{text}");
-    eprintln!("written: {} and {} plots beside it", page.display(), images.len());
+    eprintln!("written: {} and {plots} plots beside it", page.display());
     Ok(())
+}
+
+fn with_goals(record: &Record, beds: &[Bed], images: &[Image]) -> String {
+    format!("{}\n### Goals\n\n{}", text::all(record, beds, images), goals::with_figures(record, beds))
+}
+
+/// Pages and plots that are ready to be written.
+#[derive(Default)]
+struct Files {
+    contents: BTreeMap<PathBuf, String>,
+}
+
+impl Files {
+    fn add_page(&mut self, page: PathBuf, figures: &str) -> Result<()> {
+        let before = page.exists().then(|| std::fs::read_to_string(&page)).transpose()?;
+        let after = replace_figures(before.as_deref(), figures)
+            .with_context(|| format!("{} has no place for figures", page.display()))?;
+        self.contents.insert(page, after);
+        Ok(())
+    }
+
+    /// Adds the plots of the pages in `directory`.
+    fn add_plots(&mut self, directory: &Path, images: impl IntoIterator<Item = Image>) {
+        let plots = directory.join(PLOTS);
+        self.contents.extend(images.into_iter().map(|image| (plots.join(image.file), image.svg)));
+    }
+
+    fn write(&self) -> Result<()> {
+        for (path, text) in &self.contents {
+            let directory = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+            let written = directory.and_then(|()| std::fs::write(path, text));
+            written.with_context(|| format!("{} cannot be written", path.display()))?;
+        }
+        Ok(())
+    }
 }
 
 /// Replaces the figures in the page by `text`, or creates a page with them.

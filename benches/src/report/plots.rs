@@ -31,8 +31,13 @@ pub fn all(record: &Record, beds: &[Bed], trace: Option<&Trace>) -> Result<Vec<I
         let works = works.iter().filter(|work| work.id.starts_with(start) && work.columns.contains(&"MB/s"));
         images.extend(image(&format!("{start}throughput"), None, throughput(title, works, record))?);
     }
-    images.extend(image("failover", None, trace.map(Trace::plot))?);
+    images.extend(trace.map(of_failover).transpose()?);
     Ok(images)
+}
+
+pub fn of_failover(trace: &Trace) -> Result<Image> {
+    let plot = trace.plot();
+    Ok(Image { file: "failover.svg".into(), title: plot.title.clone(), svg: plot.svg()?, work: None })
 }
 
 fn image(kind: &str, work: Option<&Work>, plot: Option<Plot>) -> Result<Option<Image>> {

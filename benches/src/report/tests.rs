@@ -124,7 +124,7 @@ fn trace() -> Trace {
 fn a_record_is_written_as_a_page() {
     let record = record();
     let images = plots::all(&record, &[BED], Some(&trace())).unwrap();
-    let page = replace_figures(None, &text::all(&record, &[BED], &images)).unwrap();
+    let page = replace_figures(None, &with_goals(&record, &[BED], &images)).unwrap();
     let expected = concat!(env!("CARGO_MANIFEST_DIR"), "/src/report/tests/benchmarks.md");
     if std::env::var_os("DRAVE_BLESS").is_some() {
         std::fs::write(expected, &page).unwrap();
@@ -154,6 +154,23 @@ fn plots_are_made_for_existing_figures() {
             .iter()
             .for_each(|text| assert!(svg.contains(text), "{text} is not in {}", images[image].file));
         absent.iter().for_each(|text| assert!(!svg.contains(text), "{text} is in {}", images[image].file));
+    }
+}
+
+#[test]
+fn kafka_leads_with_a_higher_rate_or_a_lower_cost() {
+    let cases = [
+        ([900.0, 1.0], [800.0, 2.0], ""),
+        ([900.0, 1.0], [900.0, 1.0], ""),
+        ([900.0, 1.0], [901.0, 2.0], "MB/s"),
+        ([900.0, 1.0], [901.0, 0.9], "MB/s, CPU s/GB"),
+    ];
+    for (drave, kafka, columns) in cases {
+        let round = |system, [rate, cost]: [f64; 2]| round("produce-16k", system, 0, [rate, cost, 1.0]);
+        let record = Record { rounds: vec![round("Drave", drave), round("Apache Kafka", kafka)], ..record() };
+        let item = format!("- [produce 16 KiB batches](page.md#produce-16-kib-batches): {columns}\n");
+        let expected = if columns.is_empty() { "" } else { item.as_str() };
+        assert_eq!(kafka_leads::list(&record, &[BED], "page.md"), expected);
     }
 }
 

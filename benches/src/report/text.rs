@@ -1,14 +1,13 @@
 //! A record as Markdown.
 
-use super::compare::{Rounds, is_met, reached};
+use super::compare::Rounds;
 use super::plots::Image;
-use super::table::{Table, factor, number, spread};
+use super::table::{Table, number, spread};
 use crate::record::Record;
-use crate::work::{Bed, Bound, DRAVE, Goal, JIT_SHARE, Work};
-use std::collections::BTreeMap;
+use crate::work::{Bed, DRAVE, JIT_SHARE, KAFKA, Work};
 use std::fmt::Write;
 
-/// The whole text: the machine, each piece of work, the plots of several works, and the goals.
+/// The whole text: the machine, each piece of work, and the plots of several works.
 pub fn all(record: &Record, beds: &[Bed], images: &[Image]) -> String {
     let mut text = about(record);
     for bed in beds {
@@ -17,7 +16,6 @@ pub fn all(record: &Record, beds: &[Bed], images: &[Image]) -> String {
     for image in images.iter().filter(|image| image.work.is_none()) {
         let _ = write!(text, "\n### {}\n\n{}", image.title, shown(image));
     }
-    let _ = write!(text, "\n### Goals\n\n{}", goals(record, beds));
     text
 }
 
@@ -32,26 +30,13 @@ fn about(record: &Record) -> String {
     }
     let _ = writeln!(text, "- {}, {} cores, {gib} GiB, Linux {}", machine.cpu, machine.cores, machine.kernel);
     let _ = writeln!(text, "- {}", versions.join(", "));
-    let _ = writeln!(text, "- {}, {}", machine.day, counted_rounds(record));
+    let _ = writeln!(text, "- {}", machine.day);
     text
 }
 
 /// The version without the program's name.
-fn bare(version: &str) -> &str {
-    version.rsplit(' ').next().unwrap_or_default()
-}
-
-/// Slow works have fewer rounds than the others.
-fn counted_rounds(record: &Record) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for round in &record.rounds {
-        let count = counts.entry(&round.work).or_default();
-        *count = (*count).max(round.round + 1);
-    }
-    let fewest = counts.values().min().unwrap_or(&0);
-    let most = counts.values().max().unwrap_or(&0);
-    let range = if fewest == most { most.to_string() } else { format!("{fewest} to {most}") };
-    format!("{range} round{} per workload", if *most == 1 { "" } else { "s" })
+pub fn bare(version: &str) -> &str {
+    version.trim_start_matches("drave ")
 }
 
 fn of_bed(record: &Record, bed: &Bed, images: &[Image]) -> String {
@@ -65,9 +50,7 @@ fn of_bed(record: &Record, bed: &Bed, images: &[Image]) -> String {
             let _ = writeln!(text, "\n### {}", bed.title);
         }
         let _ = write!(text, "\n#### {}\n\n{}{}", work.title, figures(work, &rounds), failures(&rounds));
-        if let Some(share) = rounds.systems().iter().find_map(|system| rounds.figure(system, JIT_SHARE)) {
-            let _ = writeln!(text, "\nJIT compilation: {} % of Kafka's CPU time.", spread(Some(share)));
-        }
+        let _ = writeln!(text, "\n{}", conditions(&rounds));
         for image in images.iter().filter(|image| image.work == Some(work.id)) {
             let _ = write!(text, "\n{}", shown(image));
         }
@@ -75,7 +58,17 @@ fn of_bed(record: &Record, bed: &Bed, images: &[Image]) -> String {
     text
 }
 
-fn shown(image: &Image) -> String {
+/// The number of rounds, and how warm Kafka was.
+fn conditions(rounds: &Rounds<'_>) -> String {
+    let count = rounds.systems().iter().map(|system| rounds.by(system).count()).max().unwrap_or(0);
+    let mut text = if count == 1 { "One round.".into() } else { format!("{count} rounds.") };
+    if let Some(share) = rounds.figure(KAFKA, JIT_SHARE) {
+        let _ = write!(text, " JIT compilation: {} % of Kafka's CPU time.", spread(Some(share)));
+    }
+    text
+}
+
+pub fn shown(image: &Image) -> String {
     format!("![{}]({}/{})\n", image.title, super::PLOTS, image.file)
 }
 
@@ -108,41 +101,4 @@ fn failures(rounds: &Rounds<'_>) -> String {
         Some(format!("\n**{system} failed in {failed} of {all} rounds**: {why}\n"))
     };
     rounds.systems().into_iter().filter_map(line).collect()
-}
-
-fn goals(record: &Record, beds: &[Bed]) -> Table {
-    let mut works: Vec<&Work> = beds.iter().flat_map(|bed| bed.works).collect();
-    works.sort_by_key(|work| work.row);
-    let mut table = Table::new(["row", "workload", "goal", "measured", "met"]);
-    for work in works {
-        let rounds = Rounds::of(record, work.id);
-        for goal in work.goals {
-            let reached = reached(goal, &rounds);
-            let met = match reached.map(|reached| is_met(goal.bound, reached.median)) {
-                // A failed round of Drave fails the goal; the other system may lack some.
-                _ if rounds.failed(DRAVE).is_some() => "**failed**".into(),
-                Some(true) => "yes".into(),
-                Some(false) => "**no**".into(),
-                None => unmeasured(goal, &rounds),
-            };
-            table.push([&work.row.to_string(), work.title, &in_words(goal), &spread(reached), &met]);
-        }
-    }
-    table
-}
-
-fn unmeasured(goal: &Goal, rounds: &Rounds<'_>) -> String {
-    let failed = goal.of.filter(|other| rounds.failed(other).is_some());
-    failed.map_or("not measured".into(), |other| format!("{other} failed"))
-}
-
-fn in_words(goal: &Goal) -> String {
-    let (bound, times) = match goal.bound {
-        Bound::AtMost(times) => ("at most", times),
-        Bound::AtLeast(times) => ("at least", times),
-    };
-    match goal.of {
-        Some(other) => format!("{} {bound} {} × {other}", goal.figure, factor(times)),
-        None => format!("{} {bound} {}", goal.figure, factor(times)),
-    }
 }

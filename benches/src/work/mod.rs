@@ -10,6 +10,7 @@ mod mirror;
 mod ordered;
 mod planner;
 mod produce;
+pub mod published;
 mod queue;
 mod read;
 mod repair;
@@ -55,7 +56,6 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// For the published tables.
     pub const FULL: Scale = Scale {
         bytes: 1 << 30,
         duration: Duration::from_secs(10),
@@ -170,7 +170,7 @@ const fn absolute(figure: &'static str, bound: f64) -> Goal {
 
 pub const DRAVE: &str = "Drave";
 const FLOOR: &str = "Floor";
-const KAFKA: &str = "Apache Kafka";
+pub const KAFKA: &str = "Apache Kafka";
 
 /// Systems that run at the same time, and the work that they do in turn.
 pub struct Bed {

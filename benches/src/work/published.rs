@@ -1,0 +1,47 @@
+//! The workloads whose results the manual publishes.
+
+/// Rounds of the workloads from which readers draw their conclusions.
+const HEADLINE: usize = 3;
+
+/// Workloads in which Kafka has been ahead stay in this list.
+const ROUNDS: &[(&str, usize)] = &[
+    ("produce-16k", HEADLINE),
+    ("fetch-4", HEADLINE),
+    ("open-loop", HEADLINE),
+    ("metadata", 1),
+    ("flush-16", 1),
+    ("replicated-16k", HEADLINE),
+    ("replicated-256k", HEADLINE),
+    ("replicated-tools-producer-perf", 1),
+    ("queue-8-batches", HEADLINE),
+    ("ordered-uniform", 1),
+    ("ordered-skewed", 1),
+    ("ordered-one-key", 1),
+    ("ordered-slow-jobs", 1),
+    ("zones-16k", HEADLINE),
+    ("zones-256k", 1),
+    ("saturated-disk", 1),
+    ("cold-read-confined", 1),
+    ("partitions-10000", HEADLINE),
+    ("idle-connections", 1),
+    ("start-empty", HEADLINE),
+    ("test-broker-1", 1),
+];
+
+/// `None` if the workload is not published.
+pub fn rounds(id: &str) -> Option<usize> {
+    ROUNDS.iter().find(|(published, _)| *published == id).map(|(_, rounds)| *rounds)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::work::BEDS;
+
+    #[test]
+    fn every_published_workload_exists() {
+        for (id, _) in ROUNDS {
+            assert!(BEDS.iter().flat_map(|bed| bed.works).any(|work| work.id == *id), "{id}");
+        }
+    }
+}
