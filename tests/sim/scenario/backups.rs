@@ -12,9 +12,11 @@ use crate::setup::Setup;
 use crate::world::World;
 use common::seam::Clock;
 use common::seam::bucket::Bucket;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use storage::batch::{BatchBuilder, ProducerFields};
 use storage::compress::Compression;
+use storage::kafka_uuid;
 use tiered::PartitionHead;
 
 /// Times in ms.
@@ -146,10 +148,18 @@ fn disturb(world: &mut World) {
 fn sweep_despite_pins(world: &mut World) {
     let bucket = BUCKET.with(Clone::clone);
     let objects = bucket.objects();
+    let existing = BTreeSet::from_iter(world.replicas().keys().map(|id| kafka_uuid::encode(id.topic)));
+    // If all brokers restart before one has marked a deleted topic in the store, its heads remain.
+    let is_forgotten = |topic: &str| {
+        let mark = format!("/deleted/{topic}");
+        !existing.contains(topic) && !objects.keys().any(|path| path.ends_with(&mark))
+    };
     for path in objects.keys().filter(|path| path.contains("/topics/")) {
         let (prefix, name) = path.rsplit_once('/').expect("a directory");
+        let topic = prefix.rsplit('/').nth(1).expect("a parent directory");
         let head = objects
             .get(&format!("{prefix}/head"))
+            .filter(|_| !is_forgotten(topic))
             .map(|bytes| PartitionHead::decode(bytes).expect("a valid head"));
         let is_live = head.is_some_and(|head| head.segments.iter().any(|segment| segment.name() == name));
         if !is_live && name.starts_with(|first: char| first.is_ascii_digit()) {
