@@ -23,8 +23,11 @@ pub fn difference(user: &User, tool: &str, options: &str, stdin: &str) -> Option
     let own = user.run(tool, &args, stdin);
     // Kafka's tools print topics, groups, ACLs and settings in any order. The first ACL has a space before it.
     // They name the exceptions of Java after "due to".
-    // Each tool knows the APIs of its own release.
-    let reason = |line: &str| {
+    // Each tool knows the APIs of its own release, so only their keys and the broker's versions are compared.
+    let reason = |mut line: &str| {
+        if tool == "kafka-broker-api-versions" {
+            line = line.trim_start_matches(|c: char| c.is_alphabetic() || c == '\t').trim_end_matches(',');
+        }
         let known = line.split(" [usable").next().filter(|line| !line.contains("UNSUPPORTED"));
         known.and_then(|line| line.split(" due to").next()).unwrap_or_default().trim().to_owned()
     };
