@@ -131,6 +131,17 @@ fn users_get_rights() {
 }
 
 #[test]
+fn a_refused_search_for_dead_letters_names_the_permission() {
+    let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    let broker = Broker::start(&[authorizer, ("allow.everyone.if.no.acl.found", "true")]);
+    let user = User::of(&broker.address());
+    user.drave("acl add User:ANONYMOUS --operation read --group workers").ok();
+    let refused = user.drave("group dead-letters workers");
+    assert_eq!(refused.status.code(), Some(5));
+    assert!(refused.failed().contains("DescribeConfigs on the group"));
+}
+
+#[test]
 fn contexts_name_clusters() {
     let broker = Broker::start(&[]);
     let other = Broker::start(&[]);
@@ -141,6 +152,8 @@ fn contexts_name_clusters() {
     user.drave(&format!("context add other --bootstrap {}", other.address())).ok();
     assert_eq!(user.drave("topic list").ok(), "");
     assert_eq!(user.drave("topic list --context one").ok(), "orders\t1\t1\n");
+    let with_file = user.with_properties("client.id=shop", "topic list --context one");
+    assert_eq!(with_file.ok(), "orders\t1\t1\n");
     user.drave("context use one").ok();
     assert_eq!(user.drave("topic list").ok(), "orders\t1\t1\n");
     let listed = user.drave("context list").ok();

@@ -86,6 +86,13 @@ impl ClusterArgs {
         let config =
             file.map(|path| ClientConfig::from_file(&path)).transpose().map_err(CommandError::Usage)?;
         let mut config = config.unwrap_or_default();
+        // `--command-config` replaces the context's file, but must not redirect the command to another cluster.
+        if let (Some(name), None) = (&self.context, &self.bootstrap)
+            && config.bootstrap.is_empty()
+        {
+            let context = ClientConfig::from_file(&contexts::existing(name)?);
+            config.bootstrap = context.map_err(CommandError::Usage)?.bootstrap;
+        }
         if self.bootstrap.is_some() || config.bootstrap.is_empty() {
             let addresses = self.bootstrap.clone().or(given).unwrap_or_else(|| DEFAULT.into());
             config.bootstrap = ClientConfig::addresses(&addresses).map_err(CommandError::Usage)?;

@@ -42,7 +42,7 @@ impl CommandError {
         )
     }
 
-    /// Adds what was done, and how to continue.
+    /// Adds what was done, or how to continue.
     pub fn with_advice(self, advice: String) -> CommandError {
         CommandError::Incomplete { cause: Box::new(self), advice }
     }

@@ -176,7 +176,13 @@ pub(crate) async fn dead_letters(
 }
 
 pub(crate) async fn topic_of(cluster: &mut ClusterClient, group: &str) -> Result<String, CommandError> {
-    let configs = cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await?;
+    let configs = match cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+            let advice = "finding the dead-letter topic requires the permission DescribeConfigs on the group";
+            return Err(CommandError::from(error).with_advice(advice.into()));
+        }
+        described => described?,
+    };
     let topic = configs.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == TOPIC);
     let topic = topic.and_then(|topic| topic.value).filter(|topic| !topic.is_empty());
     topic.ok_or_else(|| {
