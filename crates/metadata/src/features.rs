@@ -35,9 +35,9 @@ const FEATURES: &[Feature] = &[
     // ranges and UnregisterController. Here these depend on `drave.version` alone.
     Feature { name: METADATA_VERSION, min: 7, max: 30, unstable: 33 },
     // 2 allows ACLs and SCRAM users, 3 quotas and delegation tokens, 4 to 6 the settings in `SETTINGS_SINCE`, 5 the
-    // restore of deleted topics and requests of other nodes for the users of their consoles, 6 format 4, and
-    // 7 format 5.
-    Feature { name: DRAVE_VERSION, min: 1, max: 7, unstable: 7 },
+    // restore of deleted topics and requests of other nodes for the users of their consoles, 6 format 4,
+    // 7 format 5, and 8 format 6.
+    Feature { name: DRAVE_VERSION, min: 1, max: 8, unstable: 8 },
     // 1 enables transactions, 2 gives each of them its own producer epoch (KIP-890).
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2, unstable: 2 },
     // 1 enables the consumer protocol (KIP-848).
@@ -55,7 +55,7 @@ const FIRST_RELEASE: &[Feature] = &[
 ];
 
 /// The levels of `metadata.version` with which the levels of `drave.version` come, from level 2 on.
-const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30, 30];
+const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30, 30, 30];
 
 /// First level of `drave.version` with ACLs and SCRAM users.
 const ACCESS_SINCE: i16 = 2;
@@ -91,6 +91,8 @@ const CONSOLES_SINCE: i16 = 5;
 const FORMAT_4_SINCE: i16 = 6;
 /// First level of `drave.version` with the records and messages that release 0.4.0 cannot read or honour.
 const FORMAT_5_SINCE: i16 = 7;
+/// First level of `drave.version` with the records and messages that release 0.5.0 cannot read or honour.
+const FORMAT_6_SINCE: i16 = 8;
 
 /// Whether every node supports transactions. Until then no broker accepts one: 0.1.0 refuses them with
 /// errors that end a producer.
@@ -151,6 +153,11 @@ pub fn has_format_4(image: &MetadataImage) -> bool {
 /// Whether every node reads and honours the stored state and the messages of release 0.5.0.
 pub fn has_format_5(image: &MetadataImage) -> bool {
     image.drave_version() >= FORMAT_5_SINCE
+}
+
+/// Whether every node reads and honours the stored state and the messages of release 0.6.0.
+pub fn has_format_6(image: &MetadataImage) -> bool {
+    image.drave_version() >= FORMAT_6_SINCE
 }
 
 /// Whether one broker serves the requests of release 0.4.0, even if the level is not finalised.
