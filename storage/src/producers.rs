@@ -89,17 +89,10 @@ impl Producers {
         }
     }
 
-    /// Adds what a snapshot omits, from a `later` state of the same log: the earlier batches that producers may still
-    /// retry, and the transactions whose markers are not replicated.
-    pub(crate) fn complete_from(&mut self, later: &Producers) {
+    /// Adds the transactions whose markers are not replicated, from a `later` state of the same log. A snapshot omits
+    /// them, because they depend on the high watermark.
+    pub(crate) fn keep_unreplicated(&mut self, later: &Producers) {
         let end = self.end;
-        for (id, state) in &mut self.states {
-            let Some(known) = later.states.get(id) else { continue };
-            let earlier = known.batches.iter().filter(|mark| mark.last_offset < end);
-            if known.epoch == state.epoch && earlier.clone().count() > state.batches.len() {
-                state.batches = earlier.copied().collect();
-            }
-        }
         self.unreplicated.extend(later.unreplicated.iter().filter(|(_, marker)| **marker < end));
     }
 

@@ -100,7 +100,9 @@ impl ObjectCheck {
         if !self.is_deep && !self.suspects.contains(&segment.id.random) {
             return Ok(());
         }
-        if let Some((section, _)) = footer.producers {
+        for section in
+            footer.producers.map(|(section, _)| section).into_iter().chain(footer.complete_producers)
+        {
             log.store.get_sections(&log.object_name(segment.id), &[section]).await?;
         }
         let mut blocks = log.scan(segment, footer.blocks).await;

@@ -1,7 +1,7 @@
 //! The object of one segment.
 //!
 //! ```text
-//!   │ block │ block │ … │ producer snapshot │ footer │
+//!   │ block │ block │ … │ producer snapshot │ complete producer snapshot │ footer │
 //! ```
 //! A block consists of whole, unchanged batches, and is the unit of downloads. Its CRC also covers the header fields
 //! that the CRC of a batch does not.
@@ -10,7 +10,7 @@ use crate::encoding::encode;
 use crate::head::RemoteSegment;
 use bytes::Bytes;
 use common::types::{LeaderEpoch, Offset, Wall};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 use storage::batch::{NO_TIMESTAMP, RawBatch};
 use storage::index::AbortedTxn;
@@ -56,6 +56,14 @@ pub(crate) struct Footer {
     pub aborted: Vec<AbortedTxn>,
     /// The producer state at the end of the segment, and that offset.
     pub producers: Option<(Section, Offset)>,
+    /// The same state with all batches that producers may retry, if that differs. Releases up to 0.5.0 ignore the
+    /// field, and their footers end before it.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "unless_ended")]
+    pub complete_producers: Option<Section>,
+}
+
+fn unless_ended<'de, D: Deserializer<'de>>(fields: D) -> Result<Option<Section>, D::Error> {
+    Ok(Option::deserialize(fields).unwrap_or_default())
 }
 
 impl Section {
@@ -132,8 +140,13 @@ impl ObjectEncoder {
     ) -> RemoteSegment {
         let (bytes, blocks) = (self.len, std::mem::take(&mut self.blocks));
         let max_timestamp = blocks.iter().map(|block| block.max_timestamp).max().unwrap_or(NO_TIMESTAMP);
-        let producers = producers.map(|producers| (self.append(None, &producers.encode_snapshot()), end));
-        let footer = self.append(None, &encode(&Footer { blocks, aborted, producers }));
+        let mut footer = Footer { blocks, aborted, ..Footer::default() };
+        if let Some(producers) = producers {
+            let (plain, complete) = (producers.encode_snapshot(), producers.encode_complete_snapshot());
+            footer.producers = Some((self.append(None, &plain), end));
+            footer.complete_producers = (complete != plain).then(|| self.append(None, &complete));
+        }
+        let footer = self.append(None, &encode(&footer));
         RemoteSegment { id, end, bytes, max_timestamp, uploaded_at: now.unix_ms(), footer }
     }
 }

@@ -237,7 +237,7 @@ impl RemoteLog {
             return Ok(None);
         };
         let name = self.object_name(segment.id);
-        let bytes = self.store.get_sections(&name, &[section]).await?;
+        let bytes = self.store.get_sections(&name, &[footer.complete_producers.unwrap_or(section)]).await?;
         Producers::decode_snapshot(&bytes, end).map(Some).map_err(|_| TierError::Corrupt(name))
     }
 

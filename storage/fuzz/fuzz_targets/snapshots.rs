@@ -6,9 +6,9 @@ use storage::producers::Producers;
 
 fn check(bytes: &[u8]) {
     let Ok(producers) = Producers::decode_snapshot(bytes, 7) else { return };
-    let again = producers.encode_snapshot();
+    let again = producers.encode_complete_snapshot();
     let back = Producers::decode_snapshot(&again, 7).expect("our own");
-    assert_eq!(back.encode_snapshot(), again);
+    assert_eq!(back.encode_complete_snapshot(), again);
     assert_eq!(back.first_unstable(), producers.first_unstable());
 }
 

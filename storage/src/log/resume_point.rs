@@ -27,7 +27,7 @@ use crate::segment::window::{BLOCK_BYTES, ReadPath};
 pub const RESUME_POINTS: &str = "09223372036854775807.resume.deleted";
 const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Each entry repeats the state of all producers, so the interval is multiplied for every so many of them.
-const PRODUCERS_PER_INTERVAL: usize = 2000;
+const PRODUCERS_PER_INTERVAL: usize = 1000;
 
 /// The entries that this process has written for the active segment.
 #[derive(Clone, Copy, Debug, Default)]
@@ -121,7 +121,7 @@ impl LogWriter {
             put_entries(&segment.aborted, saved.indexed[2], &mut body),
         ];
         self.producers.advance_to(self.log_end_offset);
-        body.extend(self.producers.encode_snapshot());
+        body.extend(self.producers.encode_complete_snapshot());
         let crc = crc32c::crc32c_append(saved.crc, &body);
         let head = [crc, body.len() as u32].map(u32::to_be_bytes).concat();
         file.write_at(&[IoSlice::new(&head), IoSlice::new(&body)], saved.file_len)?;

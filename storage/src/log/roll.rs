@@ -125,7 +125,7 @@ impl LogWriter {
             return Ok(());
         }
         self.producers.advance_to(self.log_end_offset);
-        let bytes = self.producers.encode_snapshot();
+        let bytes = self.producers.encode(self.config.has_complete_snapshots);
         let file = self.shared.dir.open_file(&file_name(self.log_end_offset, SNAPSHOT), Open::Create)?;
         file.write_at(&[IoSlice::new(&bytes)], 0)?;
         file.set_len(bytes.len() as u64)?;

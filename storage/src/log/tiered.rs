@@ -105,7 +105,7 @@ impl LogWriter {
             replace_file(
                 dir.disk(),
                 &dir.join(&file_name(offset, SNAPSHOT)),
-                &start.producers.encode_snapshot(),
+                &start.producers.encode(log.config.has_complete_snapshots),
             )?;
             log.start_segment_at(offset, 0, now)
         })

@@ -231,7 +231,7 @@ impl LogWriter {
         let (dir, segments) = (&self.shared.dir, &self.segments);
         let replayed = match point.filter(|point| Some(point.end_offset()) > self.snapshot_at) {
             Some(mut point) => {
-                point.producers.complete_from(&self.producers);
+                point.producers.keep_unreplicated(&self.producers);
                 replay_onto(point.producers, dir, &snapshots, segments, offset)?
             }
             None => replay(dir, &snapshots, segments, offset, offset)?,

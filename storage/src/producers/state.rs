@@ -7,7 +7,7 @@ use crate::epochs::LeaderEpoch;
 use crate::time::Wall;
 
 /// Number of batches kept for duplicate detection: as many as a producer may have in flight.
-const KEPT_BATCHES: usize = 5;
+pub(super) const KEPT_BATCHES: usize = 5;
 
 /// Sequence and offsets of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,17 @@ impl ProducerState {
     /// The last batch of the current epoch.
     pub fn last_batch(&self) -> Option<&BatchMark> {
         self.batches.back()
+    }
+
+    /// The batches that the producer may retry, oldest first.
+    pub fn batches(&self) -> impl DoubleEndedIterator<Item = &BatchMark> {
+        self.batches.iter()
+    }
+
+    /// Whether the known batches can be the ones after `earlier`.
+    pub(super) fn may_follow(&self, earlier: &BatchMark) -> bool {
+        self.batches.len() < KEPT_BATCHES
+            && self.batches.front().is_some_and(|next| earlier.last_offset < next.last_offset)
     }
 
     /// -1 if the current epoch has written no data.

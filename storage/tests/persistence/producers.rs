@@ -26,6 +26,9 @@ impl Partition {
                 let now = Wall::from_unix_ms(self.end);
                 self.quiet(|p| p.expire(now, number(ms)))
             }
+            ["reload", "all"] => self.quiet(|p| {
+                *p = Producers::decode_snapshot(&p.encode_complete_snapshot(), p.end()).expect("a snapshot");
+            }),
             ["reload"] => self.quiet(|p| {
                 *p = Producers::decode_snapshot(&p.encode_snapshot(), p.end()).expect("a snapshot");
             }),

@@ -190,11 +190,12 @@ fn first_timestamp(segment: &Segment) -> Result<Wall, ScanError> {
     Ok(Wall::from_unix_ms(first.map_or(i64::MAX, |first| first.max_timestamp)))
 }
 
-/// The last batch of a producer, which stays in the log, so that the log contains the state of every known producer.
+/// The last batches of a producer. They stay in the log, so that a copy of the log has the state of every known
+/// producer.
 #[derive(Clone, Copy, Debug)]
-struct LastBatch {
+struct LastBatches {
     epoch: i16,
-    /// The last offset of the last data batch of this epoch. `None` if the epoch has only markers.
+    /// The last offset of the oldest data batch that the producer may retry. `None` if the epoch has only markers.
     data: Option<Offset>,
 }
 
@@ -202,7 +203,7 @@ struct LastBatch {
 #[derive(Clone, Debug)]
 pub struct CompactionRules {
     config: LogConfig,
-    last_batches: BTreeMap<i64, LastBatch>,
+    last_batches: BTreeMap<i64, LastBatches>,
     now: Wall,
     /// Since the log was opened, so an earlier release may have run the previous one.
     is_first_round: bool,
@@ -233,9 +234,9 @@ impl CompactionRules {
 impl LogWriter {
     /// The rules for a round that begins now.
     pub fn compaction_rules(&self, now: Wall) -> CompactionRules {
-        let last = |state: &crate::producers::ProducerState| LastBatch {
+        let last = |state: &crate::producers::ProducerState| LastBatches {
             epoch: state.epoch,
-            data: state.last_batch().map(|batch| batch.last_offset),
+            data: state.batches().next().map(|batch| batch.last_offset),
         };
         let last_batches = self.producers.iter().map(|(id, state)| (id, last(state))).collect();
         CompactionRules {

@@ -106,7 +106,7 @@ pub fn read_snapshot(dir: &Directory, offset: Offset) -> io::Result<Producers> {
     // A damaged length must not be allocated.
     let mut head = [0; Producers::SNAPSHOT_HEAD_LEN];
     file.read_exact_at(&mut head[..len.min(Producers::SNAPSHOT_HEAD_LEN as u64) as usize], 0)?;
-    if len != Producers::snapshot_len(head) {
+    if !Producers::snapshot_lens(head).contains(&len) {
         return Err(invalid(format!("snapshot of {len} bytes does not match its number of entries")));
     }
     let mut bytes = vec![0; len as usize];

@@ -11,7 +11,6 @@ use storage::batch::{BatchBuilder, Outcome, ProducerFields, batches, next_sequen
 use storage::compress::Codec;
 use storage::disk::fault::FaultDisk;
 use storage::log::{CompactionError, CompactionLimits, LogCheckpoint, LogConfig, LogWriter, OffsetMap};
-use storage::producers::{AppendDecision, AppendOrigin};
 use storage::time::Wall;
 
 use super::fixture::*;
@@ -540,15 +539,17 @@ fn a_marker_does_not_replace_a_record_with_the_same_key() {
 }
 
 #[test]
-fn a_retry_is_a_duplicate_although_its_records_were_removed() {
+fn a_copy_of_the_log_knows_five_batches_although_their_records_were_removed() {
     let mut world = World::new();
-    append(&mut world.log.borrow_mut(), from_producer(7, 0, false), 1);
+    (0..6).for_each(|sequence| _ = append(&mut world.log.borrow_mut(), from_producer(7, sequence, false), 1));
     assert!(world.compact_later(100).unwrap());
-    sync(&mut world.log.borrow_mut());
-    world.restart(CRASHED);
-    let decision =
-        world.log.borrow().producers().check(&from_producer(7, 0, false).header, AppendOrigin::Client);
-    assert!(matches!(decision, Ok(AppendDecision::Duplicate(first)) if first.last_offset == 0));
+    let (log, fixture) = (world.log.borrow(), Fixture::new(config()));
+    let mut copy = fixture.open(CLEAN);
+    while copy.log_end_offset() < log.log_end_offset() {
+        let read = log.reader().read(copy.log_end_offset(), log.log_end_offset(), 1000, true).unwrap();
+        copy.append_as_follower(&read.slice.unwrap().read().unwrap().into(), at(0)).unwrap();
+    }
+    assert_eq!(known_retries(&copy), [1, 2, 3, 4, 5]);
 }
 
 /// A log that takes several steps. Its last records replace or delete the first ones, and some are aborted.

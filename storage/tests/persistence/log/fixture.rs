@@ -10,7 +10,7 @@ use storage::disk::{Disk, RealDisk};
 use storage::epochs::LeaderEpoch;
 use storage::files::FileCache;
 use storage::log::{Append, Appended, LogCheckpoint, LogConfig, LogEnv, LogWriter, Offset};
-use storage::producers::AppendOrigin;
+use storage::producers::{AppendDecision, AppendOrigin};
 use storage::time::{Mono, Now, Wall};
 use tempfile::TempDir;
 
@@ -134,4 +134,15 @@ pub fn flip(path: &Path, at: u64) {
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).unwrap();
     file.write_all_at(&[!byte[0]], at).unwrap();
+}
+
+/// The offsets with which the log answers retries of the first ten batches of producer 7.
+pub fn known_retries(log: &LogWriter) -> Vec<Offset> {
+    let retry =
+        |sequence| log.producers().check(&from_producer(7, sequence, false).header, AppendOrigin::Client);
+    let offset = |decision| match decision {
+        Ok(AppendDecision::Duplicate(first)) => Some(first.last_offset),
+        _ => None,
+    };
+    (0..10).map(retry).filter_map(offset).collect()
 }

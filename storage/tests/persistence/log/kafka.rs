@@ -15,7 +15,11 @@ fn golden() -> PathBuf {
 
 /// A copy of the directory, with the configuration that it was written with.
 fn copied() -> Fixture {
-    let fixture = Fixture::new(LogConfig { index_interval_bytes: 200, ..LogConfig::default() });
+    let fixture = Fixture::new(LogConfig {
+        index_interval_bytes: 200,
+        has_complete_snapshots: false,
+        ..LogConfig::default()
+    });
     fs::create_dir_all(&fixture.dir).unwrap();
     for entry in fs::read_dir(golden()).unwrap() {
         let path = entry.unwrap().path();

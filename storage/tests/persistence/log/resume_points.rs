@@ -69,7 +69,7 @@ fn a_truncation_restores_the_producers_without_the_batches_before_the_resume_poi
             let mut log = fixture.open(LogCheckpoint { recovery_point: 12, ..CRASHED });
             assert_eq!(log.truncate_to(end, at(0)).unwrap(), end);
             assert!(!log.view().needs_repair(), "{end}");
-            log.producers().encode_snapshot()
+            log.producers().encode_complete_snapshot()
         });
         assert_eq!(resumed, scanned, "{end}");
     }
@@ -92,6 +92,31 @@ fn a_truncation_keeps_the_retries_and_unreplicated_markers_before_the_resume_poi
         let result = log.append(&mut retry, AppendOrigin::Client, LeaderEpoch(2), at(0)).unwrap();
         assert_eq!(matches!(result, Append::Duplicate(_)), sequence < 4, "{sequence}");
     }
+}
+
+#[test]
+fn a_restart_and_a_crash_keep_the_five_batches_of_a_producer() {
+    let crashed = LogCheckpoint { recovery_point: 6, ..CRASHED };
+    for (segment_bytes, start) in [(1 << 20, CLEAN), (1 << 20, crashed), (200, CLEAN), (200, crashed)] {
+        let fixture = Fixture::new(LogConfig { resume_interval_bytes: 1, segment_bytes, ..small() });
+        let mut log = fixture.open(CLEAN);
+        (0..6).for_each(|sequence| _ = append(&mut log, from_producer(7, sequence, false), 1));
+        sync(&mut log);
+        if start.clean {
+            log.close().unwrap();
+        }
+        drop(log);
+        assert_eq!(known_retries(&fixture.open(start)), [1, 2, 3, 4, 5], "{segment_bytes}, {start:?}");
+    }
+}
+
+#[test]
+fn snapshots_have_only_the_entries_of_kafka_while_a_downgrade_is_possible() {
+    let fixture = Fixture::new(LogConfig { has_complete_snapshots: false, ..small() });
+    let mut log = fixture.open(CLEAN);
+    (0..2).for_each(|sequence| _ = append(&mut log, from_producer(7, sequence, false), 1));
+    log.close().unwrap();
+    assert_eq!(fs::read(fixture.dir.join("00000000000000000002.snapshot")).unwrap().len(), 10 + 46);
 }
 
 #[test]

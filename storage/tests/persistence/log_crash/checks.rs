@@ -86,7 +86,8 @@ fn comparable_states(producers: &Producers, log: &LogWriter) -> Vec<SnapshotStat
     let start = log.log_start_offset();
     let mut states = snapshot_states(producers);
     if log.view().local_log_start_offset() > 0 {
-        states.retain(|known| known.last.is_some_and(|(_, offset, _)| offset >= start));
+        states.iter_mut().for_each(|known| known.batches.retain(|(_, offset, _)| *offset >= start));
+        states.retain(|known| !known.batches.is_empty());
         states
             .iter_mut()
             .for_each(|known| (known.epochs.1, known.txn_first_offset) = (LeaderEpoch::NONE, None));
@@ -94,15 +95,15 @@ fn comparable_states(producers: &Producers, log: &LogWriter) -> Vec<SnapshotStat
     states
 }
 
-/// The part of a producer's state that Kafka's snapshots contain: only the last batch, without its own timestamp.
+/// The part of a producer's state that snapshots contain: the last batch lacks its own timestamp.
 #[derive(Debug, PartialEq)]
 struct SnapshotState {
     id: i64,
     epochs: (i16, LeaderEpoch),
     last_timestamp: i64,
     txn_first_offset: Option<i64>,
-    /// Sequence, offset, and offset delta of the last batch.
-    last: Option<(i32, i64, i32)>,
+    /// Sequence, offset, and offset delta of the last batches.
+    batches: Vec<(i32, i64, i32)>,
 }
 
 fn snapshot_states(producers: &Producers) -> Vec<SnapshotState> {
@@ -111,7 +112,10 @@ fn snapshot_states(producers: &Producers) -> Vec<SnapshotState> {
         epochs: (state.epoch, state.coordinator_epoch),
         last_timestamp: state.last_timestamp,
         txn_first_offset: state.txn_first_offset,
-        last: state.last_batch().map(|mark| (mark.last_sequence, mark.last_offset, mark.offset_delta)),
+        batches: state
+            .batches()
+            .map(|mark| (mark.last_sequence, mark.last_offset, mark.offset_delta))
+            .collect(),
     });
     states.collect()
 }

@@ -7,7 +7,7 @@ use common::timing::TargetRules;
 use common::types::Mono;
 use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
 use metadata::MetadataImage;
-use metadata::features::has_format_4;
+use metadata::features::{has_format_4, has_format_6};
 use metadata::image::ConfigResource;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(super) struct TopicSettings {
     defaults: SharedSettings,
     /// Partitions may still require more in-sync replicas than configured, until [`TopicSettings::relax`].
     has_stricter: bool,
-    has_format_4: bool,
+    drave_version: i16,
     /// The targets of schedule topics, and whether each exists.
     targets: HashMap<String, bool>,
 }
@@ -43,7 +43,7 @@ impl TopicSettings {
             overridden,
             defaults,
             has_stricter: false,
-            has_format_4: false,
+            drave_version: 0,
             targets: HashMap::new(),
         }
     }
@@ -60,7 +60,7 @@ impl TopicSettings {
     pub fn update(&mut self, image: &MetadataImage, table: &PartitionTable, now: Mono) {
         let has_same_targets =
             self.targets.iter().all(|(name, exists)| image.topics.by_name(name).is_some() == *exists);
-        if *self.image == image.configs && self.has_format_4 == has_format_4(image) && has_same_targets {
+        if *self.image == image.configs && self.drave_version == image.drave_version() && has_same_targets {
             return;
         }
         self.image = Arc::new(image.configs.clone());
@@ -94,18 +94,23 @@ impl TopicSettings {
     }
 
     fn resolve(&mut self, image: &MetadataImage) {
-        self.defaults = Arc::new(settings(&self.effective, &Overrides::new()));
-        self.has_format_4 = has_format_4(image);
+        let resolved = |set: &Overrides| {
+            let mut settings = settings(&self.effective, set);
+            settings.log.has_complete_snapshots = has_format_6(image);
+            settings
+        };
+        self.defaults = Arc::new(resolved(&Overrides::new()));
+        self.drave_version = image.drave_version();
         self.overridden.clear();
         self.targets.clear();
         for topic in image.topics.iter() {
             let Some(set) = image.configs.of(&ConfigResource::topic(&topic.name)) else { continue };
-            let mut settings = settings(&self.effective, set);
+            let mut settings = resolved(set);
             if stays_on_disk(&topic.name) {
                 settings.keep_on_disk();
             }
             if let Some(timing) = &mut settings.timing {
-                timing.may_rewrite = self.has_format_4;
+                timing.may_rewrite = has_format_4(image);
                 if let Some(target) = schedule_target(set) {
                     timing.target = self.rules_of_target(image, target);
                     self.targets.insert(target.to_owned(), timing.target.is_some());
@@ -118,7 +123,7 @@ impl TopicSettings {
     fn rules_of_target(&self, image: &MetadataImage, name: &str) -> Option<TargetRules> {
         image.topics.by_name(name)?;
         let own = image.configs.of(&ConfigResource::topic(name)).cloned().unwrap_or_default();
-        Some(target_rules(&TopicConfig::resolve(&self.effective, &own), self.has_format_4))
+        Some(target_rules(&TopicConfig::resolve(&self.effective, &own), has_format_4(image)))
     }
 }
 

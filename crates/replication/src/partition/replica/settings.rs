@@ -121,6 +121,7 @@ fn log_config(topic: &TopicConfig, policy: &TopicPolicy, producer_id_expiration:
         delete_retention_ms: positive(topic.delete_retention_ms),
         file_delete_delay_ms: positive(topic.file_delete_delay_ms),
         producer_id_expiration_ms: producer_id_expiration.as_millis() as u64,
+        has_complete_snapshots: false,
     }
 }
 
