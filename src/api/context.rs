@@ -11,7 +11,7 @@ use common::metrics::RequestTimer;
 use common::problems::ProblemRegistry;
 use common::quota::ClientQuotas;
 use common::seam::Clock;
-use common::types::{BrokerId, ErrorCode, Now, TopicPartition};
+use common::types::{BrokerId, ErrorCode, Mono, Now, TopicPartition};
 use config::BrokerConfig;
 use metadata::change::Operation;
 use metadata::image::{BrokerRegistration, TopicImage};
@@ -232,6 +232,10 @@ impl Context {
     pub fn parked(mut self) -> Context {
         self.header.client_id = None;
         self
+    }
+
+    pub fn connected_at(&self) -> Mono {
+        self.node.clock.mono_at(self.peer.connected_at)
     }
 
     pub fn now(&self) -> Now {

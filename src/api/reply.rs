@@ -16,6 +16,8 @@ pub enum ApiReply<T> {
     Now(T),
     /// The request has taken effect, and its response waits, for example for replicas.
     Later(BoxFuture<'static, T>),
+    /// Like `Later`, but `None` closes the connection.
+    LaterOrClose(BoxFuture<'static, Option<T>>),
     /// Encoded and counted by the handler: Fetch, whose records are file ranges.
     Encoded(Outgoing),
     /// The client expects no response.
@@ -38,6 +40,15 @@ impl<T: Send + 'static> ApiReply<T> {
             std::task::Poll::Pending => ApiReply::Later(work),
         }
     }
+
+    /// Like [`ApiReply::of`]. `None` closes a connection that the producer has replaced.
+    pub async fn unless_replaced(work: impl Future<Output = Option<T>> + Send + 'static) -> ApiReply<T> {
+        match ApiReply::of(work).await {
+            ApiReply::Now(Some(response)) => ApiReply::Now(response),
+            ApiReply::Later(work) => ApiReply::LaterOrClose(work),
+            _ => ApiReply::Close("the producer may have repeated the request on a newer connection"),
+        }
+    }
 }
 
 impl<T> ApiReply<T>
@@ -54,6 +65,9 @@ where
         match self {
             ApiReply::Now(response) => ApiReply::Now(tell(response)),
             ApiReply::Later(response) => ApiReply::Later(response.map(tell).boxed()),
+            ApiReply::LaterOrClose(response) => {
+                ApiReply::LaterOrClose(response.map(move |response| response.map(tell)).boxed())
+            }
             ApiReply::Last(response, reason) => ApiReply::Last(tell(response), reason),
             reply => reply,
         }
@@ -69,6 +83,11 @@ where
                 let timer = timer.park();
                 let frame = move |response: T| parked_frame(envelope, timer, &response);
                 Outgoing::Later(response.map(frame).boxed())
+            }
+            ApiReply::LaterOrClose(response) => {
+                let timer = timer.park();
+                let frame = move |response: T| parked_frame(envelope, timer, &response);
+                Outgoing::Later(response.map(|response| response.map(frame).unwrap_or_default()).boxed())
             }
             ApiReply::Encoded(outgoing) => outgoing,
             ApiReply::Nothing => {

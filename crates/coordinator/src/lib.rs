@@ -10,6 +10,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub mod codec;
+pub mod connection_order;
 pub mod group;
 pub mod log;
 pub mod machine;

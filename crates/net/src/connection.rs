@@ -45,6 +45,7 @@ use common::metrics::CountedConnection;
 use common::quota::ClientPace;
 use common::seam::net::BbrRestarts;
 use transport::tls::{Output, Stream, StreamInput};
+use transport::wire::deadline;
 use transport::wire::frame_input::FrameInput;
 use transport::wire::header::{HeaderError, PEER_KEYS};
 use transport::wire::node_identity::NodeIdentity;
@@ -231,6 +232,7 @@ impl Connection {
         service: &dyn RequestHandler,
     ) -> Result<BegunRequest, CloseReason> {
         let addressee = NodeIdentity::in_request(&bytes);
+        let deadline = addressee.as_ref().and_then(|_| deadline::in_request(&bytes));
         let frame = self.read_group(reader, bytes)?;
         self.class.check(&self.peer, &frame.header, service)?;
         let grouped = frame.following.len();
@@ -243,6 +245,13 @@ impl Connection {
             return Ok(BegunRequest { grouped, produced: 0, waiting: None });
         }
         let group = std::iter::once(&frame).chain(&frame.following);
+        if let Some(deadline) = deadline
+            && let age = self.peer.connected_at.elapsed()
+            && age >= deadline
+        {
+            group.for_each(|late| self.replies.push(deadline::refusal(late.header.correlation_id, age)));
+            return Ok(BegunRequest { grouped, produced: 0, waiting: None });
+        }
         let produced =
             group.filter(|it| it.header.api_key == ApiKey::Produce as i16).map(|it| it.body.len()).sum();
         let Some(outgoing) = service.call_at_once(&self.peer, &frame) else {

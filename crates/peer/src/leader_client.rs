@@ -1,7 +1,7 @@
 //! Calls to the leader of a partition, which may be this broker.
 
 use super::broker_connector::BrokerConnector;
-use super::peer_client::PeerUnreachable;
+use super::peer_client::{LateDelivery, PeerUnreachable};
 use bytes::Bytes;
 use common::types::BrokerId;
 use metadata::{Metadata, MetadataImage};
@@ -59,8 +59,8 @@ impl LeaderClient {
 }
 
 impl<F: Fn(&MetadataImage) -> Option<BrokerId>> RemoteLeader<'_, F> {
-    /// Sends one request. Gives up as soon as the leader changes: a frozen broker never responds, but has a successor
-    /// long before the timeout.
+    /// Sends one request, which cannot begin after the timeout. Gives up as soon as the leader changes: a frozen broker
+    /// never responds, but has a successor long before the timeout.
     pub async fn call(
         &self,
         key: i16,
@@ -76,7 +76,7 @@ impl<F: Fn(&MetadataImage) -> Option<BrokerId>> RemoteLeader<'_, F> {
         };
         tokio::select! {
             biased;
-            response = connection.call(key, version, body, timeout) => Ok(response?),
+            response = connection.call_with(LateDelivery::Refused, key, version, body, timeout) => Ok(response?),
             () = replaced => Err(LeaderCallError::Replaced(self.id)),
         }
     }

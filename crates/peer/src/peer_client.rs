@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use transport::dialer::{Dialed, Dialer, connect};
 use transport::tls::{OwnedInput, OwnedOutput};
+use transport::wire::deadline;
 use transport::wire::node_identity::NodeIdentity;
 
 /// Requests that wait to be written.
@@ -29,6 +30,8 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two replacements of a connection that may well lead to the right node.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which this node extrapolates the other node's age of a connection. Their clocks drift apart.
+const AGE_LIFETIME: Duration = Duration::from_secs(600);
 /// The key, version and body of an ApiVersions request, which all listeners of all releases serve.
 const PROBE: (i16, i16, &[u8]) = (18, 3, b"\x06drave\x06probe\0");
 /// Bytes of the largest accepted response.
@@ -66,7 +69,17 @@ struct OpenConnection {
     next_id: AtomicI32,
     /// When the login of this node ends, with some time left for the requests in flight.
     expires: Option<Instant>,
+    /// The last age of this connection that the other node has reported, and when the report arrived.
+    reported_age: Mutex<Option<(Duration, Instant)>>,
     tasks: [JoinHandle<()>; 2],
+}
+
+/// Whether a request may take effect after its caller has timed out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LateDelivery {
+    Harmless,
+    /// See [`deadline`].
+    Refused,
 }
 
 /// The requests in flight, by correlation id.
@@ -103,7 +116,18 @@ impl PeerClient {
         body: &[u8],
         limit: Duration,
     ) -> Result<Bytes, PeerUnreachable> {
-        let mut response = self.exchange(key, version, body, limit).await?;
+        self.call_with(LateDelivery::Harmless, key, version, body, limit).await
+    }
+
+    pub(super) async fn call_with(
+        &self,
+        late: LateDelivery,
+        key: i16,
+        version: i16,
+        body: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, PeerUnreachable> {
+        let mut response = self.exchange(late, key, version, body, limit).await?;
         if let Err(error) = self.addressee.verify(&self.address, &response) {
             self.close_if(|connection| !connection.is_usable());
             return Err(self.unreachable(error.to_string(), true));
@@ -139,6 +163,7 @@ impl PeerClient {
     /// Returns the response with its header.
     async fn exchange(
         &self,
+        late: LateDelivery,
         key: i16,
         version: i16,
         body: &[u8],
@@ -148,7 +173,13 @@ impl PeerClient {
         let to = self.addressee.identity().filter(|_| key != DESCRIBE_NODE);
         let deadline = Instant::now() + limit;
         let connection = self.connection(deadline).await?;
-        let response = timeout_at(deadline, connection.call(key, version, to.as_ref(), body)).await;
+        let response = match to.as_ref().filter(|_| late == LateDelivery::Refused) {
+            Some(to) => timeout_at(deadline, connection.call_before(deadline, key, version, to, body)).await,
+            None => {
+                let (id, fields) = (connection.next_id(), tagged_fields(to.as_ref()));
+                timeout_at(deadline, connection.call(key, version, id, &fields, body)).await
+            }
+        };
         self.response_or_error(response.ok())
     }
 
@@ -183,7 +214,7 @@ impl PeerClient {
         let fresh =
             PeerClient::new(self.address.clone(), self.dialer.clone()).meant_for(self.addressee.clone());
         let (key, version, body) = PROBE;
-        let response = fresh.exchange(key, version, body, limit).await;
+        let response = fresh.exchange(LateDelivery::Harmless, key, version, body, limit).await;
         response.is_ok_and(|response| self.addressee.verify(&self.address, &response).is_err())
     }
 
@@ -256,12 +287,41 @@ impl OpenConnection {
         }));
         let tasks =
             [tokio::spawn(write(output, queue, pending.clone())), tokio::spawn(read(input, pending.clone()))];
-        OpenConnection { requests, pending, next_id: AtomicI32::new(0), expires, tasks }
+        let (next_id, reported_age) = Default::default();
+        OpenConnection { requests, pending, next_id, expires, reported_age, tasks }
+    }
+
+    fn next_id(&self) -> i32 {
+        self.next_id.fetch_add(1, Ordering::Relaxed) & i32::MAX
+    }
+
+    /// Sends a request that the other node begins before `give_up`, or never. Repeats it if it was refused.
+    async fn call_before(
+        &self,
+        give_up: Instant,
+        key: i16,
+        version: i16,
+        to: &NodeIdentity,
+        body: &[u8],
+    ) -> Option<Bytes> {
+        loop {
+            let reported = self.reported_age.lock().filter(|(_, at)| at.elapsed() < AGE_LIFETIME);
+            let (id, fields) = match reported {
+                Some((age, at)) => {
+                    // The margin lets the request take effect before its successors can arrive, despite any drift.
+                    let margin = give_up.duration_since(Instant::now()) / 4;
+                    (self.next_id(), deadline::tagged_fields(to, age + (give_up - margin).duration_since(at)))
+                }
+                None => (deadline::asking_for_age(self.next_id()), to.tagged_fields()),
+            };
+            let response = self.call(key, version, id, &fields, body).await?;
+            let Some(age) = deadline::age_in_refusal(&response) else { return Some(response) };
+            *self.reported_age.lock() = Some((age, Instant::now()));
+        }
     }
 
     /// `None` if the connection closes before the response.
-    async fn call(&self, key: i16, version: i16, to: Option<&NodeIdentity>, body: &[u8]) -> Option<Bytes> {
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+    async fn call(&self, key: i16, version: i16, id: i32, fields: &[u8], body: &[u8]) -> Option<Bytes> {
         let (caller, response) = oneshot::channel();
         {
             let mut pending = self.pending.lock();
@@ -272,7 +332,9 @@ impl OpenConnection {
             pending.callers.insert(id, caller);
         }
         let _pending = PendingRequest { pending: &self.pending, id };
-        self.requests.send(addressed_frame(key, version, id, to, body)).await.ok()?;
+        let mut frame = BytesMut::new();
+        put_request(&mut frame, key, version, id, fields, body);
+        self.requests.send(frame.freeze()).await.ok()?;
         response.await.ok()
     }
 }
@@ -317,9 +379,15 @@ pub(super) fn put_frame(
     to: Option<&NodeIdentity>,
     body: &[u8],
 ) {
+    put_request(frame, key, version, id, &tagged_fields(to), body);
+}
+
+fn tagged_fields(to: Option<&NodeIdentity>) -> Vec<u8> {
+    to.map_or_else(|| vec![0], NodeIdentity::tagged_fields)
+}
+
+fn put_request(frame: &mut BytesMut, key: i16, version: i16, id: i32, tagged_fields: &[u8], body: &[u8]) {
     const HEADER: usize = 2 + 2 + 4 + 2;
-    let tagged_fields = to.map(NodeIdentity::tagged_fields);
-    let tagged_fields = tagged_fields.as_deref().unwrap_or(&[0]);
     let len = HEADER + tagged_fields.len() + body.len();
     frame.reserve(4 + len);
     frame.put_i32(len as i32);
@@ -388,8 +456,11 @@ fn close(pending: &Mutex<PendingRequests>) {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::addressee::Addressees;
     use common::testing::hang_limit;
+    use common::types::BrokerId;
     use tokio::net::{TcpListener, TcpStream};
+    use transport::wire::ResponseChunk;
 
     /// The time that tests wait for a silent peer.
     pub const SHORT: Duration = Duration::from_millis(500);
@@ -440,6 +511,44 @@ pub(super) mod tests {
             tokio::join!(client.call(1, 0, b"one", hang_limit()), client.call(1, 0, b"two", hang_limit()));
         assert_eq!((&*one.unwrap(), &*two.unwrap()), (&b"one"[..], &b"two"[..]));
         server.await.unwrap();
+    }
+
+    /// Reads one request. Returns its correlation id and deadline.
+    async fn request_with_deadline(stream: &mut TcpStream) -> (i32, Duration) {
+        let mut frame = vec![0; stream.read_i32().await.unwrap() as usize];
+        stream.read_exact(&mut frame).await.unwrap();
+        assert!(NodeIdentity::in_request(&frame).is_some());
+        (i32::from_be_bytes(frame[4..8].try_into().unwrap()), deadline::in_request(&frame).unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_deadline_counts_from_the_last_refusal_and_precedes_the_timeout() {
+        let (listener, client) = listen().await;
+        let client = client.meant_for(Addressees::default().get(BrokerId(2)));
+        let server = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let (mut id, mut deadline) = request_with_deadline(&mut stream).await;
+            assert_eq!(deadline, Duration::ZERO);
+            for age in [hang_limit(), 9 * hang_limit()] {
+                let ResponseChunk::Bytes(refusal) = &deadline::refusal(id, age).0[0] else { unreachable!() };
+                stream.write_all(refusal).await.unwrap();
+                (id, deadline) = request_with_deadline(&mut stream).await;
+                assert!((age..age + hang_limit()).contains(&deadline), "{deadline:?}");
+            }
+            respond(&mut stream, id, b"done").await;
+            stream
+        };
+        let call = client.call_with(LateDelivery::Refused, 1, 15, b"", hang_limit());
+        assert_eq!(&*tokio::join!(call, server).0.unwrap(), b"done");
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_connection_is_reset() {
+        let (listener, client) = listen().await;
+        client.connection_or_open().await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        drop(client);
+        stream.ready(tokio::io::Interest::ERROR).await.unwrap();
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use super::addressee::Addressees;
 use super::member_address::MemberAddress;
 use super::message::{NodeDescription, decode};
-use super::peer_client::{PeerClient, PeerUnreachable};
+use super::peer_client::{LateDelivery, PeerClient, PeerUnreachable};
 use super::{COMMAND, DESCRIBE_NODE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{BrokerId, ErrorCode};
@@ -89,7 +89,10 @@ impl QuorumClient {
             _ if body.len() <= MAX_SMALL_MESSAGE => &clients.small,
             _ => &clients.large,
         };
-        let response = connection.call(key, VERSION, &body, limit).await?;
+        // Terms and epochs fence the other messages, and they are useful even after a timeout.
+        let is_change = matches!(key, COMMAND | QUORUM_ADMIN);
+        let late = if is_change { LateDelivery::Refused } else { LateDelivery::Harmless };
+        let response = connection.call_with(late, key, VERSION, &body, limit).await?;
         verify_sender(connection, key, &response);
         Ok(response)
     }

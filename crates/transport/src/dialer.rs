@@ -146,9 +146,11 @@ impl Dialer {
         }
     }
 
-    /// Connects to the node at `address`, and logs in.
+    /// Connects to the node at `address`, and logs in. Closing the connection discards its undelivered requests.
     pub async fn dial(&self, address: &HostPort) -> io::Result<Dialed> {
-        self.open(address, RemoteKind::Node).await
+        let dialed = self.open(address, RemoteKind::Node).await?;
+        net::reset_on_close(dialed.stream.socket())?;
+        Ok(dialed)
     }
 
     /// Connects to a broker that need not be Drave, and logs in with versions that it supports.

@@ -11,6 +11,7 @@ use crate::api::topics::by_name;
 use crate::api::transactions::{Verification, verify};
 use crate::api::{Api, ApiReply, Handled};
 use common::types::{ErrorCode, ProducerIdAndEpoch, Uuid};
+use coordinator::connection_order::REPLACED_CONNECTION;
 use coordinator::group::command::*;
 use metadata::change::Operation;
 use metadata::controller::OFFSETS_TOPIC;
@@ -30,11 +31,11 @@ const TOPIC_IDS_SINCE: i16 = 6;
 
 impl Api for TxnOffsetCommitRequest {
     async fn handle(self, cx: Context) -> Handled<TxnOffsetCommitResponse> {
-        Ok(ApiReply::of(async move { commit(&cx, self).await }).await)
+        Ok(ApiReply::unless_replaced(async move { commit(&cx, self).await }).await)
     }
 }
 
-async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> Option<TxnOffsetCommitResponse> {
     let image = cx.image();
     let has_ids = cx.version() >= TOPIC_IDS_SINCE;
     let requested = merged(request.topics.into_iter().map(|topic| {
@@ -45,7 +46,7 @@ async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommi
     let ids = requested.keys().map(id_of).collect();
     let may_write = cx.authorize(Operation::Write, Resource::TransactionalId(&request.transactional_id));
     if let Err(code) = may_write.and_then(|_| super::authorize(cx, Operation::Read, &request.group_id)) {
-        return response(ids, all_failed(&requested, code));
+        return Some(response(ids, all_failed(&requested, code)));
     }
     let results = validated(cx, &image, &requested);
     let accepted = requested.iter().zip(&results);
@@ -77,6 +78,9 @@ async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommi
         }
         Err(code) => Err(code),
     };
+    if matches!(reply, Err(REPLACED_CONNECTION)) {
+        return None;
+    }
     let reply = reply.map_err(|code| match code {
         ErrorCode::CoordinatorLoadInProgress if cx.version() < LOAD_IN_PROGRESS_SINCE => {
             ErrorCode::CoordinatorNotAvailable
@@ -84,7 +88,7 @@ async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommi
         code => code,
     });
     let deleted = deleted(&cx.image(), topics);
-    response(ids, fail_deleted(&deleted, with_reply(results, reply)))
+    Some(response(ids, fail_deleted(&deleted, with_reply(results, reply))))
 }
 
 /// The fields are those of OffsetCommit.
@@ -123,7 +127,8 @@ async fn verified(
         | ErrorCode::ConcurrentTransactions => ErrorCode::CoordinatorLoadInProgress,
         code => code,
     })?;
-    Ok(TransactionalCommit { producer, guard })
+    let connected_at = (cx.version() < ADDS_PARTITION_SINCE).then(|| cx.connected_at());
+    Ok(TransactionalCommit { producer, guard, connected_at })
 }
 
 /// Each version has either the ids or the names of topics.

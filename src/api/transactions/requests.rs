@@ -8,6 +8,7 @@ use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled, auto_create, metadata_lag};
 use crate::services::transactions::durable_transactions;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
+use coordinator::connection_order::REPLACED_CONNECTION;
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
 use futures_util::future::join_all;
@@ -107,7 +108,8 @@ async fn ask(
     id: &TransactionalId,
     action: TransactionAction,
 ) -> TransactionOutcome {
-    durable_transactions::request(&cx.node.services, TransactionRequest { id: id.to_string(), action }).await
+    let request = TransactionRequest { id: id.to_string(), action, connected_at: Some(cx.connected_at()) };
+    durable_transactions::request(&cx.node.services, request).await
 }
 
 impl Api for AddPartitionsToTxnRequest {
@@ -302,16 +304,17 @@ impl Api for AddOffsetsToTxnRequest {
 
 impl Api for EndTxnRequest {
     async fn handle(self, cx: Context) -> Handled<EndTxnResponse> {
-        Ok(ApiReply::of(async move {
+        Ok(ApiReply::unless_replaced(async move {
             let version = cx.version();
             loaded(&cx, &self.transactional_id).await;
-            match end(&cx, &self).await {
+            Some(match end(&cx, &self).await {
                 Ok(producer) if version >= END_BUMPS_EPOCH_SINCE => EndTxnResponse::default()
                     .with_producer_id(ProducerId(producer.id))
                     .with_producer_epoch(producer.epoch),
                 Ok(_) => EndTxnResponse::default(),
+                Err(REPLACED_CONNECTION) => return None,
                 Err(code) => Self::refuse(fenced(code, version >= FENCED_SINCE)),
-            }
+            })
         })
         .await)
     }

@@ -5,20 +5,20 @@ use super::hanging_transactions::abort_older;
 use crate::services::Services;
 use crate::services::leaders::leader_calls::leader_of_any;
 use crate::services::topics::metadata_wait::catch_up;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch, TopicPartition};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch, TopicPartition, Uuid};
 use coordinator::transaction::command::{EndingTransaction, MarkedPartitions};
 use coordinator::transaction::record::NamedPartition;
 use futures_util::future::join_all;
 use metadata::MetadataImage;
 use metadata::controller::OFFSETS_TOPIC;
 use peer::LeaderRoute;
-use replication::partition::replica::TransactionMarker;
+use replication::partition::replica::{MarkerTag, TransactionMarker};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use transport::wire::txn_markers::{self, TxnMarker};
+use transport::wire::txn_markers::{self, MarkerTags, TxnMarker};
 
 /// How long a marker may wait for its replicas.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,15 +27,33 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two attempts to write a marker.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Writes a marker to a partition that this broker leads, and waits until it is committed.
-pub async fn write(
+/// Writes a marker to partitions that this broker leads, and waits until it is committed. Returns the outcomes in the
+/// order of the partitions.
+pub async fn write_all(services: &Services, marker: &TxnMarker) -> Vec<Result<(), ErrorCode>> {
+    let writes = marker.partitions().enumerate().map(|(nth, (topic, partition))| {
+        let tags = marker.tags.as_ref().map(|tags| (tags.serial, tags.leaders[nth]));
+        let written = TransactionMarker {
+            producer: ProducerIdAndEpoch { id: marker.producer_id, epoch: marker.producer_epoch },
+            committed: marker.committed,
+            coordinator_epoch: LeaderEpoch(marker.coordinator_epoch),
+            bumps_epoch: marker.transaction_version >= 2,
+            tag: tags.map(|(serial, (_, leader_epoch))| MarkerTag { serial, leader_epoch }),
+        };
+        write(services, written, topic, tags.map(|(_, (topic_id, _))| topic_id), partition)
+    });
+    join_all(writes).await
+}
+
+async fn write(
     services: &Services,
     marker: TransactionMarker,
     topic: &str,
+    topic_id: Option<Uuid>,
     partition: i32,
 ) -> Result<(), ErrorCode> {
     let image = services.broker.metadata.image();
-    let found = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let found = image.topics.by_name(topic).filter(|found| topic_id.is_none_or(|id| id == found.id));
+    let found = found.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     found.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let at = TopicPartition { topic: found.id, partition };
     // A transaction may have added the partition without writing to it. Its commit must not apply to an older one.
@@ -72,16 +90,17 @@ pub async fn append(
 /// broker coordinates them in `epoch`.
 pub async fn send_markers(services: Arc<Services>, partition: i32, epoch: LeaderEpoch) {
     let mut rounds = JoinSet::new();
-    let mut again = false;
+    let (mut again, mut serial) = (false, 0);
     while services.transactions.coordinates(partition, epoch) {
         match services.transactions.ending(partition, again).await {
             Ok(ending) => {
-                again = false;
+                (again, serial) = (false, serial + 1);
                 let (durable, others): (Vec<_>, Vec<_>) =
                     ending.into_iter().partition(|it| is_durable(&services, &it.partitions));
                 for (ending, syncs) in [(durable, true), (others, false)] {
                     if !ending.is_empty() {
-                        let writer = MarkerWriter { services: services.clone(), partition, epoch, syncs };
+                        let writer =
+                            MarkerWriter { services: services.clone(), partition, epoch, serial, syncs };
                         rounds.spawn(writer.finish(ending));
                     }
                 }
@@ -106,6 +125,8 @@ struct MarkerWriter {
     /// The partition of `__transaction_state`, and its leader epoch.
     partition: i32,
     epoch: LeaderEpoch,
+    /// Counts the rounds in that epoch. A producer's next transaction ends in a later round.
+    serial: u64,
     /// The transactions must survive a power failure.
     syncs: bool,
 }
@@ -226,67 +247,72 @@ impl MarkerWriter {
         let leader_of = |image: &MetadataImage| {
             leader_of_any(image, leader, partitions.iter().map(|(_, partition)| partition))
         };
-        let remote = match self.services.leaders.route(leader_of) {
-            None => return vec![],
-            Some(LeaderRoute::Local) => return self.write_locally(ending, partitions).await,
-            Some(LeaderRoute::Remote(remote)) => remote,
-        };
+        let Some(route) = self.services.leaders.route(leader_of) else { return vec![] };
         // The others follow in the next attempt.
-        let sent = &partitions[..partitions.len().min(txn_markers::MAX_PARTITIONS)];
-        let body = txn_markers::encode(&self.markers(ending, sent));
-        let response = remote.call(txn_markers::KEY, txn_markers::VERSIONS.1, &body, RESPONSE_TIMEOUT).await;
-        let codes = response.ok().and_then(txn_markers::decode_response).unwrap_or_default();
+        let markers = self.markers(ending, &partitions[..partitions.len().min(txn_markers::MAX_PARTITIONS)]);
+        let codes = match route {
+            LeaderRoute::Local => join_all(markers.iter().map(|it| self.write_locally(it))).await.concat(),
+            LeaderRoute::Remote(remote) => {
+                let (version, body) = (txn_markers::VERSIONS.1, txn_markers::encode(&markers));
+                let response = remote.call(txn_markers::KEY, version, &body, RESPONSE_TIMEOUT).await;
+                response.ok().and_then(txn_markers::decode_response).unwrap_or_default()
+            }
+        };
         let codes: HashMap<_, _> =
             codes.into_iter().map(|(id, topic, partition, code)| ((id, (topic, partition)), code)).collect();
-        let is_marked = |(place, partition): &(usize, NamedPartition)| {
+        let is_marked = |(place, partition): &&(usize, NamedPartition)| {
             let code = codes.get(&(ending[*place].producer.id, partition.clone()));
             code.is_some_and(|code| has_ended(ErrorCode::from_code(*code)))
         };
-        partitions.into_iter().filter(is_marked).collect()
+        partitions.iter().filter(is_marked).cloned().collect()
     }
 
-    async fn write_locally(
-        &self,
-        ending: &[EndingTransaction],
-        partitions: Vec<(usize, NamedPartition)>,
-    ) -> Vec<(usize, NamedPartition)> {
-        let write = async |(place, partition): (usize, NamedPartition)| {
-            let marker = ending[place].marker(self.epoch);
-            let outcome = write(&self.services, marker, &partition.0, partition.1).await;
-            has_ended(outcome.err()).then_some((place, partition))
+    /// Returns the same as [`txn_markers::decode_response`].
+    async fn write_locally(&self, marker: &TxnMarker) -> Vec<(i64, String, i32, i16)> {
+        let codes = write_all(&self.services, marker).await.into_iter();
+        let codes = codes.map(|outcome| outcome.err().map_or(0, ErrorCode::code));
+        let row = |((topic, partition), code): ((&str, _), _)| {
+            (marker.producer_id, topic.to_owned(), partition, code)
         };
-        join_all(partitions.into_iter().map(write)).await.into_iter().flatten().collect()
+        marker.partitions().zip(codes).map(row).collect()
     }
 
+    /// Leaves out the partitions that were deleted meanwhile.
     fn markers(
         &self,
         ending: &[EndingTransaction],
         partitions: &[(usize, NamedPartition)],
     ) -> Vec<TxnMarker> {
-        let mut topics: BTreeMap<usize, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
-        for (place, (topic, partition)) in partitions {
-            topics.entry(*place).or_default().entry(topic).or_default().push(*partition);
-        }
-        let markers = topics.into_iter().map(|(place, topics)| {
-            let marker = ending[place].marker(self.epoch);
-            TxnMarker {
-                producer_id: marker.producer.id,
-                producer_epoch: marker.producer.epoch,
-                committed: marker.committed,
-                topics: topics
-                    .into_iter()
-                    .map(|(topic, partitions)| (topic.to_owned(), partitions))
-                    .collect(),
-                coordinator_epoch: marker.coordinator_epoch.0,
-                transaction_version: if marker.bumps_epoch { 2 } else { 0 },
+        let image = self.services.broker.metadata.image();
+        let mut markers = BTreeMap::new();
+        for (place, (name, index)) in partitions {
+            let Some(topic) = image.topics.by_name(name) else { continue };
+            let Some(partition) = topic.partition(*index) else { continue };
+            let marker = markers.entry(*place).or_insert_with(|| self.without_partitions(&ending[*place]));
+            match marker.topics.last_mut() {
+                Some((last, indexes)) if last == name => indexes.push(*index),
+                _ => marker.topics.push((name.clone(), vec![*index])),
             }
-        });
-        markers.collect()
+            marker.tags.iter_mut().for_each(|tags| tags.leaders.push((topic.id, partition.leader_epoch)));
+        }
+        markers.into_values().collect()
+    }
+
+    fn without_partitions(&self, transaction: &EndingTransaction) -> TxnMarker {
+        let marker = transaction.marker(self.epoch);
+        TxnMarker {
+            producer_id: marker.producer.id,
+            producer_epoch: marker.producer.epoch,
+            committed: marker.committed,
+            topics: vec![],
+            coordinator_epoch: marker.coordinator_epoch.0,
+            transaction_version: if marker.bumps_epoch { 2 } else { 0 },
+            tags: Some(MarkerTags { serial: self.serial, leaders: vec![] }),
+        }
     }
 }
 
-/// Whether the transaction has ended in the partition. With INVALID_PRODUCER_EPOCH, a marker with a later epoch has
-/// ended it.
+/// Whether the transaction has ended in the partition. With INVALID_PRODUCER_EPOCH, another marker has ended it.
 fn has_ended(error: Option<ErrorCode>) -> bool {
     matches!(error, None | Some(ErrorCode::InvalidProducerEpoch))
 }

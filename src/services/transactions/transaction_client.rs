@@ -51,7 +51,8 @@ pub async fn include(
     } else {
         TransactionAction::Verify { producer, partitions }
     };
-    match durable_transactions::request(services, TransactionRequest { id: id.to_owned(), action }).await {
+    let request = TransactionRequest { id: id.to_owned(), action, connected_at: None };
+    match durable_transactions::request(services, request).await {
         TransactionOutcome::Refused(code) => Err(code),
         TransactionOutcome::Missing(missing) if !missing.is_empty() => Err(ErrorCode::TransactionAbortable),
         _ => Ok(()),

@@ -8,8 +8,10 @@ use crate::support::port::Port;
 use crate::support::process::wait_until;
 use crate::support::quorum::{directory, until};
 use crate::support::wire::Wire;
+use common::testing::hang_limit;
 use common::types::BrokerId;
 use std::fs;
+use transport::wire::deadline;
 use transport::wire::node_identity::NodeIdentity;
 
 #[test]
@@ -22,6 +24,23 @@ fn each_listener_refuses_requests_for_other_nodes() {
             wire.frame(&[API_VERSIONS, &to.tagged_fields(), b"\x02a\x02b\0"].concat()).unwrap();
             assert_eq!(NodeIdentity::in_refusal(&wire.receive().unwrap()).is_some(), is_refused, "{to}");
         }
+    }
+}
+
+#[test]
+fn each_listener_refuses_requests_of_nodes_after_their_deadline() {
+    let mut cluster = Cluster::start(1, &[]);
+    let to = NodeIdentity::new(BrokerId(1), None);
+    for address in [cluster.node(1).address(), cluster.controller(1)] {
+        let mut wire = Wire::connect(&address);
+        let mut refusal = |correlation_id: i32, fields: &[u8]| {
+            let header = [&[0, 18, 0, 3], &correlation_id.to_be_bytes()[..], &[0xff, 0xff], fields].concat();
+            wire.frame(&[&header[..], b"\x02a\x02b\0"].concat()).unwrap();
+            deadline::age_in_refusal(&wire.receive().unwrap())
+        };
+        let age = refusal(deadline::asking_for_age(1), &to.tagged_fields()).expect("the age");
+        assert!(refusal(2, &deadline::tagged_fields(&to, age)) >= Some(age));
+        assert_eq!(refusal(3, &deadline::tagged_fields(&to, age + hang_limit())), None);
     }
 }
 

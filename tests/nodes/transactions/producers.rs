@@ -3,6 +3,7 @@
 use crate::fixtures::transaction_requests::Producer;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
+use crate::support::process::{coordinated, wait_until};
 use crate::support::python::run_client;
 use crate::support::tool_server::quick_tool;
 use crate::support::wire::Wire;
@@ -109,4 +110,25 @@ fn kafkas_tool_shows_and_ends_transactions() {
     let producers = tool(&[&["describe-producers"][..], &partition].concat());
     assert!(producers.contains("None"), "no transaction is open: {producers}");
     assert_eq!(producer.end(5, false), 0, "the coordinator ends it too");
+}
+
+/// Without KIP-890, only its connection tells the abandoned copy of a request from one of the next transaction.
+#[test]
+fn a_late_request_on_a_replaced_connection_closes_it() {
+    let broker = Broker::start(&[]);
+    let mut abandoned = [(); 2].map(|()| Wire::connect(&broker.address()));
+    abandoned[0].create_topic("orders", 1);
+    Producer::start(&mut abandoned[1], "shop");
+    let mut wire = Wire::connect(&broker.address());
+    let mut producer = Producer::start(&mut wire, "shop");
+    let begin = |producer: &mut Producer| {
+        wait_until("the next transaction", || producer.add_offsets(3) == 0);
+        assert_eq!(coordinated(|| producer.commit_offset(3, "orders"), |code| *code), 0);
+    };
+    begin(&mut producer);
+    assert_eq!(producer.end(3, true), 0);
+    begin(&mut producer);
+    assert!(abandoned[0].try_call(3, &producer.offset_commit("orders")).is_err());
+    assert!(abandoned[1].try_call(3, &producer.end_request(true)).is_err());
+    assert_eq!(producer.end(3, false), 0);
 }

@@ -46,6 +46,7 @@ error_codes! {
     9    ReplicaNotAvailable;
     10   MessageTooLarge;
     12   OffsetMetadataTooLarge;
+    13   NetworkException;
     14   CoordinatorLoadInProgress;
     15   CoordinatorNotAvailable;
     16   NotCoordinator;

@@ -7,7 +7,7 @@
 use super::consumer::records::{ConsumerMember, PartitionSet, ResolvedRegex};
 use super::records::STRING_MAX_BYTES;
 use bytes::Bytes;
-use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, Mono, ProducerIdAndEpoch, Uuid};
 use replication::partition::replica::VerificationGuard;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -19,6 +19,8 @@ pub struct TransactionalCommit {
     pub producer: ProducerIdAndEpoch,
     /// Needed if the offsets are the transaction's first records in this partition.
     pub guard: Option<VerificationGuard>,
+    /// When the producer's connection was opened. `None` if each transaction has its own epoch (KIP-890).
+    pub connected_at: Option<Mono>,
 }
 
 /// JoinGroup.

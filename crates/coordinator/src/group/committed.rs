@@ -12,7 +12,21 @@ use metadata::image::TopicsImage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// The most producers whose connections are known. Beyond that, all are forgotten.
+const MAX_CONNECTIONS: usize = 10_000;
+
 impl GroupMachine {
+    /// Refuses offsets that may have been sent for an earlier transaction.
+    fn check_connection(&mut self, transaction: Option<TransactionalCommit>) -> Result<(), ErrorCode> {
+        let Some(TransactionalCommit { producer, connected_at: Some(connected_at), .. }) = transaction else {
+            return Ok(());
+        };
+        if self.connections.len() >= MAX_CONNECTIONS {
+            self.connections.clear();
+        }
+        self.connections.entry(producer.id).or_default().admit(connected_at)
+    }
+
     /// OffsetCommit, or with `transaction` TxnOffsetCommit: the offsets take effect if the producer's transaction
     /// commits.
     pub fn commit(
@@ -22,7 +36,8 @@ impl GroupMachine {
         ticket: Ticket<CommitReply>,
         now: Now,
     ) -> GroupOutput {
-        if let Err(error) = self.check_commit(&commit, transaction.is_some()) {
+        let checked = self.check_connection(transaction);
+        if let Err(error) = checked.and_then(|()| self.check_commit(&commit, transaction.is_some())) {
             return StepOutput::reply(ticket, Err(error));
         }
         let renews_session =

@@ -13,6 +13,7 @@ use super::records::{GroupEvent, GroupMetadata};
 use super::share::ShareWorkQueue;
 use super::step::GroupStep;
 use super::timers::MemberTimers;
+use crate::connection_order::NewestConnection;
 use crate::machine::{BatchKind, CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput, Ticket};
 use common::types::{ErrorCode, Mono, Now};
 use metadata::MetadataImage;
@@ -32,6 +33,8 @@ pub struct GroupMachine {
     pub(super) metadata: MetadataSource,
     pub(super) groups: HashMap<String, GroupEntry>,
     pub(super) offsets: GroupOffsets,
+    /// Of the TxnOffsetCommit requests of each producer id.
+    pub(super) connections: HashMap<i64, NewestConnection>,
     pub(super) cleanup: Cleanup,
     /// Approximate memory of the members of all groups, in bytes.
     pub(super) member_memory: usize,
@@ -64,6 +67,7 @@ impl GroupMachine {
             metadata,
             groups: HashMap::new(),
             offsets: GroupOffsets::default(),
+            connections: HashMap::new(),
             cleanup: Cleanup::default(),
             member_memory: 0,
             refusals: Arc::default(),

@@ -636,7 +636,7 @@ async fn a_transaction_gets_its_markers_when_its_outcome_is_committed() {
         TransactionAction::End { producer, committed: true, bumps_epoch: true, fresh_id: None },
     ] {
         log.commit_all();
-        let request = TransactionRequest { id: "shop".to_owned(), action };
+        let request = TransactionRequest { id: "shop".to_owned(), action, connected_at: None };
         assert!(transactions.request(request).now_or_never().is_none(), "it waits for its commit");
     }
     assert!((&mut ending).now_or_never().is_none());

@@ -2,7 +2,7 @@
 
 use super::record::{NamedPartition, TransactionRecord, TransactionStatus};
 use super::topics::TransactionTopics;
-use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch};
+use common::types::{ErrorCode, LeaderEpoch, Mono, ProducerIdAndEpoch};
 use replication::partition::replica::TransactionMarker;
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -12,6 +12,8 @@ use std::time::Duration;
 pub struct TransactionRequest {
     pub id: String,
     pub action: TransactionAction,
+    /// When the sender's connection was opened. `None` if the sender is this broker.
+    pub connected_at: Option<Mono>,
 }
 
 #[derive(Clone, Debug)]
@@ -97,6 +99,7 @@ impl EndingTransaction {
             committed: self.committed,
             coordinator_epoch,
             bumps_epoch: self.bumps_epoch,
+            tag: None,
         }
     }
 }

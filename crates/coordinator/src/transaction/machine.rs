@@ -8,6 +8,7 @@ use super::config::TransactionConfig;
 use super::continuity::Continuity;
 use super::record::{NamedPartition, TransactionEvent, TransactionRecord, TransactionStatus};
 use super::transition::Transition;
+use crate::connection_order::NewestConnection;
 use crate::group::machine::MetadataSource;
 use crate::group::records::STRING_MAX_BYTES;
 use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput, Ticket};
@@ -55,6 +56,8 @@ struct Transaction {
     record: TransactionRecord,
     /// The partitions without a marker, while the transaction ends.
     unmarked: BTreeSet<NamedPartition>,
+    /// Of the EndTxn requests in the present producer epoch.
+    connection: NewestConnection,
 }
 
 #[derive(Debug)]
@@ -101,11 +104,13 @@ impl TransactionMachine {
     }
 
     fn decide_or_wait(&mut self, waiting: Waiting, now: Now) -> Output {
-        let id = &waiting.request.id;
-        if self.record(id).is_some_and(|record| record.status.is_ending()) {
+        if self.record(&waiting.request.id).is_some_and(|record| record.status.is_ending()) {
             return self.wait(waiting, now);
         }
-        match self.decide(&waiting.request, now.wall) {
+        let decision =
+            self.check_connection(&waiting.request).and_then(|()| self.decide(&waiting.request, now.wall));
+        let id = &waiting.request.id;
+        match decision {
             Ok(Transition::Changed(mut record, producer)) => {
                 let outcome = match waiting.request.action {
                     TransactionAction::Add { .. } => TransactionOutcome::Missing(BTreeSet::new()),
@@ -137,6 +142,16 @@ impl TransactionMachine {
             }
             Err(code) => StepOutput::reply(waiting.ticket, TransactionOutcome::Refused(code)),
         }
+    }
+
+    /// Refuses an EndTxn that may have been sent for an earlier transaction than the open one.
+    fn check_connection(&mut self, request: &TransactionRequest) -> Result<(), ErrorCode> {
+        let TransactionAction::End { producer, bumps_epoch: false, .. } = request.action else {
+            return Ok(());
+        };
+        let transaction = self.transactions.get_mut(&request.id).filter(|it| it.record.producer == producer);
+        let Some((transaction, connected_at)) = transaction.zip(request.connected_at) else { return Ok(()) };
+        transaction.connection.admit(connected_at)
     }
 
     fn decide(&self, request: &TransactionRequest, now: Wall) -> Result<Transition, ErrorCode> {
@@ -225,7 +240,7 @@ impl TransactionMachine {
         }
         let ids = std::mem::take(&mut self.unannounced);
         let found = ids.iter().filter_map(|id| {
-            let Transaction { record, unmarked } = self.transactions.get(id)?;
+            let Transaction { record, unmarked, .. } = self.transactions.get(id)?;
             record.status.is_ending().then(|| ending(id, record, unmarked.clone()))
         });
         let found: Vec<_> = found.collect();
@@ -242,7 +257,7 @@ impl TransactionMachine {
     pub fn marked(&mut self, marked: Vec<MarkedPartitions>, ticket: Ticket<()>, now: Wall) -> Output {
         let mut out = StepOutput::reply(ticket, ());
         for MarkedPartitions { id, producer, partitions } in marked {
-            let Some(Transaction { record, unmarked }) = self.transactions.get_mut(&id) else { continue };
+            let Some(Transaction { record, unmarked, .. }) = self.transactions.get_mut(&id) else { continue };
             if !record.status.is_ending() || record.producer != producer {
                 continue;
             }
@@ -309,7 +324,7 @@ impl TransactionMachine {
 
     /// While the transaction ends, only the partitions without a marker are listed.
     pub fn describe(&self, id: &str) -> DescribedTransaction {
-        let Transaction { record, unmarked } = self.transactions.get(id)?;
+        let Transaction { record, unmarked, .. } = self.transactions.get(id)?;
         let partitions = if record.status.is_ending() { unmarked } else { &record.partitions };
         Some(TransactionRecord { partitions: partitions.clone(), ..record.clone() })
     }
@@ -414,7 +429,9 @@ impl CoordinatorMachine for TransactionMachine {
             _ => _ = self.open.remove(id),
         }
         let unmarked = if record.status.is_ending() { record.partitions.clone() } else { BTreeSet::new() };
-        self.transactions.insert(id.clone(), Transaction { record: record.clone(), unmarked });
+        let same_epoch = self.transactions.get(id).filter(|known| known.record.producer == record.producer);
+        let connection = same_epoch.map(|known| known.connection).unwrap_or_default();
+        self.transactions.insert(id.clone(), Transaction { record: record.clone(), unmarked, connection });
         if !record.status.is_ending() && !self.waiting.is_empty() {
             self.resume(id);
         }
@@ -440,6 +457,8 @@ impl CoordinatorMachine for TransactionMachine {
             let age = record.started.map_or(Duration::ZERO, |started| wall.since(started));
             *expires = Some(now.mono.plus(timeout(record).saturating_sub(age)));
         }
+        // Another coordinator may have served the retry of a request on an existing connection.
+        self.transactions.values_mut().for_each(|it| it.connection = NewestConnection(now.mono));
         self.announce_all();
         self.timeout_check = now.mono.plus(TAKEOVER_GRACE);
         self.expiry_check = now.mono.plus(EXPIRY_CHECK_INTERVAL);

@@ -50,11 +50,12 @@ async fn a_cancelled_request_leaves_no_response_for_the_next() {
     let (arrived, has_arrived) = oneshot::channel();
     let server = tokio::spawn(async move {
         let mut left = accept(&listener).await;
-        let (id, _) = request(&mut left).await;
+        request(&mut left).await;
         arrived.send(()).unwrap();
         let mut stream = accept(&listener).await;
         let (next_id, body) = request(&mut stream).await;
-        respond(&mut left, id, b"too late").await;
+        // The connection of the first request is reset, so its response cannot arrive.
+        left.ready(tokio::io::Interest::ERROR).await.unwrap();
         respond(&mut stream, next_id, &body).await;
     });
     tokio::select! {

@@ -58,6 +58,14 @@ impl Stream {
         }
     }
 
+    /// The TCP socket, for its options.
+    pub fn socket(&self) -> net::Output<'_> {
+        match self {
+            Stream::Plain(stream) => net::whole(stream),
+            Stream::Tls(stream) => stream.socket(),
+        }
+    }
+
     /// The end of the peer's certificate. `None` without TLS.
     pub fn peer_valid_until(&self) -> Option<Wall> {
         match self {

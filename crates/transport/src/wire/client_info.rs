@@ -8,12 +8,14 @@ use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use storage::disk::DiskShare;
+use tokio::time::Instant;
 
 /// The client of a connection.
 #[derive(Debug)]
 pub struct ClientInfo {
     /// Unique within the process.
     pub id: u64,
+    pub connected_at: Instant,
     pub remote: SocketAddr,
     /// The name of its listener in `listeners`.
     pub listener: Arc<str>,
@@ -49,6 +51,7 @@ impl ClientInfo {
     pub fn new(id: u64, remote: SocketAddr, listener: Arc<str>) -> ClientInfo {
         ClientInfo {
             id,
+            connected_at: Instant::now(),
             remote,
             listener,
             login: None,

@@ -114,12 +114,22 @@ fn text_of(frame: &Bytes, bytes: &[u8]) -> StrBytes {
 }
 
 pub(super) fn skip_tagged_fields(rest: &mut &[u8]) -> Result<(), HeaderError> {
+    find_tagged_field(rest, u32::MAX).map(drop)
+}
+
+/// Reads all tagged fields, and returns the value of the one with the `wanted` tag.
+pub(super) fn find_tagged_field<'a>(
+    rest: &mut &'a [u8],
+    wanted: u32,
+) -> Result<Option<&'a [u8]>, HeaderError> {
+    let mut found = None;
     for _ in 0..read_varint(rest)? {
-        read_varint(rest)?;
+        let tag = read_varint(rest)?;
         let len = read_varint(rest)?;
-        take(rest, len as usize)?;
+        let value = take(rest, len as usize)?;
+        found = found.or((tag == wanted).then_some(value));
     }
-    Ok(())
+    Ok(found)
 }
 
 #[inline]

@@ -4,13 +4,14 @@
 //! responds with its own identity in the same field, and without a body. The check therefore needs no round trip.
 //! Releases up to 0.4.0 skip the field.
 
-use super::header::{header_version, read_varint, take};
-use super::{ResponseChunk, ResponseFrame};
-use bytes::{Buf, BufMut, BytesMut};
+use super::ResponseFrame;
+use super::header::{find_tagged_field, header_version};
+use bytes::Buf;
 use common::types::BrokerId;
 use std::fmt;
 
-/// The number of tagged fields, 1, and the tag 10,000, as varints.
+const TAG: u32 = 10_000;
+/// The number of tagged fields, 1, and that tag, as varints.
 const FIELD: [u8; 3] = [1, 0x90, 0x4e];
 const NO_CLIENT_ID: [u8; 2] = [0xff; 2];
 /// The most that keeps the length of the field in one byte. Generated cluster ids have 22.
@@ -34,8 +35,9 @@ impl NodeIdentity {
     /// The node for which a request is meant. `frame` lacks its length.
     #[inline]
     pub fn in_request(mut frame: &[u8]) -> Option<NodeIdentity> {
-        let found = NodeIdentity::read(frame.get(8..)?.strip_prefix(&NO_CLIENT_ID)?)?;
-        (header_version(frame.get_i16(), frame.get_i16()) == Ok(2)).then_some(found)
+        let tagged_fields = frame.get(8..)?.strip_prefix(&NO_CLIENT_ID)?;
+        let is_flexible = header_version(frame.get_i16(), frame.get_i16()) == Ok(2);
+        is_flexible.then(|| NodeIdentity::read(tagged_fields))?
     }
 
     /// The node that has refused a request, or `None` for any other response. `frame` lacks its length.
@@ -43,10 +45,8 @@ impl NodeIdentity {
         NodeIdentity::read(frame.get(4..)?)
     }
 
-    fn read(tagged_fields: &[u8]) -> Option<NodeIdentity> {
-        let mut rest = tagged_fields.strip_prefix(&FIELD)?;
-        let len = read_varint(&mut rest).ok()?;
-        let mut value = take(&mut rest, len as usize).ok()?;
+    fn read(mut tagged_fields: &[u8]) -> Option<NodeIdentity> {
+        let mut value = find_tagged_field(&mut tagged_fields, TAG).ok()??;
         let node = BrokerId(value.try_get_i32().ok()?);
         (value.len() <= MAX_CLUSTER_ID_BYTES).then(|| NodeIdentity { node, cluster: value.to_vec() })
     }
@@ -64,11 +64,7 @@ impl NodeIdentity {
 
     /// The response of this node to a request for another one.
     pub fn refusal(&self, correlation_id: i32) -> ResponseFrame {
-        let (fields, mut frame) = (self.tagged_fields(), BytesMut::new());
-        frame.put_i32(4 + fields.len() as i32);
-        frame.put_i32(correlation_id);
-        frame.put_slice(&fields);
-        ResponseFrame(vec![ResponseChunk::Bytes(frame.freeze())])
+        ResponseFrame::without_body(correlation_id, &self.tagged_fields())
     }
 }
 

@@ -51,6 +51,13 @@ pub enum Outgoing {
 }
 
 impl ResponseFrame {
+    /// A flexible header alone, by which a node refuses the request of another one.
+    pub(super) fn without_body(correlation_id: i32, tagged_fields: &[u8]) -> ResponseFrame {
+        let len = 4 + tagged_fields.len() as i32;
+        let frame = [&len.to_be_bytes(), &correlation_id.to_be_bytes(), tagged_fields].concat();
+        ResponseFrame(vec![ResponseChunk::Bytes(frame.into())])
+    }
+
     /// Completes an encoded frame: writes its length, and inserts records at their positions in `buf`.
     pub(super) fn around_records(
         mut buf: BytesMut,

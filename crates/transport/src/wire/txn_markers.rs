@@ -3,10 +3,11 @@
 //! `kafka_protocol` has only version 1. Version 2 adds the transaction version of each marker (KIP-1228). The response
 //! is the same in both.
 
-use super::header::{read_varint, skip_tagged_fields, take};
+use super::header::{find_tagged_field, read_varint, skip_tagged_fields, take};
 use super::text::replace_malformed;
 use super::varint::put_varint;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use common::types::{LeaderEpoch, Uuid};
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersResponse};
 use kafka_protocol::protocol::Decodable;
 
@@ -19,6 +20,8 @@ pub const RESPONSE_VERSION: i16 = 1;
 const MAX_BYTES: usize = 1 << 20;
 /// The most partitions in a request of a broker, so that it stays below [`MAX_BYTES`] with the longest topic names.
 pub const MAX_PARTITIONS: usize = 2_000;
+/// The tagged field of a marker with its [`MarkerTags`]. Kafka and releases up to 0.5.0 ignore it.
+const TAGS: u32 = 10_000;
 
 /// The marker of one transaction, for several partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +34,42 @@ pub struct TxnMarker {
     pub coordinator_epoch: i32,
     /// The level of `transaction.version` under which the transaction ended. 0 in version 1.
     pub transaction_version: i8,
+    pub tags: Option<MarkerTags>,
+}
+
+impl TxnMarker {
+    /// The topic and the index of each partition.
+    pub fn partitions(&self) -> impl Iterator<Item = (&str, i32)> {
+        self.topics.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (&**topic, *index)))
+    }
+}
+
+/// Lets leaders tell a late copy of a marker from the marker of the producer's next transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MarkerTags {
+    /// Grows with each transaction of a producer, within a coordinator epoch.
+    pub serial: u64,
+    /// The topic id and the leader epoch of each partition, in the order of [`TxnMarker::topics`].
+    pub leaders: Vec<(Uuid, LeaderEpoch)>,
+}
+
+impl MarkerTags {
+    fn decode(mut field: &[u8], partitions: usize) -> Option<MarkerTags> {
+        let serial = field.try_get_u64().ok()?;
+        let leader =
+            |_| Some((Uuid::from_u128(field.try_get_u128().ok()?), LeaderEpoch(field.try_get_i32().ok()?)));
+        Some(MarkerTags { serial, leaders: (0..partitions).map(leader).collect::<Option<_>>()? })
+    }
+
+    fn put_field(&self, out: &mut BytesMut) {
+        put_varint(out, TAGS);
+        put_varint(out, 8 + 20 * self.leaders.len() as u32);
+        out.put_u64(self.serial);
+        for (topic, epoch) in &self.leaders {
+            out.put_u128(topic.as_u128());
+            out.put_i32(epoch.0);
+        }
+    }
 }
 
 /// Decodes a request. Returns `None` if it is malformed or too large.
@@ -45,15 +84,18 @@ pub fn decode(body: &[u8], version: i16) -> Option<Vec<TxnMarker>> {
 }
 
 fn marker(rest: &mut &[u8], version: i16) -> Option<TxnMarker> {
-    let marker = TxnMarker {
+    let mut marker = TxnMarker {
         producer_id: rest.try_get_i64().ok()?,
         producer_epoch: rest.try_get_i16().ok()?,
         committed: rest.try_get_u8().ok()? != 0,
         topics: array(rest, topic)?,
         coordinator_epoch: rest.try_get_i32().ok()?,
         transaction_version: if version >= 2 { rest.try_get_i8().ok()? } else { 0 },
+        tags: None,
     };
-    skip_tagged_fields(rest).ok()?;
+    if let Some(field) = find_tagged_field(rest, TAGS).ok()? {
+        marker.tags = Some(MarkerTags::decode(field, marker.partitions().count())?);
+    }
     Some(marker)
 }
 
@@ -86,7 +128,8 @@ pub fn encode(markers: &[TxnMarker]) -> Bytes {
         });
         out.put_i32(marker.coordinator_epoch);
         out.put_i8(marker.transaction_version);
-        put_varint(out, 0);
+        put_varint(out, marker.tags.is_some().into());
+        marker.tags.iter().for_each(|tags| tags.put_field(out));
     });
     put_varint(&mut out, 0);
     out.freeze()
@@ -127,7 +170,20 @@ mod tests {
             topics: vec![("orders".into(), vec![0, 2]), ("t".repeat(200), vec![1])],
             coordinator_epoch: 9,
             transaction_version,
+            tags: None,
         }
+    }
+
+    fn tagged(topics: Vec<(String, Vec<i32>)>, leaders: usize) -> TxnMarker {
+        let tags = MarkerTags { serial: 4, leaders: vec![(Uuid::from_u128(5), LeaderEpoch(6)); leaders] };
+        TxnMarker { topics, tags: Some(tags), ..marker(0) }
+    }
+
+    #[test]
+    fn tags_must_name_the_leader_of_each_partition() {
+        let markers = vec![tagged(marker(0).topics, 3), marker(2)];
+        assert_eq!(decode(&encode(&markers), 2), Some(markers));
+        assert_eq!(decode(&encode(&[tagged(marker(0).topics, 2)]), 2), None);
     }
 
     #[test]
@@ -158,8 +214,8 @@ mod tests {
 
     #[test]
     fn large_requests_are_refused_and_brokers_send_none() {
-        let topics = (0..MAX_PARTITIONS).map(|nth| (format!("{nth:0249}"), vec![0])).collect();
-        assert!(decode(&encode(&[TxnMarker { topics, ..marker(2) }]), 2).is_some());
+        let markers = vec![tagged(vec![("t".repeat(249), vec![0])], 1); MAX_PARTITIONS];
+        assert!(decode(&encode(&markers), 2).is_some());
         let topics = vec![("t".into(), vec![0; MAX_BYTES / 4])];
         assert_eq!(decode(&encode(&[TxnMarker { topics, ..marker(2) }]), 2), None);
     }

@@ -161,6 +161,14 @@ pub fn set_corked(socket: Output<'_>, is_corked: bool) -> io::Result<()> {
     }
 }
 
+/// A simulated connection still delivers its data, as one through a proxy may.
+pub fn reset_on_close(socket: Output<'_>) -> io::Result<()> {
+    match socket {
+        Output::Kernel(socket) => kernel::reset_on_close(socket),
+        Output::Simulated(_) => Ok(()),
+    }
+}
+
 pub fn has_hung_up(socket: Output<'_>) -> bool {
     match socket {
         Output::Kernel(socket) => kernel::has_hung_up(socket),

@@ -130,6 +130,11 @@ pub fn set_corked(socket: Output<'_>, is_corked: bool) -> io::Result<()> {
     Ok(sockopt::set_tcp_cork(socket, is_corked)?)
 }
 
+/// Makes closing the socket reset the connection. Otherwise the kernel keeps retransmitting its data for minutes.
+pub fn reset_on_close(socket: Output<'_>) -> io::Result<()> {
+    Ok(sockopt::set_socket_linger(socket, Some(Duration::ZERO))?)
+}
+
 /// Whether the peer has closed the connection, or it is broken.
 pub fn has_hung_up(socket: Output<'_>) -> bool {
     let hang_up = PollFlags::RDHUP | PollFlags::HUP | PollFlags::ERR;

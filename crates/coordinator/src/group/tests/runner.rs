@@ -154,7 +154,7 @@ impl Runner {
             "commit" => GroupCommand::CommitOffsets(args.commit()),
             "commit-in-transaction" => {
                 let producer = ProducerIdAndEpoch { id: 1, epoch: 0 };
-                let transaction = TransactionalCommit { producer, guard: None };
+                let transaction = TransactionalCommit { producer, guard: None, connected_at: None };
                 GroupCommand::CommitInTransaction(args.commit(), transaction)
             }
             "fetch" => GroupCommand::FetchOffsets(FetchOffsets {

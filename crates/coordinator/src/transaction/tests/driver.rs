@@ -6,7 +6,7 @@ use crate::transaction::config::TransactionConfig;
 use crate::transaction::machine::TransactionMachine;
 use crate::transaction::record::{NamedPartition, TransactionEvent, TransactionRecord};
 use common::testing::START;
-use common::types::{Now, ProducerIdAndEpoch};
+use common::types::{Mono, Now, ProducerIdAndEpoch};
 use metadata::MetadataImage;
 use metadata::change::Change;
 use metadata::features::TRANSACTION_VERSION;
@@ -43,6 +43,8 @@ pub struct Driver {
     pub machine: TransactionMachine,
     image: SharedImage,
     pub now: Now,
+    /// The connection of the next requests.
+    pub connected_at: Option<Mono>,
     pub log: Vec<CoordinatorRecord>,
     /// The next append is refused.
     pub refuses: bool,
@@ -83,6 +85,7 @@ impl Driver {
             machine: machine(image.clone()),
             image,
             now: START,
+            connected_at: None,
             log: vec![],
             refuses: false,
             replies: HashMap::new(),
@@ -129,7 +132,11 @@ impl Driver {
     }
 
     pub fn request(&mut self, action: TransactionAction) -> TicketId {
-        self.send(TransactionCommand::Request(TransactionRequest { id: ID.into(), action }))
+        self.send(TransactionCommand::Request(TransactionRequest {
+            id: ID.into(),
+            action,
+            connected_at: self.connected_at,
+        }))
     }
 
     /// The reply to a request, if it has come.

@@ -1,9 +1,11 @@
 //! EndTxn in each state, as Apache Kafka 4.3.1 answers it.
 
 use super::driver::{Driver, partitions, producer};
+use crate::connection_order::REPLACED_CONNECTION;
 use crate::transaction::command::{TransactionAction, TransactionOutcome};
 use crate::transaction::record::{TransactionRecord, TransactionStatus};
-use common::types::Wall;
+use common::types::{Mono, ProducerIdAndEpoch, Wall};
+use std::time::Duration;
 
 const P: i64 = 7;
 const EPOCH: i16 = 5;
@@ -60,4 +62,52 @@ fn each_state_has_its_answer_to_end_txn() {
         });
         assert_eq!(answers.collect::<Vec<_>>(), words.collect::<Vec<_>>(), "{name}");
     }
+}
+
+/// A producer without KIP-890 has repeated a commit on the connection that it opened at `retried_at`, and has begun its
+/// next transaction.
+fn after_a_repeated_commit(driver: &mut Driver, retried_at: Mono) -> ProducerIdAndEpoch {
+    let TransactionOutcome::Producer(producer) = driver.init(None) else { panic!() };
+    driver.add(producer, &["t"]);
+    assert_eq!(commit_on(driver, producer, retried_at), TransactionOutcome::Producer(producer));
+    let ending = driver.ending();
+    driver.mark(ending);
+    driver.add(producer, &["t"]);
+    producer
+}
+
+fn commit_on(driver: &mut Driver, producer: ProducerIdAndEpoch, connected_at: Mono) -> TransactionOutcome {
+    driver.connected_at = Some(connected_at);
+    driver.ask(TransactionAction::End { producer, committed: true, bumps_epoch: false, fresh_id: None })
+}
+
+#[test]
+fn a_late_commit_does_not_end_the_next_transaction() {
+    for fails_over in [false, true] {
+        let mut driver = Driver::new();
+        let first = driver.now.mono;
+        driver.pass(Duration::from_secs(2));
+        let second = driver.now.mono;
+        let producer = after_a_repeated_commit(&mut driver, second);
+        if fails_over {
+            driver.fail_over();
+        }
+        assert_eq!(commit_on(&mut driver, producer, first), TransactionOutcome::Refused(REPLACED_CONNECTION));
+        assert_eq!(driver.record().status, TransactionStatus::Ongoing);
+        assert_eq!(commit_on(&mut driver, producer, second), TransactionOutcome::Producer(producer));
+    }
+}
+
+#[test]
+fn a_new_instance_may_use_an_older_connection() {
+    let mut driver = Driver::new();
+    let first = driver.now.mono;
+    driver.pass(Duration::from_secs(2));
+    let second = driver.now.mono;
+    let producer = after_a_repeated_commit(&mut driver, second);
+    commit_on(&mut driver, producer, second);
+    let ending = driver.ending();
+    driver.mark(ending);
+    driver.fail_over();
+    after_a_repeated_commit(&mut driver, first);
 }

@@ -39,6 +39,7 @@ fn a_transaction_ends_when_all_partitions_have_their_markers() {
         committed: true,
         coordinator_epoch: LeaderEpoch(7),
         bumps_epoch: true,
+        tag: None,
     };
     assert_eq!((ending.len(), ending[0].marker(LeaderEpoch(7))), (1, marker), "it has the next epoch");
     let again = driver.send(TransactionCommand::AwaitEnding { again: true });
@@ -286,7 +287,7 @@ fn unused_ids_are_removed() {
 fn an_id_that_does_not_fit_into_a_record_is_refused() {
     let mut driver = Driver::new();
     let action = TransactionAction::Init { timeout_ms: TIMEOUT_MS, known: None, fresh_id: FRESH };
-    let request = TransactionRequest { id: "x".repeat(40_000), action };
+    let request = TransactionRequest { id: "x".repeat(40_000), action, connected_at: None };
     let ticket = driver.send(TransactionCommand::Request(request));
     let refusal = TransactionReply::Request(refused(ErrorCode::InvalidRequest));
     assert_eq!((driver.reply(ticket), driver.log.len()), (Some(refusal), 0));

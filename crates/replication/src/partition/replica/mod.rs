@@ -54,7 +54,7 @@ pub(crate) use stream::FollowerEnd;
 pub(super) use tier::ReplicaTier;
 pub use tier::TierUsage;
 pub use tiered::Downloads;
-pub use transactions::{TransactionMarker, UnmarkedTransaction, VerificationGuard};
+pub use transactions::{MarkerTag, TransactionMarker, UnmarkedTransaction, VerificationGuard};
 pub use unsent::UnsentAppends;
 
 use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOffsets, WakeUps};
@@ -70,7 +70,7 @@ use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
 use storage::log::{LogError, LogReader, LogWriter};
 use storage::sync::{ArcSwap, AtomicBool, AtomicI64, AtomicU8};
-use transactions::Verifications;
+use transactions::{LastMarkers, Verifications};
 use transport::wire::compacted_copy::CompactedEnd;
 
 /// This broker's replica of a partition.
@@ -141,6 +141,7 @@ struct Inner {
     shadow: Option<Shadow>,
     /// Transactions whose first batch here waits for the coordinator.
     verifications: Verifications,
+    last_markers: LastMarkers,
     /// When this replica last began a leader epoch.
     elected: Mono,
     /// The partition was removed from this broker, and its directory renamed.
@@ -192,6 +193,7 @@ impl Replica {
             inherited_compaction: None,
             shadow: None,
             verifications: Verifications::default(),
+            last_markers: LastMarkers::default(),
             elected: Mono::default(),
             is_retired: false,
             has_unclaimed_tail: view.lost_tail().is_some(),
@@ -281,6 +283,7 @@ impl Replica {
         self.count_isr_change(before, &inner);
         if matches!(turn, RoleTransition::Leads | RoleTransition::Follows) {
             inner.verifications = Verifications::default();
+            inner.last_markers = LastMarkers::default();
         }
         match turn {
             RoleTransition::Leads => {

@@ -4,13 +4,16 @@
 //! (KIP-890). The response may arrive after the transaction was aborted. A batch that is appended then would never be
 //! ended. So the leader creates a [`VerificationGuard`] before it asks. The append needs the same guard, and the marker
 //! removes it.
+//!
+//! Without KIP-890, consecutive transactions have the same producer epoch, and TCP can deliver the abandoned first copy
+//! of a marker during the next one. The leader recognises that copy by its [`MarkerTag`].
 
 use super::{Acks, AppendRejected, Inner, Replica};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, ProducerIdAndEpoch};
 use std::collections::HashMap;
 use std::sync::Arc;
 use storage::batch::{BatchHeader, EndTxn, Outcome, Prepared};
-use storage::producers::ProducerState;
+use storage::producers::{ProducerState, Producers};
 
 /// The most verifications under way. Beyond that, all of them fail, and their producers retry.
 const MAX_VERIFICATIONS: usize = 10_000;
@@ -28,6 +31,38 @@ pub struct TransactionMarker {
     pub coordinator_epoch: LeaderEpoch,
     /// The marker has the epoch after that of the transaction (KIP-890, `transaction.version` 2).
     pub bumps_epoch: bool,
+    /// `None` from administrators, and from coordinators up to release 0.5.0.
+    pub tag: Option<MarkerTag>,
+}
+
+/// Identifies the transaction for which a coordinator has sent a marker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MarkerTag {
+    /// Grows with each transaction of a producer, within a coordinator epoch.
+    pub serial: u64,
+    /// The marker is valid only in this leader epoch of the partition. A later leader may not have seen the retry.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// The last tagged marker of each producer in this leader epoch: its coordinator epoch and serial.
+#[derive(Debug, Default)]
+pub(super) struct LastMarkers(HashMap<i64, (LeaderEpoch, u64)>);
+
+impl LastMarkers {
+    /// Whether this marker or a later one has arrived before.
+    fn covers(&self, marker: TransactionMarker) -> bool {
+        let last = self.0.get(&marker.producer.id);
+        marker.tag.is_some_and(|tag| last >= Some(&(marker.coordinator_epoch, tag.serial)))
+    }
+
+    /// Also forgets the producers that have expired in the log, once they are the majority.
+    fn note(&mut self, marker: TransactionMarker, known: &Producers) {
+        let Some(tag) = marker.tag else { return };
+        self.0.insert(marker.producer.id, (marker.coordinator_epoch, tag.serial));
+        if self.0.len() > 2 * known.len() {
+            self.0.retain(|id, _| known.get(*id).is_some());
+        }
+    }
 }
 
 /// A transaction that is open in a partition that this broker leads.
@@ -47,6 +82,7 @@ impl UnmarkedTransaction {
             committed,
             coordinator_epoch: self.coordinator_epoch,
             bumps_epoch: true,
+            tag: None,
         }
     }
 }
@@ -147,7 +183,15 @@ impl Replica {
             return outcome;
         }
         let epoch = inner.check_append(required_epoch, Acks::All)?;
-        let TransactionMarker { producer, committed, coordinator_epoch, bumps_epoch } = marker;
+        let TransactionMarker { producer, committed, coordinator_epoch, bumps_epoch, tag } = marker;
+        if tag.is_some_and(|tag| tag.leader_epoch != epoch) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let is_repeated = inner.last_markers.covers(marker);
+        if is_repeated && inner.log.producers().has_open_transaction(producer.id) {
+            // The open transaction is a later one. KIP-890 gives such a marker the same error.
+            return Err(ErrorCode::InvalidProducerEpoch);
+        }
         let end =
             EndTxn { outcome: if committed { Outcome::Commit } else { Outcome::Abort }, coordinator_epoch };
         if !inner.has_marker(marker) {
@@ -156,7 +200,11 @@ impl Replica {
             let appended = appended.map_err(|error| self.rejection(&mut inner, error).code)?;
             inner.note_unsynced(appended.bytes, now);
         }
-        inner.verifications.end(marker);
+        if !is_repeated {
+            let Inner { verifications, last_markers, log, .. } = &mut *inner;
+            verifications.end(marker);
+            last_markers.note(marker, log.producers());
+        }
         self.log_changed(&mut inner);
         self.flush_if_due(&inner);
         Ok((inner.log.log_end_offset(), epoch))

@@ -172,6 +172,7 @@ impl Node {
             committed: false,
             coordinator_epoch: LeaderEpoch(0),
             bumps_epoch: false,
+            tag: None,
         }
     }
 }
@@ -365,6 +366,25 @@ async fn a_new_follower_copies_only_the_local_part_and_knows_the_producers() {
     follower.learn(2, 1, "");
     assert_eq!(follower.tier().await, Ok(5));
     assert_eq!(follower.consume().await.unwrap(), leader.consume().await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_follower_takes_five_batches_of_a_producer_from_the_store() {
+    let (_, mut leader, mut follower) = pair().await;
+    for base_sequence in 0..6 {
+        let mut batch =
+            BatchBuilder::new(Compression::NONE).producer(ProducerFields { id: 7, epoch: 0, base_sequence });
+        batch.push(NOW.wall.unix_ms(), None, Some(b"i"), &[]);
+        let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
+        assert!(leader.replica.append_verified(&append, None, NOW, &mut Default::default()).is_ok());
+    }
+    leader.tier().await.unwrap();
+    leader.produce("c");
+    follower.catch_up(&leader).await;
+    assert_eq!(
+        (follower.replica.local_log_start(), follower.replica.producers()[0].1.batches().count()),
+        (6, 5)
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@
 
 use super::restored_topics::{deleted_for_now, restored};
 use super::*;
-use crate::partition::replica::{TransactionMarker, VerificationGuard};
+use crate::partition::replica::{MarkerTag, TransactionMarker, VerificationGuard};
 use common::types::ProducerIdAndEpoch;
 
 const P: i64 = 7;
@@ -33,7 +33,19 @@ fn send(
 
 fn marker(epoch: i16, bumps_epoch: bool) -> TransactionMarker {
     let producer = ProducerIdAndEpoch { id: P, epoch };
-    TransactionMarker { producer, committed: false, coordinator_epoch: LeaderEpoch(0), bumps_epoch }
+    TransactionMarker {
+        producer,
+        committed: false,
+        coordinator_epoch: LeaderEpoch(0),
+        bumps_epoch,
+        tag: None,
+    }
+}
+
+/// The marker of a producer that keeps epoch 0.
+fn tagged(serial: u64, leader_epoch: i32) -> TransactionMarker {
+    let tag = MarkerTag { serial, leader_epoch: LeaderEpoch(leader_epoch) };
+    TransactionMarker { tag: Some(tag), ..marker(0, false) }
 }
 
 fn last_stable(replica: &Replica) -> Offset {
@@ -55,6 +67,37 @@ fn a_transaction_begins_only_with_its_guard() {
     assert_eq!(send(&replica, 1, 0, guard), Ok(1));
     assert_eq!(verify(&replica, 1, 1), Ok(None), "the transaction is open");
     assert_eq!((send(&replica, 1, 1, None), last_stable(&replica)), (Ok(2), 1));
+}
+
+#[test]
+fn a_late_copy_of_a_marker_does_not_touch_the_next_transaction() {
+    let life = led(&Arc::new(FaultDisk::new(1)), 0);
+    let replica = life.replica(TOPIC);
+    let append = |marker| replica.append_marker(marker, None, NOW).map(|(end, _)| end);
+    send(&replica, 0, 0, verify(&replica, 0, 0).unwrap()).unwrap();
+    assert_eq!(append(tagged(1, 0)), Ok(2));
+
+    let next = verify(&replica, 0, 1).unwrap();
+    assert_eq!(append(tagged(1, 0)), Ok(2));
+    assert_eq!(send(&replica, 0, 1, next), Ok(2), "the guard remains");
+    assert_eq!((append(tagged(1, 0)), last_stable(&replica)), (Err(ErrorCode::InvalidProducerEpoch), 2));
+    assert_eq!((append(tagged(2, 0)), last_stable(&replica)), (Ok(4), 4));
+
+    assert_eq!(append(tagged(3, 0)), Ok(4), "a transaction without records needs no marker");
+    send(&replica, 0, 2, verify(&replica, 0, 2).unwrap()).unwrap();
+    assert_eq!(append(tagged(3, 0)), Err(ErrorCode::InvalidProducerEpoch));
+    let successor = TransactionMarker { coordinator_epoch: LeaderEpoch(1), ..tagged(1, 0) };
+    assert_eq!(append(successor), Ok(6), "each coordinator counts for itself");
+}
+
+/// Another leader may have written its retry.
+#[test]
+fn a_marker_for_an_earlier_leader_epoch_is_refused() {
+    let life = led(&Arc::new(FaultDisk::new(1)), 2);
+    let replica = life.replica(TOPIC);
+    send(&replica, 0, 0, verify(&replica, 0, 0).unwrap()).unwrap();
+    assert_eq!(replica.append_marker(tagged(1, 0), None, NOW), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(replica.append_marker(tagged(2, 2), None, NOW), Ok((2, LeaderEpoch(2))));
 }
 
 /// The coordinator answers for the next transaction only after the marker of the last one.

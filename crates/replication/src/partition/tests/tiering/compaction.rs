@@ -28,6 +28,7 @@ impl Node {
                 committed,
                 coordinator_epoch: LeaderEpoch(0),
                 bumps_epoch: false,
+                tag: None,
             };
             self.replica.append_marker(marker, None, NOW).unwrap();
         }
