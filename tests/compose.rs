@@ -12,8 +12,9 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::time::Duration;
 use support::docker::{compose_command, make_images, ok};
+use support::kafka::tool_command;
 use support::lock::lock;
-use support::process::{Output, poll, require, run, wait_until};
+use support::process::{Output, Running, poll, require, run, wait_until};
 use support::quorum_table::members;
 use support::survivors::Survivors;
 use support::wire::{Wire, batch};
@@ -79,6 +80,33 @@ fn clients_lose_duplicate_and_reorder_nothing_while_containers_fail() {
         survivors.endure(name, || failure(&cluster));
     }
     survivors.end();
+}
+
+#[test]
+#[ignore = "slow, needs Kafka tools, Docker, openssl"]
+fn the_java_clients_continue_through_restarts_of_all_nodes() {
+    const RECORDS: usize = 12_000;
+    let cluster = Compose::up(&[FILE]);
+    cluster.create_topic(KEPT);
+    let dir = tempfile::tempdir().unwrap();
+    let start = |tool: &str, args: String| {
+        let mut command = tool_command(tool);
+        command.args(["--bootstrap-server", &NODES.map(address).join(","), "--topic", KEPT]);
+        with_least_priority(|| Running::start(command.args(args.split(' ')), &dir.path().join(tool)))
+    };
+    let consumer = start("kafka-console-consumer", "--group readers --from-beginning".into());
+    let load = format!("--num-records {RECORDS} --throughput 200 --payload-monotonic");
+    let mut producer = start("kafka-producer-perf-test", load);
+    let consumed = || Vec::from_iter(consumer.said().lines().filter_map(|line| line.parse::<usize>().ok()));
+    for restart in 1..=3 {
+        wait_until("further records", || consumed().len() > restart * RECORDS / 4);
+        cluster.compose(&["stop"]);
+        cluster.compose(&["start"]);
+    }
+    wait_until("the end of the producer", || producer.ended());
+    assert!(producer.said().contains(&format!("{RECORDS} records sent")), "{}", producer.said());
+    wait_until("the last record", || consumed().contains(&(RECORDS - 1)));
+    assert_eq!(consumed().into_iter().enumerate().find(|(nth, value)| nth != value), None);
 }
 
 #[test]

@@ -185,6 +185,14 @@ impl History {
         facts.violations.extend(violation);
     }
 
+    /// A producer's oldest unacknowledged batch, which lies at `min_offset` or later, was refused for its sequence.
+    pub fn out_of_sequence(&self, topic: &str, partition: i32, min_offset: i64) {
+        let (name, facts) = ((topic.to_owned(), partition), &mut *self.facts.lock());
+        if !facts.deleted.may_be_deleted(&name, min_offset) {
+            facts.violations.push(format!("{name:?}: a retry gets OUT_OF_ORDER_SEQUENCE_NUMBER"));
+        }
+    }
+
     /// A producer ended without knowing the outcome of its last batches.
     pub fn gave_up(&self, topic: &str, partition: i32, producer: i64) {
         self.trace.note(self.time.now(), &(topic, partition, producer));

@@ -136,6 +136,9 @@ impl Nemesis {
     /// Ends all faults.
     pub fn heal(&mut self, world: &mut World) {
         self.run_due(world, true);
+        if self.faults.contains(&FaultKind::LateRequest) {
+            world.net.end_stalls();
+        }
         self.restart_ended(world);
         world.note("all faults ended");
     }
@@ -216,6 +219,7 @@ impl Nemesis {
                 world.note(&format!("connections between {from} and {to} are reset"));
                 world.net.reset(from, to);
             }
+            FaultKind::LateRequest => network::stall_request(world),
             FaultKind::WrongAddresses => self.shuffle_addresses(world, end),
             FaultKind::SlowDisk => self.slow_disk(world, at, end),
             FaultKind::StalledMetadata => self.stall_metadata(world, at, end),

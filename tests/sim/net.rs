@@ -6,6 +6,7 @@
 //!        └──────────────── room in the window ◄── packet ◄──────────────────────────────┘
 //! ```
 //! A machine without power receives and sends nothing. The connections of a dead process are reset.
+//! As in TCP, the bytes of a connection that its sender has closed can arrive after those of newer connections.
 
 mod send_queue;
 
@@ -54,6 +55,10 @@ struct State {
     links: BTreeMap<(Machine, Machine), Link>,
     /// By connection and receiving end, while a link with limited bandwidth is busy with it.
     send_queues: BTreeMap<(u64, usize), SendQueue>,
+    /// By connection and receiving end, while it awaits a retransmission.
+    stalls: BTreeMap<(u64, usize), Stall>,
+    /// By API key, for how long its next request stalls its connection, ms.
+    planned_stalls: BTreeMap<i16, u64>,
     unpowered: BTreeSet<Machine>,
     /// The machines whose addresses lead to other ones.
     misdirected: BTreeMap<Machine, Machine>,
@@ -73,7 +78,13 @@ struct Link {
     delay: u64,
     /// Bytes per second of each connection.
     bandwidth: Option<u64>,
-    is_held: bool,
+    held_since: Option<u64>,
+    held: Vec<Packet>,
+}
+
+/// One direction of a connection that delivers nothing for a while.
+struct Stall {
+    until: u64,
     held: Vec<Packet>,
 }
 
@@ -137,6 +148,8 @@ impl Net {
             in_flight: BinaryHeap::new(),
             links: BTreeMap::new(),
             send_queues: BTreeMap::new(),
+            stalls: BTreeMap::new(),
+            planned_stalls: BTreeMap::new(),
             unpowered: BTreeSet::new(),
             misdirected: BTreeMap::new(),
             listening: BTreeMap::new(),
@@ -165,6 +178,7 @@ impl Net {
         self.with(|state| {
             state.now = now;
             state.transmit_queued();
+            state.end_stalls();
             while state.in_flight.peek().is_some_and(|Reverse((due, ..))| *due <= now) {
                 if let Some(Reverse((_, _, packet))) = state.in_flight.pop() {
                     state.arrive(packet);
@@ -190,16 +204,41 @@ impl Net {
 
     /// Holds back all packets in this direction. None is lost.
     pub fn hold(&self, from: Machine, to: Machine) {
-        self.with(|state| state.link(from, to).is_held = true);
+        self.with(|state| {
+            let now = state.now;
+            state.link(from, to).held_since.get_or_insert(now);
+        });
     }
 
-    /// Delivers the held packets in order.
+    /// Stalls the connection of the next request of this API, from that request on.
+    pub fn stall_next(&self, key: i16, duration: u64) {
+        self.with(|state| state.planned_stalls.insert(key, duration));
+    }
+
+    /// Delivers the packets of all stalled connections, and stalls no further request.
+    pub fn end_stalls(&self) {
+        self.with(|state| {
+            state.planned_stalls.clear();
+            state.stalls.values_mut().for_each(|stall| stall.until = 0);
+        });
+    }
+
+    /// Delivers the held packets in order. Those of closed connections wait for their next retransmission, whose
+    /// interval has grown with the outage.
     pub fn release(&self, from: Machine, to: Machine) {
         self.with(|state| {
             let link = state.link(from, to);
-            link.is_held = false;
+            let (since, held) = (link.held_since.take(), std::mem::take(&mut link.held));
+            let outage = since.map_or(0, |since| state.now - since);
             // They were sent before any packet now in flight.
-            for packet in std::mem::take(&mut link.held) {
+            for packet in held {
+                let is_closed = |end: &mut End| end.state == EndState::Closed;
+                if matches!(packet.payload, Payload::Data(_))
+                    && state.end(packet.connection, 1 - packet.to).is_some_and(is_closed)
+                {
+                    let duration = state.rng.below(outage as usize + 1) as u64;
+                    state.stall(packet.connection, packet.to, duration);
+                }
                 state.arrive(packet);
             }
         });
@@ -302,7 +341,13 @@ impl State {
         if let Payload::Data(bytes) = &payload
             && let [_, _, _, _, high, low, ..] = **bytes
         {
-            *self.requests.entry(i16::from_be_bytes([high, low])).or_default() += 1;
+            let key = i16::from_be_bytes([high, low]);
+            *self.requests.entry(key).or_default() += 1;
+            if to == 1
+                && let Some(duration) = self.planned_stalls.remove(&key)
+            {
+                self.stall(connection, to, duration);
+            }
         }
         // As in TCP, window updates and resets do not wait behind data.
         if matches!(payload, Payload::Data(_) | Payload::End) && self.bandwidth(connection, to).is_some() {
@@ -313,6 +358,16 @@ impl State {
         } else {
             self.transmit(Packet { connection, to, payload });
         }
+    }
+
+    fn stall(&mut self, connection: u64, to: usize, duration: u64) {
+        self.stalls.entry((connection, to)).or_insert(Stall { until: self.now + duration, held: vec![] });
+    }
+
+    fn end_stalls(&mut self) {
+        let now = self.now;
+        let ended = Vec::from_iter(self.stalls.extract_if(.., |_, stall| stall.until <= now));
+        ended.into_iter().flat_map(|(_, stall)| stall.held).for_each(|packet| self.deliver(packet));
     }
 
     /// `None` if there is no limit, or the connection is gone.
@@ -353,9 +408,18 @@ impl State {
         let from = machine(ends[1 - packet.to].at);
         let to = machine(ends[packet.to].at);
         let link = self.link(from, to);
-        if link.is_held {
+        if link.held_since.is_some() {
             return link.held.push(packet);
         }
+        match self.stalls.get_mut(&(packet.connection, packet.to)) {
+            Some(stall) => stall.held.push(packet),
+            None => self.deliver(packet),
+        }
+    }
+
+    fn deliver(&mut self, packet: Packet) {
+        let Some(ends) = self.connections.get(&packet.connection) else { return };
+        let (from, to) = (machine(ends[1 - packet.to].at), machine(ends[packet.to].at));
         if self.unpowered.contains(&to) {
             return;
         }
@@ -639,4 +703,32 @@ impl Drop for Socket {
             state.close(self.id, self.side, last_packet);
         });
     }
+}
+
+#[test]
+fn the_bytes_of_a_closed_connection_arrive_after_those_of_its_successor() {
+    let net = Net::new(1, crate::trace::Trace::default());
+    let (to, mut cx) = (address(2, 1), Context::from_waker(Waker::noop()));
+    let listener = net.listen(to).unwrap();
+    let mut now = 0;
+    let mut pass = |ms| {
+        for _ in 0..ms {
+            now += 1;
+            net.advance(now);
+        }
+    };
+    let [(first, first_end), (second, second_end)] = [(); 2].map(|()| {
+        let opening = net.connect(1, to);
+        pass(2);
+        let Poll::Ready(Ok((accepted, _))) = listener.poll_accept(&mut cx) else { panic!() };
+        (opening.now_or_never().unwrap().unwrap(), accepted)
+    });
+    net.hold(1, 2);
+    [&first, &second].iter().for_each(|stream| _ = stream.try_write(&[IoSlice::new(b"x")]));
+    drop(first);
+    pass(5_000);
+    net.release(1, 2);
+    assert_eq!([&first_end, &second_end].map(|end| end.try_read(&mut [0]).ok()), [None, Some(1)]);
+    pass(5_000);
+    assert_eq!(first_end.try_read(&mut [0]).ok(), Some(1));
 }

@@ -7,8 +7,10 @@ mod combined;
 mod damaged_files;
 mod failing_jobs;
 mod found_directory;
+mod full_restart;
 mod held_stream;
 mod in_doubt;
+mod late_requests;
 mod lost_log;
 mod lost_vote;
 mod mirroring;
@@ -88,7 +90,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 29] = [
+pub const SCENARIOS: [Scenario; 31] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
@@ -103,6 +105,8 @@ pub const SCENARIOS: [Scenario; 29] = [
     ("found_directory", found_directory::run),
     ("stops", stops::run),
     ("two_stops", two_stops::run),
+    ("full_restart", full_restart::run),
+    ("late_requests", late_requests::run),
     ("lost_log", lost_log::run),
     ("restored_disks", restored_disks::run),
     ("damaged_files", damaged_files::run),

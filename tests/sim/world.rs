@@ -31,7 +31,7 @@ const CHECK_INTERVAL: u64 = 5;
 /// Maximum time of [`World::complete`], ms.
 const CLIENT_TIMEOUT: u64 = 60_000;
 /// Machine of the clients.
-const CLIENT_MACHINE: Machine = 100;
+pub const CLIENT_MACHINE: Machine = 100;
 
 pub struct World {
     pub setup: Setup,

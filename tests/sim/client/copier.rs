@@ -2,6 +2,8 @@
 //! the same transaction. It aborts some transactions, and dies in the middle of others. Its last request may then
 //! arrive while the next instance aborts the transaction.
 
+mod shared_epochs;
+
 use super::wire::{Wire, checked, text};
 use super::{Client, PORT, Phase, RETRY_INTERVAL, admin};
 use crate::invariants::transactions::{Copies, Outcome, Transaction};
@@ -24,6 +26,7 @@ use tokio::time::sleep;
 pub const COPIES: &str = "copies";
 pub const PARTITIONS: i32 = 2;
 const PRODUCE: i16 = 12;
+const PRODUCE_WITHOUT_KIP_890: i16 = 11;
 const INIT_PRODUCER_ID: i16 = 5;
 pub const TXN_OFFSET_COMMIT: i16 = 5;
 pub const END_TXN: i16 = 5;
@@ -43,6 +46,8 @@ const DIE_ONE_IN: usize = 30;
 struct Copier {
     client: Client,
     id: String,
+    /// Consecutive transactions have the same epoch, as in clients without KIP-890.
+    shares_epochs: bool,
     transactions: Vec<Transaction>,
     /// The next sequence number in each partition.
     sequences: [i32; PARTITIONS as usize],
@@ -53,11 +58,22 @@ pub type Identity = (i64, i16);
 
 /// Runs until the scenario ends.
 pub async fn run(client: Client, number: u8) {
+    run_instances(client, number, false).await;
+}
+
+/// Like [`run`], without KIP-890.
+pub async fn run_with_shared_epochs(client: Client, number: u8) {
+    run_instances(client, number, true).await;
+}
+
+async fn run_instances(client: Client, number: u8, shares_epochs: bool) {
     admin::create(&client, COPIES, PARTITIONS, -1, &[("retention.ms", "-1")]).await;
     let id = format!("copier-{number}");
-    let mut copier = Copier { id, client: client.clone(), transactions: vec![], sequences: [0; _] };
+    let mut copier =
+        Copier { id, client: client.clone(), shares_epochs, transactions: vec![], sequences: [0; _] };
     while client.phase() == Phase::Work {
-        if let Err(error) = copier.copy().await {
+        let copied = if shares_epochs { copier.copy_in_one_epoch().await } else { copier.copy().await };
+        if let Err(error) = copied {
             tracing::debug!(copier.id, %error, "copier starts again");
         }
         client.pause(100).await;
@@ -82,6 +98,7 @@ impl Copier {
             self.client.pause(200).await;
             let next = position + 2 + self.client.below(MAX_INPUTS) as i64;
             self.begin(position..next);
+            self.sequences.fill(0);
             let middle = (position + next) / 2;
             for inputs in [position..middle, middle..next] {
                 for partition in 0..PARTITIONS {
@@ -103,7 +120,6 @@ impl Copier {
 
     fn begin(&mut self, inputs: Range<i64>) {
         self.transactions.push(Transaction { inputs, values: vec![], outcome: Outcome::Aborted });
-        self.sequences.fill(0);
     }
 
     fn ended(&mut self, outcome: Outcome) {
@@ -198,7 +214,8 @@ impl Copier {
             .with_timeout_ms(TIMEOUT_MS)
             .with_topic_data(vec![data]);
         let (mut leader, _) = self.client.leader(COPIES, partition).await?;
-        let answer = self.call(&mut leader, PRODUCE, &request).await?;
+        let version = if self.shares_epochs { PRODUCE_WITHOUT_KIP_890 } else { PRODUCE };
+        let answer = self.call(&mut leader, version, &request).await?;
         let answer = &answer.responses[0].partition_responses[0];
         checked(answer.error_code)?;
         Ok((answer.base_offset >= 0).then_some(answer.base_offset))

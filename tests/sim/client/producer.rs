@@ -110,9 +110,9 @@ impl Producer {
         self.batches_left > 0 && self.client.phase() == Phase::Work
     }
 
-    /// Resends the unacknowledged batches. OUT_OF_ORDER_SEQUENCE_NUMBER ends the producer instead: after a
-    /// restart a broker knows only the last batch of each producer, as Kafka does, so the outcome of earlier
-    /// batches is unknown. So does INVALID_TIMESTAMP, from a broker whose clock is behind.
+    /// Resends the unacknowledged batches. OUT_OF_ORDER_SEQUENCE_NUMBER ends the producer instead: a replica does not
+    /// know the batches that were deleted before it could copy them. So does INVALID_TIMESTAMP, from a broker whose
+    /// clock is behind.
     async fn failed(&mut self, error: &io::Error) {
         let front = self.unacknowledged.front().map(|batch| batch.sequence);
         tracing::debug!(self.topic, self.partition, self.id, front, self.sequence, %error, "producer reconnects");
@@ -185,6 +185,11 @@ impl Producer {
                     return Ok(());
                 }
                 Err(error @ ResponseError::InvalidTimestamp) => return Err(io::Error::other(error)),
+                Err(error @ ResponseError::OutOfOrderSequenceNumber) if refused == 0 => {
+                    let oldest = &self.unacknowledged[0];
+                    self.client.history.out_of_sequence(&self.topic, self.partition, oldest.min_offset);
+                    first_error = Some(error);
+                }
                 Err(error) => first_error = first_error.or(Some(error)),
             }
         }

@@ -43,6 +43,8 @@ pub enum FaultKind {
     DamagedCheckpoint,
     /// The leader of the topic that allows it fails, and a follower that was down returns.
     UncleanElection,
+    /// One connection stalls, so that a request arrives after its retry.
+    LateRequest,
 }
 
 /// The faults of most scenarios. Repeated ones are more frequent.
@@ -94,4 +96,5 @@ pub const BASIC: [FaultKind; 22] = [
     WrongDate,
 ];
 
-pub const EXTRA: [FaultKind; 5] = [StopAll, SlowNetwork, StalledMetadata, DamagedCheckpoint, UncleanElection];
+pub const EXTRA: [FaultKind; 6] =
+    [StopAll, SlowNetwork, StalledMetadata, DamagedCheckpoint, UncleanElection, LateRequest];

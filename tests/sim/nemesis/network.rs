@@ -2,8 +2,24 @@
 
 use super::{Action, Nemesis};
 use crate::net::Machine;
+use crate::random::choose;
 use crate::world::World;
+use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
+use transport::wire::header::SHARE_STATE;
+
+/// Longer than every timeout of a request between nodes, ms.
+const MAX_STALL: usize = 14_000;
+
+/// Stalls the next request of an API that changes state, and that is repeated after a timeout.
+pub(super) fn stall_request(world: &mut World) {
+    use ApiKey::*;
+    let public = [Produce, AddPartitionsToTxn, TxnOffsetCommit, EndTxn, WriteTxnMarkers, DescribeCluster];
+    let key = choose(&mut world.rng, &[&public.map(|key| key as i16)[..], &[SHARE_STATE]].concat());
+    let duration = world.rng.below(MAX_STALL) as u64;
+    world.note(&format!("the next request of API {key} stalls for {duration} ms"));
+    world.net.stall_next(key, duration);
+}
 
 impl Nemesis {
     pub(super) fn hold(&mut self, world: &mut World, from: Machine, to: Machine, end: u64) {

@@ -29,10 +29,14 @@ seeds! {
         swarm: seed_42, seed_185, seed_373, seed_768, seed_2172;
         stops: seed_0, seed_1, seed_2, seed_3;
         two_stops: seed_0, seed_1;
+        full_restart: seed_0, seed_1, seed_2, seed_3;
         own_tail: seed_0, seed_1;
         held_stream: seed_0, seed_1;
         timing: seed_0, seed_1;
         slow_links: seed_0, seed_1, seed_2;
+    }
+    transactions {
+        late_requests: seed_0, seed_1, seed_2, seed_3;
     }
     protocol {
         sustained_load: seed_1, seed_0, seed_2, seed_3, seed_4, seed_5, seed_6, seed_7, seed_8, seed_9,

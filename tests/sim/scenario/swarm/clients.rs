@@ -9,7 +9,7 @@ use crate::client::{
 };
 use crate::invariants::jobs;
 use crate::nemesis::kinds::FaultKind;
-use crate::scenario::{Cluster, TOPICS, combined, partitions, tiering};
+use crate::scenario::{COPIERS, Cluster, TOPICS, combined, partitions, tiering};
 use crate::world::World;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
@@ -96,6 +96,9 @@ fn start_applications(cluster: &mut Cluster, client: &Client, plan: &Plan) {
     if plan.has(ShortLivedProducers) {
         let topic = if plan.has(Queue) { queue::TOPIC } else { TOPICS[0].0 };
         cluster.add_client(Producer::run_short_lived(client.clone(), topic, 0));
+    }
+    if plan.has(Transactions) && plan.has(SharedEpochs) {
+        cluster.add_client(copier::run_with_shared_epochs(client.clone(), COPIERS));
     }
     if plan.has(Tombstones) {
         cluster.add_client(profiles::run(client.clone()));

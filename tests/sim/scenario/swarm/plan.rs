@@ -49,6 +49,8 @@ pub enum Feature {
     Mirror,
     /// A failover, a failback and a promotion.
     MirrorTransitions,
+    /// A transactional producer without KIP-890.
+    SharedEpochs,
 }
 
 /// Each feature is in one seed of this many. Expensive ones are rarer.
@@ -78,7 +80,7 @@ const BASIC_FEATURES: [(Feature, u32); 23] = [
     (Schemas, 5),
 ];
 
-const EXTRA_FEATURES: [(Feature, u32); 8] = [
+const EXTRA_FEATURES: [(Feature, u32); 9] = [
     (TopicFsync, 4),
     (ShareOptions, 4),
     (ExpiringOffsets, 3),
@@ -87,6 +89,7 @@ const EXTRA_FEATURES: [(Feature, u32); 8] = [
     (SmallFetches, 4),
     (Mirror, 4),
     (MirrorTransitions, 2),
+    (SharedEpochs, 2),
 ];
 
 /// One seed in this many has no extra features or faults. With this salt, the seeds in faults.md are among them, so the
