@@ -19,8 +19,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Bytes copied in one step. Once the copy lacks no more than this, acknowledgements wait for it.
-const STEP_BYTES: u64 = 4 << 20;
+/// Bytes copied in one step. Once the copy lacks no more than a step, acknowledgements wait for it.
+const MAX_STEP_BYTES: u64 = 4 << 20;
+const MIN_STEP_BYTES: u64 = 64 << 10;
 /// Time until a failed attempt is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time until a controller of an earlier release, without [`AssignDirectory`], is asked again.
@@ -92,6 +93,11 @@ fn is_stopping(stop: &watch::Receiver<bool>) -> bool {
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     // An error means that the sender is gone: the process is ending.
     let _ = stop.wait_for(|stop| *stop).await;
+}
+
+/// The first and the last step of a move do not wait for the throttle, so a step has only one second of its `rate`.
+fn step_bytes(rate: Option<f64>) -> u64 {
+    rate.map_or(MAX_STEP_BYTES, |rate| (rate as u64).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES))
 }
 
 impl MoverContext {
@@ -267,16 +273,20 @@ impl MoveTask {
         if !wait.is_zero() {
             return self.wait(wait).await;
         }
-        match self.blocking(|context, replica_move| replica_move.copy_some(&context.env, STEP_BYTES)).await {
+        let limit = step_bytes(self.context.moves().throttle.rate());
+        match self.blocking(move |context, replica_move| replica_move.copy_some(&context.env, limit)).await {
             Ok(step) => {
-                self.context.moves().throttle.take(step.copied as usize, self.context.clock.mono());
+                let is_caught_up = step.left <= limit;
+                // The last step is paid in advance: it runs while producers wait.
+                let due = step.copied + if is_caught_up { step.left } else { 0 };
+                self.context.moves().throttle.take(due as usize, self.context.clock.mono());
                 let charge = self.backlog.charge(step.copied as usize, step.copied, step.left);
                 let disk = self.replica_move.to.space().write_back();
                 self.disk_share.charge(disk, WritePriority::Background, charge);
                 if is_automatic {
                     self.context.table.throttles().balancer.take(charge, now);
                 }
-                self.progress.copied(step.left <= STEP_BYTES);
+                self.progress.copied(is_caught_up);
             }
             Err(error) => self.failed(&error).await,
         }
@@ -328,5 +338,16 @@ impl MoveTask {
             "replica could not be moved to another log directory");
         dir.handle_error(cause);
         self.progress.fail();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_has_one_second_of_the_throttle() {
+        let steps = [None, Some(1e9), Some(1e6), Some(1.0)].map(step_bytes);
+        assert_eq!(steps, [MAX_STEP_BYTES, MAX_STEP_BYTES, 1_000_000, MIN_STEP_BYTES]);
     }
 }
