@@ -12,6 +12,7 @@ use transport::messages::{
     DescribeShareGroupOffsetsRequest, GetTelemetrySubscriptionsRequest, PushTelemetryRequest,
     ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
+    UnregisterControllerRequest,
 };
 use transport::wire::response::Outgoing;
 
@@ -35,6 +36,9 @@ const STREAMS: [i16; 3] = [
     StreamsGroupDescribeRequest::KEY,
     StreamsGroupTopologyDescriptionUpdateRequest::KEY,
 ];
+/// The APIs that Kafka 4.4 added.
+const SINCE_KAFKA_4_4: [i16; 2] =
+    [StreamsGroupTopologyDescriptionUpdateRequest::KEY, UnregisterControllerRequest::KEY];
 /// First version with the name and version of the client's software.
 const SOFTWARE_SINCE: i16 = 3;
 /// First version whose clients can read a feature with the lowest level 0 (KIP-1022).
@@ -51,7 +55,9 @@ impl Api<Node> for ApiVersionsRequest {
         if cx.version() >= SOFTWARE_SINCE {
             cx.peer.count_software(&self.client_software_name, &self.client_software_version);
         }
-        Ok(ApiReply::Now(with_features(served_apis(&cx.node), &cx.node, cx.version())))
+        let mut served = served_apis(&cx.node);
+        served.api_keys.retain(|api| can_list(&self, api.api_key));
+        Ok(ApiReply::Now(with_features(served, &cx.node, cx.version())))
     }
 
     fn refuse(code: ErrorCode) -> ApiVersionsResponse {
@@ -89,6 +95,13 @@ fn served_apis(node: &Node) -> ApiVersionsResponse {
             .with_max_version(route.max)
     });
     ApiVersionsResponse::default().with_api_keys(apis.collect())
+}
+
+/// `KafkaAdminClient.api_versions()` of kafka-python 3.0 raises an error if any key is unknown to it.
+fn can_list(request: &ApiVersionsRequest, key: i16) -> bool {
+    let rejects_unknown_keys = &*request.client_software_name == "kafka-python"
+        && request.client_software_version.starts_with("3.0.");
+    !(rejects_unknown_keys && SINCE_KAFKA_4_4.contains(&key))
 }
 
 fn is_valid(request: &ApiVersionsRequest, version: i16) -> bool {
@@ -147,6 +160,22 @@ mod tests {
             |min| (0..=4).filter(|version| is_readable(&feature(min), *version)).collect::<Vec<_>>();
         assert_eq!(readable(0), [4]);
         assert_eq!(readable(1), [0, 1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn only_kafka_python_3_0_is_not_shown_the_apis_that_it_cannot_name() {
+        const LAST_KEY_OF_KAFKA_PYTHON: i16 = 92;
+        let newer_keys = |name: &'static str, version: &'static str| {
+            let request = ApiVersionsRequest::default()
+                .with_client_software_name(name.into())
+                .with_client_software_version(version.into());
+            let keys = ROUTES.iter().map(|route| route.key).filter(|key| can_list(&request, *key));
+            keys.filter(|key| *key > LAST_KEY_OF_KAFKA_PYTHON).count()
+        };
+        assert_eq!(newer_keys("kafka-python", "3.0.13"), 0);
+        for (name, version) in [("kafka-python", "3.1.0"), ("apache-kafka-java", "3.0.2"), ("", "")] {
+            assert_eq!(newer_keys(name, version), 2, "{name} {version}");
+        }
     }
 
     #[test]
