@@ -3,7 +3,7 @@
 use super::authorizer::Resource;
 use super::context::Context;
 use super::topic_log::{TopicChange, log_topic_change};
-use crate::services::topics::auto_create::{internal_topic, submit};
+use crate::services::topics::auto_create::{internal_topic, submit, topic_with_defaults};
 use kafka_protocol::messages::TopicName;
 use metadata::MetadataImage;
 use metadata::change::Operation;
@@ -24,7 +24,8 @@ pub(super) async fn missing(cx: &Context, names: impl Iterator<Item = &TopicName
     let missing = names.filter(|name| is_missing(cx, &image, name));
     let (permitted, denied): (Vec<_>, Vec<_>) = missing.partition(may_create);
     let topic = |name: &TopicName| {
-        internal_topic(&cx.node.services.broker, &image, name).unwrap_or_else(|| topic_with_defaults(name))
+        internal_topic(&cx.node.services.broker, &image, name)
+            .unwrap_or_else(|| topic_with_defaults(&cx.node.config, name))
     };
     create(cx, permitted.into_iter().map(topic).collect()).await;
     denied.into_iter().cloned().collect()
@@ -54,8 +55,4 @@ async fn create(cx: &Context, topics: Vec<NewTopic>) {
     if submit(&cx.node.services.broker, topics, log).await {
         cx.reconciled().await;
     }
-}
-
-fn topic_with_defaults(name: &TopicName) -> NewTopic {
-    NewTopic { name: name.to_string(), partitions: -1, replication_factor: -1, ..NewTopic::default() }
 }

@@ -5,7 +5,7 @@ use crate::http::query_parameter;
 use config::{TopicConfig, TopicFeature, TopicPolicy};
 use metadata::MetadataImage;
 use metadata::change::Operation;
-use metadata::image::{ConfigResource, PartitionImage, TopicImage};
+use metadata::image::{PartitionImage, TopicImage};
 use serde::Serialize;
 
 /// The topics in one response.
@@ -56,7 +56,7 @@ impl PartitionProblem {
 
 impl TopicRow {
     pub fn new(image: &MetadataImage, topic: &TopicImage) -> TopicRow {
-        let min_insync = min_insync(image, topic);
+        let min_insync = image.configs.effective_min_insync(&topic.name);
         let problems = topic.partitions().filter_map(|partition| PartitionProblem::of(partition, min_insync));
         TopicRow {
             name: topic.name.clone(),
@@ -80,14 +80,6 @@ pub fn kinds(topic: &TopicConfig) -> Vec<&'static str> {
     kinds.into_iter().filter_map(|(kind, applies)| applies.then_some(kind)).collect()
 }
 
-fn min_insync(image: &MetadataImage, topic: &TopicImage) -> usize {
-    let number = |resource: ConfigResource| -> Option<usize> {
-        image.configs.get(&resource, "min.insync.replicas")?.trim().parse().ok()
-    };
-    let of_topic = number(ConfigResource::topic(&topic.name));
-    of_topic.or_else(|| number(ConfigResource::all_brokers())).unwrap_or(1)
-}
-
 /// One page of the topics that the user may see. The query can have `from`, the name of the first topic, and `find`, a
 /// part of the names.
 pub fn list(cx: &Context, query: &str) -> impl Serialize {
@@ -106,6 +98,7 @@ mod tests {
     use super::*;
     use common::types::{BrokerId, LeaderEpoch, PartitionEpoch, Uuid};
     use metadata::change::{Change, ConfigSet, PartitionChanged, ReplicaPlacement, TopicCreated};
+    use metadata::image::ConfigResource;
 
     /// A topic with three replicas, of which these are in sync.
     fn topic(name: &str, isr: &[i32]) -> [Change; 2] {

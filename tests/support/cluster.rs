@@ -33,6 +33,12 @@ pub const DEFAULT_COORDINATORS: [(&str, &str); 3] = [
     ("transaction.state.log.num.partitions", UNSET),
     ("share.coordinator.state.topic.num.partitions", UNSET),
 ];
+/// For tests of what a cluster derives from its size.
+pub const DEFAULT_DURABILITY: [(&str, &str); 3] = [
+    ("default.replication.factor", UNSET),
+    ("offsets.topic.replication.factor", UNSET),
+    ("min.insync.replicas", UNSET),
+];
 
 /// Nodes are numbered from 1. The initial ones have both roles unless their roles are given.
 pub struct Cluster {

@@ -14,6 +14,7 @@ use crate::BrokerId;
 /// The directory of the metadata log, in `metadata.log.dir`.
 pub const METADATA_DIR: &str = "drave-metadata";
 pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

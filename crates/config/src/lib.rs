@@ -43,7 +43,10 @@ mod unenforced;
 mod validate;
 
 pub use args::{AFTER_HELP, Args};
-pub use broker::{BrokerConfig, CORDONED_LOG_DIRS, HostEnvironment, METADATA_DIR, ReplicationFactor, Roles};
+pub use broker::{
+    BrokerConfig, CORDONED_LOG_DIRS, HostEnvironment, METADATA_DIR, MIN_INSYNC_REPLICAS, ReplicationFactor,
+    Roles,
+};
 pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use contradictions::check_dynamic_values;

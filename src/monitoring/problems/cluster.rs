@@ -1,11 +1,10 @@
 //! Problems of the cluster's membership.
 
-use crate::api::{BrokerContext, ControllerContext};
+use crate::api::ControllerContext;
 use common::problems::{self, Problem, id_list};
 use common::types::BrokerId;
 use config::HostPort;
 use metadata::MetadataImage;
-use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use peer::MemberAddress;
 use std::collections::BTreeSet;
 
@@ -141,54 +140,6 @@ fn voter_mismatch(
         "start those nodes with controller.quorum.auto.join.enable=true, or remove them from the setting",
     );
     Some(problem.warning())
-}
-
-/// Warnings, because the cluster may never need these topics.
-pub(super) fn impossible_internal_topics(node: &BrokerContext) -> Vec<Problem> {
-    let (image, config) = (node.metadata.image(), &node.config);
-    let brokers = image.brokers.iter().count();
-    let cordoned =
-        Vec::from_iter(image.brokers.iter().map(|it| it.id).filter(|id| image.brokers.is_cordoned(*id)));
-    let topics = [
-        (OFFSETS_TOPIC, &config.offsets.topic_replication_factor, "offsets.topic", "consumer groups"),
-        (
-            TRANSACTIONS_TOPIC,
-            &config.transactions.topic_replication_factor,
-            "transaction.state.log",
-            "transactions",
-        ),
-        (
-            SHARE_STATE_TOPIC,
-            &config.share_state.topic_replication_factor,
-            "share.coordinator.state.topic",
-            "share groups",
-        ),
-    ];
-    let mut found = vec![];
-    for (topic, factor, prefix, feature) in topics {
-        let needed = factor.with_brokers(brokers) as usize;
-        let (cause, remedy) = if factor.explicit && needed > brokers {
-            (
-                format!("it requires {needed} brokers, but the cluster has {brokers}"),
-                format!("add brokers, or lower {prefix}.replication.factor and restart the nodes"),
-            )
-        } else if !cordoned.is_empty() && needed + cordoned.len() > brokers {
-            (
-                format!(
-                    "it requires {needed} of the {brokers} brokers, but these are cordoned: {}",
-                    id_list(&cordoned)
-                ),
-                "add brokers, or reset cordoned.log.dirs until the topic's first use".to_owned(),
-            )
-        } else {
-            continue;
-        };
-        if image.topics.by_name(topic).is_none() {
-            let summary = format!("{topic} cannot be created: {cause}");
-            found.push(Problem::new(summary, format!("{feature} are unavailable"), remedy).warning());
-        }
-    }
-    found
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod clock;
 mod cluster;
 mod damage;
 mod disk_bandwidth;
+mod durability;
 mod elections;
 mod node;
 mod per_image;
@@ -39,6 +40,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("quorum", cluster::no_controller),
     ("quorum", cluster::ignored_voters),
     ("setting", node::contradictory_settings),
+    ("setting", |node| Vec::from_iter(durability::ignored_minimum(&node.config, &node.metadata.image()))),
     ("setting", access::mistaken_secrets),
     ("setting", node::rejected_listener_settings),
 ];
@@ -60,7 +62,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("queue", |node| node.services.queues.problems()),
     ("reassignment", replicas::blocked_reassignments),
     ("replication_factor", replicas::too_few_replicas),
-    ("replication_factor", cluster::impossible_internal_topics),
+    ("replication_factor", durability::internal_topics),
     ("schedule", |node| node.services.scheduler.problems()),
     ("setting", |node| node.setting_problems()),
     ("setting", |node| cordon::problems(&node.metadata.image(), &node.config, &node.dirs)),

@@ -16,6 +16,12 @@ fn move_command(topic: &str, partition: i32, to: &[BrokerId]) -> String {
     format!("`drave partition move {topic} {partition} --to {}`", id_list(to))
 }
 
+/// The command sets the factor of every partition, and must take no replica from any.
+pub(super) fn add_replicas_command(topic: &TopicImage, factor: usize) -> String {
+    let factors = topic.partitions().map(|partition| partition.settled_replicas().count());
+    format!("`drave topic set {} --replicas {}`", topic.name, factors.fold(factor, usize::max))
+}
+
 /// A loss is reported until an administrator acknowledges it or deletes the topic.
 pub(super) fn data_loss(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
@@ -60,18 +66,18 @@ fn below_minimum(image: &MetadataImage, topic: &TopicImage, minimum: usize) -> O
     if is_too_small && [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&name.as_str()) {
         return None;
     }
-    let (others, repeat) = match affected.count() {
-        0 => (String::new(), ""),
-        count => (format!(" and {count} more"), ", and likewise for the others"),
-    };
+    let more = affected.count();
+    let others = if more == 0 { String::new() } else { format!(" and {more} more") };
     let spare = image.brokers.iter().map(|broker| broker.id).filter(|id| !image.brokers.is_cordoned(*id));
     let spare = spare.filter(|id| image.brokers.is_active(*id) && first.replica_on(*id).is_none());
     // With one replica more than the minimum, the partition stays writable while a node is down.
     let to: Vec<_> = first.replica_brokers().chain(spare).take(minimum + 1).collect();
     let add = if to.len() < minimum {
         "add nodes and replicas".to_owned()
+    } else if more == 0 {
+        format!("add replicas: {}", move_command(name, first.index, &to))
     } else {
-        format!("add replicas: {}{repeat}", move_command(name, first.index, &to))
+        format!("add replicas: {}", add_replicas_command(topic, to.len()))
     };
     let fewest = topic.partitions().map(|partition| partition.replicas.len()).min()?;
     let problem = Problem::new(

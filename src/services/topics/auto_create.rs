@@ -16,6 +16,77 @@ static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 /// The size at which `LOGGED` is cleared: failures may contain topic names, so that their number has no limit.
 const MAX_LOGGED: usize = 100;
 
+/// A topic that brokers create for their own state.
+pub struct StateTopic {
+    pub name: &'static str,
+    /// The setting for its replication factor.
+    pub factor_key: &'static str,
+    /// The setting for its `min.insync.replicas`.
+    pub min_isr_key: Option<&'static str>,
+    /// The feature that depends on the topic, in the plural.
+    pub feature: &'static str,
+}
+
+const INTERNAL_TOPICS: [StateTopic; 4] = [
+    StateTopic {
+        name: OFFSETS_TOPIC,
+        factor_key: "offsets.topic.replication.factor",
+        min_isr_key: None,
+        feature: "consumer groups",
+    },
+    StateTopic {
+        name: TRANSACTIONS_TOPIC,
+        factor_key: "transaction.state.log.replication.factor",
+        min_isr_key: Some("transaction.state.log.min.isr"),
+        feature: "transactions",
+    },
+    StateTopic {
+        name: SHARE_STATE_TOPIC,
+        factor_key: "share.coordinator.state.topic.replication.factor",
+        min_isr_key: Some("share.coordinator.state.topic.min.isr"),
+        feature: "share groups",
+    },
+    StateTopic {
+        name: SCHEMAS_TOPIC,
+        factor_key: "offsets.topic.replication.factor",
+        min_isr_key: None,
+        feature: "schemas",
+    },
+];
+
+/// The internal topics as this broker would create them now. Without the built-in registry, `_schemas` may belong to
+/// another one.
+pub fn internal_topics(broker: &LocalBroker, image: &MetadataImage) -> Vec<(&'static StateTopic, NewTopic)> {
+    let has_registry = broker.config.monitoring.schema_registry.is_built_in();
+    let plan = |name| match name {
+        SCHEMAS_TOPIC => has_registry.then(|| schemas_topic(broker, image)),
+        _ => internal_topic(broker, image, name),
+    };
+    INTERNAL_TOPICS.iter().filter_map(|topic| Some((topic, plan(topic.name)?))).collect()
+}
+
+/// As in Kafka, the defaults that this broker sets take precedence over those of the controller.
+pub fn topic_with_defaults(config: &BrokerConfig, name: &str) -> NewTopic {
+    let if_set = |key, value| if config.is_set(key) { value } else { -1 };
+    let factor = if_set("default.replication.factor", config.topics.replication_factor);
+    NewTopic {
+        name: name.to_owned(),
+        partitions: if_set("num.partitions", config.topics.partitions),
+        replication_factor: factor.try_into().unwrap_or(i16::MAX),
+        ..NewTopic::default()
+    }
+}
+
+/// A request for the default replication factor gets this broker's, because a dedicated controller often has none.
+/// A value of 1 asks for no durability, so the controller decides then, as in Kafka.
+pub fn with_default_factor(config: &BrokerConfig, mut topic: NewTopic) -> NewTopic {
+    if topic.replication_factor == -1 && topic.assignments.is_empty() && config.topics.replication_factor > 1
+    {
+        topic.replication_factor = topic_with_defaults(config, &topic.name).replication_factor;
+    }
+    topic
+}
+
 /// Creates an internal topic that this broker needs itself, unless it exists.
 pub async fn for_broker(broker: &LocalBroker, name: &str) {
     let image = broker.metadata.image();
@@ -28,8 +99,7 @@ pub async fn for_broker(broker: &LocalBroker, name: &str) {
 /// Creates a topic that a share group names for its dead letters.
 pub async fn for_dead_letters(broker: &LocalBroker, name: &str) {
     let configs = vec![("errors.deadletterqueue.group.enable".to_owned(), Some("true".to_owned()))];
-    let name = name.to_owned();
-    let topic = NewTopic { name, partitions: -1, replication_factor: -1, configs, ..NewTopic::default() };
+    let topic = NewTopic { configs, ..topic_with_defaults(&broker.config, name) };
     submit(broker, vec![topic], |topic| tracing::info!("dead-letter topic {topic} created")).await;
 }
 
@@ -110,22 +180,16 @@ fn warn_once(topic: &str, refusal: &ApiError) {
 
 /// The controller's error message, with the setting that an operator can change.
 fn reason(topic: &str, ApiError { code, message }: &ApiError) -> String {
-    let (setting, affected) = match topic {
-        OFFSETS_TOPIC => ("offsets.topic.replication.factor", "consumer groups are unavailable until then"),
-        TRANSACTIONS_TOPIC => {
-            ("transaction.state.log.replication.factor", "transactions are unavailable until then")
-        }
-        SHARE_STATE_TOPIC => {
-            ("share.coordinator.state.topic.replication.factor", "share groups are unavailable until then")
-        }
-        _ => ("default.replication.factor", "this setting applies to all auto-created topics"),
-    };
-    match code {
-        ErrorCode::InvalidReplicationFactor => {
-            format!("{message} Start more brokers, or lower {setting}; {affected}")
-        }
-        _ => message.clone(),
+    if *code != ErrorCode::InvalidReplicationFactor {
+        return message.clone();
     }
+    let advice = match INTERNAL_TOPICS.iter().find(|internal| internal.name == topic) {
+        Some(StateTopic { factor_key, feature, .. }) => {
+            format!("{factor_key}; {feature} are unavailable until then")
+        }
+        None => "default.replication.factor; this setting applies to all auto-created topics".to_owned(),
+    };
+    format!("{message} Start more brokers, or lower {advice}")
 }
 
 fn expected_brokers(broker: &LocalBroker, image: &MetadataImage) -> usize {
@@ -134,11 +198,13 @@ fn expected_brokers(broker: &LocalBroker, image: &MetadataImage) -> usize {
 }
 
 /// The number of brokers after the cluster has started completely, as far as this node can know. If this broker is a
-/// controller too, all controllers are assumed to be brokers.
+/// controller too, all controllers are assumed to be brokers. A node without any quorum settings expects no others.
 fn expected_broker_count(config: &BrokerConfig, image: &MetadataImage, voters: usize) -> usize {
     let configured = config.controllers.voters.len().max(config.controllers.bootstrap_servers.len());
     let controllers = if config.roles.controller { voters.max(configured) } else { 0 };
-    image.brokers.iter().count().max(controllers)
+    let is_standalone = configured == 0 && config.controller_listener_names.is_empty();
+    let replicas = if is_standalone { 0 } else { config.topics.replication_factor.max(0) as usize };
+    image.brokers.iter().count().max(controllers).max(replicas)
 }
 
 /// The default replication factor is limited by the expected `brokers`, not by those that have started, because no
@@ -183,7 +249,7 @@ fn share_state_topic(config: &BrokerConfig, brokers: usize) -> NewTopic {
 }
 
 /// An unclean election could lose the outcome of a transaction that some partitions know already, or acknowledgements
-/// of a share group.
+/// of a share group. The minimum is capped, because tools and alerts compare it with the size of the ISR.
 fn state_configs(replication_factor: i16, min_isr: i32, segment_bytes: i32) -> Vec<(String, Option<String>)> {
     let set = |key: &str, value: String| (key.to_owned(), Some(value));
     vec![
@@ -216,13 +282,50 @@ mod tests {
     }
 
     fn factor_of(roles: &str, key: &str, value: &str, voters: usize, registered: i32) -> i16 {
-        let set = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-        let fixed = [set(&format!("controller.quorum.{key}"), value), set("process.roles", roles)].into();
-        let layers = Layers { fixed, ..Layers::default() };
-        let config = BrokerConfig::new(layers, HostEnvironment::default()).unwrap();
+        let config = config(&[(&format!("controller.quorum.{key}"), value), ("process.roles", roles)]);
+        offsets_factor(&config, voters, registered)
+    }
+
+    fn offsets_factor(config: &BrokerConfig, voters: usize, registered: i32) -> i16 {
         let mut image = MetadataImage::default();
         image.apply_all(&(1..=registered).map(fenced).collect::<Vec<_>>()).unwrap();
-        offsets_topic(&config, expected_broker_count(&config, &image, voters)).replication_factor
+        offsets_topic(config, expected_broker_count(config, &image, voters)).replication_factor
+    }
+
+    fn config(settings: &[(&str, &str)]) -> BrokerConfig {
+        let fixed = settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+        BrokerConfig::new(Layers { fixed, ..Layers::default() }, HostEnvironment::default()).unwrap()
+    }
+
+    #[test]
+    fn the_first_broker_expects_as_many_as_the_default_replication_factor() {
+        let broker = [("process.roles", "broker"), ("controller.quorum.voters", "9@a:1")];
+        let first = |settings: &[_]| offsets_factor(&config(&[&broker, settings].concat()), 1, 1);
+        let default = |value| ("default.replication.factor", value);
+        assert_eq!(["1", "2", "3", "5"].map(|value| first(&[default(value)])), [1, 2, 3, 3]);
+        assert_eq!(first(&[default("3"), ("offsets.topic.replication.factor", "1")]), 1);
+        assert_eq!(offsets_factor(&config(&[default("3")]), 1, 1), 1, "a standalone node");
+    }
+
+    #[test]
+    fn the_controller_supplies_only_the_defaults_that_the_broker_does_not_set() {
+        let shape = |settings: &[_]| {
+            let topic = topic_with_defaults(&config(settings), "t");
+            (topic.partitions, topic.replication_factor)
+        };
+        assert_eq!(shape(&[]), (-1, -1));
+        assert_eq!(shape(&[("num.partitions", "4")]), (4, -1));
+        assert_eq!(shape(&[("num.partitions", "1"), ("default.replication.factor", "2")]), (1, 2));
+    }
+
+    #[test]
+    fn a_request_for_the_default_factor_gets_the_replicas_that_the_broker_asks_for() {
+        let factor = |default, replication_factor, assignments| {
+            let topic = NewTopic { replication_factor, assignments, ..NewTopic::default() };
+            with_default_factor(&config(&[("default.replication.factor", default)]), topic).replication_factor
+        };
+        assert_eq!([factor("3", -1, vec![]), factor("3", 1, vec![]), factor("1", -1, vec![])], [3, 1, -1]);
+        assert_eq!(factor("3", -1, vec![(0, vec![])]), -1, "a manual assignment");
     }
 
     #[test]

@@ -3,9 +3,12 @@
 use crate::fixtures::http::get;
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::cluster::{BOTH, BROKER, Cluster};
+use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster, DEFAULT_DURABILITY};
 use crate::support::port::Port;
 use crate::support::process::wait_until;
+use crate::support::wire::{Wire, text};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{MetadataRequest, TopicName};
 
 /// Waits for the problem, and returns its remedy.
 fn remedy(user: &User, problem: &str) -> String {
@@ -25,6 +28,14 @@ fn resolve(user: &User, problem: &str, choice: &str) {
     let command = remedy.split('`').find(|part| part.starts_with("drave ") && part.contains(choice));
     user.run("sh", &["-c", command.expect(&remedy)], "").ok();
     wait_until("the problem ends", || !user.drave("status").out.contains(problem));
+}
+
+/// Requests the metadata of a topic, which creates it if possible. Returns the number of replicas of each partition.
+fn use_topic(user: &User, name: &str) -> Vec<usize> {
+    let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
+    let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+    let response = Wire::connect(&user.address).call(8, &request.with_allow_auto_topic_creation(true));
+    response.topics[0].partitions.iter().map(|partition| partition.replica_nodes.len()).collect()
 }
 
 #[test]
@@ -60,6 +71,50 @@ fn status_metrics_and_log_show_a_problem_until_its_remedy_is_run() {
     resolve(&user, "schedule later delivers to only 1 of the 2 partitions of due", "topic set");
     resolve(&user, "replication factor is below min.insync.replicas", "topic set");
     user.wait_for("status");
+}
+
+#[test]
+fn the_settings_of_brokers_take_effect_although_the_controller_lacks_them() {
+    let mut cluster = Cluster::prepared(&[CONTROLLER], &DEFAULT_DURABILITY);
+    cluster.begin();
+    let own = [("num.partitions", "4"), ("default.replication.factor", "2"), ("min.insync.replicas", "2")];
+    own.iter().for_each(|(key, value)| cluster.set(key, value));
+    let first = cluster.join(BROKER);
+    let user = User::of(&cluster.node(first).address());
+    use_topic(&user, "__transaction_state");
+    remedy(&user, "__transaction_state cannot be created: it requires 2 brokers, but the cluster has 1");
+
+    cluster.join(BROKER);
+    user.wait_for("ready --nodes 2");
+    resolve(&user, "is configured with min.insync.replicas=2, but the cluster uses 1", "config set");
+    user.drave("topic create requested -p 1").ok();
+    let shapes = ["__transaction_state", "automatic", "requested"].map(|topic| use_topic(&user, topic));
+    assert_eq!(shapes, [vec![2; 6], vec![2; 4], vec![2]]);
+    wait_until("no warning is left", || user.drave("status").out.is_empty());
+}
+
+#[test]
+fn internal_topics_of_a_single_node_get_their_durability_when_the_cluster_grows() {
+    let registry = Port::reserve();
+    let mut cluster = Cluster::prepared(&[BOTH], &DEFAULT_DURABILITY);
+    cluster.node(1).set("drave.schema.registry.listeners", &format!("127.0.0.1:{}", registry.number()));
+    cluster.begin();
+    let user = User::of(&cluster.node(1).address());
+    let topics = ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"];
+    user.run("drave", &["schema", "add", "a-value", "-", "--format", "avro"], r#""string""#).ok();
+    topics.iter().for_each(|topic| _ = use_topic(&user, topic));
+    assert_eq!(user.wait_for("status"), "");
+
+    cluster.join(BROKER);
+    cluster.join(BROKER);
+    user.wait_for("ready --nodes 3");
+    for topic in topics {
+        resolve(&user, &format!("{topic} has replication factor 1 instead of 3"), "--replicas");
+    }
+    for topic in &topics[1..] {
+        resolve(&user, &format!("{topic} has min.insync.replicas=1 instead of 2"), "topic set");
+    }
+    wait_until("no warning is left", || user.drave("status").out.is_empty());
 }
 
 #[test]

@@ -44,7 +44,7 @@ struct QueueOptions {
     /// The share group of the workers
     #[arg(short, long, value_parser = group_name)]
     group: String,
-    /// Partition count. Defaults to the broker's num.partitions
+    /// Partition count. Defaults to the controller's num.partitions
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// Replication factor. Defaults to the broker's default.replication.factor

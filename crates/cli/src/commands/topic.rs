@@ -67,7 +67,7 @@ enum TopicAction {
     Create {
         #[arg(required = true)]
         topics: Vec<String>,
-        /// Partition count. Defaults to the broker's num.partitions
+        /// Partition count. Defaults to the controller's num.partitions
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
         /// Replication factor. Defaults to the broker's default.replication.factor

@@ -53,7 +53,8 @@ pub(super) const KEYS: &[Key] = &[
     text("metadata.log.dir").doc("The directory for the metadata log. Defaults to the first log directory."),
     int("min.insync.replicas").default("1").at_least(1).cluster_wide().doc(
         "The minimum number of in-sync replicas (ISR) required to accept a write with acks=all. The \
-             value in the configuration file is read only when the cluster is first formed.",
+             first controller's value becomes the cluster's dynamic default, which overrides all configuration \
+             files; drave status warns if a broker's file differs.",
     ),
     flag("unclean.leader.election.enable").default("false").cluster_wide().doc(
         "Whether an out-of-sync replica can be elected leader when no other replica is eligible. This \

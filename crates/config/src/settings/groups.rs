@@ -19,7 +19,7 @@ settings! {
     pub struct OffsetSettings {
         /// The partition count of __consumer_offsets. It cannot be changed once the topic exists.
         topic_partitions: i32 = int("offsets.topic.num.partitions").default("50").at_least(1),
-        /// The replication factor of __consumer_offsets. The default is capped at the number of brokers.
+        /// The replication factor of __consumer_offsets. The default is capped at the expected number of brokers.
         topic_replication_factor: ReplicationFactor = short("offsets.topic.replication.factor")
             .default("3")
             .at_least(1),

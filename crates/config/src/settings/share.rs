@@ -19,7 +19,7 @@ settings! {
     pub struct ShareStateSettings {
         /// The partition count of __share_group_state. It cannot be changed once the topic exists.
         topic_partitions: i32 = int("share.coordinator.state.topic.num.partitions").default("50").at_least(1),
-        /// The replication factor of __share_group_state. The default is capped at the number of brokers.
+        /// The replication factor of __share_group_state. The default is capped at the expected number of brokers.
         topic_replication_factor: ReplicationFactor = short("share.coordinator.state.topic.replication.factor")
             .default("3")
             .at_least(1),

@@ -10,7 +10,7 @@ settings! {
     pub struct TransactionSettings {
         /// The partition count of __transaction_state. It cannot be changed once the topic exists.
         topic_partitions: i32 = int("transaction.state.log.num.partitions").default("50").at_least(1),
-        /// The replication factor of __transaction_state. The default is capped at the number of brokers.
+        /// The replication factor of __transaction_state. The default is capped at the expected number of brokers.
         topic_replication_factor: ReplicationFactor = short("transaction.state.log.replication.factor")
             .default("3")
             .at_least(1),

@@ -310,8 +310,8 @@ fn check_filter(present: &Overrides, values: &Overrides) -> ItemResult<()> {
 /// All nodes must use the same `min.insync.replicas`. So brokers have no values of their own, and the default cannot be
 /// removed: the static configurations may differ.
 fn check_min_insync(resource: &ConfigResource, present: &Overrides, values: &Overrides) -> ItemResult<()> {
-    let old = present.get(isr_policy::MIN_INSYNC_REPLICAS);
-    let new = values.get(isr_policy::MIN_INSYNC_REPLICAS);
+    let old = present.get(config::MIN_INSYNC_REPLICAS);
+    let new = values.get(config::MIN_INSYNC_REPLICAS);
     let message = match resource.name.is_empty() {
         _ if old == new => return Ok(()),
         false => "min.insync.replicas cannot be set for a single broker.",

@@ -7,9 +7,8 @@ use crate::change::{BalancerState, Change, ConfigSet};
 use crate::features::has_format_5;
 use crate::image::{Brokers, ConfigResource};
 use common::types::{TopicPartition, Uuid};
-use config::{Overrides, TopicConfig};
+use config::{MIN_INSYNC_REPLICAS, Overrides, TopicConfig};
 
-pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// The keys that affect elections and the minimum ISR.
@@ -45,7 +44,7 @@ impl DefaultIsrPolicy {
         let fixed = TopicConfig::resolve(&policy.config, &Overrides::new());
         let all = ConfigResource::all_brokers();
         DefaultIsrPolicy {
-            min_insync: number(image, &all).unwrap_or(fixed.min_insync_replicas as usize),
+            min_insync: image.configs.min_insync(&all).unwrap_or(fixed.min_insync_replicas as usize),
             unclean_election: flag(image, &all).unwrap_or(fixed.unclean_leader_election),
         }
     }
@@ -54,7 +53,7 @@ impl DefaultIsrPolicy {
         let own = ConfigResource::topic(topic);
         IsrPolicy {
             brokers: &image.brokers,
-            min_insync: number(image, &own).unwrap_or(self.min_insync),
+            min_insync: image.configs.min_insync(&own).unwrap_or(self.min_insync),
             unclean_election: flag(image, &own).unwrap_or(self.unclean_election),
             blank_election: false,
             compares_logs: has_format_5(image),
@@ -84,11 +83,6 @@ impl IsrPolicy<'_> {
     pub fn min_isr(&self, replicas: usize) -> usize {
         self.min_insync.min(replicas).max(1)
     }
-}
-
-/// Parses the value as leaders do, ignoring white space around it.
-fn number(image: &MetadataImage, resource: &ConfigResource) -> Option<usize> {
-    image.configs.get(resource, MIN_INSYNC_REPLICAS)?.trim().parse().ok()
 }
 
 fn flag(image: &MetadataImage, resource: &ConfigResource) -> Option<bool> {

@@ -2,8 +2,8 @@
 
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use config::{
-    GroupDeadLetters, QUEUE_GROUPS, ShareGroupDefaults, ShareGroupSettings, StreamsGroupDefaults,
-    StreamsGroupSettings, StreamsMemberSettings,
+    GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, ShareGroupDefaults, ShareGroupSettings,
+    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings,
 };
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
@@ -24,6 +24,17 @@ impl ConfigsImage {
 
     pub fn get(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
         self.of(resource)?.get(key).map(String::as_str)
+    }
+
+    /// The resource's own `min.insync.replicas`. Parses the value as leaders do, ignoring white space around it.
+    pub fn min_insync(&self, resource: &ConfigResource) -> Option<usize> {
+        self.get(resource, MIN_INSYNC_REPLICAS)?.trim().parse().ok()
+    }
+
+    /// The topic's `min.insync.replicas`, or else the default of the cluster.
+    pub fn effective_min_insync(&self, topic: &str) -> usize {
+        let own = self.min_insync(&ConfigResource::topic(topic));
+        own.or_else(|| self.min_insync(&ConfigResource::all_brokers())).unwrap_or(1)
     }
 
     /// The settings of a share group.

@@ -13,7 +13,6 @@ use metadata::features::has_format_5;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{self, ConfigRequester};
 
-const MIN_INSYNC: &str = "min.insync.replicas";
 const ITEMS_PER_COMMAND: usize = 500;
 
 impl Restore<'_> {
@@ -25,8 +24,9 @@ impl Restore<'_> {
                     values.extend(credentials.passwords.clone());
                     // Every cluster stores this default, even if nobody has set it.
                     let image = self.metadata().image();
-                    let own = image.configs.get(resource, MIN_INSYNC).and_then(|own| own.parse::<i32>().ok());
-                    values.retain(|key, saved| key != MIN_INSYNC || saved.parse().ok() > own);
+                    let own = image.configs.min_insync(resource);
+                    values
+                        .retain(|key, saved| key != config::MIN_INSYNC_REPLICAS || saved.parse().ok() > own);
                 }
                 ResourceKind::ClientMetrics => {}
                 ResourceKind::Topic | ResourceKind::Group => continue,
