@@ -114,8 +114,21 @@ impl DirHandle {
         let verdict = classify_error(error);
         if verdict == DiskErrorKind::Broken {
             self.fail(error);
+        } else if error.kind() == io::ErrorKind::NotFound && self.fail_if_deleted() {
+            return DiskErrorKind::Broken;
         }
         verdict
+    }
+
+    /// Takes the directory offline if it was deleted, emptied or renamed, and returns whether it was. Writes to its
+    /// open files still succeed then. `meta.properties` tells, because all other files may be absent in a sound one.
+    pub fn fail_if_deleted(&self) -> bool {
+        let found = self.disk.identity(&self.path.join(MetaProperties::NAME));
+        let Some(error) = found.err().filter(|error| error.kind() == io::ErrorKind::NotFound) else {
+            return false;
+        };
+        self.fail(&io::Error::other(format!("the directory was deleted, emptied or renamed: {error}")));
+        true
     }
 
     /// Runs `action` unless the directory is offline, and handles its error.

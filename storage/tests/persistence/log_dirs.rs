@@ -218,6 +218,19 @@ fn a_failed_directory_goes_offline_and_reports_its_first_error() {
 }
 
 #[test]
+fn a_missing_file_takes_only_a_deleted_directory_offline() {
+    let disk = FaultDisk::new(1);
+    let dirs = open(&disk, &["/a", "/b"], 1).unwrap();
+    let [a, b] = [0, 1].map(|i| dirs.all()[i].clone());
+    disk.rename(Path::new("/a"), Path::new("/gone")).unwrap();
+    assert!(a.write_offsets(OffsetFile::LogStart, &Offsets::new()).is_err());
+    assert!(a.failure().unwrap().starts_with("the directory was deleted"), "{:?}", a.failure());
+    assert!(b.run(|disk| disk.list(Path::new("/b/moved-0"))).is_err());
+    disk.inject(broken(Op::Read, "/b", Errno::NOMEM));
+    assert!(!b.fail_if_deleted() && b.is_online());
+}
+
+#[test]
 fn a_start_requires_one_working_log_directory() {
     let disk = FaultDisk::new(1);
     drop(open(&disk, &["/a", "/b"], 1).unwrap());

@@ -177,6 +177,9 @@ impl DirMaintenance {
 
     /// `now` is the time for expiry.
     fn round(&mut self, now: Now) {
+        if self.dir.is_online() {
+            self.dir.fail_if_deleted();
+        }
         let replicas = self.take_due(now.mono);
         flush_due(&replicas, now);
         self.note_changes(&replicas);

@@ -144,3 +144,14 @@ fn a_full_queue_takes_records_again_once_others_are_finished() {
     maintenance.round(later);
     assert_eq!(append(&replica, "5"), Ok(5));
 }
+
+/// Appends go to open files, and checkpoints can still be created, so no write fails.
+#[test]
+fn an_emptied_directory_goes_offline_in_the_next_round() {
+    let disk = Arc::new(FaultDisk::new(41));
+    let life = two(&disk);
+    let [emptied, other] = [0, 1].map(|place| life.dirs.all()[place].clone());
+    disk.remove(&emptied.path().join("meta.properties")).unwrap();
+    maintenance_of(&life).round(NOW);
+    assert!(!emptied.is_online() && other.is_online());
+}
