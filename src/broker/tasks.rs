@@ -13,7 +13,7 @@ use crate::services::lag::group_lag;
 use crate::services::leaders::events;
 use crate::services::share_groups::{share_outcomes, share_state, share_stats};
 use crate::services::transactions::hanging_transactions;
-use crate::services::{Services, activity, balancer, cordon, mirror, queues, scrub, tiering};
+use crate::services::{Services, activity, balancer, cordon, failed_links, mirror, queues, scrub, tiering};
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
@@ -97,6 +97,7 @@ pub fn spawn(
         seam::spawn(components.isr_keeper(metadata.clone(), epoch, proposed).run()),
         seam::spawn(follow_roles(services.clone(), fetchers, roles)),
         seam::spawn(follow_metadata(context.clone())),
+        seam::spawn(failed_links::run(services.clone(), components.contact.clone(), epoch)),
         // Damaged files.
         seam::spawn(scrub::run(services.clone(), dirs.clone())),
         seam::spawn(repair::run(components.repairer(metadata.clone(), epoch))),

@@ -13,6 +13,7 @@ pub mod activity;
 pub mod backup;
 pub mod balancer;
 pub mod cordon;
+pub mod failed_links;
 pub mod lag;
 pub mod leaders;
 pub mod mirror;
@@ -37,6 +38,7 @@ use coordinator::share::config::ShareStateConfig;
 use coordinator::share::coordinator::ShareCoordinator;
 use coordinator::transaction::config::TransactionConfig;
 use coordinator::transaction::coordinator::TransactionCoordinator;
+use failed_links::FailedLinks;
 use lag::group_lag::GroupLags;
 use leaders::internal_producer::InternalProducer;
 use leaders::leader_tasks::LeaderTasks;
@@ -97,6 +99,7 @@ pub struct Services {
     pub activity: Mutex<ActivityHistory>,
     /// The shared connections to other brokers.
     pub brokers: Arc<BrokerConnector>,
+    failed_links: Mutex<FailedLinks>,
     leaders: LeaderClient,
     /// Connections for `transaction_calls` alone, because responses on the shared ones wait for these calls.
     transaction_peers: LeaderClient,
@@ -159,6 +162,7 @@ impl Services {
             transaction_peers: leaders(Arc::new(connector())),
             static_flush_messages: TopicConfig::resolve(&config, &Overrides::new()).flush_messages,
             brokers,
+            failed_links: Mutex::default(),
             coordinator_tasks: LeaderTasks::default(),
             broker,
         }

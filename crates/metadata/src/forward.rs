@@ -131,6 +131,7 @@ commands! {
     41, 1, RecordLeaseEvent;
     42, 1, RecordBackupEvent;
     43, 1, CordonDirectories;
+    44, 1, ReportFailedLinks;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

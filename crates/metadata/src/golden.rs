@@ -6,6 +6,7 @@
 //! between nodes.
 
 mod cordon;
+mod failed_links;
 mod mirror_memory;
 mod tiering;
 
@@ -450,6 +451,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .chain(&mirrors())
         .chain(&mirror_memory::changes())
         .chain([&activated_acl(), &cordon::change(), &tiering::store_lease(), &tiering::backups()])
+        .chain([&failed_links::change()])
     {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
@@ -491,9 +493,12 @@ const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1), (29,
 /// The kinds and versions that are written from `drave.version` 7 on.
 const LEVEL_7: &[(u16, u8)] = &[(32, 1), (33, 1), (34, 1), (35, 1), (36, 1), (37, 1)];
 
+/// The kinds and versions that are written from `drave.version` 8 on.
+const LEVEL_8: &[(u16, u8)] = &[(38, 1)];
+
 #[test]
 fn every_change_belongs_to_a_level() {
-    let levels = [LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_6, LEVEL_7].concat();
+    let levels = [LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8].concat();
     let levels = Vec::from_iter(BTreeMap::from_iter(levels));
     assert_eq!(Change::KINDS, levels, "a newer encoding needs a level of drave.version of its own");
     assert_readable([changes(), moves(), blanks(), failures()].concat().iter().flatten());

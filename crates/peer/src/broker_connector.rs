@@ -3,13 +3,14 @@
 use super::addressee::{Addressee, Addressees};
 use super::console_user::{ConsoleUser, introduce};
 use super::fetch_connection::FetchConnection;
-use super::peer_client::PeerClient;
+use super::peer_client::{PROBE, PeerClient, PeerUnreachable};
 use common::types::BrokerId;
 use config::HostPort;
 use metadata::{Metadata, features};
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::sync::Mutex;
 use transport::dialer::{Dialed, Dialer};
 
@@ -47,6 +48,12 @@ impl BrokerConnector {
     /// A new connection to the present address of a broker. `None` if the broker is not registered.
     pub fn fetch_connection(&self, to: BrokerId) -> Option<FetchConnection> {
         Some(FetchConnection::new(self.address(to)?, self.dialer.clone()).meant_for(self.addressee(to)))
+    }
+
+    /// The reason why a fetcher could not reach a registered broker now, if any. The request needs no disk.
+    pub async fn probe(&self, to: BrokerId, timeout: Duration) -> Option<PeerUnreachable> {
+        let (key, version, body) = PROBE;
+        self.fetch_connection(to)?.call(key, version, body, timeout, &|| ()).await.err()
     }
 
     /// A new connection on which a broker serves the requests of a user of the console.

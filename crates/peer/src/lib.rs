@@ -73,6 +73,7 @@ pub use late_brokers::LateBrokers;
 pub use leader_client::{LeaderCallError, LeaderClient, LeaderRoute, RemoteLeader};
 pub use member_address::MemberAddress;
 pub use membership::{LocalMember, MembershipTask};
+pub use peer_client::PeerUnreachable;
 pub use piggyback::{PiggybackedHeartbeats, QuorumTransport};
 pub use quorum_admin::{QuorumAdmin, QuorumDescription, QuorumError, QuorumReplica, ReplicaKey};
 pub use quorum_client::QuorumClient;

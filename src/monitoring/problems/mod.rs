@@ -15,7 +15,7 @@ mod tiering;
 
 use crate::api::{BrokerContext, ControllerContext, Node};
 use crate::services::share_groups::{share_outcomes, share_stats};
-use crate::services::{balancer, cordon, mirror};
+use crate::services::{balancer, cordon, failed_links, mirror};
 use common::problems::{self, Problem};
 use metadata::MetadataImage;
 use per_image::PerImage;
@@ -47,6 +47,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
 
 const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     (problems::DISK, node::disks),
+    ("address", |node| failed_links::problems(&node.services)),
     ("disk_bandwidth", disk_bandwidth::saturated_disks),
     ("balancer", |node| balancer::problems(&node.services)),
     ("coordinator", node::failed_coordinators),

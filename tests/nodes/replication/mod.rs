@@ -6,3 +6,4 @@ mod leaderships;
 mod nearest;
 mod restored_disks;
 mod throttle;
+mod unreachable;

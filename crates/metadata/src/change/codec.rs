@@ -109,6 +109,7 @@ kinds! {
     35, 1, BackupsChanged;
     36, 1, MirrorMemorySet;
     37, 1, DirectoriesCordoned;
+    38, 1, LinksFailed;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

@@ -100,6 +100,7 @@ pub enum Change {
     BackupsChanged(Box<BackupCatalog>),
     MirrorMemorySet(MirrorMemorySet),
     DirectoriesCordoned(DirectoriesCordoned),
+    LinksFailed(LinksFailed),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -129,6 +130,13 @@ pub struct BrokerUnregistered {
 pub struct DirectoriesCordoned {
     pub broker: BrokerId,
     pub directories: Vec<Uuid>,
+}
+
+/// All brokers that `broker` cannot reach at their listeners for brokers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LinksFailed {
+    pub broker: BrokerId,
+    pub unreachable: Vec<BrokerId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Changes of the ISR by partition leaders (KIP-497, KIP-903).
 
 use super::draft::Draft;
+use super::failed_links::successor;
 use super::isr_policy::DefaultIsrPolicy;
 use super::leadership::{changed, settle};
 use super::replicas::Directories;
@@ -61,8 +62,12 @@ impl AlterPartition {
         self.check_epochs(proposal, before)?;
         self.check_members(proposal, before, image)?;
         let isr: Vec<BrokerId> = before.replica_brokers().filter(|id| proposal.contains(*id)).collect();
-        let proposed = PartitionImage { isr: isr.clone(), ..PartitionImage::clone(before) };
-        let settled = settle(before, proposed, &defaults.for_topic(image, &topic.name), directories);
+        let policy = defaults.for_topic(image, &topic.name);
+        let requested = match successor(before, &isr, &policy) {
+            Some(next) => PartitionImage { leader: Some(next), ..PartitionImage::clone(before) },
+            None => PartitionImage { isr: isr.clone(), ..PartitionImage::clone(before) },
+        };
+        let settled = settle(before, requested, &policy, directories);
         // Also a proposal without changes raises the partition epoch, so that earlier proposals still in flight are
         // refused.
         let after = settled.unwrap_or_else(|| PartitionImage {

@@ -4,6 +4,7 @@
 //! therefore checked again here.
 
 use super::draft::Draft;
+use super::failed_links::is_reachable_by_isr;
 use super::isr_policy::DefaultIsrPolicy;
 use super::leadership::{changed, settle};
 use super::reassignments::begin;
@@ -90,9 +91,12 @@ impl Moves {
             match image.topics.partition(*at) {
                 Some(partition) if !running.is_complete(partition) => continue,
                 Some(partition) if partition.isr.first() == running.to.first() => {
+                    let preferred = running.to.first().copied();
+                    let preferred =
+                        preferred.filter(|id| is_reachable_by_isr(partition, *id, &image.brokers));
                     self.put(
                         *at,
-                        PartitionImage { leader: running.to.first().copied(), ..(**partition).clone() },
+                        PartitionImage { leader: preferred.or(partition.leader), ..(**partition).clone() },
                     );
                 }
                 _ => {}

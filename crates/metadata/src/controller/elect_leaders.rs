@@ -1,6 +1,7 @@
 //! Requested elections of preferred or unclean leaders.
 
 use super::draft::Draft;
+use super::failed_links::is_reachable_by_isr;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::leadership::{can_serve, changed, settle};
 use super::replicas::Directories;
@@ -103,7 +104,7 @@ fn all_partitions(image: &MetadataImage) -> impl Iterator<Item = (&String, i32)>
     image.topics.iter().flat_map(move |topic| indexes(topic).map(|index| (&topic.name, index)))
 }
 
-/// Elects the first replica, if it is in sync.
+/// Elects the first replica, if it is in sync and reachable.
 fn elect_preferred(
     before: &PartitionImage,
     policy: IsrPolicy<'_>,
@@ -114,7 +115,9 @@ fn elect_preferred(
         return Err(ErrorCode::ElectionNotNeeded);
     }
     let in_sync = |id: &BrokerId| before.isr.contains(id) && can_serve(before, *id, policy.brokers);
-    let leader = preferred.filter(in_sync).ok_or(ErrorCode::PreferredLeaderNotAvailable)?;
+    let is_reachable = |id: &BrokerId| is_reachable_by_isr(before, *id, policy.brokers);
+    let leader =
+        preferred.filter(in_sync).filter(is_reachable).ok_or(ErrorCode::PreferredLeaderNotAvailable)?;
     let requested = PartitionImage { leader: Some(leader), ..before.clone() };
     settle(before, requested, &policy, directories).ok_or(ErrorCode::PreferredLeaderNotAvailable)
 }

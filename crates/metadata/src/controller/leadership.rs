@@ -10,6 +10,7 @@
 //! The ELR is empty whenever the ISR has at least the minimum size.
 
 use super::draft::Draft;
+use super::failed_links::is_reachable_by_isr;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::replicas::{Directories, relocate_lost};
 use super::{ElectionWait, Inputs, backup_recovery, log_election};
@@ -216,13 +217,15 @@ fn eligible(
     after.replica_brokers().filter(|id| had_all(id) && has_all(id) && is_out(id)).collect()
 }
 
-/// Elects a leader from the ISR, else from the ELR, else, if both are empty, by comparing the logs. If the policy
-/// allows it, the last resort is any replica that has been in sync since it was placed. Another one may be empty, and
-/// the others would truncate their logs to match it.
+/// Elects a leader from the ISR, a reachable one if possible, else from the ELR, else, if both are empty, by comparing
+/// the logs. If the policy allows it, the last resort is any replica that has been in sync since it was placed. Another
+/// one may be empty, and the others would truncate their logs to match it.
 fn elect(partition: &mut PartitionImage, policy: &IsrPolicy<'_>) {
     let serves = |id: &BrokerId| can_serve(partition, *id, policy.brokers);
     let first_of = |set: &[BrokerId]| partition.replica_brokers().find(|id| set.contains(id) && serves(id));
-    let clean = first_of(&partition.isr).or_else(|| first_of(&partition.elr));
+    let is_reachable = |id: &BrokerId| serves(id) && is_reachable_by_isr(partition, *id, policy.brokers);
+    let reachable = partition.isr.iter().copied().find(is_reachable);
+    let clean = reachable.or_else(|| first_of(&partition.isr)).or_else(|| first_of(&partition.elr));
     let clean = clean.or_else(|| log_election::winner(partition, policy));
     let unclean =
         || backup_recovery::most_recent(partition, policy).or_else(|| unclean_leader(partition, policy));

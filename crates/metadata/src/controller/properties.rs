@@ -18,6 +18,7 @@ enum Step {
     Leave { id: BrokerId },
     Fail { id: BrokerId, dir: u8 },
     FailLogs { id: BrokerId },
+    FailLinks { id: BrokerId, to: Vec<BrokerId> },
     Unregister { id: BrokerId },
     Create { name: u8, partitions: i32, rf: i16 },
     Delete { name: u8 },
@@ -43,6 +44,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => id.clone().prop_map(|id| Step::Leave { id }),
         1 => (id.clone(), 0..5u8).prop_map(|(id, dir)| Step::Fail { id, dir }),
         1 => id.clone().prop_map(|id| Step::FailLogs { id }),
+        2 => (id.clone(), target()).prop_map(|(id, to)| Step::FailLinks { id, to }),
         1 => id.clone().prop_map(|id| Step::Unregister { id }),
         3 => (name.clone(), 1..5i32, 1..4i16).prop_map(|(name, partitions, rf)| Step::Create { name, partitions, rf }),
         2 => name.clone().prop_map(|name| Step::Delete { name }),
@@ -117,11 +119,13 @@ impl Cluster {
                 let directories = vec![directory(id, dir)];
                 self.submit(DirectoriesFailed { id, epoch: epoch(id), directories });
             }
-            Step::FailLogs { id } => self.submit(LogsFailed {
-                broker: id,
-                broker_epoch: epoch(id),
-                logs: logs_led(&self.image, id),
-            }),
+            Step::FailLogs { id } => {
+                let logs = logs_led(&self.image, id);
+                self.submit(LogsFailed { broker: id, broker_epoch: epoch(id), logs });
+            }
+            Step::FailLinks { id, to } => {
+                self.submit(ReportFailedLinks { broker: id, broker_epoch: epoch(id), unreachable: to });
+            }
             Step::Unregister { id } => self.submit(UnregisterBroker { id }),
             Step::Create { name, partitions, rf } => {
                 let new =
@@ -349,7 +353,7 @@ proptest! {
     #[test]
     fn invariants_hold_after_any_commands(
         steps in prop::collection::vec(step(), 1..100),
-        level in prop::option::of(Just(5)),
+        level in prop::option::of(prop_oneof![Just(5), Just(8)]),
     ) {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 100 };
         let mut cluster = Cluster { image: MetadataImage::default(), policy, ids_generated: 0 };

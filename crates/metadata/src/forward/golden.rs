@@ -270,6 +270,16 @@ fn a_cordon_keeps_its_bytes() {
 }
 
 #[test]
+fn the_report_of_failed_links_keeps_its_bytes() {
+    let report = ReportFailedLinks {
+        broker: BrokerId(1),
+        broker_epoch: BrokerEpoch(2),
+        unreachable: vec![BrokerId(3)],
+    };
+    pin("report_failed_links", report, ());
+}
+
+#[test]
 fn the_report_of_lost_tails_keeps_its_bytes() {
     let partitions = vec![TopicPartition { topic: TOPIC, partition: 3 }];
     let report = ReportLostTails { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), partitions };

@@ -58,6 +58,7 @@ impl MetadataImage {
             Change::BrokerFencingChanged(fencing) => return self.brokers.set_fencing(fencing),
             Change::BrokerUnregistered(gone) => return self.brokers.remove(gone.broker),
             Change::DirectoriesCordoned(cordoned) => self.brokers.cordon(cordoned),
+            Change::LinksFailed(links) => self.brokers.set_failed_links(links),
             Change::TopicCreated(topic) => return self.topics.create(topic.id, &topic.name),
             Change::PartitionChanged(new) => {
                 return self.topics.put_partition(new.topic, new.partition.clone());

@@ -1,6 +1,6 @@
 //! The registered brokers.
 
-use crate::change::{BrokerFencingChanged, BrokerRegistration, DirectoriesCordoned};
+use crate::change::{BrokerFencingChanged, BrokerRegistration, DirectoriesCordoned, LinksFailed};
 use common::types::{BrokerId, Uuid};
 use rpds::RedBlackTreeMapSync;
 use std::sync::Arc;
@@ -11,6 +11,8 @@ pub struct Brokers {
     registered: RedBlackTreeMapSync<BrokerId, Arc<BrokerRegistration>>,
     /// No list is empty. A list survives the next registration, so that a restart opens no directory for a moment.
     cordoned: RedBlackTreeMapSync<BrokerId, Vec<Uuid>>,
+    /// By the broker that has reported them. These lists are like those of `cordoned`: a restart repairs no link.
+    unreachable: RedBlackTreeMapSync<BrokerId, Vec<BrokerId>>,
 }
 
 impl Brokers {
@@ -53,11 +55,20 @@ impl Brokers {
     }
 
     pub(super) fn cordon(&mut self, DirectoriesCordoned { broker, directories }: &DirectoriesCordoned) {
-        if directories.is_empty() {
-            self.cordoned.remove_mut(broker);
-        } else {
-            self.cordoned.insert_mut(*broker, directories.clone());
-        }
+        set_list(&mut self.cordoned, *broker, directories);
+    }
+
+    /// The brokers that this one reports as unreachable.
+    pub fn unreachable_from(&self, id: BrokerId) -> &[BrokerId] {
+        self.unreachable.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn failed_links(&self) -> impl Iterator<Item = LinksFailed> {
+        self.unreachable.iter().map(|(id, all)| LinksFailed { broker: *id, unreachable: all.clone() })
+    }
+
+    pub(super) fn set_failed_links(&mut self, LinksFailed { broker, unreachable }: &LinksFailed) {
+        set_list(&mut self.unreachable, *broker, unreachable);
     }
 
     pub(super) fn put(&mut self, broker: BrokerRegistration) {
@@ -74,6 +85,15 @@ impl Brokers {
 
     pub(super) fn remove(&mut self, id: BrokerId) -> bool {
         self.cordoned.remove_mut(&id);
+        self.unreachable.remove_mut(&id);
         self.registered.remove_mut(&id)
+    }
+}
+
+fn set_list<T: Clone>(lists: &mut RedBlackTreeMapSync<BrokerId, Vec<T>>, broker: BrokerId, list: &[T]) {
+    if list.is_empty() {
+        lists.remove_mut(&broker);
+    } else {
+        lists.insert_mut(broker, list.to_vec());
     }
 }

@@ -63,6 +63,7 @@ impl MetadataImage {
         let brokers =
             self.brokers.iter().map(|broker| Change::BrokerRegistered(BrokerRegistration::clone(broker)));
         let brokers = brokers.chain(self.brokers.cordons().map(Change::DirectoriesCordoned));
+        let brokers = brokers.chain(self.brokers.failed_links().map(Change::LinksFailed));
         let deleted = self
             .topics
             .deleted()

@@ -348,6 +348,9 @@ impl<L: LeaderConnections> Fetcher<L> {
     }
 
     fn set_reachable(&mut self, is_reachable: bool) {
+        if !is_reachable {
+            self.context.contact.request_probe(self.leader);
+        }
         match (std::mem::replace(&mut self.is_reachable, is_reachable), is_reachable) {
             (true, false) => self.context.contact.set_unreachable(self.leader),
             (false, true) => self.context.contact.set_reachable(self.leader),

@@ -25,6 +25,9 @@ pub struct LeaderReachability {
     unreachable: Mutex<HashMap<BrokerId, Instant>>,
     fenced: Mutex<HashMap<BrokerId, Instant>>,
     reachable_again: Notify,
+    /// Leaders of the fetches that have failed since the last probes.
+    to_probe: Mutex<BTreeSet<BrokerId>>,
+    probe_requested: Notify,
     pub late: LateBrokers,
 }
 
@@ -37,6 +40,21 @@ impl LeaderReachability {
     pub fn set_reachable(&self, leader: BrokerId) {
         self.unreachable.lock().remove(&leader);
         self.reachable_again.notify_waiters();
+    }
+
+    /// A fetch has failed. Only a probe can tell a failed link from a leader whose disk is slow.
+    pub fn request_probe(&self, leader: BrokerId) {
+        self.to_probe.lock().insert(leader);
+        self.probe_requested.notify_one();
+    }
+
+    /// Waits until [`LeaderReachability::take_probe_requests`] may return a leader. For one task only.
+    pub async fn probe_requested(&self) {
+        self.probe_requested.notified().await;
+    }
+
+    pub fn take_probe_requests(&self) -> BTreeSet<BrokerId> {
+        std::mem::take(&mut self.to_probe.lock())
     }
 
     /// Waits until [`LeaderReachability::suspected`] may have changed after this call.

@@ -35,6 +35,7 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
         }
         "directories-failed" => world.submit(directories_failed(&words, world), nothing),
         "cordon" => world.submit(cordon(&words, world), nothing),
+        "links-failed" => world.submit(failed_links(&words, world), nothing),
         "logs-failed" => world.submit(logs_failed(&words, &items, world), nothing),
         "logs-missing" => world.submit(logs_missing(&words, &items, world), nothing),
         "unregister" => world.submit(UnregisterBroker { id: broker(&words) }, nothing),
@@ -380,6 +381,12 @@ fn directories_failed(words: &Words<'_>, world: &World) -> DirectoriesFailed {
 fn cordon(words: &Words<'_>, world: &World) -> CordonDirectories {
     let directories = words.value("dirs").map(directories).unwrap_or_default();
     CordonDirectories { id: broker(words), epoch: epoch(words, world), directories }
+}
+
+/// `2 1 3`: broker 2 cannot reach brokers 1 and 3.
+fn failed_links(words: &Words<'_>, world: &World) -> ReportFailedLinks {
+    let unreachable = words.0[1..].iter().filter_map(|word| word.parse().ok()).collect();
+    ReportFailedLinks { broker: broker(words), broker_epoch: epoch(words, world), unreachable }
 }
 
 fn logs_failed(words: &Words<'_>, items: &[Words<'_>], world: &World) -> LogsFailed {

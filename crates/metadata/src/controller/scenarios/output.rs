@@ -122,6 +122,9 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         Change::DirectoriesCordoned(cordoned) => {
             format!("broker {} cordons {} directories", cordoned.broker, cordoned.directories.len())
         }
+        Change::LinksFailed(links) => {
+            format!("broker {} cannot reach {}", links.broker, list(&links.unreachable))
+        }
         Change::TopicCreated(new) => format!("topic {} #{}", name(&new.name), new.id.as_u128()),
         Change::PartitionChanged(new) => {
             format!("{}/{}", name(&topic(&new.topic)), partition(&new.partition))

@@ -5,6 +5,9 @@
 //! | is silent: it neither acknowledges nor receives records | [`LagLimits::silence`] |
 //! | lags far behind another follower, and `min.insync.replicas` does not need it | [`MAX_SLOWER_TIME`], unless the leader's disk is busy |
 //! | receives records | a lag of [`LagLimits::lag`] |
+//!
+//! The ISR shrinks below `min.insync.replicas` only after [`REPORT_TIME`]. Such an ISR commits no record, and the
+//! leader may be at fault: if a follower has reported by then that it cannot reach it, the controller elects that one.
 
 use super::follower::FollowerState;
 use super::{IsrChange, IsrReason, State, StateUpdate};
@@ -17,6 +20,8 @@ use std::time::Duration;
 const DEFAULT_MAX_LAG: Duration = Duration::from_secs(29);
 /// The time for a follower's next fetch, after the last one has waited at the leader.
 const FETCH_GRACE: Duration = Duration::from_secs(1);
+/// The time for a follower to give up its fetch, to probe the leader, and to report the failure to the controller.
+const REPORT_TIME: Duration = Duration::from_millis(6500);
 /// With the default settings, the checks coincide with the frames of idle replication streams.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Producers with few bytes in flight follow the pace of the slowest follower, so it would never reach the maximum lag.
@@ -31,27 +36,34 @@ pub struct LagLimits {
     pub lag: Duration,
     /// For a follower that is much slower than another one.
     slower: Duration,
+    /// The lower bound of `silence` and `lag` for followers that `min.insync.replicas` needs.
+    needed: Duration,
 }
 
 impl LagLimits {
     pub fn of(config: &BrokerConfig) -> LagLimits {
         let settings = &config.replication;
+        let needed = settings.fetch_wait_max + REPORT_TIME;
         if config.is_set("replica.lag.time.max.ms") {
-            return LagLimits::both(settings.lag_time_max);
+            return LagLimits { needed, ..LagLimits::both(settings.lag_time_max) };
         }
         let silence = settings.lag_time_max.max(settings.fetch_wait_max + FETCH_GRACE);
-        LagLimits { silence, lag: DEFAULT_MAX_LAG.max(silence), slower: MAX_SLOWER_TIME }
+        LagLimits { silence, lag: DEFAULT_MAX_LAG.max(silence), slower: MAX_SLOWER_TIME, needed }
     }
 
     /// The limits for an explicit `replica.lag.time.max.ms`.
     pub const fn both(limit: Duration) -> LagLimits {
-        LagLimits { silence: limit, lag: limit, slower: MAX_SLOWER_TIME }
+        LagLimits { silence: limit, lag: limit, slower: MAX_SLOWER_TIME, needed: limit }
     }
 
     /// The limits while the leader's own disk is busy. All requests in flight queue at the slowest of equal disks, and
     /// the producers would gain little without it.
     pub fn on_busy_disk(self) -> LagLimits {
         LagLimits { slower: Duration::MAX, ..self }
+    }
+
+    fn for_needed_follower(self) -> LagLimits {
+        LagLimits { silence: self.silence.max(self.needed), lag: self.lag.max(self.needed), ..self }
     }
 
     pub fn check_interval(self) -> Duration {
@@ -156,6 +168,14 @@ impl State {
         slowest.map(|(_, id)| id).filter(|_| self.assignment.isr.len() - leaving.len() > self.min_insync)
     }
 
+    /// Whether the ISR would fall below its minimum, and one of these followers may still report a failed link.
+    fn awaits_report(&self, leaving: &[(BrokerId, IsrReason)], now: Mono, limits: LagLimits) -> bool {
+        let limits = limits.for_needed_follower();
+        let mut followers = leaving.iter().filter_map(|(id, _)| self.followers.get(id));
+        self.assignment.isr.len() - leaving.len() < self.min_insync
+            && followers.any(|follower| follower.exceeded_limit(self.extent.log_end, now, limits).is_none())
+    }
+
     /// Proposes an ISR without these followers, and without one that holds back the others.
     fn shrink(
         &mut self,
@@ -164,7 +184,7 @@ impl State {
         limits: LagLimits,
     ) -> Option<IsrChange> {
         leaving.extend(self.find_slower(&leaving, now, limits).map(|id| (id, IsrReason::Slower)));
-        if leaving.is_empty() {
+        if leaving.is_empty() || self.awaits_report(&leaving, now, limits) {
             return None;
         }
         let change = self.propose(|state, id| state.is_in_sync(id) && leaving.iter().all(|it| it.0 != id))?;

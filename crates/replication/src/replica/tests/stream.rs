@@ -616,12 +616,12 @@ async fn a_follower_that_waits_for_its_turn_is_not_silent() {
     leader.append("value", Acks::Leader);
     let after = |seconds| NOW.mono.plus(Duration::from_secs(seconds));
     let check = |now| leader.leader.replica.isr_tick(now, LagLimits::of(&BrokerConfig::default()));
-    for second in 1..=5 {
+    for second in 1..=9 {
         stream.acknowledge(&[], after(second));
         stream.response().await.unwrap();
         assert_eq!(check(after(second)), None);
     }
-    assert!(check(after(7)).is_some(), "it has stopped requesting frames");
+    assert!(check(after(17)).is_some(), "it has stopped requesting frames");
 }
 
 #[tokio::test(start_paused = true)]

@@ -71,6 +71,17 @@ fn followers_leave_the_isr_by_silence_lag_and_relative_speed() {
 }
 
 #[test]
+fn followers_that_the_minimum_needs_have_time_to_report_an_unreachable_leader() {
+    let left_at = |followers| {
+        let mut state = leader(&[1, 2, 3]);
+        state.set_min_insync(2);
+        run(&mut state, followers, defaults()).map(|(now, left)| (now, left.len()))
+    };
+    assert_eq!(left_at([Follower::Behind(0), Follower::Silent]), Some((2000, 1)));
+    assert_eq!(left_at([Follower::Silent; 2]), Some((7500, 2)));
+}
+
+#[test]
 fn an_explicit_limit_applies_to_silent_and_receiving_followers() {
     let limits = LagLimits::both(Duration::from_secs(5));
     let left = run(&mut leader(&[1, 2, 3]), [Follower::Silent, Follower::Receiving], limits);

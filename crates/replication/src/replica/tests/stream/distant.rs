@@ -103,12 +103,12 @@ async fn a_follower_that_works_through_a_full_window_is_not_silent() {
     }
     let after = |seconds| NOW.mono.plus(Duration::from_secs(seconds));
     let check = |now| leader.leader.replica.isr_tick(now, LagLimits::of(&BrokerConfig::default()));
-    for second in 1..=5 {
+    for second in 1..=9 {
         advance(1000 * MS).await;
         stream.confirm(1, &[], after(second)).unwrap();
         assert_eq!(check(after(second)), None);
     }
-    assert!(check(after(7)).is_some());
+    assert!(check(after(17)).is_some());
 }
 
 /// Eight batches fill a frame of a new stream.

@@ -1,0 +1,117 @@
+//! A leader whose port for brokers is closed, while it still reaches the controller and serves clients.
+
+use crate::fixtures::user::User;
+use crate::support::cluster::{BOTH, Cluster, DEFAULT_LAG};
+use crate::support::process::{poll, wait_until};
+use crate::support::wire::{Wire, batch};
+use std::io;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread::spawn;
+
+const TOPIC: &str = "orders";
+
+/// Forwards connections to a listener while it is open.
+struct Firewall {
+    address: String,
+    /// The accepted connections. `None` while it is closed.
+    connections: Arc<Mutex<Option<Vec<TcpStream>>>>,
+}
+
+impl Firewall {
+    fn before(server: String) -> Firewall {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let connections = Arc::new(Mutex::new(Some(vec![])));
+        let accepted = connections.clone();
+        spawn(move || {
+            for client in listener.incoming().flatten() {
+                if let Some(open) = &mut *accepted.lock().unwrap()
+                    && let Ok(server) = TcpStream::connect(&server)
+                {
+                    forward(&client, &server);
+                    forward(&server, &client);
+                    open.push(client);
+                }
+            }
+        });
+        Firewall { address, connections }
+    }
+
+    fn close(&self) {
+        let open = self.connections.lock().unwrap().take();
+        open.into_iter().flatten().for_each(|client| _ = client.shutdown(Shutdown::Both));
+    }
+
+    fn open(&self) {
+        *self.connections.lock().unwrap() = Some(vec![]);
+    }
+}
+
+fn forward(from: &TcpStream, to: &TcpStream) {
+    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+    spawn(move || {
+        let _ = io::copy(&mut from, &mut to);
+        to.shutdown(Shutdown::Both)
+    });
+}
+
+/// Three nodes that reach each other through a firewall for each.
+fn cluster_with_firewalls() -> (Cluster, [Firewall; 3]) {
+    let settings = [
+        DEFAULT_LAG,
+        ("inter.broker.listener.name", "NODES"),
+        ("leader.imbalance.check.interval.seconds", "1"),
+    ];
+    let mut cluster = Cluster::prepared(&[BOTH; 3], &settings);
+    let firewalls = [1, 2, 3].map(|id| {
+        let firewall = Firewall::before(cluster.add_listener(id, "NODES", "PLAINTEXT"));
+        let node = cluster.node(id);
+        let advertised = format!("PLAINTEXT://{},NODES://{}", node.address(), firewall.address);
+        node.set("advertised.listeners", &advertised);
+        firewall
+    });
+    cluster.begin();
+    (cluster, firewalls)
+}
+
+fn leader(cluster: &Cluster) -> i32 {
+    cluster.until(1, TOPIC, "a leader", |metadata| {
+        Some(metadata.topics.first()?.partitions.first()?.leader_id.0).filter(|id| *id > 0)
+    })
+}
+
+/// Returns the offset of a record that the present leader has acknowledged.
+fn produce(cluster: &mut Cluster) -> i64 {
+    let offset = poll(|| {
+        let leader = leader(cluster);
+        Wire::connect(&cluster.node(leader).address()).produce(TOPIC, 0, batch()).ok()
+    });
+    offset.expect("a leader acknowledges the record")
+}
+
+#[test]
+fn an_unreachable_leader_hands_over_until_its_port_is_open_again() {
+    let (mut cluster, firewalls) = cluster_with_firewalls();
+    let user = User::of(&cluster.bootstrap());
+    Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
+    let acknowledged = produce(&mut cluster);
+    let preferred = cluster.until(1, TOPIC, "the replicas", |metadata| {
+        Some(metadata.topics.first()?.partitions.first()?.replica_nodes.first()?.0)
+    });
+    cluster.until_whole();
+    wait_until("the preferred replica leads", || leader(&cluster) == preferred);
+
+    let firewall = &firewalls[preferred as usize - 1];
+    firewall.close();
+    assert!(produce(&mut cluster) > acknowledged);
+    user.await_text("status", &format!("cannot reach node {preferred} at {}", firewall.address));
+    cluster.until_whole();
+    user.drave("partition elect");
+    assert_ne!(leader(&cluster), preferred);
+
+    firewall.open();
+    wait_until("the preferred replica leads again", || leader(&cluster) == preferred);
+    assert!(produce(&mut cluster) > acknowledged + 1);
+    user.wait_for("status");
+}
