@@ -46,6 +46,7 @@ pub struct TransactionMachine {
     waiting: VecDeque<Waiting>,
     /// Requests whose transaction has ended.
     resumed: VecDeque<Waiting>,
+    loaded_at: Mono,
     timeout_check: Mono,
     expiry_check: Mono,
     expiry_lag: Duration,
@@ -56,8 +57,8 @@ struct Transaction {
     record: TransactionRecord,
     /// The partitions without a marker, while the transaction ends.
     unmarked: BTreeSet<NamedPartition>,
-    /// Of the EndTxn requests in the present producer epoch.
-    connection: NewestConnection,
+    /// Of the EndTxn requests in the present producer epoch. `None` while only earlier coordinators have served it.
+    connection: Option<NewestConnection>,
 }
 
 #[derive(Debug)]
@@ -78,6 +79,7 @@ impl TransactionMachine {
             writer: None,
             waiting: VecDeque::new(),
             resumed: VecDeque::new(),
+            loaded_at: Mono::MIN,
             timeout_check: Mono::MIN,
             expiry_check: Mono::MIN,
             expiry_lag: Duration::ZERO,
@@ -146,12 +148,24 @@ impl TransactionMachine {
 
     /// Refuses an EndTxn that may have been sent for an earlier transaction than the open one.
     fn check_connection(&mut self, request: &TransactionRequest) -> Result<(), ErrorCode> {
-        let TransactionAction::End { producer, bumps_epoch: false, .. } = request.action else {
+        let Some((transaction, connected_at)) =
+            self.transactions.get_mut(&request.id).zip(request.connected_at)
+        else {
             return Ok(());
         };
-        let transaction = self.transactions.get_mut(&request.id).filter(|it| it.record.producer == producer);
-        let Some((transaction, connected_at)) = transaction.zip(request.connected_at) else { return Ok(()) };
-        transaction.connection.admit(connected_at)
+        let Transaction { record, connection, .. } = transaction;
+        match request.action {
+            // The producer awaits this response, so it has sent no EndTxn on this connection that is still pending.
+            TransactionAction::Add { producer, .. } if producer == record.producer => {
+                connection.get_or_insert(NewestConnection(connected_at));
+                Ok(())
+            }
+            // Another coordinator may have served the retry of a request on a connection from before the load.
+            TransactionAction::End { producer, bumps_epoch: false, .. } if producer == record.producer => {
+                connection.get_or_insert(NewestConnection(self.loaded_at)).admit(connected_at)
+            }
+            _ => Ok(()),
+        }
     }
 
     fn decide(&self, request: &TransactionRequest, now: Wall) -> Result<Transition, ErrorCode> {
@@ -430,7 +444,7 @@ impl CoordinatorMachine for TransactionMachine {
         }
         let unmarked = if record.status.is_ending() { record.partitions.clone() } else { BTreeSet::new() };
         let same_epoch = self.transactions.get(id).filter(|known| known.record.producer == record.producer);
-        let connection = same_epoch.map(|known| known.connection).unwrap_or_default();
+        let connection = same_epoch.map_or(Some(NewestConnection::default()), |known| known.connection);
         self.transactions.insert(id.clone(), Transaction { record: record.clone(), unmarked, connection });
         if !record.status.is_ending() && !self.waiting.is_empty() {
             self.resume(id);
@@ -457,8 +471,8 @@ impl CoordinatorMachine for TransactionMachine {
             let age = record.started.map_or(Duration::ZERO, |started| wall.since(started));
             *expires = Some(now.mono.plus(timeout(record).saturating_sub(age)));
         }
-        // Another coordinator may have served the retry of a request on an existing connection.
-        self.transactions.values_mut().for_each(|it| it.connection = NewestConnection(now.mono));
+        self.loaded_at = now.mono;
+        self.transactions.values_mut().for_each(|it| it.connection = None);
         self.announce_all();
         self.timeout_check = now.mono.plus(TAKEOVER_GRACE);
         self.expiry_check = now.mono.plus(EXPIRY_CHECK_INTERVAL);

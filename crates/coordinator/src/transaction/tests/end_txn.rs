@@ -111,3 +111,14 @@ fn a_new_instance_may_use_an_older_connection() {
     driver.fail_over();
     after_a_repeated_commit(&mut driver, first);
 }
+
+#[test]
+fn a_new_coordinator_trusts_an_old_connection_on_which_it_has_added_partitions() {
+    let mut driver = Driver::new();
+    let connected_at = driver.now.mono;
+    let producer = after_a_repeated_commit(&mut driver, connected_at);
+    driver.pass(Duration::from_secs(2));
+    driver.fail_over();
+    driver.add(producer, &["t"]);
+    assert_eq!(commit_on(&mut driver, producer, connected_at), TransactionOutcome::Producer(producer));
+}
