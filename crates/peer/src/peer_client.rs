@@ -16,7 +16,7 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use transport::dialer::{Dialed, Dialer, connect};
 use transport::tls::{OwnedInput, OwnedOutput};
 use transport::wire::deadline;
@@ -30,6 +30,8 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two replacements of a connection that may well lead to the right node.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that the first attempt of a request has to arrive. A closed connection delays its caller for this long.
+const FIRST_VALIDITY: Duration = Duration::from_secs(1);
 /// The time for which this node extrapolates the other node's age of a connection. Their clocks drift apart.
 const AGE_LIFETIME: Duration = Duration::from_secs(600);
 /// The key, version and body of an ApiVersions request, which all listeners of all releases serve.
@@ -295,7 +297,7 @@ impl OpenConnection {
         self.next_id.fetch_add(1, Ordering::Relaxed) & i32::MAX
     }
 
-    /// Sends a request that the other node begins before `give_up`, or never. Repeats it if it was refused.
+    /// Sends a request that the other node begins before this call ends, or never. Repeats it if it was refused.
     async fn call_before(
         &self,
         give_up: Instant,
@@ -304,17 +306,24 @@ impl OpenConnection {
         to: &NodeIdentity,
         body: &[u8],
     ) -> Option<Bytes> {
+        let mut validity = FIRST_VALIDITY;
         loop {
             let reported = self.reported_age.lock().filter(|(_, at)| at.elapsed() < AGE_LIFETIME);
+            let mut expires = Instant::now();
             let (id, fields) = match reported {
                 Some((age, at)) => {
-                    // The margin lets the request take effect before its successors can arrive, despite any drift.
-                    let margin = give_up.duration_since(Instant::now()) / 4;
-                    (self.next_id(), deadline::tagged_fields(to, age + (give_up - margin).duration_since(at)))
+                    // The last quarter lets the request take effect before its successors arrive, despite any drift.
+                    expires += validity.min(give_up.duration_since(expires) / 4 * 3);
+                    validity = validity.saturating_mul(4);
+                    (self.next_id(), deadline::tagged_fields(to, age + expires.duration_since(at)))
                 }
                 None => (deadline::asking_for_age(self.next_id()), to.tagged_fields()),
             };
-            let response = self.call(key, version, id, &fields, body).await?;
+            let Some(response) = self.call(key, version, id, &fields, body).await else {
+                // A proxy may have closed only this side.
+                sleep_until(expires).await;
+                return None;
+            };
             let Some(age) = deadline::age_in_refusal(&response) else { return Some(response) };
             *self.reported_age.lock() = Some((age, Instant::now()));
         }
@@ -513,6 +522,11 @@ pub(super) mod tests {
         server.await.unwrap();
     }
 
+    async fn refuse(stream: &mut TcpStream, id: i32, age: Duration) {
+        let ResponseChunk::Bytes(refusal) = &deadline::refusal(id, age).0[0] else { unreachable!() };
+        stream.write_all(refusal).await.unwrap();
+    }
+
     /// Reads one request. Returns its correlation id and deadline.
     async fn request_with_deadline(stream: &mut TcpStream) -> (i32, Duration) {
         let mut frame = vec![0; stream.read_i32().await.unwrap() as usize];
@@ -530,8 +544,7 @@ pub(super) mod tests {
             let (mut id, mut deadline) = request_with_deadline(&mut stream).await;
             assert_eq!(deadline, Duration::ZERO);
             for age in [hang_limit(), 9 * hang_limit()] {
-                let ResponseChunk::Bytes(refusal) = &deadline::refusal(id, age).0[0] else { unreachable!() };
-                stream.write_all(refusal).await.unwrap();
+                refuse(&mut stream, id, age).await;
                 (id, deadline) = request_with_deadline(&mut stream).await;
                 assert!((age..age + hang_limit()).contains(&deadline), "{deadline:?}");
             }
@@ -540,6 +553,22 @@ pub(super) mod tests {
         };
         let call = client.call_with(LateDelivery::Refused, 1, 15, b"", hang_limit());
         assert_eq!(&*tokio::join!(call, server).0.unwrap(), b"done");
+    }
+
+    #[tokio::test]
+    async fn a_call_outlasts_its_deadline_if_the_connection_closes() {
+        let (listener, client) = listen().await;
+        let client = client.meant_for(Addressees::default().get(BrokerId(2)));
+        let server = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let accepted = Instant::now();
+            let (id, _) = request_with_deadline(&mut stream).await;
+            refuse(&mut stream, id, Duration::ZERO).await;
+            accepted + request_with_deadline(&mut stream).await.1
+        };
+        let (response, expires) =
+            tokio::join!(client.call_with(LateDelivery::Refused, 1, 15, b"", hang_limit()), server);
+        assert!(response.is_err() && Instant::now() >= expires);
     }
 
     #[tokio::test]

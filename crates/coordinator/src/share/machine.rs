@@ -141,9 +141,8 @@ impl ShareStateMachine {
     /// present state epoch. Kafka also accepts higher epochs. A leader has these only if the group was deleted and
     /// created again since it read the state.
     ///
-    /// Only a write that replaces the state moves the start offset back within a state epoch. A write that was delayed
-    /// until after it can move the offset on again. The next leader would then not deliver the reopened records, but
-    /// another redrive returns them.
+    /// Only a write that replaces the state moves the start offset back within a state epoch. Only the deadline of its
+    /// request keeps an earlier write from moving the offset on again afterwards.
     ///
     /// `outcomes` are totals, so a repeated write counts nothing twice.
     pub fn write(
