@@ -11,7 +11,6 @@ use super::reply::message;
 use super::restored_topics::{asks_for_restore, restore_topics};
 use super::topic_log::{TopicChange, log_topic_change};
 use super::{Api, ApiReply, Handled, configs};
-use crate::services::topics::auto_create::with_default_factor;
 use common::types::ErrorCode;
 use config::Overrides;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -78,8 +77,7 @@ pub(super) async fn create_topics(
     let counted: HashMap<String, usize> =
         permitted.iter().map(|topic| (topic.name.to_string(), new_partitions(topic))).collect();
     let names: Vec<TopicName> = permitted.iter().map(|topic| topic.name.clone()).collect();
-    let topics: Vec<NewTopic> =
-        permitted.into_iter().map(|topic| with_default_factor(&cx.node.config, new_topic(topic))).collect();
+    let topics: Vec<NewTopic> = permitted.into_iter().map(new_topic).collect();
     let overrides: HashMap<String, Overrides> =
         topics.iter().map(|topic| (topic.name.clone(), topic.overrides())).collect();
     let command = CreateTopics { topics, validate_only, requester: Some(configs::requester(cx)) };

@@ -66,7 +66,7 @@ fn impossible(image: &MetadataImage, internal: &StateTopic, plan: &NewTopic) -> 
     let (cause, remedy) = if needed > brokers {
         (
             format!("it requires {needed} brokers, but the cluster has {brokers}"),
-            format!("add brokers, or lower {factor_key} and restart the nodes"),
+            format!("add brokers, or set {factor_key}={brokers} and restart the nodes"),
         )
     } else if needed + cordoned.len() > brokers {
         (
@@ -86,7 +86,7 @@ fn impossible(image: &MetadataImage, internal: &StateTopic, plan: &NewTopic) -> 
     ))
 }
 
-/// Only replicas for which the cluster has brokers count as missing.
+/// Only replicas for which the cluster has running brokers count as missing.
 fn missing_replicas(
     image: &MetadataImage,
     internal: &StateTopic,
@@ -94,7 +94,7 @@ fn missing_replicas(
     topic: &TopicImage,
 ) -> Option<Problem> {
     let StateTopic { name, factor_key, feature, .. } = internal;
-    let open_brokers = image.brokers.iter().count() - cordoned(image).len();
+    let open_brokers = image.brokers.alive().filter(|broker| !image.brokers.is_cordoned(broker.id)).count();
     let (factor, wanted) = (replication_factor(topic), open_brokers.min(plan.replication_factor as usize));
     (factor < wanted).then(|| {
         let add = add_replicas_command(topic, wanted);

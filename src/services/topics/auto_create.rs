@@ -77,16 +77,6 @@ pub fn topic_with_defaults(config: &BrokerConfig, name: &str) -> NewTopic {
     }
 }
 
-/// A request for the default replication factor gets this broker's, because a dedicated controller often has none.
-/// A value of 1 asks for no durability, so the controller decides then, as in Kafka.
-pub fn with_default_factor(config: &BrokerConfig, mut topic: NewTopic) -> NewTopic {
-    if topic.replication_factor == -1 && topic.assignments.is_empty() && config.topics.replication_factor > 1
-    {
-        topic.replication_factor = topic_with_defaults(config, &topic.name).replication_factor;
-    }
-    topic
-}
-
 /// Creates an internal topic that this broker needs itself, unless it exists.
 pub async fn for_broker(broker: &LocalBroker, name: &str) {
     let image = broker.metadata.image();
@@ -198,13 +188,19 @@ fn expected_brokers(broker: &LocalBroker, image: &MetadataImage) -> usize {
 }
 
 /// The number of brokers after the cluster has started completely, as far as this node can know. If this broker is a
-/// controller too, all controllers are assumed to be brokers. A node without any quorum settings expects no others.
+/// controller too, all controllers are assumed to be brokers. A user's topic shows that the operator has put the
+/// cluster into use with its present brokers.
 fn expected_broker_count(config: &BrokerConfig, image: &MetadataImage, voters: usize) -> usize {
     let configured = config.controllers.voters.len().max(config.controllers.bootstrap_servers.len());
     let controllers = if config.roles.controller { voters.max(configured) } else { 0 };
     let is_standalone = configured == 0 && config.controller_listener_names.is_empty();
-    let replicas = if is_standalone { 0 } else { config.topics.replication_factor.max(0) as usize };
+    let is_in_use = is_standalone || image.topics.iter().any(|topic| !is_state_topic(&topic.name));
+    let replicas = if is_in_use { 0 } else { config.topics.replication_factor.max(0) as usize };
     image.brokers.iter().count().max(controllers).max(replicas)
+}
+
+fn is_state_topic(name: &str) -> bool {
+    INTERNAL_TOPICS.iter().any(|internal| internal.name == name)
 }
 
 /// The default replication factor is limited by the expected `brokers`, not by those that have started, because no
@@ -263,9 +259,9 @@ fn state_configs(replication_factor: i16, min_isr: i32, segment_bytes: i32) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::BrokerEpoch;
+    use common::types::{BrokerEpoch, Uuid};
     use config::{HostEnvironment, Layers};
-    use metadata::change::Change;
+    use metadata::change::{Change, TopicCreated};
     use metadata::image::BrokerRegistration;
 
     fn fenced(id: i32) -> Change {
@@ -308,6 +304,16 @@ mod tests {
     }
 
     #[test]
+    fn a_small_cluster_that_is_in_use_expects_no_further_brokers() {
+        let broker = [("process.roles", "broker"), ("controller.quorum.voters", "9@a:1")];
+        let config = config(&[&broker[..], &[("default.replication.factor", "3")]].concat());
+        let topic = Change::TopicCreated(TopicCreated { id: Uuid::from_u128(1), name: "orders".into() });
+        let mut image = MetadataImage::default();
+        image.apply_all(&[fenced(1), fenced(2), topic]).unwrap();
+        assert_eq!(expected_broker_count(&config, &image, 1), 2);
+    }
+
+    #[test]
     fn the_controller_supplies_only_the_defaults_that_the_broker_does_not_set() {
         let shape = |settings: &[_]| {
             let topic = topic_with_defaults(&config(settings), "t");
@@ -316,16 +322,6 @@ mod tests {
         assert_eq!(shape(&[]), (-1, -1));
         assert_eq!(shape(&[("num.partitions", "4")]), (4, -1));
         assert_eq!(shape(&[("num.partitions", "1"), ("default.replication.factor", "2")]), (1, 2));
-    }
-
-    #[test]
-    fn a_request_for_the_default_factor_gets_the_replicas_that_the_broker_asks_for() {
-        let factor = |default, replication_factor, assignments| {
-            let topic = NewTopic { replication_factor, assignments, ..NewTopic::default() };
-            with_default_factor(&config(&[("default.replication.factor", default)]), topic).replication_factor
-        };
-        assert_eq!([factor("3", -1, vec![]), factor("3", 1, vec![]), factor("1", -1, vec![])], [3, 1, -1]);
-        assert_eq!(factor("3", -1, vec![(0, vec![])]), -1, "a manual assignment");
     }
 
     #[test]

@@ -87,9 +87,8 @@ fn the_settings_of_brokers_take_effect_although_the_controller_lacks_them() {
     cluster.join(BROKER);
     user.wait_for("ready --nodes 2");
     resolve(&user, "is configured with min.insync.replicas=2, but the cluster uses 1", "config set");
-    user.drave("topic create requested -p 1").ok();
-    let shapes = ["__transaction_state", "automatic", "requested"].map(|topic| use_topic(&user, topic));
-    assert_eq!(shapes, [vec![2; 6], vec![2; 4], vec![2]]);
+    let shapes = ["__transaction_state", "automatic"].map(|topic| use_topic(&user, topic));
+    assert_eq!(shapes, [vec![2; 6], vec![2; 4]]);
     wait_until("no warning is left", || user.drave("status").out.is_empty());
 }
 

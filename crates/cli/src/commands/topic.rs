@@ -70,7 +70,7 @@ enum TopicAction {
         /// Partition count. Defaults to the controller's num.partitions
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// Replication factor. Defaults to the broker's default.replication.factor
+        /// Replication factor. Defaults to the controller's default.replication.factor
         #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
         replicas: Option<i16>,
         /// A topic-level setting; may be repeated
