@@ -134,7 +134,18 @@ impl Wal {
             self.write_frame(part)?;
         }
         self.update_mark()?;
+        self.check_directory()?;
         self.delete_purged()
+    }
+
+    /// Writes to the open files of a deleted directory still succeed.
+    fn check_directory(&self) -> io::Result<()> {
+        match self.disk.identity(&self.dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Err(io::Error::other(format!("{} was deleted or renamed", self.dir.display())))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn write_frame(&mut self, records: &[WalRecord]) -> io::Result<()> {

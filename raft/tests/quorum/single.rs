@@ -156,6 +156,16 @@ async fn a_failing_disk_stops_the_member_with_an_error() {
     }
 }
 
+#[tokio::test]
+async fn a_member_whose_directory_was_deleted_acknowledges_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = QuorumSettings::new(1, dir.path().join("meta"));
+    let quorum = start_leader(settings, Arc::new(RealDisk), &Recorder::default()).await;
+    propose(&quorum, "good").await;
+    std::fs::remove_dir_all(dir.path().join("meta")).unwrap();
+    assert_eq!(quorum.propose(Bytes::from_static(b"lost")).await, Err(ProposeError::Stopped));
+}
+
 /// Both new log files and snapshots can wait.
 #[tokio::test(start_paused = true)]
 async fn a_shortage_of_descriptors_stops_nothing() {

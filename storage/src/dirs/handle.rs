@@ -121,14 +121,18 @@ impl DirHandle {
     }
 
     /// Takes the directory offline if it was deleted, emptied or renamed, and returns whether it was. Writes to its
-    /// open files still succeed then. `meta.properties` tells, because all other files may be absent in a sound one.
+    /// open files still succeed then. A sound directory in use has both of these files, and damage may take one.
     pub fn fail_if_deleted(&self) -> bool {
-        let found = self.disk.identity(&self.path.join(MetaProperties::NAME));
-        let Some(error) = found.err().filter(|error| error.kind() == io::ErrorKind::NotFound) else {
-            return false;
+        let is_missing = |name: &str| {
+            self.disk
+                .identity(&self.path.join(name))
+                .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
         };
-        self.fail(&io::Error::other(format!("the directory was deleted, emptied or renamed: {error}")));
-        true
+        let is_deleted = is_missing(MetaProperties::NAME) && is_missing(BOOT_FILE);
+        if is_deleted {
+            self.fail(&io::Error::other("the directory was deleted, emptied or renamed"));
+        }
+        is_deleted
     }
 
     /// Runs `action` unless the directory is offline, and handles its error.
