@@ -82,7 +82,8 @@ pub fn problems(services: &Services) -> Vec<Problem> {
                 "node {me} cannot replicate the partitions that node {id} leads, and transactions can stall"
             ),
             format!(
-                "if node {id} is running, check its advertised.listeners and the firewalls between the nodes"
+                "if node {id} is running, check its advertised.listeners and the firewalls between the nodes; \
+                 stop it to move the partitions that it still leads"
             ),
         )
     };

@@ -1,11 +1,14 @@
 //! Brokers that send heartbeats, but that other brokers cannot reach.
 //!
-//! A report moves no leader by itself. It tells whom to blame when a leader finds its followers silent: a frozen
-//! follower is silent too, but reports nothing. A report lasts until the link works again, so leadership never returns
-//! to a broker that has handed it over, and stays where it is once every replica has failed.
+//! A report tells whom to blame when followers are silent: a frozen follower is silent too, but reports nothing. A
+//! leader hands over when it proposes an ISR below the minimum, or when the reports show that its next write would lead
+//! to one. A report lasts until the link works again, so leadership never returns to a broker that has handed it over,
+//! and stays where it is once every replica has failed.
 
-use super::isr_policy::IsrPolicy;
-use super::leadership::can_serve;
+use super::draft::Draft;
+use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
+use super::leadership::{can_serve, changed, settle};
+use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::change::{Change, LinksFailed};
 use crate::features::has_format_6;
@@ -24,7 +27,7 @@ pub struct ReportFailedLinks {
 impl Command for ReportFailedLinks {
     type Answer = ();
 
-    fn decide(&self, image: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
+    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
         check_epoch(image, self.broker, self.broker_epoch)?;
         if !has_format_6(image) {
             return Err(ErrorCode::UnsupportedVersion);
@@ -33,8 +36,27 @@ impl Command for ReportFailedLinks {
             return Ok((vec![], ()));
         }
         let links = LinksFailed { broker: self.broker, unreachable: self.unreachable.clone() };
-        Ok((vec![Change::LinksFailed(links)], ()))
+        let mut draft = Draft::new(image);
+        draft.add(vec![Change::LinksFailed(links)]);
+        for leader in &self.unreachable {
+            draft.add(handovers(draft.image(), *leader, inputs));
+        }
+        Ok((draft.into_changes(), ()))
     }
+}
+
+/// Includes idle partitions: a transaction there awaits a marker that cannot arrive, so no write may ever follow.
+fn handovers(image: &MetadataImage, leader: BrokerId, inputs: &Inputs<'_>) -> Vec<Change> {
+    let (defaults, mut directories) = (DefaultIsrPolicy::new(image, inputs.policy), Directories::new(image));
+    let led = image.topics.hosted_by(leader).filter(|(_, partition)| partition.leader == Some(leader));
+    let changes = led.filter_map(|(topic, before)| {
+        let policy = defaults.for_topic(image, &topic.name);
+        let staying = before.isr.iter().copied().filter(|id| reaches(*id, leader, &image.brokers));
+        let next = successor(before, &Vec::from_iter(staying), &policy)?;
+        let requested = PartitionImage { leader: Some(next), ..PartitionImage::clone(before) };
+        Some(changed(topic.id, settle(before, requested, &policy, &mut directories)?))
+    });
+    changes.collect()
 }
 
 /// The follower that takes over instead of leaving the ISR, if the `proposed` one is below the minimum. It cannot reach
