@@ -141,6 +141,9 @@ impl Broker {
     pub fn admit_clients(&self) {
         if let Some(registered) = &self.registered {
             self.gate.open(registered.context().clone());
+            let (is_suspended, disconnect) =
+                (registered.is_suspended.subscribe(), self.server.disconnector());
+            seam::spawn(self.gate.clone().close_while_unreachable(is_suspended, disconnect));
         }
     }
 

@@ -36,6 +36,8 @@ pub struct RegisteredBroker {
     tasks: BrokerTasks,
     /// Followed by the heartbeats.
     desired: watch::Sender<DesiredState>,
+    /// See [`HeartbeatSender::is_suspended`].
+    pub is_suspended: watch::Sender<bool>,
 }
 
 impl RegisteredBroker {
@@ -54,7 +56,13 @@ impl RegisteredBroker {
         let (context, tasks) = tasks::spawn(components, metadata, registration, reconciler, queues);
         clock.start(components, metadata).await;
         let desired = watch::Sender::new(DesiredState::Serving);
-        let broker = RegisteredBroker { context, registration, tasks, desired };
+        let broker = RegisteredBroker {
+            context,
+            registration,
+            tasks,
+            desired,
+            is_suspended: watch::Sender::default(),
+        };
         broker.activate(components, metadata).await?;
         Ok(broker)
     }
@@ -107,6 +115,7 @@ impl RegisteredBroker {
             late: components.contact.late.clone(),
             piggybacked: handles.service.piggybacked.watch(),
             response_time: Duration::ZERO,
+            is_suspended: self.is_suspended.clone(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The entry of requests. Other nodes are served at once, clients once this broker is unfenced.
 
 mod offline;
+mod unreachable;
 
 use crate::api::{self, BrokerContext, ControllerContext, Node};
 use futures_util::future::BoxFuture;
@@ -10,6 +11,7 @@ use peer::{
     PeerService, RepairRefusal, RepairRequest, serve_console_user, serve_repair_read, serve_share_state,
     serve_share_turns,
 };
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -25,6 +27,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 const NOT_A_NODE: &str = "a client requested an API that is reserved for nodes";
 const STARTING: &str = "the broker is still starting";
+const UNREACHABLE: &str = "the controller cannot reach this broker, whose metadata is outdated";
 
 const LOGIN_KEYS: [i16; 2] = [ApiKey::SaslHandshake as i16, ApiKey::SaslAuthenticate as i16];
 
@@ -34,12 +37,14 @@ pub struct RequestGate {
     controller: Arc<ControllerContext>,
     context: OnceLock<Arc<BrokerContext>>,
     is_open: watch::Sender<bool>,
+    /// See [`unreachable`].
+    is_unreachable: Arc<AtomicBool>,
 }
 
 impl RequestGate {
     pub fn new(peers: PeerService, controller: Arc<ControllerContext>) -> RequestGate {
         let is_open = watch::Sender::new(false);
-        RequestGate { peers, controller, context: OnceLock::new(), is_open }
+        RequestGate { peers, controller, context: OnceLock::new(), is_open, is_unreachable: Arc::default() }
     }
 
     /// Starts serving clients.
@@ -105,7 +110,8 @@ impl RequestHandler for RequestGate {
     }
 
     fn call_at_once(&self, peer: &Arc<ClientInfo>, frame: &RequestFrame) -> Option<Outgoing> {
-        api::serve_usual(self.context.get()?, peer, frame)
+        let context = self.context.get().filter(|_| !self.is_unreachable.load(Ordering::Relaxed))?;
+        api::serve_usual(context, peer, frame)
     }
 
     fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing> {
@@ -122,6 +128,9 @@ impl RequestHandler for RequestGate {
             }
             if LOGIN_KEYS.contains(&frame.header.api_key) {
                 return api::serve(Node::Controller(self.controller.clone()), peer, frame).await;
+            }
+            if self.is_unreachable.load(Ordering::Relaxed) {
+                return Outgoing::Close(UNREACHABLE);
             }
             match self.wait_for_start().await {
                 Some(context) => api::serve(Node::Broker(context), peer, frame).await,

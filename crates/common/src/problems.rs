@@ -168,7 +168,8 @@ pub fn coordinator_loss(topic: &str) -> Option<&'static str> {
 
 pub fn missing_node(id: BrokerId) -> Problem {
     let remedy = format!(
-        "check the node's log and restart the node; if its machine or disk is lost and a majority of the \
+        "check the node's log and restart the node; if it is running, check that the controller can reach its \
+         advertised.listeners; if its machine or disk is lost and a majority of the \
          controllers is running, start an empty replacement node with the same configuration and node.id={id}"
     );
     Problem::new(format!("node {id} is not serving clients"), "its partitions are under-replicated", remedy)

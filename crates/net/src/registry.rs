@@ -145,6 +145,11 @@ impl ConnectionRegistry {
         }
     }
 
+    /// Closes the present connections, and accepts further ones.
+    pub fn close_all(&self) {
+        self.table.lock().controls.values().for_each(|control| control.close());
+    }
+
     /// Waits until all connections are closed.
     pub async fn all_closed(&self) {
         loop {

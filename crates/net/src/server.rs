@@ -137,6 +137,12 @@ impl Server {
         self.shared.registry.len()
     }
 
+    /// A function that closes the connections that are open at its call.
+    pub fn disconnector(&self) -> impl Fn() + Send + use<> {
+        let registry = self.shared.registry.clone();
+        move || registry.close_all()
+    }
+
     /// Closes the listeners, gives connections up to `grace` to answer the requests that they have read, and closes
     /// them.
     pub async fn stop(&self, grace: Duration) {

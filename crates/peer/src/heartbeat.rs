@@ -55,6 +55,8 @@ pub struct HeartbeatSender {
     pub piggybacked: watch::Receiver<Instant>,
     /// How long the leader takes to respond. Rises at once and falls slowly.
     pub response_time: Duration,
+    /// Whether heartbeats are suspended, because no controller sends metadata to this node.
+    pub is_suspended: watch::Sender<bool>,
 }
 
 impl HeartbeatSender {
@@ -79,6 +81,7 @@ impl HeartbeatSender {
             let interval = if is_leader { self.interval.max(OWN_INTERVAL) } else { self.interval };
             let sent_at = Instant::now();
             let is_cut = feed.is_cut(leader, self.quorum.silence());
+            self.is_suspended.send_if_modified(|was| std::mem::replace(was, is_cut) != is_cut);
             let is_accepted = tokio::select! {
                 is_accepted = async { !is_cut && self.send().await } => is_accepted,
                 Ok(_) = status.wait_for(|status| status.leader != leader) => continue,

@@ -45,11 +45,13 @@ impl MetadataWait {
     }
 }
 
+/// A command that changes nothing.
+pub const NO_TOPICS: CreateTopics = CreateTopics { topics: vec![], validate_only: true, requester: None };
+
 /// Waits until this broker's image has everything that the controller has decided so far. Creating no topics changes
 /// nothing, and its response arrives after the image that it was decided on.
 pub async fn catch_up(metadata: &Metadata) -> Result<(), ErrorCode> {
-    let nothing = CreateTopics { topics: vec![], validate_only: true, requester: None };
-    let caught_up = metadata.submit(nothing).await;
+    let caught_up = metadata.submit(NO_TOPICS).await;
     caught_up.map(|_| ()).inspect_err(
         |code| tracing::debug!(%code, "metadata refresh failed: no response from the controller"),
     )

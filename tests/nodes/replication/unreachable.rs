@@ -1,9 +1,10 @@
 //! A leader whose port for brokers is closed, while it still reaches the controller and serves clients.
 
 use crate::fixtures::user::User;
-use crate::support::cluster::{BOTH, Cluster, DEFAULT_LAG};
+use crate::support::cluster::{BOTH, BROKER, Cluster, DEFAULT_LAG};
 use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch};
+use kafka_protocol::messages::MetadataRequest;
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -57,13 +58,13 @@ fn forward(from: &TcpStream, to: &TcpStream) {
 }
 
 /// Three nodes that reach each other through a firewall for each.
-fn cluster_with_firewalls() -> (Cluster, [Firewall; 3]) {
+fn cluster_with_firewalls(roles: [&str; 3]) -> (Cluster, [Firewall; 3]) {
     let settings = [
         DEFAULT_LAG,
         ("inter.broker.listener.name", "NODES"),
         ("leader.imbalance.check.interval.seconds", "1"),
     ];
-    let mut cluster = Cluster::prepared(&[BOTH; 3], &settings);
+    let mut cluster = Cluster::prepared(&roles, &settings);
     let firewalls = [1, 2, 3].map(|id| {
         let firewall = Firewall::before(cluster.add_listener(id, "NODES", "PLAINTEXT"));
         let node = cluster.node(id);
@@ -92,7 +93,7 @@ fn produce(cluster: &mut Cluster) -> i64 {
 
 #[test]
 fn an_unreachable_leader_hands_over_until_its_port_is_open_again() {
-    let (mut cluster, firewalls) = cluster_with_firewalls();
+    let (mut cluster, firewalls) = cluster_with_firewalls([BOTH; 3]);
     let user = User::of(&cluster.bootstrap());
     Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
     let acknowledged = produce(&mut cluster);
@@ -114,4 +115,22 @@ fn an_unreachable_leader_hands_over_until_its_port_is_open_again() {
     wait_until("the preferred replica leads again", || leader(&cluster) == preferred);
     assert!(produce(&mut cluster) > acknowledged + 1);
     user.wait_for("status");
+}
+
+/// A broker that is no controller receives its metadata at the closed port, so it cannot learn that it was replaced.
+#[test]
+fn an_unreachable_broker_without_metadata_turns_its_clients_away() {
+    let (mut cluster, firewalls) = cluster_with_firewalls([BOTH, BROKER, BROKER]);
+    let address = cluster.node(2).address();
+    let is_served = |wire: &mut Wire| wire.try_call(12, &MetadataRequest::default()).is_ok();
+    let mut waiting = Wire::connect(&address);
+    wait_until("node 2 serves", || is_served(&mut Wire::connect(&address)));
+
+    firewalls[1].close();
+    assert!(waiting.receive().is_err(), "the connection closes");
+    assert!(!is_served(&mut Wire::connect(&address)));
+    cluster.node(2).await_log(&format!("the controller cannot reach node 2 at {}", firewalls[1].address));
+
+    firewalls[1].open();
+    wait_until("node 2 serves again", || is_served(&mut Wire::connect(&address)));
 }

@@ -1,0 +1,53 @@
+//! Turns clients away while the controller answers this broker, but cannot send it metadata. The broker is fenced then,
+//! and would go on acting as a leader that can commit nothing. Without any controller, it keeps serving.
+
+use super::RequestGate;
+use crate::services::topics::metadata_wait::NO_TOPICS;
+use common::problems::Problem;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// The time for a controller to answer, and then to send its next heartbeat. It may have been elected just now.
+const CONTACT_TIME: Duration = Duration::from_secs(1);
+
+impl RequestGate {
+    /// Runs until the broker has stopped. `is_suspended` is that of its heartbeats.
+    pub async fn close_while_unreachable(
+        self: Arc<Self>,
+        mut is_suspended: watch::Receiver<bool>,
+        disconnect_clients: impl Fn(),
+    ) {
+        self.register_problem();
+        while is_suspended.wait_for(|is_suspended| *is_suspended).await.is_ok() {
+            let answer = timeout(CONTACT_TIME, self.controller.metadata.submit_committed(NO_TOPICS)).await;
+            sleep(CONTACT_TIME).await;
+            if is_suspended.has_changed().unwrap_or(true) || !matches!(answer, Ok(Ok(_))) {
+                continue;
+            }
+            self.is_unreachable.store(true, Ordering::Relaxed);
+            disconnect_clients();
+            // An error ends the loop too.
+            let _ = is_suspended.changed().await;
+            self.is_unreachable.store(false, Ordering::Relaxed);
+        }
+    }
+
+    fn register_problem(&self) {
+        let (is_unreachable, metadata) = (self.is_unreachable.clone(), self.controller.metadata.clone());
+        let me = self.controller.config.node_id;
+        let problem = move || {
+            let status = metadata.status().borrow().clone();
+            let address = peer::MemberAddress::parse(status.address(status.node_id)?)?.at;
+            Some(Problem::new(
+                format!("the controller cannot reach node {me} at {address}"),
+                format!("node {me} receives no metadata, and serves no clients"),
+                "check its advertised.listeners and the firewalls between the nodes",
+            ))
+        };
+        let check = move || Vec::from_iter(is_unreachable.load(Ordering::Relaxed).then(&problem).flatten());
+        self.controller.problems.register("address", Box::new(check));
+    }
+}
