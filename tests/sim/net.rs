@@ -57,8 +57,8 @@ struct State {
     send_queues: BTreeMap<(u64, usize), SendQueue>,
     /// By connection and receiving end, while it awaits a retransmission.
     stalls: BTreeMap<(u64, usize), Stall>,
-    /// By API key, for how long its next request stalls its connection, ms.
-    planned_stalls: BTreeMap<i16, u64>,
+    /// By API key and version, for how long the next request stalls its connection, ms.
+    planned_stalls: BTreeMap<(i16, Option<i16>), u64>,
     unpowered: BTreeSet<Machine>,
     /// The machines whose addresses lead to other ones.
     misdirected: BTreeMap<Machine, Machine>,
@@ -210,9 +210,9 @@ impl Net {
         });
     }
 
-    /// Stalls the connection of the next request of this API, from that request on.
-    pub fn stall_next(&self, key: i16, duration: u64) {
-        self.with(|state| state.planned_stalls.insert(key, duration));
+    /// Stalls the connection of the next request of this API, from that request on. `None` matches any version.
+    pub fn stall_next(&self, key: i16, version: Option<i16>, duration: u64) {
+        self.with(|state| state.planned_stalls.insert((key, version), duration));
     }
 
     /// Delivers the packets of all stalled connections, and stalls no further request.
@@ -343,8 +343,10 @@ impl State {
         {
             let key = i16::from_be_bytes([high, low]);
             *self.requests.entry(key).or_default() += 1;
+            let version = bytes.get(6..8).map(|mut version| version.get_i16());
             if to == 1
-                && let Some(duration) = self.planned_stalls.remove(&key)
+                && let Some(duration) =
+                    [version, None].iter().find_map(|it| self.planned_stalls.remove(&(key, *it)))
             {
                 self.stall(connection, to, duration);
             }

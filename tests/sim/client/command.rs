@@ -1,5 +1,6 @@
 //! The commands of `drave`, run against the simulated cluster.
 
+use super::lossy;
 use super::{Client, PORT, RETRY_INTERVAL};
 use crate::net::address;
 use crate::setup::PLAIN_MODULE;
@@ -21,12 +22,11 @@ pub async fn run(client: &Client, line: &str) -> Result<Value, CommandError> {
 
 /// Does what `drave mirror create --from-config` does. The console cannot run that, because it reads no files.
 pub async fn create_mirror(client: &Client, name: &str, source: &Client) -> Result<(), CommandError> {
-    let creation = MirrorCreation {
-        source: mirror_source(source),
-        options: MirrorOptions::default(),
-        is_failback: false,
-        confirmed: Some(0),
-    };
+    // A mirror rightly stops at records that its source has lost.
+    let mut options = MirrorOptions::default();
+    options.topics.exclude = [lossy::UNCLEAN, lossy::UNSYNCED].map(str::to_owned).into();
+    let creation =
+        MirrorCreation { source: mirror_source(source), options, is_failback: false, confirmed: Some(0) };
     let request = MirrorRequest::Change {
         name: name.to_owned(),
         order: Box::new(MirrorChangeRequest::Create(creation)),

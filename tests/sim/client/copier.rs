@@ -2,7 +2,7 @@
 //! the same transaction. It aborts some transactions, and dies in the middle of others. Its last request may then
 //! arrive while the next instance aborts the transaction.
 
-mod shared_epochs;
+pub mod shared_epochs;
 
 use super::wire::{Wire, checked, text};
 use super::{Client, PORT, Phase, RETRY_INTERVAL, admin};
@@ -128,7 +128,8 @@ impl Copier {
 
     /// Sends a request, after which the copier may die.
     async fn call<R: Request>(&self, wire: &mut Wire, version: i16, request: &R) -> io::Result<R::Response> {
-        if self.client.below(DIE_ONE_IN) == 0 {
+        // A new instance has a new epoch, which would fence the late requests of shared ones.
+        if !self.shares_epochs && self.client.below(DIE_ONE_IN) == 0 {
             wire.send(version, request).await?;
             return Err(io::Error::other("the copier dies"));
         }

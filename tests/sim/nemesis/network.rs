@@ -18,7 +18,7 @@ pub(super) fn stall_request(world: &mut World) {
     let key = choose(&mut world.rng, &[&public.map(|key| key as i16)[..], &[SHARE_STATE]].concat());
     let duration = world.rng.below(MAX_STALL) as u64;
     world.note(&format!("the next request of API {key} stalls for {duration} ms"));
-    world.net.stall_next(key, duration);
+    world.net.stall_next(key, None, duration);
 }
 
 impl Nemesis {

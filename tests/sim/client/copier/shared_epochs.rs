@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The version of all requests to coordinators.
-const VERSION: i16 = 3;
+pub const VERSION: i16 = 3;
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A coordinator, and the connection to it.
