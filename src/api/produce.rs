@@ -15,7 +15,7 @@ use super::transactions::{Verification, verify};
 use super::{Api, ApiReply, Handled, metadata_lag};
 use crate::services::schemas::needs_schemas;
 use common::seam;
-use common::types::{ErrorCode, Now, ProducerIdAndEpoch, Uuid, millis};
+use common::types::{ErrorCode, Now, ProducerIdAndEpoch, TopicPartition, Uuid, millis};
 use config::is_coordinator_topic;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -24,7 +24,8 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::{MetadataImage, features};
 use replication::partition::replica::{
-    Acks, AppendOutcome, AppendRejected, LeaderAppend, Replica, UnsentAppends, VerificationGuard,
+    Acks, AppendOutcome, AppendRejected, LeaderAppend, ProduceRequestId, Replica, UnsentAppends,
+    VerificationGuard,
 };
 use response::respond;
 use std::future::poll_fn;
@@ -277,19 +278,18 @@ async fn append(
     slice: &mut TimeSlice,
 ) -> Result<AppendOutcome, AppendRejected> {
     let records = partition.records.unwrap_or_default();
-    let note = |at, code: &ErrorCode| cx.node.replicas.refused_batches().note(at, &records, *code, now.mono);
-    let (replica, acks) =
-        find_replica(cx, topic, partition.index, acks?).inspect_err(|code| note(None, code))?;
+    let note = |code: &ErrorCode| note_refusal(cx, topic, partition.index, &records, *code);
+    let (replica, acks) = find_replica(cx, topic, partition.index, acks?).inspect_err(note)?;
     check_codec(cx, &records)?;
     let guard = match id {
         // Boxed, because other requests need no memory for it.
         Some(id) => {
             let guard = slice.run(Box::pin(verified(cx, &replica, id, &records)).as_mut()).await;
-            guard.inspect_err(|code| note(Some(replica.id()), code))?
+            guard.inspect_err(note)?
         }
         None => None,
     };
-    let (append, mut has_updated) = (LeaderAppend { records, acks }, false);
+    let (append, mut has_updated) = (LeaderAppend { records, acks, request: request_id(cx) }, false);
     loop {
         let outcome = if is_expensive(&append.records) {
             slice.unsent.send();
@@ -305,6 +305,22 @@ async fn append(
         cx.node.services.schemas.update_accepted(&replica).await;
         has_updated = true;
     }
+}
+
+fn request_id(cx: &Context) -> ProduceRequestId {
+    ProduceRequestId { connection: cx.peer.id, correlation_id: cx.header.correlation_id }
+}
+
+/// Notes a batch that has not reached its replica.
+fn note_refusal(
+    cx: &Context,
+    topic: &Result<LocalTopic, ErrorCode>,
+    partition: i32,
+    records: &[u8],
+    code: ErrorCode,
+) {
+    let at = topic.as_ref().ok().map(|topic| TopicPartition { topic: topic.image.id, partition });
+    cx.node.replicas.refused_batches().note(at, records, request_id(cx), code, cx.now().mono);
 }
 
 /// If the disk is saturated, the connection may have to wait for its turn before its next request. That of another

@@ -15,6 +15,7 @@ mod lost_log;
 mod lost_vote;
 mod mirroring;
 mod own_tail;
+mod refusals;
 mod restored_disks;
 mod schemas;
 mod silent_broker;
@@ -90,7 +91,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 31] = [
+pub const SCENARIOS: [Scenario; 32] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
@@ -107,6 +108,7 @@ pub const SCENARIOS: [Scenario; 31] = [
     ("two_stops", two_stops::run),
     ("full_restart", full_restart::run),
     ("late_requests", late_requests::run),
+    ("refusals", refusals::run),
     ("lost_log", lost_log::run),
     ("restored_disks", restored_disks::run),
     ("damaged_files", damaged_files::run),

@@ -3,7 +3,10 @@
 //! [`transport::wire::produce_group`] defines which requests form a group. They fit into the receive buffer, so that
 //! none is so large that its batch must be validated on another thread.
 
-use super::{TopicOutcome, acks_of, charge, check_codec, find_replica, find_topic, reply, verified};
+use super::{
+    TopicOutcome, acks_of, charge, check_codec, find_replica, find_topic, note_refusal, reply, request_id,
+    verified,
+};
 use crate::api::context::Context;
 use crate::api::routes::decode;
 use crate::services::schemas::needs_schemas;
@@ -64,13 +67,11 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
     let acks = group.iter().find_map(|member| member.acks.ok()).flatten();
     let records = group.iter().map(Member::records);
     let checked = async {
-        let (replica, acks) = find_replica(cx, &found, partition.index, acks).map_err(|code| (None, code))?;
+        let (replica, acks) = find_replica(cx, &found, partition.index, acks)?;
         let guard = match &group[0].transactional_id {
             Some(id) => {
                 let records = partition.records.as_deref().unwrap_or_default();
-                Box::pin(verified(cx, &replica, id, records))
-                    .await
-                    .map_err(|code| (Some(replica.id()), code))?
+                Box::pin(verified(cx, &replica, id, records)).await?
             }
             None => None,
         };
@@ -78,8 +79,7 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
     };
     match checked.await {
         Ok((replica, acks, guard)) => {
-            let append =
-                || replica.append_group(group.iter().map(Member::records).collect(), guard, acks, now);
+            let append = || replica.append_group(records.clone().collect(), request_id(cx), guard, acks, now);
             let outcomes = append();
             charge(cx, &replica, group.iter().flat_map(|it| &it.partition.records).map(Bytes::len).sum());
             if !needs_schemas(&outcomes[0]) {
@@ -88,9 +88,9 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
             cx.node.services.schemas.update_accepted(&replica).await;
             append()
         }
-        Err((at, code)) => {
+        Err(code) => {
             let refuse = |records: Result<Bytes, AppendRejected>| {
-                cx.node.replicas.refused_batches().note(at, &records?, code, now.mono);
+                note_refusal(cx, &found, partition.index, &records?, code);
                 Err(code.into())
             };
             records.map(refuse).collect()

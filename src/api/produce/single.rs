@@ -2,7 +2,7 @@
 //! broker leads. It is not decoded into a message. Any other request, also one that is refused before the append, is
 //! left to `ProduceRequest::handle`, which has the same result.
 
-use super::{TOPIC_ID_SINCE, TopicOutcome, charge, first_header};
+use super::{TOPIC_ID_SINCE, TopicOutcome, charge, first_header, request_id};
 use crate::api::ApiReply;
 use crate::api::context::{Context, Envelope};
 use crate::api::fetch::session::TopicKey;
@@ -27,7 +27,7 @@ pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
     let acks = acks_of(&request)?;
     let replica = led_replica(cx, &request)?;
     let records = std::mem::take(&mut request.records);
-    let outcome = replica.append(LeaderAppend { records, acks }, cx.now());
+    let outcome = replica.append(LeaderAppend { records, acks, request: request_id(cx) }, cx.now());
     if needs_schemas(&outcome) {
         return None;
     }
@@ -46,7 +46,7 @@ pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> 
     let acks = acks_of(&requests[0])?;
     let replica = led_replica(cx, &requests[0])?;
     let records = requests.iter_mut().map(|request| Ok(std::mem::take(&mut request.records))).collect();
-    let outcomes = replica.append_group(records, None, acks, cx.now());
+    let outcomes = replica.append_group(records, request_id(cx), None, acks, cx.now());
     if needs_schemas(&outcomes[0]) {
         return None;
     }

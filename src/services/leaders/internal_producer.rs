@@ -77,7 +77,8 @@ impl InternalProducer {
 
     async fn append_here(&self, at: TopicPartition, records: Bytes) -> Result<ProducedBatch, AppendFailure> {
         let replica = self.broker.replicas.get(at).map_err(|code| AppendFailure::refused(code, None))?;
-        let (append, now) = (LeaderAppend { records, acks: Acks::All }, self.broker.clock.now());
+        let (append, now) =
+            (LeaderAppend { records, acks: Acks::All, request: Default::default() }, self.broker.clock.now());
         let mut appended = replica.append(append.clone(), now);
         if needs_schemas(&appended) {
             self.schemas.update_accepted(&replica).await;

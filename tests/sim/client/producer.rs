@@ -24,6 +24,8 @@ const MAX_RECORDS: usize = 6;
 const MAX_WINDOW: usize = 5;
 /// The longest time between two batches, ms.
 const MAX_PAUSE: usize = 80;
+/// A short-lived producer gives up its oldest batch after one refusal in this many.
+const GIVE_UP_ONE_IN: usize = 8;
 /// `request.timeout.ms`.
 const TIMEOUT_MS: i32 = 4_000;
 
@@ -36,8 +38,10 @@ pub struct Producer {
     id: i64,
     sequence: i32,
     batches_left: usize,
-    /// Retried batches are as far apart as new ones, so that the reason for a refusal can end between them.
-    spaces_retries: bool,
+    /// Retried batches are as far apart as new ones, so that the reason for a refusal can end between them. The
+    /// producer often retries on the same connection, and sometimes gives up a refused batch.
+    is_short_lived: bool,
+    has_given_up: bool,
     unacknowledged: VecDeque<Batch>,
     /// While false the producer sends no request.
     is_enabled: watch::Receiver<bool>,
@@ -75,7 +79,7 @@ impl Producer {
     pub async fn run_short_lived(client: Client, topic: &str, partition: i32) {
         while client.phase() == Phase::Work {
             let producer = Producer::new(&client, topic.to_owned(), partition, MAX_WINDOW).await;
-            Producer { batches_left: MAX_WINDOW, spaces_retries: true, ..producer }.send_all().await;
+            Producer { batches_left: MAX_WINDOW, is_short_lived: true, ..producer }.send_all().await;
         }
         client.history.finished();
     }
@@ -89,7 +93,8 @@ impl Producer {
             window,
             sequence: 0,
             batches_left: usize::MAX,
-            spaces_retries: false,
+            is_short_lived: false,
+            has_given_up: false,
             unacknowledged: VecDeque::new(),
             is_enabled: watch::channel(true).1,
         }
@@ -116,8 +121,10 @@ impl Producer {
     async fn failed(&mut self, error: &io::Error) {
         let front = self.unacknowledged.front().map(|batch| batch.sequence);
         tracing::debug!(self.topic, self.partition, self.id, front, self.sequence, %error, "producer reconnects");
-        let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-        if matches!(inner, Some(ResponseError::OutOfOrderSequenceNumber | ResponseError::InvalidTimestamp)) {
+        if matches!(
+            refusal(error),
+            Some(ResponseError::OutOfOrderSequenceNumber | ResponseError::InvalidTimestamp)
+        ) {
             self.client.history.gave_up(&self.topic, self.partition, self.id);
             self.unacknowledged.clear();
             self.sequence = 0;
@@ -134,7 +141,7 @@ impl Producer {
                 let bytes = self.unacknowledged[under_way].bytes.clone();
                 self.send(&mut wire, bytes).await?;
                 under_way += 1;
-                if self.spaces_retries && under_way < self.unacknowledged.len() {
+                if self.is_short_lived && under_way < self.unacknowledged.len() {
                     self.client.pause(MAX_PAUSE).await;
                 }
             }
@@ -144,10 +151,25 @@ impl Producer {
             } else if under_way == 0 {
                 return Ok(());
             } else {
-                self.acknowledged(&mut wire).await?;
-                under_way = self.unacknowledged.len();
+                under_way = match self.acknowledged(&mut wire).await {
+                    Ok(()) => self.unacknowledged.len(),
+                    Err(error) => self.retry_here(error).map(|()| 0)?,
+                };
             }
         }
+    }
+
+    /// Fails if the producer reconnects after this error.
+    fn retry_here(&mut self, error: io::Error) -> io::Result<()> {
+        if !self.is_short_lived || refusal(&error) != Some(ResponseError::NotEnoughReplicas) {
+            return Err(error);
+        }
+        if self.client.below(GIVE_UP_ONE_IN) == 0 {
+            self.client.history.gave_up(&self.topic, self.partition, self.id);
+            self.unacknowledged.pop_front();
+            self.has_given_up = true;
+        }
+        if self.client.below(3) == 0 { Err(error) } else { Ok(()) }
     }
 
     /// Creates the next batch.
@@ -185,7 +207,9 @@ impl Producer {
                     return Ok(());
                 }
                 Err(error @ ResponseError::InvalidTimestamp) => return Err(io::Error::other(error)),
-                Err(error @ ResponseError::OutOfOrderSequenceNumber) if refused == 0 => {
+                Err(error @ ResponseError::OutOfOrderSequenceNumber)
+                    if refused == 0 && !self.has_given_up =>
+                {
                     let oldest = &self.unacknowledged[0];
                     self.client.history.out_of_sequence(&self.topic, self.partition, oldest.min_offset);
                     first_error = Some(error);
@@ -210,6 +234,10 @@ impl Producer {
         let batch = self.unacknowledged.pop_front().expect("the batch of the response");
         history.acknowledged(&self.topic, self.partition, offset, &batch.values);
     }
+}
+
+fn refusal(error: &io::Error) -> Option<ResponseError> {
+    error.get_ref()?.downcast_ref().copied()
 }
 
 /// The offset of a stored batch, if the broker knows it.

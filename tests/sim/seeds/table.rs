@@ -30,6 +30,7 @@ seeds! {
         stops: seed_0, seed_1, seed_2, seed_3;
         two_stops: seed_0, seed_1;
         full_restart: seed_0, seed_1, seed_2, seed_3;
+        refusals: seed_0, seed_1, seed_2, seed_3;
         own_tail: seed_0, seed_1;
         held_stream: seed_0, seed_1;
         timing: seed_0, seed_1;

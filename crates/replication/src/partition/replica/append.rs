@@ -1,7 +1,7 @@
 //! Appends records as the leader.
 
 use super::rejected::{AppendRejected, producer_error};
-use super::{Inner, Replica, ReplicaSettings, UnsentAppends, VerificationGuard};
+use super::{Inner, ProduceRequestId, Replica, ReplicaSettings, UnsentAppends, VerificationGuard};
 use crate::partition::changes::{AwaitedOffset, OffsetWait, PublishedOffsets, WakeUps};
 use crate::partition::flusher;
 use bytes::Bytes;
@@ -31,6 +31,7 @@ pub enum Acks {
 pub struct LeaderAppend {
     pub records: Bytes,
     pub acks: Acks,
+    pub request: ProduceRequestId,
 }
 
 /// The conditions of an append.
@@ -41,6 +42,7 @@ struct AppendTerms {
     /// Needed for the first batch of a transaction.
     guard: Option<VerificationGuard>,
     required_epoch: Option<LeaderEpoch>,
+    request: ProduceRequestId,
 }
 
 /// A batch in the log.
@@ -69,12 +71,6 @@ impl AppendOutcome {
         } else {
             ErrorCode::NotEnoughReplicasAfterAppend
         }
-    }
-}
-
-impl AppendTerms {
-    fn of_client(acks: Acks) -> AppendTerms {
-        AppendTerms { acks, origin: AppendOrigin::Client, guard: None, required_epoch: None }
     }
 }
 
@@ -108,7 +104,7 @@ impl Replica {
     ) -> Result<AppendOutcome, AppendRejected> {
         let outcome = self.try_append(append, guard, now, unsent);
         if let Err(rejected) = &outcome {
-            self.refused().note(Some(self.id), &append.records, rejected.code, now.mono);
+            self.refused().note(Some(self.id), &append.records, append.request, rejected.code, now.mono);
         }
         self.count_request(&outcome);
         outcome
@@ -128,7 +124,8 @@ impl Replica {
             Ok(batch) => batch,
             Err(rejected) => return self.reject_unless_stored(&append.records, append.acks, rejected),
         };
-        let terms = AppendTerms { guard, ..AppendTerms::of_client(append.acks) };
+        let LeaderAppend { acks, request, .. } = *append;
+        let terms = AppendTerms { acks, origin: AppendOrigin::Client, guard, required_epoch: None, request };
         let Written { appended, epoch, wake_ups } = self.append_batch(&mut batch, terms, now)?;
         unsent.add(wake_ups, append.acks, batch.size());
         Ok(self.outcome(appended, epoch, append.acks, &settings))
@@ -139,6 +136,7 @@ impl Replica {
     pub fn append_group(
         self: &Arc<Self>,
         group: Vec<Result<Bytes, AppendRejected>>,
+        request: ProduceRequestId,
         guard: Option<VerificationGuard>,
         acks: Acks,
         now: Now,
@@ -156,13 +154,15 @@ impl Replica {
         };
         let check_and_note = |records: Result<Bytes, AppendRejected>| {
             let records = records?;
-            check(&records)
-                .inspect_err(|rejected| self.refused().note(Some(self.id), &records, rejected.code, now.mono))
+            check(&records).inspect_err(|rejected| {
+                self.refused().note(Some(self.id), &records, request, rejected.code, now.mono)
+            })
         };
         let checked: Vec<Result<Option<AppendOutcome>, AppendRejected>> =
             group.into_iter().map(check_and_note).collect();
-        let note =
-            |batch: &Prepared, code| self.refused().note_batch(Some(self.id), &batch.header, code, now.mono);
+        let note = |batch: &Prepared, code| {
+            self.refused().note_batch(Some(self.id), &batch.header, request, code, now.mono)
+        };
         // Later batches must not overtake one that will be appended again.
         if let Some(rejected) =
             checked.iter().filter_map(|it| it.as_ref().err()).find(|it| it.needs_schemas())
@@ -170,7 +170,8 @@ impl Replica {
             batches.iter().for_each(|batch| note(batch, rejected.code));
             return checked.iter().map(|_| Err(rejected.clone())).collect();
         }
-        let mut appended = self.append_batches(&mut batches, guard, acks, now).into_iter().zip(&batches);
+        let mut appended =
+            self.append_batches(&mut batches, request, guard, acks, now).into_iter().zip(&batches);
         let outcomes = checked.into_iter().map(|checked| {
             if let Some(stored) = checked? {
                 return Ok(stored);
@@ -285,6 +286,7 @@ impl Replica {
             origin: AppendOrigin::Coordinator,
             guard,
             required_epoch: Some(epoch),
+            request: ProduceRequestId::default(),
         };
         let written = self.append_batch(&mut batch, terms, now).map_err(|rejected| rejected.code)?;
         Ok(written.appended.last_offset + 1)
@@ -299,7 +301,7 @@ impl Replica {
     ) -> Result<Written, AppendRejected> {
         let mut inner = self.inner.lock();
         let epoch = inner.check_append(terms.required_epoch, terms.acks)?;
-        self.check_order(&inner, std::slice::from_ref(batch), now.mono)?;
+        self.check_order(&inner, std::slice::from_ref(batch), terms.request, now.mono)?;
         inner.check_transaction(&batch.header, terms.guard)?;
         let appended = match inner.log.append(batch, terms.origin, epoch, now) {
             Ok(LogAppend::Done(appended)) => appended,
@@ -321,13 +323,14 @@ impl Replica {
     fn append_batches(
         self: &Arc<Self>,
         batches: &mut [Prepared],
+        request: ProduceRequestId,
         guard: Option<VerificationGuard>,
         acks: Acks,
         now: Now,
     ) -> Vec<Result<(LogAppended, LeaderEpoch), AppendRejected>> {
         let mut inner = self.inner.lock();
         let checked = inner.check_append(None, acks).map_err(AppendRejected::from).and_then(|epoch| {
-            self.check_order(&inner, batches, now.mono)?;
+            self.check_order(&inner, batches, request, now.mono)?;
             inner.check_transactions(batches, guard)?;
             Ok(epoch)
         });

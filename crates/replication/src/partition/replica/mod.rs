@@ -44,7 +44,7 @@ pub use faults::LogFault;
 pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
 pub use maintenance::CheckpointValues;
 pub use mirror::OpenTransaction;
-pub use overtaking::RefusedBatches;
+pub use overtaking::{ProduceRequestId, RefusedBatches};
 pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPosition, ReadRecords};
 pub use rejected::AppendRejected;
 pub use schemas::AcceptedSchemas;

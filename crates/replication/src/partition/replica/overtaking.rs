@@ -2,11 +2,13 @@
 //!
 //! Sequence numbers ensure this for the producers in the log. An unknown producer may begin at any sequence, because
 //! its state may have expired (KIP-360). If its second batch were appended first, librdkafka would report both as
-//! stored. So the broker remembers the lowest sequence that it has refused, and refuses later ones too.
+//! stored. So after a refusal, the broker admits only the oldest batch that the producer still retries.
 //!
-//! That knowledge can be missing: an earlier process or another leader may have refused a batch, even that of
-//! a deleted topic of the same name. A sequence above 0 is then refused once. Producers retry in order, so any earlier
-//! batch arrives before the retry.
+//! Producers send and retry in order, so that batch is the one at which their sequence stops rising. Any earlier batch
+//! that does not come back before it was given up. A request on an older connection proves nothing: it may be late.
+//!
+//! The broker may not know of a refusal: an earlier process or another leader may have made it, even that of a deleted
+//! topic of the same name. A sequence above 0 then counts as following one.
 
 use super::{AppendRejected, Inner, Replica};
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
@@ -17,8 +19,6 @@ use storage::batch::{BatchHeader, Prepared};
 use storage::producers::LONG_LIVED_PRODUCER;
 use storage::sync::Mutex;
 
-/// How long later batches wait for a retry. The producer may have given up.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// An upper limit for the time that a request is in flight.
 const MAX_REQUEST_AGE: Duration = Duration::from_secs(300);
 /// How long requests for a deleted topic can reach its leaders: the default `metadata.max.age.ms`, and their flight.
@@ -28,16 +28,24 @@ const MAX_REFUSALS: usize = 50_000;
 const RETRY_IN_ORDER: &str =
     "an earlier batch of this producer may be missing: retry the unacknowledged batches in order";
 
+/// Identifies a Produce request, or the first one of a group. The default stands for this broker's own appends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProduceRequestId {
+    /// Newer connections have higher numbers.
+    pub connection: u64,
+    pub correlation_id: i32,
+}
+
 /// The batches that this broker has refused with a retriable error.
 #[derive(Debug, Default)]
 pub struct RefusedBatches(Mutex<Refusals>);
 
-/// A producer id, and the partition if this broker had a replica of it.
+/// A producer id, and the partition if this broker knew it.
 type Key = (i64, Option<TopicPartition>);
 
 #[derive(Debug, Default)]
 struct Refusals {
-    lowest: BTreeMap<Key, Refusal>,
+    latest: BTreeMap<Key, Refusal>,
     /// The table was full, so it may lack relevant refusals until then.
     incomplete_until: Mono,
     /// By name, the time until which other brokers may refuse batches.
@@ -48,33 +56,33 @@ struct Refusals {
 struct Refusal {
     epoch: i16,
     sequence: i32,
-    expires: Mono,
-    /// The leader epoch in which the batch was refused only to make its producer retry in order.
-    probed_in: Option<LeaderEpoch>,
+    request: ProduceRequestId,
 }
 
 impl Refusal {
-    fn of(batch: &BatchHeader, now: Mono) -> Refusal {
-        let (epoch, sequence) = (batch.producer_epoch, batch.base_sequence);
-        Refusal { epoch, sequence, expires: now.plus(RETRY_TIMEOUT), probed_in: None }
-    }
-
-    fn is_of(&self, batch: &BatchHeader) -> bool {
-        (self.epoch, self.sequence) == (batch.producer_epoch, batch.base_sequence)
-    }
-
     /// Sequences wrap around after `i32::MAX`.
     fn precedes(&self, batch: &BatchHeader) -> bool {
-        let distance = batch.base_sequence.wrapping_sub(self.sequence) & i32::MAX;
-        self.epoch == batch.producer_epoch && (1..i32::MAX / 2).contains(&distance)
+        (1..i32::MAX / 2).contains(&(batch.base_sequence.wrapping_sub(self.sequence) & i32::MAX))
+    }
+
+    /// Whether the producer has sent `request` after the refused one. The broker itself can try a request twice.
+    fn is_before(&self, request: ProduceRequestId) -> bool {
+        request.connection >= self.request.connection && request != self.request
     }
 }
 
 impl RefusedBatches {
-    /// Notes that `records` were refused. `partition` is `None` if this broker has no replica for them.
-    pub fn note(&self, partition: Option<TopicPartition>, records: &[u8], code: ErrorCode, now: Mono) {
+    /// Notes that `records` were refused. `partition` is `None` if this broker does not know it.
+    pub fn note(
+        &self,
+        partition: Option<TopicPartition>,
+        records: &[u8],
+        request: ProduceRequestId,
+        code: ErrorCode,
+        now: Mono,
+    ) {
         if let Ok(batch) = BatchHeader::parse(records) {
-            self.note_batch(partition, &batch, code, now);
+            self.note_batch(partition, &batch, request, code, now);
         }
     }
 
@@ -88,62 +96,46 @@ impl RefusedBatches {
         &self,
         partition: Option<TopicPartition>,
         batch: &BatchHeader,
+        request: ProduceRequestId,
         code: ErrorCode,
         now: Mono,
     ) {
-        if !may_pipeline(batch) {
+        if !may_pipeline(batch) || !is_retriable(code) {
             return;
         }
-        let (mut refusals, key) = (self.0.lock(), (batch.producer_id, partition));
-        match (refusals.lowest.get_mut(&key), is_retriable(code)) {
-            (Some(known), true) if known.is_of(batch) => known.expires = now.plus(RETRY_TIMEOUT),
-            (Some(known), true) if known.precedes(batch) || known.epoch > batch.producer_epoch => {}
-            (_, true) => refusals.insert(key, Refusal::of(batch, now), now),
-            (Some(known), false) if known.is_of(batch) => known.expires = now,
-            (_, false) => {}
+        let mut refusals = self.0.lock();
+        if refusals.latest.len() >= MAX_REFUSALS {
+            refusals.incomplete_until = now.plus(MAX_REQUEST_AGE);
+            refusals.latest.clear();
+        }
+        let refusal = Refusal { epoch: batch.producer_epoch, sequence: batch.base_sequence, request };
+        let latest = refusals.latest.entry((batch.producer_id, partition)).or_insert(refusal);
+        if (refusal.epoch, request.connection) >= (latest.epoch, latest.request.connection) {
+            *latest = refusal;
         }
     }
 }
 
 impl Refusals {
-    fn insert(&mut self, key: Key, refusal: Refusal, now: Mono) {
-        if self.lowest.len() >= MAX_REFUSALS {
-            self.incomplete_until = now.plus(MAX_REQUEST_AGE);
-            self.lowest.retain(|_, known| known.expires > now);
-            if self.lowest.len() > MAX_REFUSALS / 4 * 3 {
-                self.lowest.clear();
-            }
-        }
-        self.lowest.insert(key, refusal);
-    }
-
     /// Whether `batch` may be its producer's first one in a partition that this broker has led since `elected`.
-    fn admit(
-        &mut self,
+    fn admits(
+        &self,
         (topic, partition): (&str, TopicPartition),
         (leader_epoch, elected): (LeaderEpoch, Mono),
-        batch: &BatchHeader,
+        (batch, request): (&BatchHeader, ProduceRequestId),
         now: Mono,
     ) -> bool {
-        let key = (batch.producer_id, Some(partition));
-        let known = self.lowest.get(&key).copied();
-        let earlier = known.filter(|known| known.precedes(batch));
-        if earlier.is_some_and(|earlier| earlier.expires > now) {
-            return false;
+        let latest = self.latest.get(&(batch.producer_id, Some(partition)));
+        if let Some(latest) = latest.filter(|latest| latest.epoch >= batch.producer_epoch) {
+            return latest.epoch == batch.producer_epoch
+                && !latest.precedes(batch)
+                && (batch.base_sequence == 0 || latest.is_before(request));
         }
-        let is_uncertain = earlier.is_some()
-            || (leader_epoch > LeaderEpoch(0) && now.since(elected) < MAX_REQUEST_AGE)
+        let may_follow_refusal = (leader_epoch > LeaderEpoch(0) && now.since(elected) < MAX_REQUEST_AGE)
             || self.deleted_topics.get(topic).is_some_and(|until| now < *until)
             || now < self.incomplete_until
-            || self.lowest.contains_key(&(batch.producer_id, None));
-        let probed_in = Some(leader_epoch);
-        let is_retry = known.is_some_and(|known| known.is_of(batch) && known.probed_in == probed_in);
-        if batch.base_sequence > 0 && is_uncertain && !is_retry {
-            self.insert(key, Refusal { probed_in, ..Refusal::of(batch, now) }, now);
-            return false;
-        }
-        self.lowest.remove(&key);
-        true
+            || self.latest.contains_key(&(batch.producer_id, None));
+        batch.base_sequence == 0 || !may_follow_refusal
     }
 }
 
@@ -162,6 +154,7 @@ impl Replica {
         &self,
         inner: &Inner,
         batches: &[Prepared],
+        request: ProduceRequestId,
         now: Mono,
     ) -> Result<(), AppendRejected> {
         let leadership = (inner.state.assignment().leader_epoch, inner.elected);
@@ -169,7 +162,9 @@ impl Replica {
         for run in batches.chunk_by(|one, next| one.header.producer_id == next.header.producer_id) {
             let first = &run[0].header;
             let is_unknown = may_pipeline(first) && inner.log.producers().get(first.producer_id).is_none();
-            if is_unknown && !self.refused().0.lock().admit((self.topic(), self.id), leadership, first, now) {
+            if is_unknown
+                && !self.refused().0.lock().admits((self.topic(), self.id), leadership, (first, request), now)
+            {
                 let message = Some(RETRY_IN_ORDER.into());
                 return Err(AppendRejected { message, ..ErrorCode::NotEnoughReplicas.into() });
             }

@@ -1,6 +1,8 @@
 //! No batch overtakes one that its producer will retry.
 
 use super::*;
+use crate::partition::replica::ProduceRequestId;
+use std::cell::Cell;
 
 const RETRY: Result<Offset, ErrorCode> = Err(ErrorCode::NotEnoughReplicas);
 
@@ -15,6 +17,7 @@ struct Leader {
     life: BrokerProcess,
     in_groups: bool,
     now: Now,
+    requests: Cell<i32>,
 }
 
 impl Leader {
@@ -23,16 +26,22 @@ impl Leader {
         [false, true].map(|in_groups| {
             let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(1)));
             life.reconciler.reconcile(image(1, &created(TOPIC, epoch)), NOW);
-            Leader { life, in_groups, now: NOW }
+            Leader { life, in_groups, now: NOW, requests: Cell::default() }
         })
     }
 
     fn send(&self, sequence: i32) -> Result<Offset, ErrorCode> {
+        self.send_on(1, sequence)
+    }
+
+    fn send_on(&self, connection: u64, sequence: i32) -> Result<Offset, ErrorCode> {
+        self.requests.update(|count| count + 1);
+        let request = ProduceRequestId { connection, correlation_id: self.requests.get() };
         let (replica, records) = (self.life.replica(TOPIC), numbered(7, sequence));
         let outcome = if self.in_groups {
-            replica.append_group(vec![Ok(records)], None, Acks::All, self.now).remove(0)
+            replica.append_group(vec![Ok(records)], request, None, Acks::All, self.now).remove(0)
         } else {
-            replica.append(LeaderAppend { records, acks: Acks::All }, self.now)
+            replica.append(LeaderAppend { records, acks: Acks::All, request }, self.now)
         };
         outcome.map(|done| done.base_offset).map_err(|rejected| rejected.code)
     }
@@ -52,10 +61,7 @@ fn later_batches_wait_for_one_that_a_full_queue_has_refused() {
     for (first, second) in [(0, 1), (40, 41), (i32::MAX, 0)] {
         for mut leader in Leader::both(0) {
             leader.refuse(first);
-            assert_eq!(
-                [second, second, first, second].map(|it| leader.send(it)),
-                [RETRY, RETRY, Ok(1), Ok(2)]
-            );
+            assert_eq!([second, first, second].map(|it| leader.send(it)), [RETRY, Ok(1), Ok(2)]);
         }
     }
 }
@@ -64,8 +70,36 @@ fn later_batches_wait_for_one_that_a_full_queue_has_refused() {
 fn a_producer_may_give_up_a_refused_batch() {
     for mut leader in Leader::both(0) {
         leader.refuse(0);
-        leader.now.mono = NOW.mono.plus(Duration::from_secs(31));
         assert_eq!([1, 2, 1, 2].map(|it| leader.send(it)), [RETRY, RETRY, Ok(1), Ok(2)]);
+    }
+}
+
+#[test]
+fn a_producer_may_retry_on_a_new_connection() {
+    for mut leader in Leader::both(0) {
+        leader.refuse(0);
+        assert_eq!([2, 3].map(|connection| leader.send_on(connection, 1)), [RETRY, Ok(1)]);
+    }
+}
+
+#[test]
+fn late_batches_of_an_older_connection_are_not_retries() {
+    for mut leader in Leader::both(0) {
+        leader.refuse(0);
+        assert_eq!([leader.send(1), leader.send_on(0, 1), leader.send_on(0, 3), leader.send(2)], [RETRY; 4]);
+        assert_eq!(leader.send(0), Ok(1));
+    }
+}
+
+/// The broker repeats an append after it has loaded schemas.
+#[test]
+fn the_second_attempt_of_one_request_is_not_a_retry() {
+    for mut leader in Leader::both(0) {
+        leader.refuse(0);
+        for _ in 0..2 {
+            leader.requests.set(1);
+            assert_eq!(leader.send(1), RETRY);
+        }
     }
 }
 
@@ -87,7 +121,13 @@ fn a_refusal_without_a_replica_counts_even_after_the_table_was_full() {
     for (leader, others) in Leader::both(0).into_iter().zip([0, 50_000]) {
         for id in 7..=7 + others {
             let refused = leader.life.table.refused_batches();
-            refused.note(None, &numbered(id, 0), ErrorCode::UnknownTopicOrPartition, NOW.mono);
+            refused.note(
+                None,
+                &numbered(id, 0),
+                Default::default(),
+                ErrorCode::UnknownTopicOrPartition,
+                NOW.mono,
+            );
         }
         assert_eq!([1, 0, 1].map(|it| leader.send(it)), [RETRY, Ok(0), Ok(1)]);
     }
@@ -101,13 +141,13 @@ fn created_after(deleted: &str) -> Leader {
         image.brokers = pair::truth(ME, 0, &[ME]).image(0).brokers.clone();
         life.reconciler.reconcile(Arc::new(image), NOW);
     }
-    Leader { life, in_groups: false, now: NOW }
+    Leader { life, in_groups: false, now: NOW, requests: Cell::default() }
 }
 
 #[test]
 fn the_leader_of_a_deleted_topic_of_the_same_name_may_have_refused_a_batch() {
     let leader = created_after("orders");
-    assert_eq!([41, 40, 41, 40, 41].map(|it| leader.send(it)), [RETRY, RETRY, RETRY, Ok(0), Ok(1)]);
+    assert_eq!([41, 40, 41].map(|it| leader.send(it)), [RETRY, Ok(0), Ok(1)]);
     assert_eq!(created_after("orders").send(0), Ok(0));
     assert_eq!(created_after("other").send(41), Ok(0));
     let later = Leader { now: NOW.plus(Duration::from_secs(600)), ..created_after("orders") };

@@ -166,7 +166,10 @@ impl StreamingLeader {
     }
 
     fn append(&self, value: &str, acks: Acks) -> AppendOutcome {
-        self.leader.replica.append(LeaderAppend { records: record(value), acks }, NOW).unwrap()
+        self.leader
+            .replica
+            .append(LeaderAppend { records: record(value), acks, request: Default::default() }, NOW)
+            .unwrap()
     }
 
     async fn append_and_commit(&self) {
