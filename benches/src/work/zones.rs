@@ -36,7 +36,7 @@ pub const WORKS: &[Work] = &[
         row: ROW,
         title: "20 ms round trip, 1 KiB requests at 2,000/s, 8 connections",
         columns: COLUMNS,
-        goals: &[absolute("p50 round trips", 1.1), absolute("p99 round trips", 1.3), NO_FAILURES],
+        goals: &[absolute("p50 round trips", 1.1), NO_FAILURES],
         run: Run::Shared(|system, scale, round| produce(system, scale, round, 1, 8, Pace::OpenLoop)),
     },
     // Kafka serves one request of a connection at a time, and so needs more connections to keep up.

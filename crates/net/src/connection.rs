@@ -43,7 +43,6 @@ use super::stream::{SocketOutput, receive_requests};
 use super::surplus::ConnectionClass;
 use common::metrics::CountedConnection;
 use common::quota::ClientPace;
-use common::seam::net::BbrRestarts;
 use transport::tls::{Output, Stream, StreamInput};
 use transport::wire::deadline;
 use transport::wire::frame_input::FrameInput;
@@ -182,8 +181,7 @@ impl Connection {
         let (input, socket) = stream.into_split();
         let input = FrameInput::new(input, &received, 1..=handler.max_request_len());
         let replies = std::mem::take(&mut self.replies).for_stream();
-        let bbr = BbrRestarts::new(socket.socket());
-        let output = SocketOutput { socket, bbr, replies, peer: self.peer.clone() };
+        let output = SocketOutput { socket, replies, peer: self.peer.clone() };
         let responding = handler.respond(Box::new(output));
         tokio::select! {
             biased;

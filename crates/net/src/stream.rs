@@ -6,7 +6,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use common::seam::net::BbrRestarts;
 use tokio::time::Instant;
 
 use super::close::{CloseReason, refusal_of};
@@ -21,7 +20,6 @@ use transport::wire::{ClientInfo, RequestFrame};
 /// Sends the frames of a handler.
 pub(super) struct SocketOutput {
     pub socket: OwnedOutput,
-    pub bbr: BbrRestarts,
     /// The responses to requests before the stream, and then the rest of the last frame.
     pub replies: Replies,
     pub peer: Arc<ClientInfo>,
@@ -29,7 +27,6 @@ pub(super) struct SocketOutput {
 
 impl FrameOutput for SocketOutput {
     fn send(&mut self, mut frame: BorrowedFrame<'_>) -> io::Result<()> {
-        self.bbr.before_send(self.socket.socket());
         if frame.files.is_empty() {
             let sent = match self.socket.output().send_memory(&[IoSlice::new(frame.memory)], false) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,

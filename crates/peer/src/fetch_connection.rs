@@ -7,7 +7,6 @@
 use super::addressee::Addressee;
 use super::peer_client::{PeerUnreachable, RESPONSE_HEADER, put_frame};
 use bytes::{Buf, Bytes, BytesMut};
-use common::seam::net::BbrRestarts;
 use config::HostPort;
 use std::io;
 use std::time::Duration;
@@ -43,7 +42,6 @@ pub struct FetchConnection {
 struct IdleStream {
     input: FrameInput,
     output: OwnedOutput,
-    bbr: BbrRestarts,
     /// The last requests, whose memory the next ones reuse.
     requests: BytesMut,
     next_id: i32,
@@ -119,7 +117,6 @@ impl FetchConnection {
         let Some(mut idle) = self.take_valid() else {
             return Err(self.unreachable(&io::ErrorKind::NotConnected.into(), true));
         };
-        idle.bbr.before_send(idle.output.socket());
         let sent = idle.send(key, version, bodies, idle_timeout).await;
         sent.map_err(|error| self.unreachable(&error, false))?;
         self.idle = Some(idle);
@@ -172,7 +169,6 @@ impl IdleStream {
         let wait = if may_block { ResponseWait::InEventLoop } else { ResponseWait::AlwaysInEventLoop };
         IdleStream {
             input,
-            bbr: BbrRestarts::new(output.socket()),
             output,
             requests: BytesMut::new(),
             next_id: 0,

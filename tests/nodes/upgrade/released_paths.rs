@@ -12,6 +12,7 @@ use cli::{
 use common::config::security::ListenerSecurity;
 use common::config::{BrokerConfig, TopicConfig};
 use common::mirror::MirrorOrder;
+use common::seam::net::BbrRestarts;
 use common::types::{BrokerId, UTF8_MARK, UTF16_MARKS, decode_text, utf16, whole_match, without_quotes};
 use coordinator::transaction::record::NamedPartition;
 use drave::api::is_internal;
@@ -24,6 +25,7 @@ use transport::tls::{InvalidProtection, ListenerProtection};
 const _: fn(&drave::api::ControllerContext) = |node| {
     let _ = &node.protections;
     let _ = net::BoundListener::protected_by;
+    let _ = (BbrRestarts::new, BbrRestarts::before_send, transport::tls::OwnedOutput::socket);
     let _ = share::SharePartition::figures;
     let _ = share::leader::LedPartition::figures;
     let _ = (share::leader::ShareLeader::figures, share::leader::ShareLeader::figures_of);

@@ -128,6 +128,7 @@ impl StreamOutput<'_> {
 
 impl OwnedOutput {
     /// The TCP socket, for its options. Writing to it would bypass TLS.
+    #[deprecated = "set the options with `Stream::socket`, before the split"]
     pub fn socket(&self) -> net::Output<'_> {
         match self {
             OwnedOutput::Plain(half) => net::owned_output(half),

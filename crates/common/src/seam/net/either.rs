@@ -93,13 +93,6 @@ pub fn of_kernel(stream: kernel::TcpStream) -> TcpStream {
     TcpStream::Kernel(kernel::of_kernel(stream))
 }
 
-pub(super) fn descriptor(socket: Output<'_>) -> Option<BorrowedFd<'_>> {
-    match socket {
-        Output::Kernel(socket) => kernel::descriptor(socket),
-        Output::Simulated(_) => None,
-    }
-}
-
 pub async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
     match simulation::host() {
         Some(host) => host.connect(to).await.map(TcpStream::Simulated),

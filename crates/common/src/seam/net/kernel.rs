@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::BorrowedFd;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -46,11 +46,6 @@ pub fn whole(stream: &TcpStream) -> Output<'_> {
 /// The stream of a listener that is not replaced in simulations.
 pub fn of_kernel(stream: TcpStream) -> TcpStream {
     stream
-}
-
-/// Only a simulated socket has none.
-pub(super) fn descriptor(socket: Output<'_>) -> Option<BorrowedFd<'_>> {
-    Some(socket.as_fd())
 }
 
 pub async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
