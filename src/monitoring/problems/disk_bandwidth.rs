@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 use storage::disk::WriteBackReport;
 
-/// How long a wait for the disk remains a warning. Recurring overload is therefore logged once.
+/// How long a lasting saturation remains a warning. Recurring overload is therefore logged once.
 const NOTICE: Duration = Duration::from_secs(5 * 60);
 
 pub(super) fn saturated_disks(node: &BrokerContext) -> Vec<Problem> {

@@ -71,7 +71,7 @@ pub struct WriteBackReport {
     pub bandwidth: Option<u64>,
     /// The disk has fallen behind, and its bandwidth is rationed.
     pub is_saturated: bool,
-    /// The last time at which a producer or an in-sync replica waited.
+    /// The last time at which a producer or an in-sync replica waited during a lasting saturation.
     pub saturated_at: Option<Mono>,
     /// The last time at which the disk was saturated, or writing for most of the time.
     pub busy_at: Option<Mono>,
@@ -177,7 +177,7 @@ impl WriteBack {
         if pace.is_busy(now) {
             turns.report.busy_at = Some(now);
         }
-        if has_demand {
+        if has_demand && pace.stays_saturated(now) {
             turns.report.saturated_at = Some(now);
         }
     }

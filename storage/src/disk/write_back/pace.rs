@@ -90,6 +90,7 @@ enum Load {
     },
     /// `excess` is what remains of the burst.
     Saturated {
+        since: Mono,
         excess: u64,
         last_wait: Mono,
     },
@@ -136,6 +137,11 @@ impl WritePace {
 
     pub fn is_saturated(&self) -> bool {
         matches!(self.load, Load::Saturated { .. })
+    }
+
+    /// Whether the saturation has outlasted a burst. With little memory, even a fast disk is saturated by one.
+    pub(super) fn stays_saturated(&self, now: Mono) -> bool {
+        matches!(self.load, Load::Saturated { since, .. } if now.since(since) >= DRAIN_TIME)
     }
 
     pub(super) fn is_busy(&mut self, now: Mono) -> bool {
@@ -191,13 +197,15 @@ impl WritePace {
     /// `has_demand`: producers or in-sync replicas wait. Returns the bytes drained since the last update.
     pub(super) fn update(&mut self, backlog: u64, drained: u64, has_demand: bool, now: Mono) -> u64 {
         let progress = drained - std::mem::replace(&mut self.drained, drained);
-        let saturated = Load::Saturated { excess: backlog, last_wait: now };
+        let saturated = Load::Saturated { since: now, excess: backlog, last_wait: now };
         self.load = match self.load {
-            Load::Saturated { excess, last_wait } if has_demand || now.since(last_wait) < CALM_TIME => {
+            Load::Saturated { since, excess, last_wait }
+                if has_demand || now.since(last_wait) < CALM_TIME =>
+            {
                 // While writers overdraw the limit, lowering it would prolong the time in which nobody has a turn.
                 let is_overdrawn = backlog > self.limit(WritePriority::InSyncReplica);
                 let excess = excess.saturating_sub(if is_overdrawn { 0 } else { progress / 2 }).min(backlog);
-                Load::Saturated { excess, last_wait: if has_demand { now } else { last_wait } }
+                Load::Saturated { since, excess, last_wait: if has_demand { now } else { last_wait } }
             }
             _ if has_demand || backlog >= self.budget() => saturated,
             _ if backlog < SYNC_WINDOWS * self.window() => Load::KeepingUp,

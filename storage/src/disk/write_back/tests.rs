@@ -176,3 +176,14 @@ fn saturation_ends_with_the_overload() {
         assert_eq!(model.disk.report().waits, waits);
     }
 }
+
+#[test]
+fn only_a_lasting_saturation_is_reported() {
+    let mut model = Model::new(&[heavy(Producer, 8, MIB)]);
+    assert!((0..30).any(|_| model.run(1).was_saturated));
+    model.run(5);
+    let report = model.disk.report();
+    assert!(report.waits[Producer as usize] > 0 && report.saturated_at.is_none(), "{report:?}");
+    model.run(10);
+    assert!(model.disk.report().saturated_at.is_some());
+}
