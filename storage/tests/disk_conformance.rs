@@ -45,15 +45,8 @@ fn the_real_disk_conforms() {
 /// Optional calls have a fallback. Sandboxes return EPERM or ENOSYS for them, file systems EINVAL or EOPNOTSUPP.
 #[test]
 fn the_real_disk_conforms_without_optional_system_calls() {
-    let calls = [
-        Call::CACHESTAT,
-        Call::FADVISE,
-        Call::FLOCK,
-        Call::LOCK_DESCRIPTION,
-        Call::PREADV2,
-        Call::PWRITEV,
-        Call::SENDFILE,
-    ];
+    let calls =
+        [Call::FADVISE, Call::FLOCK, Call::LOCK_DESCRIPTION, Call::PREADV2, Call::PWRITEV, Call::SENDFILE];
     for errno in [Errno::PERM, Errno::NOSYS, Errno::INVAL, Errno::OPNOTSUPP] {
         for locks in [Call::FLOCK, Call::LOCK_DESCRIPTION] {
             // One kind of lock must work.

@@ -1,39 +1,25 @@
 //! Checks whether a range of a file is in the page cache.
 
 use std::fs;
-use std::io::{self, IoSliceMut};
+use std::io::IoSliceMut;
 use std::num::NonZeroU64;
-use std::os::fd::AsRawFd;
-use std::sync::OnceLock;
+use std::sync::{Arc, LazyLock, OnceLock};
 
-use memmap2::MmapOptions;
+use arc_swap::ArcSwapOption;
+use memmap2::{MmapOptions, MmapRaw};
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 use rustix::param::page_size;
 
-use super::optional::Optional;
-
-/// The number of the system call `cachestat` (Linux 6.5), the same on every architecture.
-pub(super) const CACHESTAT: libc::c_long = 451;
 /// A position beyond the end of every file.
 const BEYOND_END: u64 = 1 << 40;
+/// The length of a file's first mapping. It doubles as the file grows.
+const MIN_MAPPED: usize = 1 << 20;
+/// A quarter of the default `vm.max_map_count`, at which threads and allocations would fail.
+const MAX_KEPT_MAPPINGS: usize = 16_384;
 
-#[repr(C)]
-struct Range {
-    at: u64,
-    len: u64,
-}
-
-/// The result of `cachestat`, in pages.
-#[repr(C)]
-#[derive(Default)]
-struct Counts {
-    cached: u64,
-    _dirty: u64,
-    _in_writeback: u64,
-    _evicted: u64,
-    _recently_evicted: u64,
-}
+/// The count of all [`ProbeMapping`]s, each of which holds a reference.
+static MAPPINGS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 /// Reads cached data only. Returns fewer bytes if the rest is not cached, and `AGAIN` if nothing is.
 pub(super) fn pread_cached(file: &fs::File, buf: &mut [u8], at: u64) -> Result<usize, Errno> {
@@ -47,27 +33,58 @@ fn without_early_end(read: Result<usize, Errno>, at: u64, end: impl FnOnce() -> 
     if read == Ok(0) && at < end() { Err(Errno::AGAIN) } else { read }
 }
 
-/// The calls that report the cached pages of one file.
+/// Finds the cached pages of one file with `mincore`. `cachestat` needs no mapping, but finds no page on overlayfs.
 #[derive(Debug, Default)]
 pub(super) struct CacheProbe {
-    cachestat: Optional,
     /// Some sandboxes report every page as cached, and so does Linux for a file that the user may not write.
-    is_mincore_exact: OnceLock<bool>,
+    is_exact: OnceLock<bool>,
+    /// The mapping from the start of the file is kept, so that a probe takes one system call.
+    kept: ArcSwapOption<ProbeMapping>,
 }
 
 impl CacheProbe {
     /// Whether all pages with `len` bytes from `at` are cached. `false` if unknown, because cached bytes may be served
     /// without a check.
     pub fn is_cached(&self, file: &fs::File, at: u64, len: usize) -> bool {
-        if len == 0 {
-            return true;
-        }
-        let count = pages(at, at + len as u64);
-        if let Some(Ok(cached)) = self.cachestat.call(|| cached_pages(file, at, len as u64)) {
-            return cached >= count;
-        }
-        *self.is_mincore_exact.get_or_init(|| are_resident(file, BEYOND_END, 1) == Some(false))
-            && are_resident(file, at, count as usize) == Some(true)
+        let is_exact =
+            || ProbeMapping::new(file, BEYOND_END, 1).and_then(|map| map.is_resident(0, 1)) == Some(false);
+        let (at, end) = (at as usize, at as usize + len);
+        len == 0
+            || (*self.is_exact.get_or_init(is_exact)
+                && self.mapping(file, end).and_then(|map| map.is_resident(at, end)) == Some(true))
+    }
+
+    /// A mapping of at least the first `len` bytes.
+    fn mapping(&self, file: &fs::File, len: usize) -> Option<Arc<ProbeMapping>> {
+        self.kept.load_full().filter(|kept| kept.map.len() >= len).or_else(|| {
+            let longer = Arc::new(ProbeMapping::new(file, 0, len.next_power_of_two().max(MIN_MAPPED))?);
+            self.kept.store((Arc::strong_count(&MAPPINGS) <= MAX_KEPT_MAPPINGS).then(|| longer.clone()));
+            Some(longer)
+        })
+    }
+}
+
+/// A mapping whose pages are never accessed. It takes no memory, and may extend beyond the end of the file.
+#[derive(Debug)]
+struct ProbeMapping {
+    map: MmapRaw,
+    _counted: Arc<()>,
+}
+
+impl ProbeMapping {
+    fn new(file: &fs::File, at: u64, len: usize) -> Option<ProbeMapping> {
+        let map = MmapOptions::new().offset(at).len(len).map_raw_read_only(file).ok()?;
+        Some(ProbeMapping { map, _counted: MAPPINGS.clone() })
+    }
+
+    /// Whether the pages with the mapped bytes from `at` to `end` are cached. `None` if the call fails.
+    fn is_resident(&self, at: usize, end: usize) -> Option<bool> {
+        let start = at - at % page_size();
+        let mut states = vec![0_u8; (end - start).div_ceil(page_size())];
+        let address = self.map.as_mut_ptr().wrapping_add(start).cast();
+        // SAFETY: the kernel writes one byte for each page of the range, and does not access the pages.
+        let result = unsafe { libc::mincore(address, end - start, states.as_mut_ptr()) };
+        (result == 0).then(|| states.iter().all(|state| state & 1 == 1))
     }
 }
 
@@ -78,35 +95,9 @@ pub(crate) fn evict(file: &dyn super::File, at: u64, len: u64) {
     }
 }
 
-/// The number of pages that contain the bytes from `at` to `end`.
-fn pages(at: u64, end: u64) -> u64 {
-    end.div_ceil(page_size() as u64).saturating_sub(at / page_size() as u64)
-}
-
 /// The length of the file, 0 after an error. The next read reports it.
 fn end_of(file: &fs::File) -> u64 {
     file.metadata().map_or(0, |file| file.len())
-}
-
-fn cached_pages(file: &fs::File, at: u64, len: u64) -> Result<u64, Errno> {
-    let range = Range { at, len };
-    let mut counts = Counts::default();
-    // SAFETY: the kernel reads `range` and writes `counts`, and both have the layout that it expects.
-    let result = unsafe { libc::syscall(CACHESTAT, file.as_raw_fd(), &raw const range, &raw mut counts, 0) };
-    match result {
-        0 => Ok(counts.cached),
-        _ => Err(Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::NOSYS)),
-    }
-}
-
-/// Asks `mincore` about `count` pages from the one with byte `at` on. `None` if a call fails.
-fn are_resident(file: &fs::File, at: u64, count: usize) -> Option<bool> {
-    let start = at - at % page_size() as u64;
-    let map = MmapOptions::new().offset(start).len(count * page_size()).map_raw_read_only(file).ok()?;
-    let mut states = vec![0_u8; count];
-    // SAFETY: the kernel writes one byte for each page of the mapping, and does not access the pages.
-    let result = unsafe { libc::mincore(map.as_mut_ptr().cast(), map.len(), states.as_mut_ptr()) };
-    (result == 0).then(|| states.iter().all(|state| state & 1 == 1))
 }
 
 #[cfg(test)]
@@ -126,38 +117,37 @@ mod tests {
     }
 
     #[test]
-    fn uncached_ranges_between_cached_pages_are_detected() {
-        check_uncached_middle(&CacheProbe::default());
-    }
-
-    #[test]
-    fn uncached_ranges_are_detected_without_cachestat() {
-        let probe = CacheProbe::default();
-        probe.cachestat.set_unsupported();
-        check_uncached_middle(&probe);
+    fn a_growing_file_is_mapped_again_only_when_it_has_doubled() {
+        let (mut file, probe) = (tempfile::tempfile().unwrap(), CacheProbe::default());
+        let mut mappings = vec![];
+        for at in (0..4 << 20).step_by(1 << 16) {
+            file.write_all(&vec![1; 1 << 16]).unwrap();
+            assert!(probe.is_cached(&file, at, 1 << 16));
+            mappings.extend(probe.kept.load_full());
+        }
+        mappings.dedup_by(|a, b| Arc::ptr_eq(a, b));
+        assert_eq!(Vec::from_iter(mappings.iter().map(|kept| kept.map.len() >> 20)), [1, 2, 4]);
     }
 
     #[test]
     fn nothing_counts_as_cached_without_an_exact_call() {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(b"cached").unwrap();
-        let probe = CacheProbe { is_mincore_exact: false.into(), ..CacheProbe::default() };
-        probe.cachestat.set_unsupported();
+        let probe = CacheProbe { is_exact: false.into(), ..CacheProbe::default() };
         assert!(!probe.is_cached(&file, 0, 6));
     }
 
-    /// Both ends are cached, the middle is not.
-    fn check_uncached_middle(probe: &CacheProbe) {
-        let mut file = tempfile::tempfile().unwrap();
+    #[test]
+    fn uncached_ranges_between_cached_pages_are_detected() {
+        let (mut file, probe) = (tempfile::tempfile().unwrap(), CacheProbe::default());
         let is_cached = |file, at, len| probe.is_cached(file, at, len);
         file.write_all(&vec![1; 4 << 20]).unwrap();
         assert!(is_cached(&file, 0, 4 << 20) && is_cached(&file, 5, 0) && !is_cached(&file, 5, 5 << 20));
         file.sync_all().unwrap();
         fadvise(&file, 0, None, Advice::DontNeed).unwrap();
         fadvise(&file, 0, None, Advice::Random).unwrap();
-        let whole = cached_pages(&file, 0, 4 << 20);
-        if whole != Ok(0) {
-            return skipped(format!("{whole:?} pages are still cached after fadvise"));
+        if (0..4 << 20).step_by(page_size()).any(|at| is_cached(&file, at, 1)) {
+            return skipped("pages are still cached after fadvise".to_owned());
         }
         file.read_at(&mut [0], 0).unwrap();
         file.read_at(&mut [0], (4 << 20) - 1).unwrap();

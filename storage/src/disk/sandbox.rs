@@ -23,7 +23,8 @@ struct Argument {
 }
 
 impl Call {
-    pub const CACHESTAT: Call = Call::all(super::cached::CACHESTAT);
+    #[deprecated = "Drave does not make this call"]
+    pub const CACHESTAT: Call = Call::all(451);
     pub const FADVISE: Call = Call::all(libc::SYS_fadvise64);
     pub const FLOCK: Call = Call::all(libc::SYS_flock);
     /// Locks of an open file description.

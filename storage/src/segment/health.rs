@@ -187,9 +187,7 @@ impl Segment {
     /// Whether the bytes are in the page cache. If not, a read may bring them and all later ones back from the device:
     /// readahead stays ahead of a sequential reader, who then sees no further miss.
     pub(crate) fn check_cached(&self, file: &dyn File, bytes: Range<u64>) -> bool {
-        // `cachestat` sometimes overlooks pages, even dirty ones, and a miss makes readers verify the rest of the
-        // segment. Asking again is as safe as having asked a moment later.
-        let is_cached = (0..2).any(|_| file.is_cached(bytes.start, (bytes.end - bytes.start) as usize));
+        let is_cached = file.is_cached(bytes.start, (bytes.end - bytes.start) as usize);
         if !is_cached {
             let page_start = bytes.start - bytes.start % page_size() as u64;
             self.health.lock().distrust(page_start..self.len());

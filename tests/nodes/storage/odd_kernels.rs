@@ -48,10 +48,10 @@ fn read_from(wire: &mut Wire, topic: uuid::Uuid, offset: i64, end: i64) -> i64 {
 
 #[test]
 fn old_and_new_records_are_read_without_optional_system_calls() {
-    let all = [Call::CACHESTAT, Call::FADVISE, Call::PREADV2, Call::PWRITEV, Call::SENDFILE];
+    let all = [Call::FADVISE, Call::PREADV2, Call::PWRITEV, Call::SENDFILE];
     let cases = [
         vec![(Call::PREADV2, Errno::PERM), (Call::SENDFILE, Errno::NOSYS)],
-        vec![(Call::CACHESTAT, Errno::NOSYS), (Call::MINCORE, Errno::PERM)],
+        vec![(Call::MINCORE, Errno::PERM)],
         all.map(|call| (call, Errno::PERM)).to_vec(),
         all.map(|call| (call, Errno::INVAL)).to_vec(),
     ];
