@@ -24,8 +24,6 @@ use crate::time::Wall;
 const ROOT: &str = "drave-truncated";
 /// The directory of the batches until all are durable.
 const PARTIAL: &str = "partial";
-/// The end of the name of a [`CopyKind::Precaution`].
-const PRECAUTION: &str = ".precaution";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyKind {
@@ -34,6 +32,19 @@ pub enum CopyKind {
     /// They are above the checkpointed high watermark, like the uncommitted batches of any crash, or a user has
     /// discarded them.
     Precaution,
+    /// They are a compacted log that the replica copies again, and are needed only until it is in sync.
+    Recopy,
+}
+
+impl CopyKind {
+    /// The end of the directory's name. Release 0.5.0 reports every copy that does not end in `.precaution`.
+    fn suffix(self) -> &'static str {
+        match self {
+            CopyKind::Reported => "",
+            CopyKind::Precaution => ".precaution",
+            CopyKind::Recopy => ".recopy.precaution",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +89,8 @@ impl TruncatedRange {
             [true, _] => CopyState::Partial,
             _ => CopyState::Missing,
         };
-        let kind = if name.ends_with(PRECAUTION) { CopyKind::Precaution } else { CopyKind::Reported };
+        let kinds = [CopyKind::Recopy, CopyKind::Precaution, CopyKind::Reported];
+        let kind = kinds.into_iter().find(|kind| name.ends_with(kind.suffix()))?;
         Some(TruncatedRange { path, topic, partition, offsets, time, state, kind })
     }
 
@@ -136,21 +148,17 @@ impl LogTail {
         if self.parts.is_empty() || self.offsets.is_empty() {
             return Ok(());
         }
-        let Range { start, end } = self.offsets;
-        let suffix = if kind == CopyKind::Precaution { PRECAUTION } else { "" };
+        let (Range { start, end }, suffix) = (self.offsets.clone(), kind.suffix());
         let name =
             format!("{}.{partition}.{start}.{end}.{}{suffix}", kafka_uuid::encode(topic), time.unix_ms());
         let log = self.dir.path();
         let path = parent(&log).join(ROOT).join(name);
         let Err(error) = self.dir.files().with_free_descriptors(|| self.write(&path)) else {
             let (dir, copy) = (log.display(), path.display());
-            match kind {
-                CopyKind::Reported => {
-                    tracing::warn!(%dir, start, end, %copy, "kept a copy of truncated records")
-                }
-                CopyKind::Precaution => {
-                    tracing::info!(%dir, start, end, %copy, "kept a copy of truncated records as a precaution")
-                }
+            if kind == CopyKind::Reported {
+                tracing::warn!(%dir, start, end, %copy, "kept a copy of truncated records");
+            } else {
+                tracing::info!(%dir, start, end, %copy, "kept a copy of truncated records as a precaution");
             }
             return Ok(());
         };

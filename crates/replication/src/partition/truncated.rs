@@ -3,7 +3,7 @@
 use super::deletion::directories::{empty_truncated, remove_truncated};
 use super::table::PartitionTable;
 use common::seam::{self, Clock};
-use common::types::{Uuid, Wall};
+use common::types::{TopicPartition, Uuid, Wall};
 use futures_util::future::join_all;
 use metadata::{Metadata, MetadataImage};
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::{DirHandle, LogDirs};
-use storage::disk::{Disk, Space};
+use storage::disk::Space;
 use storage::log::{CopyKind, CopyState, TruncatedRange};
 use storage::sync::Mutex;
 use tokio::sync::watch;
@@ -35,10 +35,11 @@ impl TruncatedRecords {
         reported.filter(|range| range.state != CopyState::Partial).cloned().collect()
     }
 
-    /// Whether the known copies need a look at the disk. An operator may have deleted a reported one.
+    /// Whether the known copies need a look at the disk. An operator may have deleted a reported one, and a recopy may
+    /// have ended.
     pub(super) fn needs_sweep(&self, dir: &DirHandle, image: &MetadataImage, now: Wall) -> bool {
         let needs_sweep =
-            |range: &TruncatedRange| range.kind == CopyKind::Reported || is_due(range, image, now);
+            |range: &TruncatedRange| range.kind != CopyKind::Precaution || is_due(range, image, now);
         is_scarce(dir.space())
             || self.known.lock().get(&dir.id()).is_none_or(|ranges| ranges.iter().any(needs_sweep))
     }
@@ -46,33 +47,34 @@ impl TruncatedRecords {
     pub(super) fn may_have_changed(&self) {
         self.changes.send_replace(());
     }
-
-    /// Deletes the copies that are due. Returns whether any range remains. Blocks.
-    pub(super) fn sweep(&self, dir: &DirHandle, image: &MetadataImage, now: Wall) -> io::Result<bool> {
-        let ranges = dir.run(|disk| sweep(disk, dir, image, now))?;
-        let has_ranges = !ranges.is_empty();
-        self.known.lock().insert(dir.id(), ranges);
-        Ok(has_ranges)
-    }
 }
 
-fn sweep(
-    disk: &dyn Disk,
+/// Deletes the copies that are due or replaced. Returns whether any range remains. Blocks.
+pub(super) fn sweep(
+    table: &PartitionTable,
     dir: &DirHandle,
     image: &MetadataImage,
     now: Wall,
-) -> io::Result<Vec<TruncatedRange>> {
-    let mut ranges = TruncatedRange::list(disk, dir.path())?;
-    for range in ranges.extract_if(.., |range| is_due(range, image, now)) {
-        remove_truncated(disk, &range)?;
+) -> io::Result<bool> {
+    let mut ranges = dir.run(|disk| TruncatedRange::list(disk, dir.path()))?;
+    for range in ranges.extract_if(.., |range| is_due(range, image, now) || is_replaced(range, table)) {
+        dir.run(|disk| remove_truncated(disk, &range))?;
     }
     if is_scarce(dir.space()) {
         for range in ranges.iter_mut().filter(|range| range.state != CopyState::Missing) {
-            empty_truncated(disk, range)?;
+            dir.run(|disk| empty_truncated(disk, range))?;
             tracing::warn!(copy = %range.path.display(), "the disk is nearly full: deleted a copy of truncated records");
         }
     }
-    Ok(ranges)
+    let has_ranges = !ranges.is_empty();
+    table.truncated().known.lock().insert(dir.id(), ranges);
+    Ok(has_ranges)
+}
+
+fn is_replaced(range: &TruncatedRange, table: &PartitionTable) -> bool {
+    let at = TopicPartition { topic: range.topic, partition: range.partition };
+    range.kind == CopyKind::Recopy
+        && table.get(at).is_ok_and(|replica| replica.has_recopied(range.offsets.end))
 }
 
 fn is_due(range: &TruncatedRange, image: &MetadataImage, now: Wall) -> bool {
@@ -100,7 +102,7 @@ async fn watch_dir(table: &Arc<PartitionTable>, dir: &Arc<DirHandle>, metadata: 
             (table.clone(), dir.clone(), metadata.image(), clock.for_expiry(clock.now()).wall);
         let has_changed = changes.borrow_and_update().has_changed();
         let swept = if has_changed || table.truncated().needs_sweep(&dir, &image, now) {
-            seam::run_blocking(move || table.truncated().sweep(&dir, &image, now)).await
+            seam::run_blocking(move || sweep(&table, &dir, &image, now)).await
         } else {
             Ok(true)
         };

@@ -54,7 +54,7 @@ pub fn recopy(
         return Err(ErrorCode::PositionOutOfRange);
     }
     let log_end = truncate(table, replica, asked, replica.truncation_for_recopy(), now)?;
-    tracing::warn!(partition = %replica.name(), log_end = asked.offset, from = log_end,
+    tracing::info!(partition = %replica.name(), log_end = asked.offset, from = log_end,
         "this replica may lack tombstones or transaction markers that the leader has compacted away; copying the log again");
     Ok(log_end)
 }

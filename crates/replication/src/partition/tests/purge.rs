@@ -2,8 +2,9 @@
 
 use super::fetch::{Follower, act, ask};
 use super::*;
+use crate::partition::truncated::sweep;
 use storage::batch::{EndTxn, Outcome, batches, records};
-use storage::log::{LogCopy, OffsetMap};
+use storage::log::{LogCopy, OffsetMap, TruncatedRange};
 use storage::producers::AppendOrigin;
 
 /// Three brokers, of which only the leader is in sync.
@@ -38,9 +39,14 @@ impl Brokers {
     }
 
     fn make_blank(&mut self, id: i32) {
+        self.change_partition(|partition| partition.blank = vec![BrokerId(id)]);
+    }
+
+    fn change_partition(&mut self, change: impl FnOnce(&mut PartitionImage)) {
         let image = self.image(None);
         let mut partition = PartitionImage::clone(image.topics.by_id(TOPIC).unwrap().partition(0).unwrap());
-        (partition.blank, partition.partition_epoch) = (vec![BrokerId(id)], partition.partition_epoch.next());
+        change(&mut partition);
+        partition.partition_epoch = partition.partition_epoch.next();
         self.changes.push(Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition }));
         self.assign(None);
     }
@@ -146,6 +152,14 @@ impl Brokers {
         assert!((0..30).any(|_| self.fetch(id) == end), "the copy does not end");
     }
 
+    /// The number of kept logs after a sweep. None of them is reported.
+    fn kept_logs(&self, id: i32) -> usize {
+        let life = &self.lives[id as usize - 1];
+        sweep(&life.table, &life.dirs.all()[0], &self.image(None), NOW.wall).unwrap();
+        assert_eq!(life.table.truncated().all(), []);
+        TruncatedRange::list(&*self.disks[id as usize - 1], "/data".as_ref()).unwrap().len()
+    }
+
     /// For each record with the key `gone`, whether it has a value.
     fn history(&self, id: i32) -> Vec<bool> {
         let (mut from, mut found) = (0, vec![]);
@@ -203,6 +217,25 @@ fn a_follower_keeps_its_log_until_it_cannot_be_elected() {
     brokers.make_blank(3);
     brokers.catch_up(3);
     assert!(brokers.history(3).is_empty());
+}
+
+#[test]
+fn the_old_log_is_kept_without_a_report_until_the_replica_is_in_sync() {
+    let mut brokers = lagging(Some(3));
+    assert_eq!((brokers.fetch(3), brokers.kept_logs(3)), (0, 1));
+    brokers.restart_with_leader(1);
+    brokers.catch_up(3);
+    assert_eq!(brokers.kept_logs(3), 1);
+    brokers.change_partition(|partition| partition.isr.push(BrokerId(3)));
+    assert_eq!(brokers.kept_logs(3), 0);
+}
+
+#[test]
+fn an_outdated_isr_does_not_delete_the_old_log() {
+    let mut brokers = lagging(Some(3));
+    assert_eq!(brokers.fetch(3), 0);
+    brokers.change_partition(|partition| partition.isr.push(BrokerId(3)));
+    assert_eq!(brokers.kept_logs(3), 1);
 }
 
 #[test]
@@ -282,6 +315,17 @@ fn a_copy_continues_although_the_leader_changes_after_each_fetch() {
         brokers.fetch(3)
     });
     assert_eq!(ends, [1, 2, 3, 4]);
+}
+
+/// A restart forgets the compacted end, which is all that lets a copy continue.
+#[test]
+fn a_copy_without_its_compacted_end_makes_no_progress_across_leaders() {
+    let mut brokers = purged_after(|it| ["a", "b", "c", "d"].iter().for_each(|key| it.put(key, Some(b""))));
+    let ends = [1, 2, 1, 2].map(|leader| {
+        brokers.restart_with_leader(leader);
+        [brokers.fetch(3), brokers.fetch(3), brokers.fetch(3)]
+    });
+    assert_eq!(ends, [[1, 2, 3], [0, 1, 2], [0, 1, 2], [0, 1, 2]]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::pair::{batch_at, truth};
 use super::*;
 use crate::partition::replica::{FetchedAt, LeaderOffsets};
-use crate::partition::truncated::RETENTION;
+use crate::partition::truncated::{RETENTION, sweep};
 use crate::partition::truncation::truncate_by_epoch;
 use metadata::change::{DRAVE_VERSION, LogEnd};
 use metadata::controller::ElectionWait;
@@ -35,7 +35,7 @@ fn truncate(life: &BrokerProcess, to: Offset) {
 }
 
 fn swept(life: &BrokerProcess, image: &MetadataImage, now: Wall) -> Vec<TruncatedRange> {
-    life.table.truncated().sweep(&life.dirs.all()[0], image, now).unwrap();
+    sweep(&life.table, &life.dirs.all()[0], image, now).unwrap();
     life.table.truncated().all()
 }
 

@@ -67,7 +67,7 @@ pub fn undo_creation(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.remove(path)
 }
 
-/// Removes the expired copy of truncated records. Blocks.
+/// Removes the expired or replaced copy of truncated records. Blocks.
 pub fn remove_truncated(disk: &dyn Disk, range: &TruncatedRange) -> io::Result<()> {
     disk.remove(&range.path)?;
     if range.state != CopyState::Missing {

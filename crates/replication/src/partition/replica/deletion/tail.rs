@@ -60,11 +60,23 @@ impl Replica {
         }
         let tail = inner.log.tail_from(to).map_err(|error| self.storage_error(&mut inner, &error))?;
         drop(inner);
-        // The user has confirmed a failback.
-        let is_loss = is_committed && !matches!(cut, Truncation::Failback(_));
-        let kind = if is_loss { CopyKind::Reported } else { CopyKind::Precaution };
+        let kind = match cut.reason() {
+            DeletionReason::Recopy => CopyKind::Recopy,
+            // The user has confirmed a failback.
+            reason if is_committed && reason != DeletionReason::Failback => CopyKind::Reported,
+            _ => CopyKind::Precaution,
+        };
         let kept = tail.keep(self.id.topic, self.id.partition, now.wall, kind);
         kept.map_err(|error| self.storage_error(&mut self.inner.lock(), &error.into()))
+    }
+
+    /// Whether this replica has fetched and verified what the partition has below `end`, where its kept log ended.
+    pub(in crate::partition) fn has_recopied(&self, end: Offset) -> bool {
+        // During a truncation, the offsets may still be those of the old log.
+        self.truncating.try_lock().is_some()
+            && self.is_in_sync()
+            && self.published_offsets().high_watermark >= end
+            && !self.needs_repair()
     }
 
     /// Lowers the recovery point below the records that `cut` removes. Returns false if it removes none.
