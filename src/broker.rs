@@ -22,7 +22,6 @@ mod registered_broker;
 mod registration;
 mod request_gate;
 mod restore_guard;
-mod stamping_disk;
 mod tasks;
 mod test_topics;
 mod unsynced_disk;
@@ -125,7 +124,7 @@ impl Broker {
             if config.roles.broker {
                 RegisteredBroker::start(&components, &metadata, advertised.clone(), clock).await.map(Some)
             } else {
-                clock.start(&components, &metadata).await;
+                clock.start(&metadata).await;
                 Ok(None)
             }
         };

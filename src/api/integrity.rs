@@ -1,4 +1,5 @@
-//! Checks of stored data, and the acceptance of lost records: DescribeCluster with the field [`tagged::INTEGRITY`].
+//! Checks of stored data, the acceptance of lost records, and the confirmation of the clock: DescribeCluster with the
+//! field [`tagged::INTEGRITY`].
 
 use super::authorizer::Resource;
 use super::context::{Context, Node};
@@ -70,6 +71,9 @@ async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> Result<Inte
         }
         IntegrityRequest::Loss { topic, partition, accept } => {
             loss(cx, topic, partition, accept).await.map(IntegrityResponse::Loss)
+        }
+        IntegrityRequest::ConfirmClock => {
+            Ok(IntegrityResponse::ClockConfirmed(cx.node.quorum.clock().confirm()))
         }
     }
 }

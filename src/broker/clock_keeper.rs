@@ -2,8 +2,8 @@
 
 use super::components::BrokerComponents;
 use super::metadata_runtime::MetadataRuntime;
-use common::seam::{self, ClockDoubt, ClockGuard};
-use common::types::Mono;
+use common::seam::{self, Clock, ClockDoubt, ClockGuard};
+use common::types::{Mono, Now};
 use config::METADATA_DIR;
 use peer::QuorumAdmin;
 use std::path::PathBuf;
@@ -26,6 +26,8 @@ pub struct ClockKeeper {
     /// The outcome of the last round.
     is_in_doubt: bool,
     next_round: Mono,
+    /// The last reading of [`Clock::suspended_ms`].
+    suspended_ms: i64,
 }
 
 impl ClockKeeper {
@@ -37,34 +39,40 @@ impl ClockKeeper {
             Ok(Some(stored)) => guard.resume(stored, components.clock.system_now()),
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(%error, "cannot read the last trusted time; using the newest record and the other nodes");
+                tracing::warn!(%error, "cannot read the last trusted time; using the system clock and the other nodes");
             }
         }
-        ClockKeeper { guard, disk, dir, is_in_doubt: false, next_round: Mono::MIN }
+        ClockKeeper {
+            guard,
+            disk,
+            dir,
+            is_in_doubt: false,
+            next_round: Mono::MIN,
+            suspended_ms: Clock::suspended_ms(),
+        }
     }
 
-    /// Finds a trusted time if none was stored, and continues on the metadata thread. A broker must still be fenced, so
-    /// that it has stamped no record.
-    pub async fn start(mut self, components: &BrokerComponents, metadata: &MetadataRuntime) {
-        let (clock, quorum) = (components.clock, metadata.handles().service.admin.clone());
-        if clock.reading().trusted.is_none() {
-            let table = components.table.clone();
-            if components.config.roles.broker {
-                table.caught_up(1).await;
-            }
-            let newest = move || table.all().iter().filter_map(|replica| replica.newest()).max();
-            if let Some(newest) = seam::run_blocking(newest).await {
-                self.guard.resume_from_record(newest, clock.system_now());
-            }
+    /// Finds a trusted time if none was stored, and continues on the metadata thread.
+    pub async fn start(mut self, metadata: &MetadataRuntime) {
+        let quorum = metadata.handles().service.admin.clone();
+        if self.guard.clock().reading().trusted.is_none() {
             self.round(&quorum).await;
         }
         metadata.spawn(self.run(quorum));
     }
 
+    /// Reads the system clock, and tells the guard of a suspend that explains its step.
+    fn read(&mut self) -> Now {
+        let before = std::mem::replace(&mut self.suspended_ms, Clock::suspended_ms());
+        self.guard.add_suspend(self.suspended_ms - before);
+        self.guard.clock().system_now()
+    }
+
     async fn run(mut self, quorum: QuorumAdmin) {
         let clock = self.guard.clock();
         loop {
-            self.guard.observe(clock.system_now());
+            let now = self.read();
+            self.guard.observe(now);
             if self.next_round <= clock.mono() || self.is_in_doubt != clock.doubt().is_some() {
                 self.round(&quorum).await;
             }
@@ -75,7 +83,8 @@ impl ClockKeeper {
     async fn round(&mut self, quorum: &QuorumAdmin) {
         let clock = self.guard.clock();
         if let Some(others) = quorum.other_clocks().await {
-            self.guard.compare(&others, clock.system_now());
+            let now = self.read();
+            self.guard.compare(&others, now);
         }
         self.note_doubt(clock.doubt());
         let Some(checkpoint) = self.guard.checkpoint(clock.system_now()) else { return };
@@ -100,7 +109,7 @@ impl ClockKeeper {
         };
         tracing::warn!(
             ahead_hours = ahead_ms / 3_600_000,
-            "system clock {event}; expiry uses the earlier time for now. If the clock is wrong, correct it within an hour"
+            "system clock {event}; deletions by time are held back. If the clock is wrong, correct it within an hour; see drave status"
         );
     }
 }

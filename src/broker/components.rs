@@ -1,7 +1,6 @@
 //! The parts of a node that exist before it knows its cluster, and the objects that are built from them.
 
 use super::error::BrokerError;
-use super::stamping_disk::StampingDisk;
 use super::unsynced_disk::UnsyncedDisk;
 use crate::api::fetch::session::FetchSessionCache;
 use crate::api::{BrokerContext, ControllerContext};
@@ -90,7 +89,7 @@ impl BrokerComponents {
             DataLifetime::Disposable => Arc::new(UnsyncedDisk(isolating.clone())),
         };
         let reserving = Arc::new(ReservingDisk::with_write_back(
-            Arc::new(StampingDisk { disk, clock }),
+            disk,
             super::write_back::by_disk(config.log_dirs.iter().chain(metadata_dir).cloned()),
         ));
         let disk: Arc<dyn Disk> = reserving.clone();

@@ -54,7 +54,7 @@ impl RegisteredBroker {
         let registration = register(components, metadata, advertised, intact).await?;
         components.record_boot(registration.epoch);
         let (context, tasks) = tasks::spawn(components, metadata, registration, reconciler, queues);
-        clock.start(components, metadata).await;
+        clock.start(metadata).await;
         let desired = watch::Sender::new(DesiredState::Serving);
         let broker = RegisteredBroker {
             context,

@@ -68,7 +68,7 @@ pub enum ProgramCommand {
     Mirror(commands::mirror::MirrorArgs),
     /// Lists the clients with the most traffic
     Client(commands::client_list::ClientArgs),
-    /// Lists, drains and decommissions brokers
+    /// Lists, drains and decommissions brokers, and confirms their clocks
     Node(commands::node::NodeArgs),
     /// Lists feature levels, and raises them after an upgrade
     Feature(commands::feature::FeatureArgs),

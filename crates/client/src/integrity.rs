@@ -33,7 +33,7 @@ impl ClusterClient {
                 address: format!("node {node}"),
                 why: format!("node {} responds at its address", report.node),
             }),
-            IntegrityResponse::Loss(_) => Err(malformed(node)),
+            _ => Err(malformed(node)),
         }
     }
 
@@ -45,7 +45,20 @@ impl ClusterClient {
     ) -> Result<Option<UnrepairedDamage>, ClientError> {
         match self.integrity(leader, request).await? {
             IntegrityResponse::Loss(damage) => Ok(damage),
-            IntegrityResponse::Check(_) => Err(malformed(leader)),
+            _ => Err(malformed(leader)),
+        }
+    }
+
+    /// Returns `false` if the clocks of most nodes disagree.
+    pub async fn confirm_clock(&mut self, node: i32) -> Result<bool, ClientError> {
+        match self.integrity(node, &IntegrityRequest::ConfirmClock).await {
+            Ok(IntegrityResponse::ClockConfirmed(is_confirmed)) => Ok(is_confirmed),
+            Ok(_) => Err(malformed(node)),
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Err(ClientError::Unsupported {
+                address: format!("node {node}"),
+                api: "this command, which needs Drave 0.6.0 or later".into(),
+            }),
+            Err(error) => Err(error),
         }
     }
 

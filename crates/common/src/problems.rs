@@ -13,6 +13,8 @@ use storage::sync::Mutex;
 /// Kinds that `drave status` derives from the standard APIs instead, so that it finds them in any Kafka cluster.
 pub const AVAILABILITY: &str = "availability";
 pub const DISK: &str = "disk";
+/// The kind that commands look for to tell whether deletions are held back.
+pub const CLOCK: &str = "clock";
 /// A busy disk can take seconds for a sync.
 pub const MAX_DISK_SILENCE: Duration = Duration::from_secs(10);
 /// A controller that has not responded for longer counts as missing.

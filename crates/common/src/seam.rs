@@ -20,7 +20,7 @@ mod work;
 pub mod workers;
 
 pub use clock::Clock;
-pub use clock_guard::{ClockDoubt, ClockGuard, ClockReading};
+pub use clock_guard::{ClockDoubt, ClockGuard, ClockReading, DeletionHold};
 pub use dedicated::{run_dedicated, spawn_dedicated};
 pub use isolated::IsolatingDisk;
 pub use machine::{boot_id, device, disk};

@@ -102,6 +102,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             batches_since_read: 0,
         };
         if let Some(pending) = progress.pending {
+            deliveries.note_jump(host.now().wall.unix_ms());
             deliveries.apply_until(progress.applied).await?;
             let due = deliveries.schedule.until(&pending.after);
             deliveries.report();
@@ -121,6 +122,8 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         // Before the log is read: it then has every cancellation that was confirmed by this time.
         let now = self.host.now();
         let end = self.host.committed_end()?;
+        let now_ms = now.wall.unix_ms();
+        let jump_ms = self.note_jump(now_ms);
         self.skip_own_progress(end);
         while self.apply_next(end).await? {
             if self.host.mode() == ScheduleMode::Ending {
@@ -138,11 +141,14 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             self.clean_up().await?;
         }
         self.report();
-        let now_ms = now.wall.unix_ms();
         self.schedule.note_time(now_ms);
         let is_delivering = self.host.mode() == ScheduleMode::Delivering;
         if is_delivering && self.schedule.upcoming(now_ms).next().is_some() {
             return self.deliver(now_ms).await;
+        }
+        let after_jump = self.schedule.due_after_jump(now_ms + jump_ms, MAX_COPIES);
+        if is_delivering && !after_jump.is_empty() && self.schedule.can_replace(&after_jump) {
+            return self.bring_forward(&after_jump, jump_ms).await;
         }
         let next = self.schedule.next_due().filter(|_| is_delivering);
         let until_due = next.map(|next| next.due.saturating_sub(now_ms));
@@ -156,6 +162,13 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         }
         let wait = until_due.map_or(CLEANUP_INTERVAL, |ms| millis(ms).min(MAX_WAIT));
         self.host.wait(self.schedule.applied(), wait).await
+    }
+
+    /// Returns the jump in milliseconds.
+    fn note_jump(&mut self, now_ms: i64) -> i64 {
+        let jump_ms = self.host.ignored_jump().as_millis() as i64;
+        self.schedule.note_jump(now_ms, jump_ms);
+        jump_ms
     }
 
     /// If only one record is new after a delivery, it is the progress of that delivery, and need not be read.
@@ -191,24 +204,52 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         old.reverse();
         // The others were delivered or cancelled meanwhile.
         old.retain(|record| self.schedule.waits(record));
-        let pass = load(self.host, &old, self.schedule.applied(), MAX_COPY_BYTES).await?;
-        let copies = RecordCopies::for_log(&pass.loaded(&old), self.host.timestamp(), |at, record| {
-            Some(record.clone().due_at(at.due))
-        });
+        let copies = self.copy(&old, 0).await?;
         let (copied, others) = old.split_at(copies.covered);
         self.old.extend(others.iter().rev());
         let Some(last) = copied.last().filter(|_| copies.count() > 0) else { return Ok(()) };
-        let batch = copies.finish().map_err(|_| ErrorCode::UnknownServerError)?;
-        self.host.append(batch).await?;
-        self.apply_until(self.host.committed_end()?).await?;
-        if !self.schedule.can_replace(copied) {
+        if !self.replace(copied, &copies).await? {
             // The next cleanup tries again.
             self.old.clear();
             return Ok(());
         }
-        self.schedule.replaced(copied, &copies.keys);
-        (self.needed_from, self.has_changed) = (last.offset + 1, true);
+        self.needed_from = last.offset + 1;
         self.save(ScheduleProgress { has_copies: true, ..self.progress() }).await
+    }
+
+    /// Replaces records by copies that are due without the jump. The progress could not express that they are delivered
+    /// before records with an earlier due time.
+    async fn bring_forward(&mut self, due: &[DueRecord], jump_ms: i64) -> Result<(), ErrorCode> {
+        let copies = self.copy(due, jump_ms).await?;
+        let copied = &due[..copies.covered];
+        if copies.count() > 0 && !self.replace(copied, &copies).await? {
+            return Ok(());
+        }
+        // Also the records that the log no longer has.
+        self.schedule.replaced(copied, &[]);
+        let progress = ScheduleProgress { has_copies: copies.count() > 0, ..self.progress() };
+        let batch = progress.batch_replacing(copied, self.host.timestamp());
+        self.host.append(batch.map_err(|_| ErrorCode::UnknownServerError)?).await
+    }
+
+    /// Copies of the first records, which are due so much earlier.
+    async fn copy(&mut self, records: &[DueRecord], earlier_ms: i64) -> Result<RecordCopies, ErrorCode> {
+        let pass = load(self.host, records, self.schedule.applied(), MAX_COPY_BYTES).await?;
+        Ok(RecordCopies::for_log(&pass.loaded(records), self.host.timestamp(), |at, record| {
+            Some(record.clone().due_at(at.due - earlier_ms))
+        }))
+    }
+
+    /// Appends the copies. Returns whether the next progress may let them count instead of the records.
+    async fn replace(&mut self, records: &[DueRecord], copies: &RecordCopies) -> Result<bool, ErrorCode> {
+        self.host.append(copies.finish().map_err(|_| ErrorCode::UnknownServerError)?).await?;
+        self.apply_until(self.host.committed_end()?).await?;
+        let can_replace = self.schedule.can_replace(records);
+        if can_replace {
+            self.schedule.replaced(records, &copies.keys);
+            self.has_changed = true;
+        }
+        Ok(can_replace)
     }
 
     fn report(&self) {

@@ -15,6 +15,11 @@ pub trait ScheduleHost: Send + Sync {
     /// The time by which records are due.
     fn now(&self) -> Now;
 
+    /// How far the clock has jumped ahead of `now`. Records that were stamped after the jump are due by that clock.
+    fn ignored_jump(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// The time for new records. While the clock is in doubt it is later than `now`, so that they do not expire early.
     fn timestamp(&self) -> Wall {
         self.now().wall

@@ -17,6 +17,9 @@
 //! that is confirmed before the due time is certain: the leader reads the committed records after it has looked at the
 //! clock.
 //!
+//! **Jumps.** While the leader ignores a jump of its clock, a record that was stamped after the jump is due by the new
+//! time. It is then replaced by a copy that is due by the old one.
+//!
 //! **Transactions.** A record counts from the marker that commits it. An open transaction does not delay others.
 //!
 //! **Old records.** The log is deleted up to the first record that waits. A few that wait for months would keep all

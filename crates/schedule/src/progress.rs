@@ -1,5 +1,6 @@
 //! The progress of the deliveries, as control records in the log of the schedule topic.
 
+use super::record::DueRecord;
 use super::state::Delivered;
 use common::types::{Offset, TopicPartition, Wall};
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,8 @@ pub struct ScheduleProgress {
     /// Earlier values that include more, because the clock was set back since.
     pub ahead: Vec<Delivered>,
     pub pending: Option<PendingBatch>,
-    /// The last copies in the log count from here on. The copied records are before `needed_from`.
+    /// The last copies in the log count from here on. The copied records are before `needed_from`, or are listed
+    /// behind this progress.
     pub has_copies: bool,
 }
 
@@ -40,8 +42,18 @@ pub struct PendingBatch {
 
 impl ScheduleProgress {
     pub fn batch(&self, now: Wall) -> Result<Prepared, BuildError> {
+        self.batch_replacing(&[], now)
+    }
+
+    /// Also lists records that no longer count. Releases up to 0.5.0 ignore the list.
+    pub(super) fn batch_replacing(&self, replaced: &[DueRecord], now: Wall) -> Result<Prepared, BuildError> {
         let mut batch = BatchBuilder::new(Compression::NONE).control();
-        let value = postcard::to_stdvec(self).expect("a vector has room");
+        let value = if replaced.is_empty() {
+            postcard::to_stdvec(self)
+        } else {
+            postcard::to_stdvec(&(self, replaced))
+        };
+        let value = value.expect("a vector has room");
         batch.push(now.unix_ms(), Some(&KEY), Some(&value), &[]);
         batch.finish()
     }
@@ -75,6 +87,12 @@ impl ScheduleProgress {
     /// The progress in a control record, if it has one.
     pub fn parse(record: &Record<'_>) -> Option<ScheduleProgress> {
         postcard::from_bytes(record.value.filter(|_| record.key == Some(&KEY[..]))?).ok()
+    }
+
+    /// The list of [`Self::batch_replacing`] in a progress record.
+    pub(super) fn replaced_by(record: &Record<'_>) -> Vec<DueRecord> {
+        let parsed = postcard::from_bytes::<(ScheduleProgress, _)>(record.value.unwrap_or_default());
+        parsed.map_or(vec![], |(_, replaced)| replaced)
     }
 }
 

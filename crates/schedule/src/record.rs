@@ -22,6 +22,7 @@ pub struct DueRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScheduledRecord {
     pub at: DueRecord,
+    pub timestamp: i64,
     pub key: Option<KeyHash>,
     /// The record has a key and nothing else: earlier records with this key that still wait are not delivered.
     pub is_cancellation: bool,
@@ -51,6 +52,7 @@ impl ScheduledRecord {
         let aside = due.and_then(|due| aside_fields(due, content));
         ScheduledRecord {
             at: DueRecord { due: due.unwrap_or(content.timestamp), offset },
+            timestamp: content.timestamp,
             key: content.key.map(KeyHash::of),
             is_cancellation: is_cancellation(content.key, content.value, headers),
             is_malformed: due.is_none(),

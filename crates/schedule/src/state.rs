@@ -50,6 +50,10 @@ pub struct Schedule {
     transactions: HashMap<i64, Vec<ScheduledRecord>>,
     /// The last copies of old records. They do not count yet.
     copies: Vec<ScheduledRecord>,
+    /// Timestamps from here on come from a clock that has jumped ahead.
+    jumped_from: Option<i64>,
+    /// The records that were admitted with such a timestamp. Some may no longer wait.
+    after_jump: BTreeSet<DueRecord>,
 }
 
 impl Delivered {
@@ -71,6 +75,8 @@ impl Schedule {
             set_aside: BTreeMap::new(),
             transactions: HashMap::new(),
             copies: vec![],
+            jumped_from: None,
+            after_jump: BTreeSet::new(),
         }
     }
 
@@ -120,6 +126,7 @@ impl Schedule {
         let mut copies = vec![];
         batch.visit(|record| match ScheduleProgress::parse(record) {
             Some(progress) => {
+                ScheduleProgress::replaced_by(record).into_iter().for_each(|replaced| self.remove(replaced));
                 let held = std::mem::take(&mut self.copies);
                 held.iter().filter(|_| progress.has_copies).for_each(|copy| self.admit(copy, record.offset));
             }
@@ -151,6 +158,9 @@ impl Schedule {
             self.late.insert(admission, record.at);
         }
         self.keys.extend(record.keys().map(|key| (key, record.at)));
+        if self.jumped_from.is_some_and(|from| record.timestamp >= from) {
+            self.after_jump.insert(record.at);
+        }
         if record.is_set_aside {
             self.set_aside.insert(record.at.offset, *record);
         }
@@ -199,6 +209,23 @@ impl Schedule {
         if now_ms < self.delivered.due.due {
             self.set_back(now_ms);
         }
+    }
+
+    /// Must precede the replay of records that a clock may have stamped which is `jump_ms` ahead.
+    pub(super) fn note_jump(&mut self, now_ms: i64, jump_ms: i64) {
+        self.jumped_from = (jump_ms > 0).then_some(now_ms + jump_ms / 2);
+        if jump_ms == 0 {
+            self.after_jump.clear();
+        }
+    }
+
+    /// At most `count` records that were stamped after the jump, and are due by this time of that clock.
+    pub(super) fn due_after_jump(&mut self, until_ms: i64, count: usize) -> Vec<DueRecord> {
+        while self.after_jump.first().is_some_and(|first| !self.waits(first)) {
+            self.after_jump.pop_first();
+        }
+        let due = self.after_jump.iter().take_while(|record| record.due <= until_ms);
+        due.filter(|record| self.waits(record)).take(count).copied().collect()
     }
 
     /// The records that are due by this time, in the order of their delivery.

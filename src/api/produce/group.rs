@@ -79,6 +79,7 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
     };
     match checked.await {
         Ok((replica, acks, guard)) => {
+            let now = replica.time_for_client(now, &cx.node.clock);
             let append = || replica.append_group(records.clone().collect(), request_id(cx), guard, acks, now);
             let outcomes = append();
             charge(cx, &replica, group.iter().flat_map(|it| &it.partition.records).map(Bytes::len).sum());

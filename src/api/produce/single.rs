@@ -27,7 +27,8 @@ pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
     let acks = acks_of(&request)?;
     let replica = led_replica(cx, &request)?;
     let records = std::mem::take(&mut request.records);
-    let outcome = replica.append(LeaderAppend { records, acks, request: request_id(cx) }, cx.now());
+    let now = replica.time_for_client(cx.now(), &cx.node.clock);
+    let outcome = replica.append(LeaderAppend { records, acks, request: request_id(cx) }, now);
     if needs_schemas(&outcome) {
         return None;
     }
@@ -46,7 +47,8 @@ pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> 
     let acks = acks_of(&requests[0])?;
     let replica = led_replica(cx, &requests[0])?;
     let records = requests.iter_mut().map(|request| Ok(std::mem::take(&mut request.records))).collect();
-    let outcomes = replica.append_group(records, request_id(cx), None, acks, cx.now());
+    let now = replica.time_for_client(cx.now(), &cx.node.clock);
+    let outcomes = replica.append_group(records, request_id(cx), None, acks, now);
     if needs_schemas(&outcomes[0]) {
         return None;
     }

@@ -26,12 +26,14 @@ fn doubted(id: BrokerId, ClockDoubt { ahead_ms, is_outvoted }: ClockDoubt) -> Pr
         (
             "its last trusted time",
             "until the node has run with this clock for an hour",
-            "if the clock is wrong, correct it now; if the node was only stopped, no action is needed",
+            "if the clock is wrong, correct it now; if it is right, run `drave node confirm-clock`",
         )
     };
     Problem::new(
         format!("the clock of node {id} is {hours}h {direction} {reference}"),
-        format!("data expires by the earlier time {end}; retention by size continues"),
+        format!(
+            "data is deleted only by the time that the node has seen pass, {end}; retention by size continues"
+        ),
         remedy,
     )
 }

@@ -32,7 +32,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("address", |node| node.quorum.address_problems(node.config.node_id)),
     ("certificate", access::rejected_trust_store),
     ("certificate", node::certificates),
-    ("clock", clock::untrusted),
+    (common::problems::CLOCK, clock::untrusted),
     ("connections", node::connection_limit),
     ("damage", |node| node.quorum.file_problems()),
     ("jwks", node::token_keys),

@@ -10,7 +10,7 @@ use common::seam;
 use common::timing::TimingMistake;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall};
 use metadata::MetadataImage;
-use metadata::features::has_format_4;
+use metadata::features::{has_format_4, has_format_6};
 use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{Replica, target_rules};
 use schedule::{
@@ -240,6 +240,13 @@ impl ScheduleHost for LedSchedule {
 
     fn now(&self) -> Now {
         self.context.clock.now()
+    }
+
+    fn ignored_jump(&self) -> Duration {
+        let jump = self.context.clock.ignored_jump();
+        // An earlier release would deliver both a replaced record and its copy.
+        let may_replace = !jump.is_zero() && has_format_6(&self.context.producer.broker.metadata.image());
+        if may_replace { jump } else { Duration::ZERO }
     }
 
     fn timestamp(&self) -> Wall {

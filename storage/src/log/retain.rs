@@ -27,6 +27,12 @@ pub struct Retained {
 }
 
 impl LogView {
+    /// The earliest retention time of a segment with records. `None` if there is none, or one is unknown. Blocks.
+    pub fn oldest_retention_time(&self) -> Option<i64> {
+        let with_records = self.segments.iter().filter(|segment| !segment.is_empty());
+        with_records.map(|segment| segment.retention_time().ok().flatten()).min()?
+    }
+
     /// Verifies the timestamps of expired segments, so that retention need not scan them while appends wait. Leaves
     /// errors for retention to report. Blocks.
     pub fn verify_expired(&self, config: &LogConfig, now: Wall) {
@@ -338,7 +344,6 @@ mod tests {
         assert_eq!([5500, 6001].map(|now| log.retain(at(now), 6).unwrap().segments), [0, 1]);
     }
 
-    /// The guarded clock starts from this time if it has none stored.
     #[test]
     fn newest_timestamp_falls_back_to_the_file_time() {
         assert_eq!(log(&[NONE], 5000).newest_timestamp().unwrap(), Some(5000));

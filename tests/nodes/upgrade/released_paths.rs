@@ -24,6 +24,8 @@ use transport::tls::{InvalidProtection, ListenerProtection};
 
 const _: fn(&drave::api::ControllerContext) = |node| {
     let _ = &node.protections;
+    let _ = (common::seam::Clock::corrected_wall, common::seam::ClockGuard::resume_from_record);
+    let _ = (common::seam::SteadyClock::expiry_now, replication::partition::replica::Replica::newest);
     let _ = net::BoundListener::protected_by;
     let _ = (BbrRestarts::new, BbrRestarts::before_send, transport::tls::OwnedOutput::socket);
     let _ = share::SharePartition::figures;

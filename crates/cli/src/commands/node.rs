@@ -1,6 +1,7 @@
 //! `drave node`
 
 use crate::operations::balancer::warn_of_deleted_topics;
+use crate::operations::health::clock_warning;
 use crate::operations::nodes::{check_nodes, list};
 use crate::operations::reassignment::rebalance::RebalanceArgs;
 use crate::operations::target::ClusterArgs;
@@ -40,6 +41,12 @@ enum NodeAction {
     Undrain { node: i32 },
     /// Decommissions a stopped, drained node: unregisters it and, if it is a voter, removes it from the metadata quorum
     Remove { node: i32 },
+    /// Confirms that the brokers' clocks are right after a long stop or a jump, so that held-back deletions proceed
+    ConfirmClock {
+        /// Skips the confirmation prompt
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 impl NodeArgs {
@@ -66,8 +73,44 @@ impl NodeArgs {
                 screen.need_terminal()?;
                 remove(cluster, screen, node).await
             }
+            NodeAction::ConfirmClock { yes } => {
+                screen.need_terminal()?;
+                confirm_clocks(cluster, screen, yes).await
+            }
         }
     }
+}
+
+/// A broker that refuses does not keep the others in doubt.
+async fn confirm_clocks(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let (mut nodes, mut warnings) = (vec![], vec![]);
+    for node in Vec::from_iter(cluster.brokers.keys().copied()) {
+        if let Some(warning) = clock_warning(cluster, node).await? {
+            nodes.push(node);
+            warnings.push(warning.problem);
+        }
+    }
+    screen.confirm_losses(&warnings, "Delete the data that has expired by these clocks?", yes)?;
+    if nodes.is_empty() {
+        screen.tell("every broker trusts its clock already".to_owned())?;
+    }
+    let mut outcome = Ok(());
+    for node in nodes {
+        match cluster.confirm_clock(node).await {
+            Ok(true) => screen.tell(format!("node {node} now trusts its clock"))?,
+            Ok(false) => {
+                let why =
+                    format!("the clock of node {node} disagrees with most nodes: synchronise the clocks");
+                outcome = Err(CommandError::Refused(why));
+            }
+            Err(error) => outcome = Err(error.into()),
+        }
+    }
+    outcome
 }
 
 async fn remove(cluster: &mut ClusterClient, screen: &mut Screen, node: i32) -> Result<(), CommandError> {

@@ -134,6 +134,15 @@ async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, 
     })
 }
 
+/// The warning of a broker that holds back deletions because of its clock.
+pub async fn clock_warning(cluster: &mut ClusterClient, node: i32) -> Result<Option<StatusRow>, ClientError> {
+    let report = report_if_any(cluster, node, tagged::PROBLEMS).await?.unwrap_or_default();
+    Ok(report
+        .lines()
+        .find(|line| line.split('\t').nth(4) == Some(problems::CLOCK))
+        .and_then(StatusRow::parse))
+}
+
 async fn report_if_any(
     cluster: &mut ClusterClient,
     node: i32,

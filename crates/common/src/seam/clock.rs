@@ -1,6 +1,6 @@
 //! Clocks.
 
-use super::clock_guard::{ClockDoubt, ClockReading, TimeBounds};
+use super::clock_guard::{ClockDoubt, ClockOffsets, ClockReading, DeletionHold};
 use crate::types::{Mono, Now, Wall};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
@@ -11,31 +11,62 @@ pub struct Clock {
     origin: Instant,
     first: Mono,
     /// `None` without a [`super::ClockGuard`].
-    pub(super) bounds: Option<&'static TimeBounds>,
+    pub(super) offsets: Option<&'static ClockOffsets>,
 }
 
 impl Clock {
     /// A clock that trusts the system clock. That of a node comes from its [`super::ClockGuard`].
     pub fn start() -> Clock {
-        Clock { origin: Instant::now(), first: first_reading(), bounds: None }
+        Clock { origin: Instant::now(), first: first_reading(), offsets: None }
     }
 
     /// The time for timestamps. It does not follow a system clock that is far behind, because the stamped data would
     /// expire early. Deletions need [`Clock::for_expiry`].
     pub fn now(&self) -> Now {
         let now = self.system_now();
-        self.bounds.map_or(now, |bounds| bounds.for_timestamps(now))
+        self.offsets.map_or(now, |offsets| offsets.for_timestamps(now))
     }
 
-    /// The time for timestamps, unless it is that of the system clock.
-    pub fn corrected_wall(&self) -> Option<Wall> {
+    /// The system clock, or that of the majority while this node is outvoted.
+    pub fn agreed_now(&self) -> Now {
         let now = self.system_now();
-        Some(self.bounds?.for_timestamps(now).wall).filter(|wall| *wall > now.wall)
+        self.offsets.map_or(now, |offsets| offsets.agreed(now))
     }
 
-    /// Converts a reading to the time by which data is deleted. It does not follow a system clock that is far ahead.
+    #[deprecated(note = "use `now`")]
+    pub fn corrected_wall(&self) -> Option<Wall> {
+        Some(self.now().wall).filter(|time| *time > wall())
+    }
+
+    /// The times by which data is deleted at a reading of [`Clock::now`].
+    pub fn hold(&self, now: Now) -> DeletionHold {
+        let hold = |offsets: &ClockOffsets| offsets.hold(Now { wall: now.wall.min(wall()), ..now });
+        self.offsets.map_or(DeletionHold::none(now.wall), hold)
+    }
+
+    /// Converts a reading to the time by which any data may be deleted.
     pub fn for_expiry(&self, now: Now) -> Now {
-        self.bounds.map_or(now, |bounds| bounds.for_expiry(Now { wall: now.wall.min(wall()), ..now }))
+        Now { wall: self.hold(now).earlier(), ..now }
+    }
+
+    /// Trusts the system clock on an administrator's word. Returns `false` if the node is outvoted.
+    pub fn confirm(&self) -> bool {
+        let now = self.system_now();
+        let Some(offsets) = self.offsets else { return true };
+        let is_agreed = offsets.agreed(now) == now;
+        if is_agreed {
+            offsets.trust(now.wall, now);
+        }
+        is_agreed
+    }
+
+    /// The time for which the machine was suspended since its boot, in milliseconds.
+    pub fn suspended_ms() -> i64 {
+        #[cfg(feature = "simulation")]
+        if super::simulation::host().is_some() {
+            return 0;
+        }
+        kernel_clock_ms(libc::CLOCK_BOOTTIME) - kernel_clock_ms(libc::CLOCK_MONOTONIC)
     }
 
     /// How far [`Clock::for_expiry`] is behind a reading. Zero while the system clock is trusted.
@@ -51,12 +82,12 @@ impl Clock {
     /// The times with which other nodes compare theirs.
     pub fn reading(&self) -> ClockReading {
         let now = self.system_now();
-        ClockReading { system: now.wall, trusted: self.bounds.and_then(|bounds| bounds.trusted(now)) }
+        ClockReading { system: now.wall, trusted: self.offsets.and_then(|offsets| offsets.trusted(now)) }
     }
 
     /// `None` while the system clock is trusted.
     pub fn doubt(&self) -> Option<ClockDoubt> {
-        self.bounds?.doubt(self.system_now())
+        self.offsets?.doubt(self.system_now())
     }
 
     /// The system's wall clock alone.
@@ -88,6 +119,13 @@ fn first_reading() -> Mono {
         return host.first_reading();
     }
     Mono::FIRST
+}
+
+fn kernel_clock_ms(id: libc::clockid_t) -> i64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes only to `time`.
+    unsafe { libc::clock_gettime(id, &raw mut time) };
+    time.tv_sec * 1000 + time.tv_nsec / 1_000_000
 }
 
 /// The wall clock; readings before 1970 count as 1970.

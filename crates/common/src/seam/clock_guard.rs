@@ -1,8 +1,7 @@
 //! The guard of a node's wall clock. The system clock may be wrong by days, and deleted data cannot be restored.
 //!
-//! A node knows up to three times: the system clock, its last trusted time, and the time of the majority of the nodes.
-//! While they are far apart, data expires by the earliest and is stamped with the latest, which is safe whichever is
-//! right.
+//! A node goes by its system clock, or by that of the majority if it is outvoted. The *trusted time* advances only by
+//! what the node sees pass. While the two are far apart, a [`DeletionHold`] applies.
 //!
 //! Each time is kept as an *offset* from the monotonic clock in milliseconds, so it advances without updates.
 
@@ -11,7 +10,7 @@ mod tests;
 
 use super::Clock;
 use crate::types::{Mono, Now, Wall};
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use storage::checkpoint::ClockCheckpoint;
 
@@ -19,7 +18,9 @@ use storage::checkpoint::ClockCheckpoint;
 const TOLERANCE_MS: u64 = 60 * 60 * 1000;
 /// The running time after which a doubted system clock is accepted.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(60 * 60);
-/// The offset of a node without a trusted time. It is before all timestamps, so nothing expires.
+/// A jump is noticed with a delay, and the clocks of producers differ a little.
+const JUMP_MARGIN: Duration = Duration::from_secs(60);
+/// No offset. It is before all timestamps, so nothing expires without a trusted time.
 const UNKNOWN: i64 = i64::MIN;
 
 /// The clock of another node.
@@ -38,39 +39,100 @@ pub struct ClockDoubt {
     pub is_outvoted: bool,
 }
 
-/// The offsets that the guard publishes. Each reading is compared with them, so a jump is ignored even before the guard
-/// has seen it.
-#[derive(Debug, Default)]
-pub(super) struct TimeBounds {
-    earliest: AtomicI64,
-    latest: AtomicI64,
-    deliveries: AtomicI64,
-    is_outvoted: AtomicBool,
+/// The time by which data is deleted: its age is only what the node has seen pass.
+#[derive(Clone, Copy, Debug)]
+pub struct DeletionHold {
+    /// See [`Clock::agreed_now`].
+    pub now: Wall,
+    pub trusted: Wall,
+    /// Timestamps from here on come from the later of the two times.
+    pub later_from: Wall,
 }
 
-impl TimeBounds {
-    pub fn for_timestamps(&self, now: Now) -> Now {
-        Now { wall: now.wall.max(time_at(self.latest.load(Relaxed), now)), ..now }
+impl DeletionHold {
+    /// Holds nothing back.
+    pub const fn none(now: Wall) -> DeletionHold {
+        DeletionHold { now, trusted: now, later_from: now }
     }
 
-    pub fn for_expiry(&self, now: Now) -> Now {
-        Now { wall: now.wall.min(time_at(self.earliest.load(Relaxed), now)), ..now }
+    /// The time that is safe for any data.
+    pub fn earlier(self) -> Wall {
+        self.now.min(self.trusted)
+    }
+
+    /// The time for data without a timestamp before `oldest`, which is not called while the clock is trusted.
+    pub fn time_for(self, oldest: impl FnOnce() -> Option<i64>) -> Wall {
+        let is_later = self.now != self.trusted && oldest() >= Some(self.later_from.unix_ms());
+        if is_later { self.now.max(self.trusted) } else { self.earlier() }
+    }
+}
+
+/// The guard's offsets. Each reading of the system clock is compared with them, so a jump is ignored even before the
+/// guard has seen it.
+#[derive(Debug)]
+pub(super) struct ClockOffsets {
+    trusted: AtomicI64,
+    /// Known while the system clock disagrees with it.
+    majority: AtomicI64,
+    /// That of the system clock at startup, until this clock is trusted for the first time.
+    at_start: AtomicI64,
+    /// The monotonic time at which the doubt may end. `u64::MAX` without a jump.
+    confirmed_at: AtomicU64,
+}
+
+impl ClockOffsets {
+    pub fn is_outvoted(&self) -> bool {
+        self.majority.load(Relaxed) != UNKNOWN
+    }
+
+    pub fn agreed(&self, now: Now) -> Now {
+        if self.is_outvoted() { Now { wall: time_at(self.majority.load(Relaxed), now), ..now } } else { now }
+    }
+
+    pub fn for_timestamps(&self, now: Now) -> Now {
+        let now = self.agreed(now);
+        Now { wall: now.wall.max(time_at(self.trusted.load(Relaxed), now)), ..now }
     }
 
     pub fn for_deliveries(&self, now: Now) -> Now {
-        Now { wall: now.wall.min(time_at(self.deliveries.load(Relaxed), now)), ..now }
+        let (now, steady) = (self.agreed(now), self.at_start.load(Relaxed).max(self.trusted.load(Relaxed)));
+        Now { wall: now.wall.min(time_at(steady, now)), ..now }
+    }
+
+    pub fn hold(&self, now: Now) -> DeletionHold {
+        let now = self.agreed(now);
+        let trusted = time_at(self.trusted.load(Relaxed), now);
+        let later_from = if trusted > now.wall {
+            now.wall.plus(trusted.since(now.wall) / 2)
+        } else {
+            // Earlier timestamps may come from right clocks, and be new.
+            now.wall.minus(self.doubted(now) + JUMP_MARGIN)
+        };
+        let is_known = self.trusted.load(Relaxed) != UNKNOWN;
+        let later_from = if is_known { later_from } else { Wall::from_unix_ms(i64::MAX) };
+        DeletionHold { now: now.wall, trusted, later_from }
+    }
+
+    /// The running time since the jump, up to [`CONFIRMATION_TIME`].
+    fn doubted(&self, now: Now) -> Duration {
+        CONFIRMATION_TIME.saturating_sub(Mono::from_ms(self.confirmed_at.load(Relaxed)).since(now.mono))
     }
 
     pub fn trusted(&self, now: Now) -> Option<Wall> {
-        let earliest = self.earliest.load(Relaxed);
-        (earliest != UNKNOWN).then(|| time_at(earliest, now))
+        (self.trusted.load(Relaxed) != UNKNOWN).then(|| {
+            let trusted = time_at(self.trusted.load(Relaxed), now);
+            if self.is_outvoted() { trusted.min(self.agreed(now).wall) } else { trusted }
+        })
+    }
+
+    pub fn trust(&self, wall: Wall, now: Now) {
+        self.trusted.store(offset(wall, now.mono), Relaxed);
     }
 
     pub fn doubt(&self, now: Now) -> Option<ClockDoubt> {
-        let times = [self.trusted(now)?, self.for_timestamps(now).wall];
-        let other = times.into_iter().find(|time| *time != now.wall)?;
+        let other = [self.agreed(now).wall, self.trusted(now)?].into_iter().find(|time| *time != now.wall)?;
         let ahead_ms = now.wall.unix_ms().saturating_sub(other.unix_ms());
-        Some(ClockDoubt { ahead_ms, is_outvoted: self.is_outvoted.load(Relaxed) })
+        Some(ClockDoubt { ahead_ms, is_outvoted: self.is_outvoted() })
     }
 }
 
@@ -78,32 +140,23 @@ impl TimeBounds {
 #[derive(Debug)]
 pub struct ClockGuard {
     clock: Clock,
-    bounds: &'static TimeBounds,
-    trusted: Option<i64>,
-    /// The offset of the majority, while the system clock disagrees with it.
-    majority: Option<i64>,
-    /// The offset of the system clock at startup, until that clock is trusted for the first time.
-    at_start: Option<i64>,
-    jump: Option<Jump>,
-}
-
-/// A system clock that disagrees with the trusted time.
-#[derive(Clone, Copy, Debug)]
-struct Jump {
-    offset: i64,
-    confirmed_at: Mono,
+    offsets: &'static ClockOffsets,
+    /// The offset of a system clock that disagrees with the trusted time.
+    jump: Option<i64>,
 }
 
 impl ClockGuard {
     /// Guards a copy of `clock`. Nothing expires before [`Self::resume`] or [`Self::compare`].
     pub fn new(mut clock: Clock) -> ClockGuard {
         // 32 bytes for each start of a node keep `Clock` a `Copy` type. Simulated nodes would share a static.
-        let bounds: &TimeBounds = Box::leak(Box::default());
-        clock.bounds = Some(bounds);
-        let at_start = Some(offset(Clock::wall(), clock.mono()));
-        let guard = ClockGuard { clock, bounds, trusted: None, majority: None, at_start, jump: None };
-        guard.publish();
-        guard
+        let offsets: &ClockOffsets = Box::leak(Box::new(ClockOffsets {
+            trusted: UNKNOWN.into(),
+            majority: UNKNOWN.into(),
+            at_start: offset(Clock::wall(), clock.mono()).into(),
+            confirmed_at: u64::MAX.into(),
+        }));
+        clock.offsets = Some(offsets);
+        ClockGuard { clock, offsets, jump: None }
     }
 
     pub fn clock(&self) -> Clock {
@@ -112,73 +165,71 @@ impl ClockGuard {
 
     /// Continues from the previous process. A long stop cannot be told from a jump.
     pub fn resume(&mut self, stored: ClockCheckpoint, now: Now) {
-        let confirmed_at = now.mono.plus(CONFIRMATION_TIME.saturating_sub(stored.doubted));
-        self.jump = Some(Jump { offset: offset(now.wall, now.mono), confirmed_at });
-        self.begin(offset(stored.trusted, now.mono), now);
-    }
-
-    /// For a node with records but no checkpoint. A record can raise a doubt, but cannot confirm the clock that may
-    /// have stamped it.
-    pub fn resume_from_record(&mut self, newest: Wall, now: Now) {
-        if now.wall.since(newest) > Duration::from_millis(TOLERANCE_MS) {
-            self.begin(offset(newest, now.mono), now);
-        }
-    }
-
-    fn begin(&mut self, trusted: i64, now: Now) {
-        self.trusted = Some(offset(time_at(trusted, now), now.mono));
+        self.begin_wait(CONFIRMATION_TIME.saturating_sub(stored.doubted), now);
+        self.offsets.trust(stored.trusted, now);
         self.observe(now);
+    }
+
+    #[deprecated(note = "use `resume`")]
+    pub fn resume_from_record(&mut self, newest: Wall, now: Now) {
+        self.resume(ClockCheckpoint { trusted: newest, doubted: Duration::ZERO }, now);
+    }
+
+    fn begin_wait(&mut self, wait: Duration, now: Now) {
+        self.jump = Some(offset(now.wall, now.mono));
+        self.offsets.confirmed_at.store(now.mono.plus(wait).ms(), Relaxed);
+    }
+
+    /// Counts a suspend of the machine, in which the monotonic clock pauses, as time that the node has seen pass.
+    pub fn add_suspend(&mut self, ms: i64) {
+        for offset in [&self.offsets.trusted, &self.offsets.majority, &self.offsets.at_start] {
+            _ = offset.fetch_update(Relaxed, Relaxed, |old| (old != UNKNOWN).then(|| old.saturating_add(ms)));
+        }
+        self.jump = self.jump.map(|jump| jump.saturating_add(ms));
     }
 
     /// Notes a jump of the system clock, or its correction. Each further jump starts a new wait.
     pub fn observe(&mut self, now: Now) {
-        let own = offset(now.wall, now.mono);
-        self.majority.take_if(|majority| agree(*majority, own));
-        match self.trusted {
-            Some(trusted) if agree(trusted, own) => (self.jump, self.at_start) = (None, None),
-            Some(_) if self.jump.is_none_or(|jump| !agree(jump.offset, own)) => {
-                self.jump = Some(Jump { offset: own, confirmed_at: now.mono.plus(CONFIRMATION_TIME) });
-            }
-            _ => {}
+        let (own, offsets) = (offset(now.wall, now.mono), self.offsets);
+        if agree(offsets.majority.load(Relaxed), own) {
+            offsets.majority.store(UNKNOWN, Relaxed);
         }
-        self.publish();
+        if agree(offsets.trusted.load(Relaxed), own) {
+            // Small steps, such as the pauses of a virtual machine, must not add up to a jump.
+            offsets.trust(now.wall, now);
+            offsets.at_start.store(UNKNOWN, Relaxed);
+            offsets.confirmed_at.store(u64::MAX, Relaxed);
+            self.jump = None;
+        } else if offsets.trusted(now).is_some() && self.jump.is_none_or(|jump| !agree(jump, own)) {
+            self.begin_wait(CONFIRMATION_TIME, now);
+        }
     }
 
-    /// Compares the system clock with those of the other nodes; a single node passes none. Only this accepts a jump, so
-    /// neither a restart nor a network partition evades the majority.
+    /// Compares the system clock with those of the other nodes; a single node passes none. Only this and
+    /// [`Clock::confirm`] accept a jump, so neither a restart nor a network partition evades the majority.
     pub fn compare(&mut self, others: &[ClockReading], now: Now) {
+        let agrees = |time: &Wall| agree(time.unix_ms(), now.wall.unix_ms());
         let system_times = || others.iter().map(|other| other.system).chain([now.wall]);
-        self.majority = Some(offset(lower_median(system_times()), now.mono));
-        if self.trusted.is_none() {
+        let majority = Some(lower_median(system_times())).filter(|time| !agrees(time));
+        self.offsets.majority.store(majority.map_or(UNKNOWN, |time| offset(time, now.mono)), Relaxed);
+        if self.offsets.trusted(now).is_none() {
             let times = others.iter().map(|other| other.trusted.unwrap_or(other.system));
-            self.begin(offset(lower_median(times.chain([now.wall])), now.mono), now);
+            self.offsets.trust(lower_median(times.chain([now.wall])), now);
         }
         self.observe(now);
-        let agrees = |time: &Wall| agree(time.unix_ms(), now.wall.unix_ms());
         let has_majority = 2 * system_times().filter(agrees).count() > others.len() + 1;
         // Nodes that kept running show that a gap was a stop of this node, and no jump.
         let is_known =
             2 * others.iter().filter_map(|other| other.trusted).filter(agrees).count() > others.len();
-        if has_majority && self.jump.is_some_and(|jump| is_known || jump.confirmed_at <= now.mono) {
-            self.begin(offset(now.wall, now.mono), now);
+        if has_majority && (is_known || self.offsets.doubted(now) == CONFIRMATION_TIME) {
+            self.offsets.trust(now.wall, now);
+            self.observe(now);
         }
     }
 
     /// The state for [`Self::resume`]. `None` without a trusted time.
     pub fn checkpoint(&self, now: Now) -> Option<ClockCheckpoint> {
-        let left = self.jump.map_or(CONFIRMATION_TIME, |jump| jump.confirmed_at.since(now.mono));
-        Some(ClockCheckpoint {
-            trusted: self.bounds.trusted(now)?,
-            doubted: CONFIRMATION_TIME.saturating_sub(left),
-        })
-    }
-
-    fn publish(&self) {
-        let (trusted, limit) = (self.trusted.unwrap_or(UNKNOWN), self.majority.unwrap_or(i64::MAX));
-        self.bounds.earliest.store(trusted.min(limit), Relaxed);
-        self.bounds.latest.store(trusted.max(self.majority.unwrap_or(UNKNOWN)), Relaxed);
-        self.bounds.deliveries.store(self.at_start.unwrap_or(trusted).min(limit), Relaxed);
-        self.bounds.is_outvoted.store(self.majority.is_some(), Relaxed);
+        Some(ClockCheckpoint { trusted: self.offsets.trusted(now)?, doubted: self.offsets.doubted(now) })
     }
 }
 
@@ -186,7 +237,7 @@ fn offset(wall: Wall, mono: Mono) -> i64 {
     wall.unix_ms().saturating_sub_unsigned(mono.ms())
 }
 
-/// The time with this offset, or the system clock's if they agree.
+/// The time with this offset, or that of `now` if they agree.
 fn time_at(offset: i64, now: Now) -> Wall {
     let unix_ms = offset.saturating_add_unsigned(now.mono.ms()).max(0);
     if agree(unix_ms, now.wall.unix_ms()) { now.wall } else { Wall::from_unix_ms(unix_ms) }

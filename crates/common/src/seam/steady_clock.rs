@@ -1,7 +1,8 @@
 //! The wall clock for deliveries.
 
-use super::Clock;
+use super::{Clock, DeletionHold};
 use crate::types::{Mono, Now};
+use std::time::Duration;
 
 /// A view of the node's guarded clock that ignores unconfirmed jumps ahead, but accepts the time that passed while the
 /// node was stopped. Otherwise deliveries would pause for an hour after every long stop.
@@ -21,10 +22,21 @@ impl SteadyClock {
 
     pub fn now(&self) -> Now {
         let now = self.clock.system_now();
-        self.clock.bounds.map_or(now, |bounds| bounds.for_deliveries(now))
+        self.clock.offsets.map_or(now, |offsets| offsets.for_deliveries(now))
     }
 
-    /// The time by which records expire: see [`Clock::for_expiry`].
+    /// The jump that [`SteadyClock::now`] ignores.
+    pub fn ignored_jump(&self) -> Duration {
+        let now = self.clock.system_now();
+        let Some(offsets) = self.clock.offsets else { return Duration::ZERO };
+        offsets.agreed(now).wall.since(offsets.for_deliveries(now).wall)
+    }
+
+    pub fn hold(&self) -> DeletionHold {
+        self.clock.hold(self.clock.now())
+    }
+
+    #[deprecated(note = "use `hold`")]
     pub fn expiry_now(&self) -> Now {
         self.clock.for_expiry(self.clock.now())
     }

@@ -7,7 +7,7 @@ use super::parallel::{self, SYNCING_THREADS};
 use super::reconcile::PendingDeletion;
 use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
-use common::seam::{self, Clock};
+use common::seam::{self, Clock, DeletionHold};
 use common::types::{BrokerEpoch, Mono, Now, TopicPartition};
 use config::BrokerConfig;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -86,11 +86,11 @@ impl LogMaintenance {
                 self.idle.extend(finished_round(ended));
             }
             self.distribute();
-            let now = self.clock.for_expiry(self.clock.now());
+            let (now, hold) = self.for_expiry(self.clock.now());
             self.idle.iter_mut().for_each(|dir| dir.skip_unchanged_checkpoint(now));
             for mut dir in self.idle.extract_if(.., |dir| dir.has_work(now.mono)) {
                 rounds.spawn(seam::blocking(move || {
-                    dir.round(now);
+                    dir.round(now, hold);
                     dir
                 }));
             }
@@ -99,6 +99,10 @@ impl LogMaintenance {
         if timeout(STOP_TIMEOUT, finished).await.is_err() {
             tracing::warn!("log directory is not responding; skipped its final maintenance");
         }
+    }
+
+    fn for_expiry(&self, now: Now) -> (Now, DeletionHold) {
+        (self.clock.for_expiry(now), self.clock.hold(now))
     }
 
     /// Passes changed partitions and deletions to idle directories.
@@ -121,9 +125,9 @@ impl LogMaintenance {
     #[cfg(test)]
     pub(super) fn round(&mut self, now: Now) {
         self.distribute();
-        let now = self.clock.for_expiry(now);
+        let (now, hold) = self.for_expiry(now);
         self.idle.iter_mut().for_each(|dir| dir.skip_unchanged_checkpoint(now));
-        self.idle.iter_mut().filter(|dir| dir.has_work(now.mono)).for_each(|dir| dir.round(now));
+        self.idle.iter_mut().filter(|dir| dir.has_work(now.mono)).for_each(|dir| dir.round(now, hold));
     }
 }
 
@@ -176,7 +180,7 @@ impl DirMaintenance {
     }
 
     /// `now` is the time for expiry.
-    fn round(&mut self, now: Now) {
+    fn round(&mut self, now: Now, hold: DeletionHold) {
         if self.dir.is_online() {
             self.dir.fail_if_deleted();
         }
@@ -192,9 +196,9 @@ impl DirMaintenance {
         if is_due(&mut self.retention_due, now, self.config.log_maintenance.retention_check_interval)
             || is_low
         {
-            self.apply_retention(&self.replicas(), now);
+            self.apply_retention(&self.replicas(), now, hold);
         } else if !urgent.is_empty() {
-            self.apply_retention(&urgent, now);
+            self.apply_retention(&urgent, now, hold);
         }
         self.checkpoint_due(now);
         if is_low {
@@ -272,13 +276,16 @@ impl DirMaintenance {
         self.table.all().into_iter().filter(|replica| replica.dir().id() == self.dir.id()).collect()
     }
 
-    fn apply_retention(&self, replicas: &[Arc<Replica>], now: Now) {
+    fn apply_retention(&self, replicas: &[Arc<Replica>], now: Now, hold: DeletionHold) {
         let mut tiered: Vec<_> = replicas.iter().filter(|replica| replica.is_tiered()).cloned().collect();
-        tiered.iter().for_each(|replica| replica.expire_tiered(now.wall));
+        tiered.iter().for_each(|replica| replica.expire_tiered(hold));
         // With an older log start offset, recovery would take deleted segments for remote ones.
         tiered.retain(|replica| !replica.is_log_start_checkpointed());
         checkpoint::write_starts(&self.table, &tiered);
-        replicas.iter().for_each(|replica| retain(replica, now));
+        for replica in replicas {
+            let wall = hold.time_for(|| replica.reader().view().oldest_retention_time());
+            retain(replica, Now { wall, ..now });
+        }
     }
 
     /// Deletes old segments without `file.delete.delay.ms`. A reader that opens such a file too late tries again with

@@ -6,6 +6,7 @@
 use super::world::{Call, Failure, World, since_start};
 use crate::ScheduleMode;
 use common::testing::{START, Words, come_out_as_written, replay_lines};
+use std::time::Duration;
 use storage::batch::Outcome;
 
 #[test]
@@ -32,6 +33,7 @@ fn run(world: &mut World, words: &Words<'_>) -> Vec<String> {
         "abort" => world.end_transaction(number(), Outcome::Abort),
         "wait" => world.wait(number() as u64),
         "clock" => world.set_clock(number()),
+        "jump" => world.state.lock().jump = Duration::from_millis(number() as u64),
         "leader" => world.replace_leader(),
         "fail" => {
             let at = if words.has("append") { Call::Append } else { Call::Send };

@@ -54,6 +54,8 @@ pub struct LastBatch {
 
 pub struct State {
     now: Now,
+    /// How far the clock of the producers has jumped ahead of `now`.
+    pub jump: Duration,
     log: Vec<RawBatch>,
     pub log_start: Offset,
     log_end: Offset,
@@ -101,6 +103,7 @@ impl World {
     pub fn new() -> World {
         let state = State {
             now: START,
+            jump: Duration::ZERO,
             log: vec![],
             log_start: 0,
             log_end: 0,
@@ -166,7 +169,7 @@ impl World {
         }
         let headers: Vec<Header<'_>> =
             headers.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
-        let now = state.now.wall.unix_ms();
+        let now = state.now.wall.plus(state.jump).unix_ms();
         batch.push(now, key.map(str::as_bytes), value.map(str::as_bytes), &headers);
         state.append(batch.finish().unwrap())
     }
@@ -259,6 +262,10 @@ impl ScheduleHost for Host {
 
     fn now(&self) -> Now {
         self.0.lock().now
+    }
+
+    fn ignored_jump(&self) -> Duration {
+        self.0.lock().jump
     }
 
     fn mode(&self) -> ScheduleMode {

@@ -3,6 +3,7 @@
 //! Only the batches that a ShareFetch reads are looked at, and the log keeps the records: other groups may want them.
 
 use crate::OffsetRange;
+use common::seam::DeletionHold;
 use common::timing::stored_ttl;
 use common::types::Wall;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use storage::log::BatchRead;
 
 #[derive(Clone, Copy, Debug)]
 pub struct RecordExpiry {
-    pub now: Wall,
+    pub hold: DeletionHold,
     /// `drave.share.ttl.ms`
     pub time_to_live: Option<Duration>,
     /// `drave.record.ttl.enable`
@@ -26,21 +27,30 @@ impl RecordExpiry {
     /// The batches that have expired as a whole, in ascending order.
     pub fn expired_batches(self, read: &BatchRead) -> Vec<OffsetRange> {
         let Some(time_to_live) = self.time_to_live else { return vec![] };
-        let expired = read.batches.iter().filter(|batch| self.has_expired(batch.newest, time_to_live));
+        let has_expired = |newest| has_expired(newest, time_to_live, self.hold.time_for(|| Some(newest)));
+        let expired = read.batches.iter().filter(|batch| has_expired(batch.newest));
         expired.map(|batch| OffsetRange { first: batch.first, last: batch.last }).collect()
     }
 
-    /// Whether the record is older than the group's time to live, or than its own.
+    /// Whether the node has seen the record outlive its time to live.
     pub fn has_record_expired(self, record: &Record<'_>) -> bool {
-        if self.time_to_live.is_some_and(|limit| self.has_expired(record.timestamp, limit)) {
-            return true;
-        }
-        self.reads_headers
-            && stored_ttl(record.headers).is_some_and(|own| self.has_expired(record.timestamp, own))
+        self.is_too_old(record, self.hold.time_for(|| Some(record.timestamp)))
     }
 
-    /// A record without a timestamp does not expire.
-    fn has_expired(self, timestamp: i64, time_to_live: Duration) -> bool {
-        timestamp >= 0 && timestamp <= self.now.minus(time_to_live).unix_ms()
+    /// Whether the record is too old by a clock that is in doubt.
+    pub fn is_record_held(self, record: &Record<'_>) -> bool {
+        self.hold.now > self.hold.trusted && self.is_too_old(record, self.hold.now)
     }
+
+    /// Whether the record is older than the group's time to live, or than its own.
+    fn is_too_old(self, record: &Record<'_>, now: Wall) -> bool {
+        let exceeds = |limit| has_expired(record.timestamp, limit, now);
+        self.time_to_live.is_some_and(exceeds)
+            || self.reads_headers && stored_ttl(record.headers).is_some_and(exceeds)
+    }
+}
+
+/// A record without a timestamp does not expire.
+fn has_expired(timestamp: i64, time_to_live: Duration, now: Wall) -> bool {
+    timestamp >= 0 && timestamp <= now.minus(time_to_live).unix_ms()
 }

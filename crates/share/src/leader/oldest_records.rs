@@ -4,8 +4,8 @@ use super::expiry::RecordExpiry;
 use super::log::ShareLog;
 use super::withheld::RecordChecks;
 use crate::OffsetRange;
-use common::seam;
-use common::types::{Offset, Wall};
+use common::seam::{self, DeletionHold};
+use common::types::Offset;
 use config::ShareGroupSettings;
 use replication::partition::replica::{BatchSelection, Isolation};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl ExpiredRecords {
         max_bytes: usize,
         log: &Arc<dyn ShareLog>,
         settings: &ShareGroupSettings,
-        now: Wall,
+        hold: DeletionHold,
     ) -> Option<ExpiredRecords> {
         let isolation =
             if settings.reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
@@ -41,7 +41,7 @@ impl ExpiredRecords {
         let read =
             seam::read_file_data((log.clone(), wanted), |(log, wanted)| log.read(wanted)).await?.1.ok()?;
         let expiry =
-            RecordExpiry { now, time_to_live: settings.time_to_live, reads_headers: log.has_record_ttl() };
+            RecordExpiry { hold, time_to_live: settings.time_to_live, reads_headers: log.has_record_ttl() };
         // The filter must not complete younger records before any member has asked for them.
         let unfiltered = RecordChecks { expiry, filter: None, finds_holes: false };
         let withheld = unfiltered.clone().withheld(&read).await;

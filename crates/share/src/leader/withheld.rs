@@ -16,6 +16,8 @@ use storage::log::BatchRead;
 pub struct WithheldRecords {
     /// Too old for the group.
     pub expired: Vec<OffsetRange>,
+    /// Too old only by a clock that is in doubt, so they are neither delivered nor given up.
+    pub held: Vec<OffsetRange>,
     /// The filter excludes them, or the log has no record for a worker there.
     pub unwanted: Vec<OffsetRange>,
     /// For the log: why some records could not be checked.
@@ -65,7 +67,8 @@ impl RecordChecks {
         let mut withheld = WithheldRecords::default();
         for entry in BatchCursor::new(bytes, 0) {
             match entry.map(|entry| self.check_batch(entry)) {
-                Ok(Ok(WithheldRecords { expired, unwanted, .. })) => {
+                Ok(Ok(WithheldRecords { expired, held, unwanted, .. })) => {
+                    withheld.held.extend(held);
                     withheld.expired.extend(expired);
                     withheld.unwanted.extend(unwanted);
                 }
@@ -90,6 +93,8 @@ impl RecordChecks {
                     add(&mut withheld.unwanted, record.offset..next);
                 } else if self.expiry.has_record_expired(record) {
                     add(&mut withheld.expired, record.offset..next);
+                } else if self.expiry.is_record_held(record) {
+                    add(&mut withheld.held, record.offset..next);
                 }
             })?,
             // No worker sees them.

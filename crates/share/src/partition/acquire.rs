@@ -1,10 +1,14 @@
 //! Records for a ShareFetch.
 
 use super::SharePartition;
-use crate::delivery::{DeadLetterReason, DeliveryState};
+use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
 use crate::offsets::OffsetRange;
 use crate::ranges::DeliveryRange;
 use common::types::{Mono, Offset};
+use std::time::Duration;
+
+/// Between two checks of a record that may be neither delivered nor given up.
+const POSTPONEMENT: Duration = Duration::from_secs(5);
 
 /// The use of MaxRecords (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,13 +201,28 @@ impl SharePartition {
         }
     }
 
+    /// Lets available records wait as in a back-off, without counting a delivery. They are then read and checked again.
+    pub fn postpone(&mut self, ranges: &[OffsetRange], now: Mono) {
+        // A lock or back-off that has ended would otherwise be released after this, by `acquire`.
+        self.expire(now);
+        let (state, until) = (DeliveryState::Available, now.plus(POSTPONEMENT));
+        for offsets in ranges {
+            self.change_available(*offsets, |delivery| Delivery { state, until, ..delivery });
+            self.reopened_below = self.reopened_below.max(offsets.last + 1);
+        }
+    }
+
     /// Ends available records without another delivery.
     pub(super) fn end_available(&mut self, offsets: OffsetRange, state: DeliveryState) {
+        self.change_available(offsets, |delivery| delivery.ended(state));
+    }
+
+    fn change_available(&mut self, offsets: OffsetRange, change: impl Fn(Delivery) -> Delivery) {
         let mut rest = offsets.starting_at(self.ranges.start());
         while let Some(offsets) = rest {
             let Some(found) = self.ranges.next(offsets.first, |range| range.has_acquirable) else { return };
             let Some(available) = found.offsets.overlap(offsets) else { return };
-            self.change(DeliveryRange { offsets: available, ..found }, found.delivery.ended(state));
+            self.change(DeliveryRange { offsets: available, ..found }, change(found.delivery));
             rest = offsets.starting_at(available.last + 1);
         }
     }

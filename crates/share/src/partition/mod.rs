@@ -44,7 +44,7 @@ pub struct SharePartition {
     holders: LockHolders,
     /// The records from the start offset on that are acknowledged or archived, written or not.
     finished: i64,
-    /// The start offset was here before records were reopened. With them, `finished` can be any number.
+    /// Records before this offset were reopened or postponed. With them, `finished` can be any number.
     reopened_below: Offset,
     writes: Writes,
     dead_letters: DeadLetterQueue,

@@ -121,7 +121,8 @@ impl Runner {
         self.waiting.drain(..).map(|(_, name)| format!("{name}: failed")).collect()
     }
 
-    /// `batches=2` reads only two batches. `expired=0-4`: these records are too old. `end=5`: the end of the log.
+    /// `batches=2` reads only two batches. `expired=0-4`: these records are too old. `held=0-4`: only by a
+    /// doubted clock. `end=5`: the end of the log.
     fn fetch(&mut self, member: &str, words: &Words<'_>) -> String {
         self.partition.member_fetches(member, self.now);
         let end = words.number("end").unwrap_or(Offset::MAX);
@@ -138,6 +139,7 @@ impl Runner {
             skipped: &found.iter().filter(|batch| batch.1).map(|batch| batch.0).collect::<Vec<_>>(),
             expired: &words.value("expired").map(range).into_iter().collect::<Vec<_>>(),
         };
+        self.partition.postpone(words.value("held").map(range).as_slice(), self.now);
         let acquired = self.partition.acquire(&acquisition, self.now);
         let name = |range: &AcquiredRange| format!(" {} #{}", name(range.offsets), range.delivery_count);
         let ranges: String = acquired.iter().map(name).collect();

@@ -1,4 +1,5 @@
-//! The messages of `drave check` and `drave partition accept-loss`: JSON in [`super::tagged::INTEGRITY`].
+//! The messages of `drave check`, `drave partition accept-loss` and `drave node confirm-clock`: JSON in
+//! [`super::tagged::INTEGRITY`].
 
 use bytes::Bytes;
 use common::types::{Offset, Uuid};
@@ -19,6 +20,8 @@ pub enum IntegrityRequest {
     PollCheck { id: Uuid },
     /// Asks the leader for its damage. With `accept`, it also gives up those offsets.
     Loss { topic: Uuid, partition: i32, accept: Option<LossConsent> },
+    /// Ends the hold on deletions. Releases up to 0.5.0 refuse it with INVALID_REQUEST.
+    ConfirmClock,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +37,8 @@ pub enum IntegrityResponse {
     Check(CheckReport),
     /// `None` if the leader knows of no damage.
     Loss(Option<UnrepairedDamage>),
+    /// `false` if the node is outvoted.
+    ClockConfirmed(bool),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Finds the stored records that a change of settings would delete.
 
 use super::SettingChanges;
+use crate::operations::health::clock_warning;
 use crate::operations::replicas::ReplicaSizes;
 use crate::operations::topics::records_before;
 use crate::terminal::duration::duration_text;
@@ -76,7 +77,7 @@ pub async fn losses(
         described => described?,
     };
     let deadline = Instant::now() + COUNT_TIMEOUT;
-    let mut lines = vec![];
+    let (mut lines, mut is_by_age) = (vec![], false);
     for (topic, configs) in described {
         for cause in changes.causes(&configs) {
             let records = match timeout_at(deadline, cause.records(cluster, &topic)).await {
@@ -85,9 +86,26 @@ pub async fn losses(
                 _ => "an unknown number of".to_owned(),
             };
             lines.push(format!("topic {topic} will lose {records} records: {cause}"));
+            is_by_age |= matches!(cause, LossCause::Age(_));
         }
     }
+    if is_by_age {
+        lines.extend(timeout_at(deadline, delay(cluster)).await.ok().flatten());
+    }
     Ok(lines)
+}
+
+/// A line if a broker holds back deletions by age. Skips the brokers that do not tell.
+async fn delay(cluster: &mut ClusterClient) -> Option<String> {
+    for node in Vec::from_iter(cluster.brokers.keys().copied()) {
+        if let Ok(Some(warning)) = clock_warning(cluster, node).await {
+            return Some(format!(
+                "the deletion may be delayed, because {}: {}",
+                warning.problem, warning.remedy
+            ));
+        }
+    }
+    None
 }
 
 async fn affected_topics(

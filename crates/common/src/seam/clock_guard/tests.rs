@@ -28,8 +28,8 @@ fn restarted(guard: &ClockGuard, stop: Now, start: Now) -> ClockGuard {
 /// The days by which the times for expiry and for timestamps are ahead.
 fn errors(guard: &ClockGuard, minutes: u64, days: i64) -> [i64; 2] {
     let now = at(minutes, days);
-    [guard.bounds.for_expiry(now), guard.bounds.for_timestamps(now)].map(|time| {
-        let error = time.wall.unix_ms() - at(minutes, 0).wall.unix_ms();
+    [guard.offsets.hold(now).earlier(), guard.offsets.for_timestamps(now).wall].map(|time| {
+        let error = time.unix_ms() - at(minutes, 0).wall.unix_ms();
         assert_eq!(error % DAY_MS, 0, "the time advances");
         error / DAY_MS
     })
@@ -49,11 +49,11 @@ fn a_jump_in_either_direction_is_doubted_for_an_hour() {
         let mut guard = running();
         assert_eq!(errors(&guard, 5, days), meanwhile, "before the guard has seen it");
         assert_eq!(
-            guard.bounds.doubt(at(5, days)),
+            guard.offsets.doubt(at(5, days)),
             Some(ClockDoubt { ahead_ms: days * DAY_MS, is_outvoted: false })
         );
         let found = [10, 69, 70].map(|minutes| compare(&mut guard, minutes, days, &[]));
-        assert_eq!((found, guard.bounds.doubt(at(70, days))), ([meanwhile, meanwhile, [days; 2]], None));
+        assert_eq!((found, guard.offsets.doubt(at(70, days))), ([meanwhile, meanwhile, [days; 2]], None));
     }
 }
 
@@ -81,15 +81,19 @@ fn a_start_with_a_wrong_clock_is_doubted_for_an_hour_across_restarts() {
 
 #[test]
 fn a_new_node_follows_the_majority_for_as_long_as_it_disagrees() {
-    for (days, expected) in [(30, [0, 30]), (-30, [-30, 0])] {
+    for days in [30, -30] {
         let mut guard = empty();
-        assert_eq!(guard.bounds.for_expiry(at(0, days)).wall, Wall::default());
-        assert_eq!([0, 600].map(|minutes| compare(&mut guard, minutes, days, &[0, 0])), [expected; 2]);
-        assert!(guard.bounds.doubt(at(600, days)).unwrap().is_outvoted);
+        assert_eq!(
+            guard.offsets.hold(at(0, days)).time_for(|| Some(at(0, days).wall.unix_ms())),
+            Wall::default()
+        );
+        assert_eq!([0, 600].map(|minutes| compare(&mut guard, minutes, days, &[0, 0])), [[0, 0]; 2]);
+        assert!(guard.offsets.doubt(at(600, days)).unwrap().is_outvoted);
         guard = restarted(&guard, at(600, days), at(600, days));
         guard.observe(at(700, days));
+        let expected = [days.min(0), days.max(0)];
         assert_eq!(errors(&guard, 700, days), expected, "cut off from the others");
-        assert_eq!(compare(&mut guard, 800, days, &[0]), expected, "a tie");
+        assert_eq!(compare(&mut guard, 800, days, &[0]), [days.min(0), 0], "a tie");
         assert_eq!(compare(&mut guard, 801, 0, &[0, 0]), [0, 0]);
     }
 }
@@ -113,16 +117,59 @@ fn clocks_that_jump_together_do_not_confirm_each_other() {
 #[test]
 fn a_long_stop_delays_no_delivery_and_is_confirmed_by_running_nodes() {
     let (mut guard, now) = (restarted(&running(), START, at(600, 0)), at(600, 0));
-    assert_eq!((guard.bounds.for_expiry(now).wall, guard.bounds.for_deliveries(now)), (START.wall, now));
+    assert_eq!((guard.offsets.hold(now).earlier(), guard.offsets.for_deliveries(now)), (START.wall, now));
     assert_eq!(compare(&mut guard, 600, 0, &[0, 0]), [0, 0]);
-    assert_eq!(guard.bounds.for_deliveries(at(600, 30)), now);
+    assert_eq!(guard.offsets.for_deliveries(at(600, 30)), now);
+}
+
+/// The age in minutes by which data with this timestamp is deleted.
+fn age(guard: &ClockGuard, stamped: Now, now: Now) -> u64 {
+    guard.offsets.hold(now).time_for(|| Some(stamped.wall.unix_ms())).since(stamped.wall).as_secs() / 60
 }
 
 #[test]
-fn a_record_raises_a_doubt_but_confirms_nothing() {
-    for (days, trusted) in [(0, Some(START.wall)), (30, None), (60, None)] {
-        let mut guard = empty();
-        guard.resume_from_record(at(0, days).wall, at(0, 30));
-        assert_eq!(guard.bounds.trusted(at(0, 30)), trusted);
+fn data_ages_by_the_time_that_the_node_has_seen_pass_whichever_clock_stamped_it() {
+    for days in [30, -30] {
+        let mut guard = running();
+        guard.observe(at(10, days));
+        let ages = [at(5, 0), at(20, 0), at(20, days)].map(|stamped| age(&guard, stamped, at(50, days)));
+        assert_eq!(ages, [45, 30, 30], "{days} days");
     }
+}
+
+#[test]
+fn data_from_the_skipped_time_does_not_age() {
+    let guard = restarted(&running(), START, at(600, 0));
+    assert_eq!([300, 590, 600].map(|minutes| age(&guard, at(minutes, 0), at(610, 0))), [0, 0, 10]);
+}
+
+#[test]
+fn a_suspend_and_small_steps_are_no_jumps() {
+    let mut guard = running();
+    guard.add_suspend(DAY_MS);
+    assert_eq!(guard.offsets.doubt(at(0, 1)), None);
+    for step in 1..10 {
+        let now = Now { wall: at(20 * step, 1).wall, ..START };
+        assert_eq!(guard.offsets.doubt(now), None);
+        guard.observe(now);
+    }
+}
+
+#[test]
+fn a_suspend_does_not_end_a_doubt() {
+    let mut guard = restarted(&running(), START, at(0, 30));
+    guard.add_suspend(DAY_MS);
+    assert_eq!(compare(&mut guard, 0, 31, &[]), [1, 31]);
+    assert_eq!(guard.offsets.for_deliveries(at(0, 31)), at(0, 31));
+}
+
+#[test]
+fn a_confirmation_ends_the_doubt_unless_the_node_is_outvoted() {
+    let mut guard = empty();
+    let (clock, now) = (guard.clock(), guard.clock().system_now());
+    guard.resume(ClockCheckpoint { trusted: START.wall, doubted: Duration::ZERO }, now);
+    guard.compare(&[ClockReading { system: START.wall, trusted: None }; 2], now);
+    assert!(!clock.confirm());
+    guard.compare(&[], now);
+    assert!(clock.doubt().is_some() && clock.confirm() && clock.doubt().is_none());
 }

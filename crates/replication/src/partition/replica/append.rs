@@ -6,6 +6,7 @@ use crate::partition::changes::{AwaitedOffset, OffsetWait, PublishedOffsets, Wak
 use crate::partition::flusher;
 use bytes::Bytes;
 use common::metrics::TopicCount;
+use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
 use std::sync::Arc;
 use storage::batch::{BatchHeader, Prepared, TimestampType};
@@ -87,6 +88,17 @@ impl Acks {
 }
 
 impl Replica {
+    /// The time for a client's append. `now` does not follow a system clock that was set back, which must neither make
+    /// its timestamps too old nor lengthen the delays of a schedule.
+    pub fn time_for_client(&self, now: Now, clock: &Clock) -> Now {
+        let settings = self.settings.load();
+        let is_affected = match settings.rules.timestamp_type {
+            TimestampType::CreateTime => settings.rules.before_max_ms < i64::MAX,
+            TimestampType::LogAppendTime => settings.timing.as_ref().is_some_and(|timing| timing.is_schedule),
+        };
+        if is_affected { clock.agreed_now() } else { now }
+    }
+
     /// Validates and appends a client's records, if this broker leads. With `acks=all` it also sends them to the
     /// followers whose streams are ready.
     pub fn append(self: &Arc<Self>, append: LeaderAppend, now: Now) -> Result<AppendOutcome, AppendRejected> {

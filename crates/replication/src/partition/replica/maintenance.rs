@@ -135,6 +135,7 @@ impl Replica {
     }
 
     /// The timestamp of the newest record. `None` without records, or if they cannot be read.
+    #[deprecated(note = "use `LogWriter::newest_timestamp`")]
     pub fn newest(&self) -> Option<Wall> {
         self.inner.lock().log.newest_timestamp().ok().flatten().map(Wall::from_unix_ms)
     }

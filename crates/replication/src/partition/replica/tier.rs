@@ -5,6 +5,7 @@ use super::copy_lag::CopyLag;
 use super::deletion::DeletionReason;
 use super::{FetchedAt, Replica};
 use crate::partition::changes::BackgroundTask;
+use common::seam::DeletionHold;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Wall};
 use std::ops::Range;
 use std::sync::Arc;
@@ -198,7 +199,7 @@ impl Replica {
 
     /// Applies total retention, if this replica leads a tiered partition. Needs no request to the store, so expired
     /// records free the disk during an outage too. Blocks.
-    pub(in crate::partition) fn expire_tiered(&self, now: Wall) {
+    pub(in crate::partition) fn expire_tiered(&self, hold: DeletionHold) {
         let offsets = self.published_offsets();
         let Some(settings) = self.settings.load().tier.clone().filter(|_| offsets.leads) else { return };
         let remote = self.remote_log().and_then(|log| log.view().ok());
@@ -206,6 +207,7 @@ impl Replica {
         let remote = remote.map_or(&[][..], |remote| remote.head.within(offsets.log_start..remote.end));
         let segments = remote.iter().map(RemoteSegment::extent).chain(self.reader.view().extents());
         let segments = without_overlaps(offsets.log_start, segments);
+        let now = hold.time_for(|| segments.iter().filter_map(|segment| segment.newest).min());
         let start_with =
             |limits: &TierSettings| retained_start(&segments, limits, now).min(offsets.high_watermark);
         let start = start_with(&settings);

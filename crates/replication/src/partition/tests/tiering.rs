@@ -100,7 +100,7 @@ impl Node {
 
     fn retain(&self) {
         self.replica.sync().unwrap();
-        self.replica.expire_tiered(NOW.wall);
+        self.replica.expire_tiered(common::seam::DeletionHold::none(NOW.wall));
         self.replica.retain(NOW).unwrap();
     }
 

@@ -30,6 +30,7 @@ impl LedPartition {
                 break;
             }
             let withheld = checks.check_records(batch);
+            state.postpone(&withheld.held, now);
             // One at a time: the offsets between them are no gaps in the log.
             let acquisition = Acquisition {
                 member: &session.member,

@@ -54,9 +54,9 @@ impl LedPartition {
 
     /// `None` if no record has expired.
     async fn expire_next(&self) -> Option<()> {
-        let (first, now) = (self.oldest_available()?, self.clock.expiry_now());
+        let (first, hold) = (self.oldest_available()?, self.clock.hold());
         let settings = self.inner.lock().settings.clone();
-        let expired = ExpiredRecords::from_offset(first, READ_BYTES, &self.log, &settings, now.wall).await?;
+        let expired = ExpiredRecords::from_offset(first, READ_BYTES, &self.log, &settings, hold).await?;
         self.check_leader().ok()?;
         let mut inner = self.inner.lock();
         if inner.settings != settings {

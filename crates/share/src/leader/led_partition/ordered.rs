@@ -165,7 +165,9 @@ impl LedPartition {
             skipped: &withheld.unwanted,
             expired: &withheld.expired,
         };
-        let acquired = state.acquire_heads(&heads, &acquisition, self.clock.mono());
+        let now = self.clock.mono();
+        state.postpone(&withheld.held, now);
+        let acquired = state.acquire_heads(&heads, &acquisition, now);
         let is_isolated = state.is_isolated(&acquired);
         self.wake_task_if_due(inner);
         if acquired.is_empty() {

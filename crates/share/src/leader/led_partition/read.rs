@@ -8,7 +8,7 @@ use crate::leader::withheld::{RecordChecks, WithheldRecords};
 use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange};
 use bytes::Bytes;
 use common::seam;
-use common::types::{ErrorCode, Now, Offset};
+use common::types::{ErrorCode, Offset};
 use replication::partition::replica::{BatchSelection, Downloads};
 use std::sync::Arc;
 use storage::disk::FileSlice;
@@ -164,7 +164,7 @@ impl LedPartition {
         session: &ShareSession,
         room: FetchRoom,
     ) -> Result<Option<PartitionReading<'_>>, ErrorCode> {
-        let Now { mono: now, wall } = self.clock.expiry_now();
+        let now = self.clock.mono();
         let offsets = self.log.published().current();
         let mut inner = self.inner.lock();
         if let Some(code) = inner.ended {
@@ -191,7 +191,7 @@ impl LedPartition {
         let (lockable_last, last) = (last, last.min(first.saturating_add(Offset::from(room.records) - 1)));
         let wanted = BatchSelection { epoch: self.epoch(), first, last, max_bytes: room.bytes, isolation };
         let expiry = RecordExpiry {
-            now: wall,
+            hold: self.clock.hold(),
             time_to_live: inner.settings.time_to_live,
             reads_headers: self.log.has_record_ttl(),
         };
@@ -293,7 +293,8 @@ impl PartitionReading<'_> {
         let inner = self.partition.inner.lock();
         // Under the lock, because the end of a session releases its records under it.
         session.check()?;
-        let has_withheld = !withheld.unwanted.is_empty() || !withheld.expired.is_empty();
+        let has_withheld =
+            [&withheld.unwanted, &withheld.expired, &withheld.held].iter().any(|it| !it.is_empty());
         let (acquired, is_isolated) = self.lock_records(inner, session, room, batches, withheld);
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
             return Ok(if has_withheld { FetchOutcome::Withheld } else { FetchOutcome::Nothing });
@@ -334,7 +335,9 @@ impl PartitionReading<'_> {
             skipped: &skipped,
             expired: &withheld.expired,
         };
-        let acquired = state.acquire(&acquisition, self.partition.clock.mono());
+        let now = self.partition.clock.mono();
+        state.postpone(&withheld.held, now);
+        let acquired = state.acquire(&acquisition, now);
         let is_isolated = state.is_isolated(&acquired);
         self.partition.wake_task_if_due(&inner);
         (acquired, is_isolated)

@@ -19,8 +19,8 @@ impl ShareLeader {
             .and_then(|led| led.partitions.get(&log.partition()).cloned());
         let stored = finished.max(log.published().current().log_start);
         let Some(first) = loaded.map_or(Some(stored), |led| led.oldest_available()) else { return };
-        let (settings, now) = (self.settings_of(group), self.clock.expiry_now().wall);
-        if ExpiredRecords::from_offset(first, 1, &log, &settings, now).await.is_none() {
+        let (settings, hold) = (self.settings_of(group), self.clock.hold());
+        if ExpiredRecords::from_offset(first, 1, &log, &settings, hold).await.is_none() {
             return;
         }
         self.add_group(&mut self.groups.lock(), group);

@@ -3,6 +3,7 @@
 use crate::OffsetRange;
 use crate::leader::expiry::RecordExpiry;
 use crate::leader::withheld::{RecordChecks, WithheldRecords};
+use common::seam::DeletionHold;
 use common::types::Wall;
 use config::{BrokerConfig, ShareFilter};
 use std::collections::BTreeMap;
@@ -49,12 +50,25 @@ const fn range(first: i64, last: i64) -> OffsetRange {
     OffsetRange { first, last }
 }
 
-const EXPIRY: RecordExpiry =
-    RecordExpiry { now: Wall::from_unix_ms(1_500), time_to_live: None, reads_headers: true };
+const EXPIRY: RecordExpiry = RecordExpiry {
+    hold: DeletionHold::none(Wall::from_unix_ms(1_500)),
+    time_to_live: None,
+    reads_headers: true,
+};
 
 fn filter(text: &str) -> Option<Arc<ShareFilter>> {
     let own = BTreeMap::from([("drave.share.filter".to_owned(), text.to_owned())]);
     BrokerConfig::default().share_groups.of(Some(&own)).filter
+}
+
+#[tokio::test]
+async fn a_record_that_is_too_old_only_by_a_doubted_clock_is_held() {
+    let ttl = |text: &'static str| [(&b"drave.ttl.ms"[..], Some(text.as_bytes()))];
+    let found = read(&[&ttl("100"), &ttl("500"), &ttl("501")]);
+    let expiry =
+        RecordExpiry { hold: DeletionHold { trusted: Wall::from_unix_ms(1_100), ..EXPIRY.hold }, ..EXPIRY };
+    let withheld = RecordChecks { finds_holes: false, expiry, filter: None }.withheld(&found).await;
+    assert_eq!((withheld.expired, withheld.held), (vec![range(0, 0)], vec![range(1, 1)]));
 }
 
 #[tokio::test]
@@ -81,11 +95,11 @@ async fn a_group_gets_only_the_records_that_it_wants() {
         RecordChecks { finds_holes: false, expiry: EXPIRY, filter: filter.clone() }.withheld(&found).await;
     assert_eq!(
         withheld,
-        WithheldRecords { expired: vec![range(3, 3)], unwanted: unwanted.clone(), warning: None }
+        WithheldRecords { expired: vec![range(3, 3)], unwanted: unwanted.clone(), ..Default::default() }
     );
     let expiry = RecordExpiry { reads_headers: false, ..EXPIRY };
     let withheld = RecordChecks { finds_holes: false, expiry, filter }.withheld(&found).await;
-    assert_eq!(withheld, WithheldRecords { expired: vec![], unwanted, warning: None });
+    assert_eq!(withheld, WithheldRecords { expired: vec![], unwanted, ..Default::default() });
 }
 
 #[tokio::test]
@@ -129,7 +143,7 @@ fn filters_and_expiry_apply_to_batches_of_any_size() {
     let withheld = checks.check_records(&batch.finish().unwrap().to_bytes());
     assert_eq!(
         withheld,
-        WithheldRecords { expired: vec![range(1, 1)], unwanted: vec![range(0, 0)], warning: None }
+        WithheldRecords { expired: vec![range(1, 1)], unwanted: vec![range(0, 0)], ..Default::default() }
     );
 }
 
