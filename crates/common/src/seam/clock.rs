@@ -2,6 +2,7 @@
 
 use super::clock_guard::{ClockDoubt, ClockOffsets, ClockReading, DeletionHold};
 use crate::types::{Mono, Now, Wall};
+use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
@@ -66,7 +67,7 @@ impl Clock {
         if super::simulation::host().is_some() {
             return 0;
         }
-        kernel_clock_ms(libc::CLOCK_BOOTTIME) - kernel_clock_ms(libc::CLOCK_MONOTONIC)
+        kernel_clock_ms(ClockId::Boottime) - kernel_clock_ms(ClockId::Monotonic)
     }
 
     /// How far [`Clock::for_expiry`] is behind a reading. Zero while the system clock is trusted.
@@ -121,10 +122,8 @@ fn first_reading() -> Mono {
     Mono::FIRST
 }
 
-fn kernel_clock_ms(id: libc::clockid_t) -> i64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the call writes only to `time`.
-    unsafe { libc::clock_gettime(id, &raw mut time) };
+fn kernel_clock_ms(id: ClockId) -> i64 {
+    let time = clock_gettime(id);
     time.tv_sec * 1000 + time.tv_nsec / 1_000_000
 }
 
