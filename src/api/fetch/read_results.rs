@@ -257,7 +257,6 @@ impl ReadResults {
                     broker_epoch,
                     wanted,
                     log_start: request.log_start,
-                    copy: request.copy,
                     max_bytes,
                     at_least_one,
                     is_throttled,
@@ -382,7 +381,6 @@ fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_
         last_stable_offset: found.last_stable,
         log_start_offset: found.log_start,
         diverging_epoch: found.diverging_epoch.map(|(epoch, end)| (epoch.0, end)),
-        compaction: found.compaction,
         aborted: found.aborted,
         records: found.slices.into_iter().map(ResponseChunk::from).collect(),
         ..PartitionReply::default()

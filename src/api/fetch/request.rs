@@ -12,7 +12,6 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::topic_name_error;
 use replication::partition::replica::Isolation;
-use transport::wire::compacted_copy::PartialCopy;
 
 /// First version with fetch sessions (KIP-227).
 const SESSION_VERSION: i16 = 7;
@@ -79,7 +78,6 @@ pub(super) fn session_request(request: &FetchRequest, version: i16) -> SessionRe
                 current_leader_epoch: LeaderEpoch(partition.current_leader_epoch),
                 last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
                 log_start: partition.log_start_offset,
-                copy: PartialCopy::from_tags(&partition.unknown_tagged_fields),
             };
             ((key.clone(), partition.partition), request)
         })

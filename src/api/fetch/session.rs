@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
-use transport::wire::compacted_copy::PartialCopy;
 
 /// When the cache is full, a new session evicts one that has been unused for this long.
 const MIN_EVICTION_AGE: Duration = Duration::from_secs(120);
@@ -45,7 +44,6 @@ pub struct PartitionRequest {
     pub last_fetched_epoch: LeaderEpoch,
     /// The follower's log start offset.
     pub log_start: Offset,
-    pub copy: Option<PartialCopy>,
 }
 
 impl From<PartitionRequest> for replication::partition::replica::ReadPosition {
@@ -442,7 +440,6 @@ mod tests {
             current_leader_epoch: LeaderEpoch::NONE,
             last_fetched_epoch: LeaderEpoch::NONE,
             log_start: -1,
-            copy: None,
         }
     }
 

@@ -14,6 +14,7 @@ impl LogWriter {
     }
 
     /// The compacted end, or 0 if only earlier releases have compacted the log: they skipped very large batches.
+    #[deprecated(note = "use `compacted_end`")]
     pub fn trusted_compacted_end(&self) -> Offset {
         self.purged_end.map_or(0, |_| self.compacted_end)
     }
@@ -29,8 +30,8 @@ impl LogWriter {
     }
 
     /// Call this before appending a leader's `records`. Any offset that they skip below `limit` may have been a
-    /// tombstone. That is the leader's purged end if it is known, and otherwise its high watermark. Raising the purged
-    /// end all the way saves a sync for each of the following fetches.
+    /// tombstone. That is the leader's high watermark. Raising the purged end all the way saves a sync for each of the
+    /// following fetches.
     pub fn inherit_purged_end(&mut self, mut records: &[u8], limit: Offset) -> Result<(), LogError> {
         let mut end = self.log_end_offset;
         while end < limit

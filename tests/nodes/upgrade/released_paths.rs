@@ -21,11 +21,14 @@ use placement::report::BalancerOrder;
 use schedule::ScheduleFigures;
 use share::ShareFigures;
 use transport::tls::{InvalidProtection, ListenerProtection};
+use transport::wire::compacted_copy::{CompactedEnd, CompactedRecords, PartialCopy};
 
 const _: fn(&drave::api::ControllerContext) = |node| {
     let _ = &node.protections;
     let _ = (common::seam::Clock::corrected_wall, common::seam::ClockGuard::resume_from_record);
     let _ = (common::seam::SteadyClock::expiry_now, replication::partition::replica::Replica::newest);
+    let _ = (PartialCopy::from_tags, replication::partition::replica::Replica::append_compacted);
+    let _ = storage::log::LogWriter::trusted_compacted_end;
     let _ = net::BoundListener::protected_by;
     let _ = (BbrRestarts::new, BbrRestarts::before_send, transport::tls::OwnedOutput::socket);
     let _ = share::SharePartition::figures;

@@ -86,7 +86,8 @@ impl LogMaintenance {
                 self.idle.extend(finished_round(ended));
             }
             self.distribute();
-            let (now, hold) = self.for_expiry(self.clock.now());
+            let now = self.clock.now();
+            let (now, hold) = (self.clock.for_expiry(now), self.clock.hold(now));
             self.idle.iter_mut().for_each(|dir| dir.skip_unchanged_checkpoint(now));
             for mut dir in self.idle.extract_if(.., |dir| dir.has_work(now.mono)) {
                 rounds.spawn(seam::blocking(move || {
@@ -99,10 +100,6 @@ impl LogMaintenance {
         if timeout(STOP_TIMEOUT, finished).await.is_err() {
             tracing::warn!("log directory is not responding; skipped its final maintenance");
         }
-    }
-
-    fn for_expiry(&self, now: Now) -> (Now, DeletionHold) {
-        (self.clock.for_expiry(now), self.clock.hold(now))
     }
 
     /// Passes changed partitions and deletions to idle directories.
@@ -125,7 +122,7 @@ impl LogMaintenance {
     #[cfg(test)]
     pub(super) fn round(&mut self, now: Now) {
         self.distribute();
-        let (now, hold) = self.for_expiry(now);
+        let (now, hold) = (self.clock.for_expiry(now), self.clock.hold(now));
         self.idle.iter_mut().for_each(|dir| dir.skip_unchanged_checkpoint(now));
         self.idle.iter_mut().filter(|dir| dir.has_work(now.mono)).for_each(|dir| dir.round(now, hold));
     }

@@ -41,8 +41,7 @@ pub fn restart_at(
 }
 
 /// Drops all records of a follower that has missed tombstones or transaction markers, so that it copies the leader's
-/// log again. A partial copy first tries without its open transactions. Fails until the replica is blank (`recopies`).
-/// Blocks.
+/// log again. Fails until the replica is blank (`recopies`). Blocks.
 pub fn recopy(
     table: &PartitionTable,
     replica: &Replica,
@@ -53,10 +52,9 @@ pub fn recopy(
         table.recopies.add(replica.id(), asked.epoch);
         return Err(ErrorCode::PositionOutOfRange);
     }
-    let log_end = truncate(table, replica, asked, replica.truncation_for_recopy(), now)?;
-    tracing::info!(partition = %replica.name(), log_end = asked.offset, from = log_end,
+    tracing::info!(partition = %replica.name(), log_end = asked.offset,
         "this replica may lack tombstones or transaction markers that the leader has compacted away; copying the log again");
-    Ok(log_end)
+    truncate(table, replica, asked, Truncation::Recopy, now)
 }
 
 /// Drops the damaged end of a follower's log, from `offset` on, so that it is fetched again. Blocks.
@@ -116,10 +114,7 @@ pub(super) fn truncate(
     lower(table, replica, &[OffsetFile::RecoveryPoint])?;
     let log_end = replica.truncate(asked, cut, now)?;
     let first_lost = match cut {
-        Truncation::LostTail(_)
-        | Truncation::Recopy
-        | Truncation::OpenTransactions(_)
-        | Truncation::Failback(_) => committed,
+        Truncation::LostTail(_) | Truncation::Recopy | Truncation::Failback(_) => committed,
         // Such a log may have restarted, although the leader has the records below `end`.
         Truncation::ByEpoch { end, .. }
             if replica.is_tiered() && log_end == replica.published_offsets().log_start =>

@@ -117,7 +117,6 @@ impl LeaderStream {
                 last_epoch: LeaderEpoch(target.last_epoch),
             },
             log_start: target.log_start,
-            copy: target.copy,
             max_bytes: 0,
             at_least_one: false,
             is_throttled: replica.is_throttled_leader(),

@@ -36,7 +36,6 @@ use std::time::Duration;
 use storage::batch::{BatchBuilder, ProducerFields};
 use storage::compress::Compression;
 use storage::disk::fault::FaultDisk;
-use transport::wire::compacted_copy::PartialCopy;
 use transport::wire::fetch_response::{FetchReply, PartitionReply, TopicReply};
 use transport::wire::replica_fetch::VERSION;
 use transport::wire::response::ResponseChunk;
@@ -111,7 +110,6 @@ impl Leader {
                 last_epoch: LeaderEpoch(partition.last_fetched_epoch),
             },
             log_start: partition.log_start_offset,
-            copy: PartialCopy::from_tags(&partition.unknown_tagged_fields),
             max_bytes: partition.partition_max_bytes as usize,
             at_least_one: true,
             is_throttled: false,
@@ -125,7 +123,6 @@ impl Leader {
                 high_watermark: found.high_watermark,
                 log_start_offset: found.log_start,
                 diverging_epoch: found.diverging_epoch.map(|(epoch, end)| (epoch.0, end)),
-                compaction: found.compaction,
                 records: found.slices.into_iter().map(ResponseChunk::File).collect(),
                 ..PartitionReply::default()
             },

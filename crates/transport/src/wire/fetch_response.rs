@@ -4,9 +4,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec::put_response_header;
-use super::compacted_copy::CompactedRecords;
 use super::response::{MAX_COPIED_RECORDS, ResponseChunk, ResponseFrame};
-use super::tagged::COMPACTED_COPY;
 use super::varint::put_varint;
 use common::types::{Offset, Uuid};
 
@@ -52,8 +50,6 @@ pub struct PartitionReply {
     pub current_leader: Option<(i32, i32)>,
     /// End offset and epoch; sent from version 12.
     pub snapshot_id: Option<(Offset, i32)>,
-    /// Only for followers.
-    pub compaction: Option<CompactedRecords>,
     /// Producer id and first offset of each aborted transaction; `None` unless the consumer reads committed records
     /// only.
     pub aborted: Option<Vec<(i64, Offset)>>,
@@ -82,7 +78,6 @@ impl Default for PartitionReply {
             diverging_epoch: None,
             current_leader: None,
             snapshot_id: None,
-            compaction: None,
             aborted: None,
             preferred_read_replica: -1,
             records: Vec::new(),
@@ -200,7 +195,7 @@ impl Writer {
             diverging_epoch: diverging, current_leader: leader, snapshot_id: snapshot, ..
         } = *partition;
         let buf = &mut self.buf;
-        let set = [diverging.is_some(), leader.is_some(), snapshot.is_some(), partition.compaction.is_some()];
+        let set = [diverging.is_some(), leader.is_some(), snapshot.is_some()];
         buf.put_u8(set.into_iter().map(u8::from).sum());
         if let Some((epoch, end)) = diverging {
             buf.put_slice(&[0, 13]);
@@ -219,11 +214,6 @@ impl Writer {
             buf.put_i64(end);
             buf.put_i32(epoch);
             buf.put_u8(0);
-        }
-        if let Some(value) = partition.compaction.map(CompactedRecords::encode) {
-            put_varint(buf, COMPACTED_COPY as u32);
-            put_varint(buf, value.len() as u32);
-            buf.put_slice(&value);
         }
     }
 

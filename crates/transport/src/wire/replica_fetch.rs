@@ -1,8 +1,6 @@
 //! The Fetch API as followers use it: one version, with topic ids.
 
-use super::compacted_copy::{CompactedRecords, PartialCopy};
 use super::fetch_response::STREAM_TAG;
-use super::tagged::COMPACTED_COPY;
 use bytes::{Bytes, BytesMut};
 use common::types::{Offset, TopicPartition};
 use kafka_protocol::messages::ApiKey;
@@ -40,8 +38,6 @@ pub struct ReplicaFetchTarget {
     pub last_epoch: i32,
     pub log_start: Offset,
     pub max_bytes: i32,
-    /// Not sent in the request for a stream, which only in-sync followers get.
-    pub copy: Option<PartialCopy>,
 }
 
 /// A Fetch response to a follower. Unchanged partitions are omitted.
@@ -64,7 +60,6 @@ pub struct ReplicaFetchPartition {
     pub log_start: Offset,
     /// The largest epoch, with its end offset, after which the follower's log diverges from the leader's.
     pub diverging_epoch: Option<(i32, Offset)>,
-    pub compaction: Option<CompactedRecords>,
     pub records: Bytes,
 }
 
@@ -117,7 +112,6 @@ fn partition(index: i32, wanted: &ReplicaFetchTarget) -> FetchPartition {
         .with_last_fetched_epoch(wanted.last_epoch)
         .with_log_start_offset(wanted.log_start)
         .with_partition_max_bytes(wanted.max_bytes)
-        .with_unknown_tagged_fields(wanted.copy.iter().map(|copy| (COMPACTED_COPY, copy.encode())).collect())
 }
 
 impl ReplicaFetchResponse {
@@ -150,7 +144,6 @@ impl ReplicaFetchPartition {
             high_watermark: data.high_watermark,
             log_start: data.log_start_offset,
             diverging_epoch: (diverging.end_offset >= 0).then_some((diverging.epoch, diverging.end_offset)),
-            compaction: CompactedRecords::from_tags(&data.unknown_tagged_fields),
             records: data.records.unwrap_or_default(),
         }
     }

@@ -234,7 +234,6 @@ impl StreamStart {
                 last_epoch: body.get_i32(),
                 log_start: body.get_i64(),
                 max_bytes: body.get_i32(),
-                copy: None,
             },
             high_watermark: body.get_i64(),
         }));

@@ -104,7 +104,7 @@ pub const REDRIVEN: i32 = 10_000;
 /// records that can return.
 pub const GIVEN_UP: i32 = 10_001;
 
-/// A field of a partition in a follower's Fetch and in its response. See [`super::compacted_copy`].
+/// Reserved: release 0.5.0 sends it for a partition in a follower's Fetch and in its response.
 pub const COMPACTED_COPY: i32 = 10_000;
 
 /// A field of a group in DescribeShareGroupOffsets, empty in a request. In the response, each partition has it: the

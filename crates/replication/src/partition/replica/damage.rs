@@ -90,8 +90,6 @@ impl Replica {
         let Ok(mut inner) = self.lock_for(LogDeletion::in_any_epoch(DeletionReason::AcceptedLoss)) else {
             return Err(io::Error::other("the replica is being moved or closed").into());
         };
-        // The source of a repair may have compacted less.
-        inner.inherited_compaction = None;
         let changed = change(&mut inner.log);
         if inner.log.has_failed() {
             self.resign(&mut inner);

@@ -10,7 +10,6 @@ use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use metadata::change::LogEnd;
 use std::ops::Range;
 use std::sync::Arc;
-use transport::wire::compacted_copy::{CompactedRecords, PartialCopy};
 
 /// The leader's offsets in a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +31,6 @@ pub struct FetchPosition {
     pub may_acknowledge: bool,
     /// The checkpoint has the log start.
     pub is_log_start_checkpointed: bool,
-    pub copy: Option<PartialCopy>,
 }
 
 /// The position of a fetch, to check that its response still applies.
@@ -71,8 +69,6 @@ impl Replica {
             log_start: log_start.min(written),
             may_acknowledge,
             is_log_start_checkpointed,
-            // Damage can hide an open transaction.
-            copy: inner.partial_copy().filter(|_| !self.needs_repair()),
         })
     }
 
@@ -105,6 +101,19 @@ impl Replica {
         inner.checkpointed_log_start = inner.checkpointed_log_start.max(log_start);
     }
 
+    #[deprecated(note = "use `append_fetched`")]
+    #[expect(deprecated, reason = "the parameters of a released method")]
+    pub fn append_compacted(
+        self: &Arc<Self>,
+        fetched_at: FetchedAt,
+        records: &Bytes,
+        _compaction: Option<transport::wire::compacted_copy::CompactedRecords>,
+        leader: LeaderOffsets,
+        now: Now,
+    ) -> Result<Offset, ErrorCode> {
+        self.append_fetched(fetched_at, records, leader, now)
+    }
+
     /// Appends the leader's batches unchanged, and applies its offsets. Returns the log end.
     pub fn append_fetched(
         self: &Arc<Self>,
@@ -113,26 +122,12 @@ impl Replica {
         leader: LeaderOffsets,
         now: Now,
     ) -> Result<Offset, ErrorCode> {
-        self.append_compacted(fetched_at, records, None, leader, now)
-    }
-
-    /// Like [`Replica::append_fetched`], with the leader's account of their compaction.
-    pub fn append_compacted(
-        self: &Arc<Self>,
-        fetched_at: FetchedAt,
-        records: &Bytes,
-        compaction: Option<CompactedRecords>,
-        leader: LeaderOffsets,
-        now: Now,
-    ) -> Result<Offset, ErrorCode> {
         self.check_dir()?;
         let mut inner = self.inner.lock();
         inner.check_position(fetched_at)?;
         if !records.is_empty() {
             self.topic.add(TopicCount::ReplicationBytesIn, records.len() as u64);
-            inner.inherit_compaction(compaction.map(|it| it.compacted));
-            let purged_end = compaction.map_or(leader.high_watermark, |it| it.purged_end);
-            let inherited = inner.log.inherit_purged_end(records, purged_end);
+            let inherited = inner.log.inherit_purged_end(records, leader.high_watermark);
             inherited.map_err(|error| self.storage_error(&mut inner, &error))?;
             let appended = inner.log.append_as_follower(records, now);
             // After an error, the batches before it remain, and the next fetch continues after them.

@@ -20,7 +20,6 @@ mod maintenance;
 mod mirror;
 mod offsets;
 mod overtaking;
-mod partial_copy;
 mod queue;
 mod read;
 mod rejected;
@@ -71,7 +70,6 @@ use storage::dirs::{DirHandle, PartitionName};
 use storage::log::{LogError, LogReader, LogWriter};
 use storage::sync::{ArcSwap, AtomicBool, AtomicI64, AtomicU8};
 use transactions::{LastMarkers, Verifications};
-use transport::wire::compacted_copy::CompactedEnd;
 
 /// This broker's replica of a partition.
 #[derive(Debug)]
@@ -135,8 +133,6 @@ struct Inner {
     /// The end of the records that the log had when it was opened. The checkpointed high watermark may be older than
     /// their commit.
     recovered_end: Offset,
-    /// See `partial_copy`.
-    inherited_compaction: Option<CompactedEnd>,
     /// Set while the replica moves to another log directory.
     shadow: Option<Shadow>,
     /// Transactions whose first batch here waits for the coordinator.
@@ -190,7 +186,6 @@ impl Replica {
             checkpointed_log_start,
             max_recovery_point,
             recovered_end: view.log_end_offset,
-            inherited_compaction: None,
             shadow: None,
             verifications: Verifications::default(),
             last_markers: LastMarkers::default(),

@@ -9,7 +9,6 @@ use std::ops::Range;
 use storage::batch::{BatchHeader, HEADER_LEN};
 use storage::disk::FileSlice;
 use storage::log::{LogRead, ReadEnd, ReadError};
-use transport::wire::compacted_copy::{CompactedRecords, PartialCopy};
 
 /// Whether a consumer reads the records of open transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +46,6 @@ pub struct FollowerRead {
     pub broker_epoch: BrokerEpoch,
     pub wanted: ReadPosition,
     pub log_start: Offset,
-    pub copy: Option<PartialCopy>,
     pub max_bytes: usize,
     pub at_least_one: bool,
     /// The leader's throttle is exhausted. Followers that the high watermark waits for are read for anyway (KIP-73).
@@ -70,8 +68,6 @@ pub struct ReadRecords {
     pub log_start: Offset,
     /// The logs diverge: the largest common leader epoch, and its end. There are no records then.
     pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
-    /// For a follower that copies the compacted part of the log.
-    pub compaction: Option<CompactedRecords>,
     /// Producer id and first offset of each aborted transaction. `None` unless read committed.
     pub aborted: Option<Vec<(i64, Offset)>>,
     pub slices: Vec<FileSlice>,
@@ -100,7 +96,6 @@ impl ReadRecords {
             last_stable: offsets.last_stable,
             log_start: offsets.log_start,
             diverging_epoch,
-            compaction: None,
             aborted: None,
             slices: vec![],
             consumed: 0,
@@ -202,15 +197,11 @@ impl Replica {
     ) -> Result<ReadRecords, ErrorCode> {
         let mut found = ReadRecords::empty(offsets, None);
         let ReadPosition { offset, current_epoch, .. } = read.wanted;
-        let compacted = (offset < offsets.high_watermark).then(|| self.compacted_end_after(read)).flatten();
         let batches =
             self.read_as_leader(current_epoch, offset..offsets.log_end, read.max_bytes, read.at_least_one)?;
         if offset < self.published_offsets().high_watermark {
             // A compaction round may have ended since the position was accepted.
-            let inner = self.inner.lock();
-            self.check_not_purged(&inner, read)?;
-            found.compaction =
-                compacted.map(|compacted| CompactedRecords { compacted, purged_end: inner.log.purged_end() });
+            self.check_not_purged(&self.inner.lock(), read)?;
         }
         found.stop = batches.stop;
         found.slices.extend(batches.slice);
@@ -278,11 +269,9 @@ impl Replica {
             return Err(ErrorCode::OffsetMovedToTieredStorage);
         }
         let FollowerRead { from, broker_epoch, log_start, .. } = *read;
-        let is_empty = inner.is_follower_empty(read);
+        let is_empty =
+            read.wanted.last_epoch.known().is_none() && offset <= log_start.max(inner.log.log_start_offset());
         if !is_empty {
-            if read.copy.is_some_and(|copy| inner.can_continue(copy)) {
-                inner.state.follower_continues_copy(from, broker_epoch);
-            }
             self.check_not_purged(inner, read)?;
         }
         let fetch = FollowerFetch { broker_epoch, offset, log_start };

@@ -65,7 +65,7 @@ pub(super) struct FollowerState {
     /// It was caught up a moment ago. The high watermark waits for it even outside the ISR: under constant
     /// load it could not join otherwise.
     pub is_keeping_up: bool,
-    /// Set once it has begun or continued a copy: the purged end of the compaction rounds since then.
+    /// Set once it has begun a copy: the purged end of the compaction rounds since then.
     pub purged_during_copy: Option<Offset>,
 }
 

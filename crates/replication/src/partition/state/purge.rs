@@ -1,8 +1,8 @@
 //! Keeps followers from missing the tombstones and transaction markers that compaction removes (*purges*).
 //!
-//! - **Safety.** A follower that ends below the leader's purged end starts again with an empty log, unless it needs
-//!   nothing that was purged (`replica::partial_copy`). Only later rounds can invalidate that copy. This needs no
-//!   clock, and no agreement between the replicas' cleaners.
+//! - **Safety.** A follower that ends below the leader's purged end starts again with an empty log. Only later
+//!   rounds and a new leader epoch can invalidate that copy. This needs no clock, and no agreement between the
+//!   replicas' cleaners.
 //! - **Progress.** The leader purges nothing that a live follower has yet to fetch, so a throttled copy completes. The
 //!   other replicas may lead next, and purge nothing during a copy. A fenced broker holds nothing back.
 
@@ -22,17 +22,9 @@ impl State {
 
     /// Call this after [`State::check_fetching`].
     pub fn follower_starts_empty(&mut self, id: BrokerId, epoch: BrokerEpoch) {
-        self.follower_in(id, epoch).purged_during_copy = Some(0);
-    }
-
-    /// Likewise, for a follower that needs nothing that was purged. A delayed request must not hide later rounds.
-    pub fn follower_continues_copy(&mut self, id: BrokerId, epoch: BrokerEpoch) {
-        self.follower_in(id, epoch).purged_during_copy.get_or_insert(0);
-    }
-
-    fn follower_in(&mut self, id: BrokerId, epoch: BrokerEpoch) -> &mut FollowerState {
         let known = self.followers.remove(&id).filter(|follower| follower.broker_epoch == epoch);
-        self.followers.entry(id).or_insert(known.unwrap_or_else(|| FollowerState::new(epoch)))
+        let follower = self.followers.entry(id).or_insert(known.unwrap_or_else(|| FollowerState::new(epoch)));
+        follower.purged_during_copy = Some(0);
     }
 
     /// Whether this replica can drop its log without the risk of being elected.

@@ -5,7 +5,6 @@ use crate::partition::replica::{FetchPosition, FetchedAt, FollowerReadResult, Le
 use crate::partition::state::IsrChange;
 use crate::partition::truncation;
 use storage::batch::{batches, records};
-use transport::wire::compacted_copy::CompactedRecords;
 
 /// A follower's request, and the response to it.
 pub(super) struct Answer {
@@ -17,7 +16,6 @@ pub(super) struct Sent {
     pub marks: LeaderOffsets,
     /// Where the follower's log diverges from the leader's.
     pub diverging: Option<(LeaderEpoch, Offset)>,
-    pub compaction: Option<CompactedRecords>,
     pub records: Bytes,
 }
 
@@ -47,18 +45,13 @@ pub(super) fn ask(
     }
     let position = replica.position(epoch).ok()?;
     let wanted = wanted(position, epoch);
-    let FetchPosition { log_start, copy, .. } = position;
-    let read = FollowerRead { from, broker_epoch, wanted, log_start, copy, max_bytes: 200, ..first_read() };
+    let FetchPosition { log_start, .. } = position;
+    let read = FollowerRead { from, broker_epoch, wanted, log_start, max_bytes: 200, ..first_read() };
     let FollowerReadResult { found, isr_change } = leader.read_as_follower(read, now);
     let sent = found.map_err(|code| (code, leader.published_offsets().log_start)).map(|found| {
         let records: Vec<u8> = found.slices.iter().flat_map(|slice| slice.read().unwrap()).collect();
         let marks = LeaderOffsets { high_watermark: found.high_watermark, log_start: found.log_start };
-        Sent {
-            marks,
-            diverging: found.diverging_epoch,
-            compaction: found.compaction,
-            records: records.into(),
-        }
+        Sent { marks, diverging: found.diverging_epoch, records: records.into() }
     });
     Some((Answer { asked: FetchedAt { epoch, offset: position.offset }, sent }, isr_change))
 }
@@ -75,9 +68,7 @@ pub(super) fn act(
         Ok(Sent { diverging: Some((epoch, end)), .. }) => {
             Some(truncation::truncate_by_epoch(table, replica, asked, epoch, end, now))
         }
-        Ok(Sent { marks, records, compaction, .. }) => {
-            Some(replica.append_compacted(asked, &records, compaction, marks, now))
-        }
+        Ok(Sent { marks, records, .. }) => Some(replica.append_fetched(asked, &records, marks, now)),
         Err((ErrorCode::OffsetOutOfRange, start)) if start > asked.offset || is_empty(replica) => {
             Some(truncation::restart_at(table, replica, asked, start, now))
         }

@@ -180,7 +180,6 @@ pub(crate) fn first_read() -> FollowerRead {
         broker_epoch: BrokerEpoch(2),
         wanted: ReadPosition { offset: 0, current_epoch: LeaderEpoch(0), last_epoch: LeaderEpoch::NONE },
         log_start: 0,
-        copy: None,
         max_bytes: 100,
         at_least_one: true,
         is_throttled: false,

@@ -308,24 +308,12 @@ fn purged_after(fill: impl Fn(&Brokers)) -> Brokers {
 }
 
 #[test]
-fn a_copy_continues_although_the_leader_changes_after_each_fetch() {
+fn a_copy_starts_again_under_a_new_leader_and_then_finishes() {
     let mut brokers = purged_after(|it| ["a", "b", "c", "d"].iter().for_each(|key| it.put(key, Some(b""))));
-    let ends = [1, 2, 1, 2].map(|leader| {
-        brokers.elect(leader);
-        brokers.fetch(3)
-    });
-    assert_eq!(ends, [1, 2, 3, 4]);
-}
-
-/// A restart forgets the compacted end, which is all that lets a copy continue.
-#[test]
-fn a_copy_without_its_compacted_end_makes_no_progress_across_leaders() {
-    let mut brokers = purged_after(|it| ["a", "b", "c", "d"].iter().for_each(|key| it.put(key, Some(b""))));
-    let ends = [1, 2, 1, 2].map(|leader| {
-        brokers.restart_with_leader(leader);
-        [brokers.fetch(3), brokers.fetch(3), brokers.fetch(3)]
-    });
-    assert_eq!(ends, [[1, 2, 3], [0, 1, 2], [0, 1, 2], [0, 1, 2]]);
+    assert_eq!([brokers.fetch(3), brokers.fetch(3)], [1, 2]);
+    brokers.elect(2);
+    assert_eq!([brokers.fetch(3), brokers.fetch(3)], [0, 1]);
+    brokers.catch_up(3);
 }
 
 #[test]
@@ -337,23 +325,6 @@ fn a_copy_starts_again_if_the_new_leader_has_purged_a_tombstone_that_it_needs() 
     brokers.compact();
     brokers.catch_up(3);
     assert!(brokers.history(3).is_empty());
-}
-
-#[test]
-fn a_copy_is_only_as_compacted_as_each_of_its_sources() {
-    let mut brokers = Brokers::new();
-    ["kept", "gone"].iter().for_each(|key| brokers.put(key, Some(b"value")));
-    brokers.put("gone", None);
-    brokers.catch_up(2);
-    brokers.assign(Some(2));
-    brokers.compact();
-    assert!(brokers.history(1).is_empty());
-    brokers.catch_up(2);
-    let ends = [1, 2, 1].map(|leader| {
-        brokers.elect(leader);
-        brokers.fetch(3)
-    });
-    assert_eq!(ends, [1, 2, 0]);
 }
 
 #[test]
@@ -370,16 +341,15 @@ fn a_copy_starts_again_if_an_unclean_election_has_replaced_the_compacted_records
 }
 
 #[test]
-fn a_copy_that_ends_within_transactions_continues_before_them() {
+fn a_copy_that_ends_within_transactions_leaves_none_open() {
     // The batches are at offsets 1 and 3, and the first marker at 5.
-    for (end, next_ends) in [(3, [1, 3]), (5, [1, 3]), (6, [3, 0])] {
+    for end in [3, 5, 6] {
         let mut brokers = purged_after(|it| {
             it.put("kept", Some(b"value"));
             it.transact(&[7, 8], Outcome::Commit);
         });
         assert!((0..9).any(|_| brokers.fetch(3) == end));
         brokers.elect(2);
-        assert_eq!([brokers.fetch(3), brokers.fetch(3)], next_ends);
         brokers.catch_up(3);
         assert!(brokers.replica(3).open_transactions().is_empty());
         assert!(brokers.lives[2].table.data_losses().all().is_empty());

@@ -40,9 +40,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
                 let high_watermark = partition.high_watermark;
                 let log_start = partition.log_start;
                 let offsets = LeaderOffsets { high_watermark, log_start };
-                replica
-                    .append_compacted(fetched_at, &partition.records, partition.compaction, offsets, now)
-                    .map(drop)
+                replica.append_fetched(fetched_at, &partition.records, offsets, now).map(drop)
             }
         }
     }

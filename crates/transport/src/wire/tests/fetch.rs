@@ -34,7 +34,6 @@ fn partition() -> impl Strategy<Value = PartitionReply> {
             diverging_epoch: tags.0,
             current_leader: tags.1,
             snapshot_id: tags.2,
-            compaction: None,
             aborted,
             preferred_read_replica: preferred,
             records: records.into_iter().map(|bytes| ResponseChunk::Bytes(bytes.into())).collect(),

@@ -15,8 +15,6 @@ pub(in crate::partition) enum Truncation<'a> {
     RestartAt(Offset),
     /// All records: the leader has removed tombstones or transaction markers that this log lacks.
     Recopy,
-    /// The open transactions of a partial copy, from this offset on: the leader may have removed their markers.
-    OpenTransactions(Offset),
     /// All local records: the log continues after those in the object store.
     SkipRemote(&'a RemoteStart),
     /// The damaged offsets from this one to the log end.
@@ -30,7 +28,7 @@ impl Truncation<'_> {
         match self {
             Truncation::ByEpoch { .. } => DeletionReason::Divergence,
             Truncation::RestartAt(_) => DeletionReason::BehindLeader,
-            Truncation::Recopy | Truncation::OpenTransactions(_) => DeletionReason::Recopy,
+            Truncation::Recopy => DeletionReason::Recopy,
             Truncation::SkipRemote(_) => DeletionReason::SkipRemote,
             Truncation::LostTail(_) => DeletionReason::LostTail,
             Truncation::Failback(_) => DeletionReason::Failback,
@@ -115,19 +113,14 @@ impl Replica {
         let old_start = inner.log.log_start_offset();
         let to = inner.truncation_offset(cut);
         let done = match cut {
-            Truncation::ByEpoch { .. }
-            | Truncation::LostTail(_)
-            | Truncation::OpenTransactions(_)
-            | Truncation::Failback(_) => inner.log.truncate_to(to, now).map(drop),
+            Truncation::ByEpoch { .. } | Truncation::LostTail(_) | Truncation::Failback(_) => {
+                inner.log.truncate_to(to, now).map(drop)
+            }
             Truncation::SkipRemote(start) => inner.log.restart_after_remote(start, now),
             Truncation::RestartAt(_) | Truncation::Recopy => inner.log.truncate_fully_and_start_at(to, now),
         };
         inner.checkpointed_log_start = inner.checkpointed_log_start.min(inner.log.log_start_offset());
         inner.recovered_end = inner.recovered_end.min(inner.log.log_end_offset());
-        if inner.partial_copy().is_some_and(|copy| copy.has_open_transaction) {
-            // Overlapping transactions could lead back to the log start, one truncation at a time.
-            inner.inherited_compaction = None;
-        }
         // The replay of the producers does not know which markers are committed.
         let high_watermark = inner.state.high_watermark();
         inner.log.on_high_watermark(high_watermark);
@@ -157,10 +150,9 @@ impl Inner {
             }
             Truncation::Recopy => self.log.log_start_offset(),
             Truncation::SkipRemote(start) => start.producers.end(),
-            Truncation::RestartAt(offset)
-            | Truncation::LostTail(offset)
-            | Truncation::OpenTransactions(offset)
-            | Truncation::Failback(offset) => offset,
+            Truncation::RestartAt(offset) | Truncation::LostTail(offset) | Truncation::Failback(offset) => {
+                offset
+            }
         }
     }
 }
