@@ -1,7 +1,7 @@
 //! `drave node`
 
 use crate::operations::balancer::warn_of_deleted_topics;
-use crate::operations::health::clock_warning;
+use crate::operations::health::clock_warnings;
 use crate::operations::nodes::{check_nodes, list};
 use crate::operations::reassignment::rebalance::RebalanceArgs;
 use crate::operations::target::ClusterArgs;
@@ -87,13 +87,8 @@ async fn confirm_clocks(
     screen: &mut Screen,
     yes: bool,
 ) -> Result<(), CommandError> {
-    let (mut nodes, mut warnings) = (vec![], vec![]);
-    for node in Vec::from_iter(cluster.brokers.keys().copied()) {
-        if let Some(warning) = clock_warning(cluster, node).await? {
-            nodes.push(node);
-            warnings.push(warning.problem);
-        }
-    }
+    let doubts = clock_warnings(cluster).await?.into_iter();
+    let (nodes, warnings): (Vec<_>, Vec<_>) = doubts.map(|(node, warning)| (node, warning.problem)).unzip();
     screen.confirm_losses(&warnings, "Delete the data that has expired by these clocks?", yes)?;
     if nodes.is_empty() {
         screen.tell("every broker trusts its clock already".to_owned())?;

@@ -134,13 +134,15 @@ async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, 
     })
 }
 
-/// The warning of a broker that holds back deletions because of its clock.
-pub async fn clock_warning(cluster: &mut ClusterClient, node: i32) -> Result<Option<StatusRow>, ClientError> {
-    let report = report_if_any(cluster, node, tagged::PROBLEMS).await?.unwrap_or_default();
-    Ok(report
-        .lines()
-        .find(|line| line.split('\t').nth(4) == Some(problems::CLOCK))
-        .and_then(StatusRow::parse))
+/// The warnings of the brokers that hold back deletions because of their clocks.
+pub async fn clock_warnings(cluster: &mut ClusterClient) -> Result<Vec<(i32, StatusRow)>, ClientError> {
+    let mut warnings = vec![];
+    for node in Vec::from_iter(cluster.brokers.keys().copied()) {
+        let report = report_if_any(cluster, node, tagged::PROBLEMS).await?.unwrap_or_default();
+        let line = report.lines().find(|line| line.split('\t').nth(4) == Some(problems::CLOCK));
+        warnings.extend(line.and_then(StatusRow::parse).map(|warning| (node, warning)));
+    }
+    Ok(warnings)
 }
 
 async fn report_if_any(

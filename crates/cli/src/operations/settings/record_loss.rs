@@ -1,7 +1,7 @@
 //! Finds the stored records that a change of settings would delete.
 
 use super::SettingChanges;
-use crate::operations::health::clock_warning;
+use crate::operations::health::clock_warnings;
 use crate::operations::replicas::ReplicaSizes;
 use crate::operations::topics::records_before;
 use crate::terminal::duration::duration_text;
@@ -89,23 +89,13 @@ pub async fn losses(
             is_by_age |= matches!(cause, LossCause::Age(_));
         }
     }
-    if is_by_age {
-        lines.extend(timeout_at(deadline, delay(cluster)).await.ok().flatten());
+    if is_by_age && let Ok(Ok(warnings)) = timeout_at(deadline, clock_warnings(cluster)).await {
+        let delays = warnings
+            .iter()
+            .map(|(_, it)| format!("the deletion may be delayed, because {}: {}", it.problem, it.remedy));
+        lines.extend(delays.take(1));
     }
     Ok(lines)
-}
-
-/// A line if a broker holds back deletions by age. Skips the brokers that do not tell.
-async fn delay(cluster: &mut ClusterClient) -> Option<String> {
-    for node in Vec::from_iter(cluster.brokers.keys().copied()) {
-        if let Ok(Some(warning)) = clock_warning(cluster, node).await {
-            return Some(format!(
-                "the deletion may be delayed, because {}: {}",
-                warning.problem, warning.remedy
-            ));
-        }
-    }
-    None
 }
 
 async fn affected_topics(
