@@ -9,6 +9,7 @@ use std::time::Duration;
 
 /// Between two checks of a record that may be neither delivered nor given up.
 const POSTPONEMENT: Duration = Duration::from_secs(5);
+const CHECKS_PER_MS: u64 = 10;
 
 /// The use of MaxRecords (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,10 +206,12 @@ impl SharePartition {
     pub fn postpone(&mut self, ranges: &[OffsetRange], now: Mono) {
         // A lock or back-off that has ended would otherwise be released after this, by `acquire`.
         self.expire(now);
-        let (state, until) = (DeliveryState::Available, now.plus(POSTPONEMENT));
         for offsets in ranges {
+            // A long backlog is checked less often, or reading it again would leave no time for new records.
+            let reading = Duration::from_millis(offsets.last.abs_diff(self.ranges.start()) / CHECKS_PER_MS);
+            let (state, until) = (DeliveryState::Available, now.plus(POSTPONEMENT.max(reading)));
             self.change_available(*offsets, |delivery| Delivery { state, until, ..delivery });
-            self.reopened_below = self.reopened_below.max(offsets.last + 1);
+            self.postponed_below = self.postponed_below.max(offsets.last + 1);
         }
     }
 

@@ -44,8 +44,10 @@ pub struct SharePartition {
     holders: LockHolders,
     /// The records from the start offset on that are acknowledged or archived, written or not.
     finished: i64,
-    /// Records before this offset were reopened or postponed. With them, `finished` can be any number.
+    /// The start offset was here before records were reopened. With them, `finished` can be any number.
     reopened_below: Offset,
+    /// The end of the postponed records. However many they are, they must not keep later ones from members.
+    postponed_below: Offset,
     writes: Writes,
     dead_letters: DeadLetterQueue,
     breaker: Breaker,
@@ -107,6 +109,7 @@ impl SharePartition {
             holders: LockHolders::default(),
             finished: 0,
             reopened_below: start,
+            postponed_below: start,
             writes: Writes::new(state.start_offset.is_some(), state.batches.len()),
             dead_letters: DeadLetterQueue::default(),
             breaker: Breaker::CLOSED,
@@ -337,7 +340,8 @@ impl SharePartition {
             // The index and the number of locks are limited instead.
             return OffsetRange { first, last: Offset::MAX - 1 };
         }
-        OffsetRange { first, last: first + self.passed_over() + Offset::from(self.limits.record_locks) - 1 }
+        let counted_from = first.max(self.postponed_below) + self.passed_over();
+        OffsetRange { first, last: counted_from + Offset::from(self.limits.record_locks) - 1 }
     }
 
     /// Ends a lock without an outcome. Returns whether that counts as a delivery attempt.

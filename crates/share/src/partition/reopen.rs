@@ -159,7 +159,11 @@ impl SharePartition {
     /// not in flight, however many they are.
     pub(super) fn passed_over(&self) -> i64 {
         let has_gaps = self.limits.has_filter || !self.limits.backoff.is_zero() || self.is_ordered();
-        if has_gaps || self.ranges.start() < self.reopened_below { self.finished } else { 0 }
+        if has_gaps || self.ranges.start() < self.reopened_below.max(self.postponed_below) {
+            self.finished
+        } else {
+            0
+        }
     }
 }
 
