@@ -48,6 +48,7 @@ impl RequestGate {
             ))
         };
         let check = move || Vec::from_iter(is_unreachable.load(Ordering::Relaxed).then(&problem).flatten());
-        self.controller.problems.register("address", Box::new(check));
+        // The gate's own context has another registry, which nobody checks on a broker.
+        self.context.get().inspect(|broker| broker.problems.register("address", Box::new(check)));
     }
 }
