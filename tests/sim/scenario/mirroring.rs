@@ -141,14 +141,15 @@ fn replicas(world: &World) -> Vec<Arc<Replica>> {
 
 /// Asserts that the committed records of the standby's replicas are those of the other cluster. Returns their number.
 fn compare(world: &mut World) -> usize {
-    let records = |replica: &Replica, end| {
-        let batches = between(replica, 0, end).expect("a readable log");
-        BTreeMap::from_iter(batches.iter().flat_map(|batch| {
+    let records = |replica: &Replica, start: i64, end: i64| {
+        let batches = between(replica, start.min(end), end).expect("a readable log");
+        let mut records = BTreeMap::from_iter(batches.iter().flat_map(|batch| {
             let producer = batch.header.producer_id;
             map_records(batch, move |it| {
                 (it.offset, (producer, it.timestamp, [it.key, it.value].map(|part| part.map(<[u8]>::to_vec))))
             })
-        }))
+        }));
+        records.split_off(&start)
     };
     let images = standby(world).views().into_iter().map(|(_, view)| view.metadata.image());
     for link in
@@ -162,11 +163,13 @@ fn compare(world: &mut World) -> usize {
     let (originals, mut count) = (replicas(world), 0);
     for copy in replicas(standby(world)) {
         let end = copy.published_offsets().high_watermark;
-        let own = records(&copy, end);
         for original in originals.iter().filter(|it| it.name() == copy.name()) {
-            assert!(records(original, end) == own, "{} differs between the clusters", copy.name());
+            // Earlier records are only in the object store.
+            let start = original.local_log_start().max(copy.local_log_start());
+            let is_equal = records(original, start, end) == records(&copy, start, end);
+            assert!(is_equal, "{} differs between the clusters", copy.name());
         }
-        count += own.len();
+        count += records(&copy, copy.local_log_start(), end).len();
     }
     count
 }
