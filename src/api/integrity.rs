@@ -73,6 +73,7 @@ async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> Result<Inte
             loss(cx, topic, partition, accept).await.map(IntegrityResponse::Loss)
         }
         IntegrityRequest::ConfirmClock => {
+            tracing::warn!(user = ?cx.peer.principal(), "a user confirms the system clock");
             Ok(IntegrityResponse::ClockConfirmed(cx.node.quorum.clock().confirm()))
         }
     }

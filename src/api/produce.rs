@@ -289,7 +289,7 @@ async fn append(
         }
         None => None,
     };
-    let now = replica.time_for_client(now, &cx.node.clock);
+    let now = replica.time_for_client(&records, now, &cx.node.clock);
     let (append, mut has_updated) = (LeaderAppend { records, acks, request: request_id(cx) }, false);
     loop {
         let outcome = if is_expensive(&append.records) {

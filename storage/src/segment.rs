@@ -24,7 +24,7 @@ use crate::batch::BatchHeader;
 use crate::disk::{File, Open, is_damaged};
 use crate::index::{AbortedTxn, Index, IndexError, OffsetEntry, TimeEntry};
 use crate::log::Offset;
-use crate::sync::{AtomicBool, AtomicU64, Mutex};
+use crate::sync::{AtomicBool, AtomicI64, AtomicU64, Mutex};
 use crate::time::Wall;
 
 use directory::Directory;
@@ -50,6 +50,8 @@ pub struct Segment {
     pub(crate) times: IndexSlot<TimeEntry>,
     pub(crate) aborted: IndexSlot<AbortedTxn>,
     latest: Mutex<LatestTimestamp>,
+    /// The lowest among the batches' latest timestamps. `i64::MIN` unless the segment was empty when it was opened.
+    pub(crate) earliest: AtomicI64,
     /// The open log file, if the file cache or any reader holds it.
     opened: Mutex<Option<Weak<dyn File>>>,
     /// Positions of the most recent batches.
@@ -94,6 +96,7 @@ impl Segment {
             times: IndexSlot::in_file(base_offset, &format!("{TIME_INDEX}{suffix}")),
             aborted: IndexSlot::in_file(base_offset, &format!("{TXN_INDEX}{suffix}")),
             latest: Mutex::default(),
+            earliest: AtomicI64::new(if len == 0 { i64::MAX } else { i64::MIN }),
             opened: Mutex::new(None),
             recent: Recent::default(),
             tail: TailCache::default(),
@@ -222,6 +225,7 @@ impl Segment {
         let size = header.size() as u64;
         // First, so that no reader finds an index entry beyond the end.
         self.set_len(at + size);
+        self.earliest.fetch_min(header.max_timestamp, Ordering::Relaxed);
         // Compaction leaves batches without records. Their timestamps belong to no record.
         if header.count > 0 {
             self.observe_timestamp(TimeEntry { timestamp: header.max_timestamp, offset });

@@ -102,7 +102,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             batches_since_read: 0,
         };
         if let Some(pending) = progress.pending {
-            deliveries.note_jump(host.now().wall.unix_ms());
+            deliveries.schedule.note_jump(host.now().wall.unix_ms(), host.ignored_jump());
             deliveries.apply_until(progress.applied).await?;
             let due = deliveries.schedule.until(&pending.after);
             deliveries.report();
@@ -123,7 +123,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         let now = self.host.now();
         let end = self.host.committed_end()?;
         let now_ms = now.wall.unix_ms();
-        let jump_ms = self.note_jump(now_ms);
+        let jump_ms = self.schedule.note_jump(now_ms, self.host.ignored_jump());
         self.skip_own_progress(end);
         while self.apply_next(end).await? {
             if self.host.mode() == ScheduleMode::Ending {
@@ -162,13 +162,6 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         }
         let wait = until_due.map_or(CLEANUP_INTERVAL, |ms| millis(ms).min(MAX_WAIT));
         self.host.wait(self.schedule.applied(), wait).await
-    }
-
-    /// Returns the jump in milliseconds.
-    fn note_jump(&mut self, now_ms: i64) -> i64 {
-        let jump_ms = self.host.ignored_jump().as_millis() as i64;
-        self.schedule.note_jump(now_ms, jump_ms);
-        jump_ms
     }
 
     /// If only one record is new after a delivery, it is the progress of that delivery, and need not be read.

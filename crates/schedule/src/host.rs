@@ -15,7 +15,7 @@ pub trait ScheduleHost: Send + Sync {
     /// The time by which records are due.
     fn now(&self) -> Now;
 
-    /// How far the clock has jumped ahead of `now`. Records that were stamped after the jump are due by that clock.
+    /// How far another clock is ahead of `now` after a jump. The new records that it has stamped are due by that clock.
     fn ignored_jump(&self) -> Duration {
         Duration::ZERO
     }

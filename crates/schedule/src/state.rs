@@ -211,12 +211,14 @@ impl Schedule {
         }
     }
 
-    /// Must precede the replay of records that a clock may have stamped which is `jump_ms` ahead.
-    pub(super) fn note_jump(&mut self, now_ms: i64, jump_ms: i64) {
+    /// Must precede the replay of records that a clock may have stamped which is `jump` ahead. Returns it in milliseconds.
+    pub(super) fn note_jump(&mut self, now_ms: i64, jump: std::time::Duration) -> i64 {
+        let jump_ms = jump.as_millis() as i64;
         self.jumped_from = (jump_ms > 0).then_some(now_ms + jump_ms / 2);
         if jump_ms == 0 {
             self.after_jump.clear();
         }
+        jump_ms
     }
 
     /// At most `count` records that were stamped after the jump, and are due by this time of that clock.

@@ -66,20 +66,18 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
     // Equal for all members that are not refused.
     let acks = group.iter().find_map(|member| member.acks.ok()).flatten();
     let records = group.iter().map(Member::records);
+    let first = partition.records.as_deref().unwrap_or_default();
     let checked = async {
         let (replica, acks) = find_replica(cx, &found, partition.index, acks)?;
         let guard = match &group[0].transactional_id {
-            Some(id) => {
-                let records = partition.records.as_deref().unwrap_or_default();
-                Box::pin(verified(cx, &replica, id, records)).await?
-            }
+            Some(id) => Box::pin(verified(cx, &replica, id, first)).await?,
             None => None,
         };
         Ok((replica, acks, guard))
     };
     match checked.await {
         Ok((replica, acks, guard)) => {
-            let now = replica.time_for_client(now, &cx.node.clock);
+            let now = replica.time_for_client(first, now, &cx.node.clock);
             let append = || replica.append_group(records.clone().collect(), request_id(cx), guard, acks, now);
             let outcomes = append();
             charge(cx, &replica, group.iter().flat_map(|it| &it.partition.records).map(Bytes::len).sum());

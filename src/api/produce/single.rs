@@ -27,7 +27,7 @@ pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
     let acks = acks_of(&request)?;
     let replica = led_replica(cx, &request)?;
     let records = std::mem::take(&mut request.records);
-    let now = replica.time_for_client(cx.now(), &cx.node.clock);
+    let now = replica.time_for_client(&records, cx.now(), &cx.node.clock);
     let outcome = replica.append(LeaderAppend { records, acks, request: request_id(cx) }, now);
     if needs_schemas(&outcome) {
         return None;
@@ -46,8 +46,8 @@ pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> 
     // Except for their records, all requests of a group are equal.
     let acks = acks_of(&requests[0])?;
     let replica = led_replica(cx, &requests[0])?;
+    let now = replica.time_for_client(&requests[0].records, cx.now(), &cx.node.clock);
     let records = requests.iter_mut().map(|request| Ok(std::mem::take(&mut request.records))).collect();
-    let now = replica.time_for_client(cx.now(), &cx.node.clock);
     let outcomes = replica.append_group(records, request_id(cx), None, acks, now);
     if needs_schemas(&outcomes[0]) {
         return None;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use crate::segment::Segment;
@@ -27,10 +28,10 @@ pub struct Retained {
 }
 
 impl LogView {
-    /// The earliest retention time of a segment with records. `None` if there is none, or one is unknown. Blocks.
-    pub fn oldest_retention_time(&self) -> Option<i64> {
-        let with_records = self.segments.iter().filter(|segment| !segment.is_empty());
-        with_records.map(|segment| segment.retention_time().ok().flatten()).min()?
+    /// A lower bound for the timestamps of the local batches. A segment's latest timestamp would hide the batches of a
+    /// clock that is behind.
+    pub fn earliest_timestamp(&self) -> Option<i64> {
+        self.segments.iter().map(|segment| segment.earliest.load(Relaxed)).min()
     }
 
     /// Verifies the timestamps of expired segments, so that retention need not scan them while appends wait. Leaves
@@ -342,6 +343,11 @@ mod tests {
         let mut log = without_time_index(800_000);
         assert_eq!(log.segments[0].verified_latest().map(|latest| latest.timestamp), Some(5000));
         assert_eq!([5500, 6001].map(|now| log.retain(at(now), 6).unwrap().segments), [0, 1]);
+    }
+
+    #[test]
+    fn the_earliest_timestamp_covers_every_batch() {
+        assert_eq!(log(&[30, 10, 20], 5000).view().earliest_timestamp(), Some(10));
     }
 
     #[test]

@@ -143,8 +143,12 @@ fn use_during_jump(days: i64) -> (Broker, User) {
 
 #[test]
 fn topics_jobs_and_schedules_work_during_a_jump_ahead_until_it_is_confirmed() {
-    let (_broker, user) = use_during_jump(30);
+    let (broker, user) = use_during_jump(30);
     await_warning(&user, "drave node confirm-clock");
+    user.drave("topic create urgent -p 1 -c drave.record.ttl.enable=true -c drave.queue.groups=w").ok();
+    broker.await_log("system clock jumped ahead");
+    user.run("drave", &["produce", "urgent", "-H", "drave.ttl.ms=1d"], "from a right clock\n").ok();
+    assert_eq!(user.drave("consume urgent --share w -n 1").ok().trim(), "from a right clock");
     let lowered = user.drave("topic set events retention.ms=1");
     assert!(lowered.err.contains("drave node confirm-clock"), "{}", lowered.err);
     user.drave("node confirm-clock").ok();
@@ -158,6 +162,7 @@ fn topics_jobs_and_schedules_work_during_a_jump_back() {
     user.drave("topic create strict -p 1 -c message.timestamp.before.max.ms=3600000").ok();
     let system_time = Clock::wall().unix_ms() - 30 * 86_400_000;
     Wire::connect(&broker.address()).produce("strict", 0, batch_at(system_time, b"valid")).unwrap();
+    user.run("drave", &["produce", "strict"], "from a right clock\n").ok();
 }
 
 #[test]

@@ -22,6 +22,7 @@ const CONFIRMATION_TIME: Duration = Duration::from_secs(60 * 60);
 const JUMP_MARGIN: Duration = Duration::from_secs(60);
 /// No offset. It is before all timestamps, so nothing expires without a trusted time.
 const UNKNOWN: i64 = i64::MIN;
+const NEVER: Wall = Wall::from_unix_ms(i64::MAX);
 
 /// The clock of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,12 +48,14 @@ pub struct DeletionHold {
     pub trusted: Wall,
     /// Timestamps from here on come from the later of the two times.
     pub later_from: Wall,
+    /// The trusted time of a jump in the running node. Later timestamps are from after it, whichever clock made them.
+    pub jumped_at: Wall,
 }
 
 impl DeletionHold {
     /// Holds nothing back.
     pub const fn none(now: Wall) -> DeletionHold {
-        DeletionHold { now, trusted: now, later_from: now }
+        DeletionHold { now, trusted: now, later_from: now, jumped_at: now }
     }
 
     /// The time that is safe for any data.
@@ -108,9 +111,10 @@ impl ClockOffsets {
             // Earlier timestamps may come from right clocks, and be new.
             now.wall.minus(self.doubted(now) + JUMP_MARGIN)
         };
-        let is_known = self.trusted.load(Relaxed) != UNKNOWN;
-        let later_from = if is_known { later_from } else { Wall::from_unix_ms(i64::MAX) };
-        DeletionHold { now: now.wall, trusted, later_from }
+        let later_from = if self.trusted.load(Relaxed) == UNKNOWN { NEVER } else { later_from };
+        let jumped_at =
+            if self.at_start.load(Relaxed) == UNKNOWN { trusted.minus(self.doubted(now)) } else { NEVER };
+        DeletionHold { now: now.wall, trusted, later_from, jumped_at }
     }
 
     /// The running time since the jump, up to [`CONFIRMATION_TIME`].

@@ -25,11 +25,12 @@ impl SteadyClock {
         self.clock.offsets.map_or(now, |offsets| offsets.for_deliveries(now))
     }
 
-    /// The jump that [`SteadyClock::now`] ignores.
+    /// How far the time for timestamps is ahead of [`SteadyClock::now`], after a jump in either direction.
     pub fn ignored_jump(&self) -> Duration {
-        let now = self.clock.system_now();
-        let Some(offsets) = self.clock.offsets else { return Duration::ZERO };
-        offsets.agreed(now).wall.since(offsets.for_deliveries(now).wall)
+        let (now, Some(offsets)) = (self.clock.system_now(), self.clock.offsets) else {
+            return Duration::ZERO;
+        };
+        offsets.for_timestamps(now).wall.since(offsets.for_deliveries(now).wall)
     }
 
     pub fn hold(&self) -> DeletionHold {

@@ -280,7 +280,7 @@ impl DirMaintenance {
         tiered.retain(|replica| !replica.is_log_start_checkpointed());
         checkpoint::write_starts(&self.table, &tiered);
         for replica in replicas {
-            let wall = hold.time_for(|| replica.reader().view().oldest_retention_time());
+            let wall = hold.time_for(|| replica.reader().view().earliest_timestamp());
             retain(replica, Now { wall, ..now });
         }
     }

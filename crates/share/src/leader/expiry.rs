@@ -37,9 +37,10 @@ impl RecordExpiry {
         self.is_too_old(record, self.hold.time_for(|| Some(record.timestamp)))
     }
 
-    /// Whether the record is too old by a clock that is in doubt.
+    /// Whether the record is too old by a clock that is in doubt. The age of one from after the jump is known.
     pub fn is_record_held(self, record: &Record<'_>) -> bool {
-        self.hold.now > self.hold.trusted && self.is_too_old(record, self.hold.now)
+        let DeletionHold { now, trusted, jumped_at, .. } = self.hold;
+        now > trusted && record.timestamp < jumped_at.unix_ms() && self.is_too_old(record, now)
     }
 
     /// Whether the record is older than the group's time to live, or than its own.

@@ -88,15 +88,18 @@ impl Acks {
 }
 
 impl Replica {
-    /// The time for a client's append. `now` does not follow a system clock that was set back, which must neither make
-    /// its timestamps too old nor lengthen the delays of a schedule.
-    pub fn time_for_client(&self, now: Now, clock: &Clock) -> Now {
+    /// The time for a client's append. `now` does not follow a system clock that was set back, which is right
+    /// if the client's clock agrees. It must then neither make its timestamps too old nor lengthen a schedule's delays.
+    pub fn time_for_client(&self, records: &[u8], now: Now, clock: &Clock) -> Now {
         let settings = self.settings.load();
         let is_affected = match settings.rules.timestamp_type {
             TimestampType::CreateTime => settings.rules.before_max_ms < i64::MAX,
             TimestampType::LogAppendTime => settings.timing.as_ref().is_some_and(|timing| timing.is_schedule),
         };
-        if is_affected { clock.agreed_now() } else { now }
+        let Some(Ok(batch)) = is_affected.then(|| BatchHeader::parse(records)) else { return now };
+        std::cmp::min_by_key(now, clock.agreed_now(), |time| {
+            batch.max_timestamp.abs_diff(time.wall.unix_ms())
+        })
     }
 
     /// Validates and appends a client's records, if this broker leads. With `acks=all` it also sends them to the

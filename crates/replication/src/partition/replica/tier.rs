@@ -207,7 +207,7 @@ impl Replica {
         let remote = remote.map_or(&[][..], |remote| remote.head.within(offsets.log_start..remote.end));
         let segments = remote.iter().map(RemoteSegment::extent).chain(self.reader.view().extents());
         let segments = without_overlaps(offsets.log_start, segments);
-        let now = hold.time_for(|| segments.iter().filter_map(|segment| segment.newest).min());
+        let now = hold.time_for(|| self.reader.view().earliest_timestamp().filter(|_| remote.is_empty()));
         let start_with =
             |limits: &TierSettings| retained_start(&segments, limits, now).min(offsets.high_watermark);
         let start = start_with(&settings);

@@ -69,6 +69,11 @@ async fn a_record_that_is_too_old_only_by_a_doubted_clock_is_held() {
         RecordExpiry { hold: DeletionHold { trusted: Wall::from_unix_ms(1_100), ..EXPIRY.hold }, ..EXPIRY };
     let withheld = RecordChecks { finds_holes: false, expiry, filter: None }.withheld(&found).await;
     assert_eq!((withheld.expired, withheld.held), (vec![range(0, 0)], vec![range(1, 1)]));
+    let after_jump =
+        RecordExpiry { hold: DeletionHold { jumped_at: Wall::default(), ..expiry.hold }, ..expiry };
+    let withheld =
+        RecordChecks { finds_holes: false, expiry: after_jump, filter: None }.withheld(&found).await;
+    assert_eq!((withheld.expired, withheld.held), (vec![range(0, 0)], vec![]));
 }
 
 #[tokio::test]
