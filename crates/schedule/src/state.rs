@@ -211,7 +211,7 @@ impl Schedule {
         }
     }
 
-    /// Must precede the replay of records that a clock may have stamped which is `jump` ahead. Returns it in milliseconds.
+    /// Must precede the replay of records that a clock which is `jump` ahead may have stamped. Returns `jump` in ms.
     pub(super) fn note_jump(&mut self, now_ms: i64, jump: std::time::Duration) -> i64 {
         let jump_ms = jump.as_millis() as i64;
         self.jumped_from = (jump_ms > 0).then_some(now_ms + jump_ms / 2);
