@@ -132,6 +132,11 @@ impl Broker {
             registered = join_cluster => registered?,
             failure = metadata.failure() => return Err(failure.into()),
         };
+        if let Some(registered) = &registered {
+            gate.report_unreachable(&registered.context().problems);
+            let is_suspended = registered.is_suspended.subscribe();
+            seam::spawn(gate.clone().close_while_unreachable(is_suspended, server.disconnector()));
+        }
         Ok(Broker { components, controller, metadata, server, gate, advertised, registered })
     }
 
@@ -140,9 +145,6 @@ impl Broker {
     pub fn admit_clients(&self) {
         if let Some(registered) = &self.registered {
             self.gate.open(registered.context().clone());
-            let (is_suspended, disconnect) =
-                (registered.is_suspended.subscribe(), self.server.disconnector());
-            seam::spawn(self.gate.clone().close_while_unreachable(is_suspended, disconnect));
         }
     }
 

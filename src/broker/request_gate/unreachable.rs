@@ -3,7 +3,7 @@
 
 use super::RequestGate;
 use crate::services::topics::metadata_wait::NO_TOPICS;
-use common::problems::Problem;
+use common::problems::{Problem, ProblemRegistry};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,7 +20,6 @@ impl RequestGate {
         mut is_suspended: watch::Receiver<bool>,
         disconnect_clients: impl Fn(),
     ) {
-        self.register_problem();
         while is_suspended.wait_for(|is_suspended| *is_suspended).await.is_ok() {
             let answer = timeout(CONTACT_TIME, self.controller.metadata.submit_committed(NO_TOPICS)).await;
             sleep(CONTACT_TIME).await;
@@ -35,7 +34,8 @@ impl RequestGate {
         }
     }
 
-    fn register_problem(&self) {
+    /// `problems` is the broker's registry. That of the gate's own context is checked only on a dedicated controller.
+    pub fn report_unreachable(&self, problems: &ProblemRegistry) {
         let (is_unreachable, metadata) = (self.is_unreachable.clone(), self.controller.metadata.clone());
         let me = self.controller.config.node_id;
         let problem = move || {
@@ -48,7 +48,6 @@ impl RequestGate {
             ))
         };
         let check = move || Vec::from_iter(is_unreachable.load(Ordering::Relaxed).then(&problem).flatten());
-        // The gate's own context has another registry, which nobody checks on a broker.
-        self.context.get().inspect(|broker| broker.problems.register("address", Box::new(check)));
+        problems.register("address", Box::new(check));
     }
 }
