@@ -200,7 +200,7 @@ fn an_upgraded_cluster_gets_what_its_feature_level_allows() {
     user.refused(&format!("{CREATE} --order key"), "drave.version 7");
     prints(&user, CREATE, &["Created topic jobs.", "can receive more than max.poll.records"]);
 
-    user.await_success("feature upgrade --yes");
+    user.await_success("feature upgrade drave.version=7 --yes");
     user.await_text("feature list", "drave.version\t7");
     prints(&user, CREATE, &["drave.share.record.limit.enable true set"]);
 }
