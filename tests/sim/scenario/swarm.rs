@@ -62,7 +62,8 @@ pub fn run(seed: u64) -> Outcome {
     }
     if let Some(mirror) = mirror {
         mirror.check(&mut cluster.world);
-        if plan.has(Feature::MirrorTransitions) {
+        // A failback refuses to truncate a tiered topic.
+        if plan.has(Feature::MirrorTransitions) && !plan.has(Feature::Tiering) {
             mirror.fail_over_and_back(&mut cluster.world);
         }
     }

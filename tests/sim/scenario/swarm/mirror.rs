@@ -6,6 +6,7 @@ use crate::client::{Client, command};
 use crate::history::Name;
 use crate::invariants::acknowledged::Log;
 use crate::invariants::logs::{between, map_records};
+use crate::scenario::TOPICS;
 use crate::scenario::combined::plan::SHARE_SETTINGS;
 use crate::scenario::mirroring::{self, await_standby, separate, standby};
 use crate::setup::{REPLICAS, Setup};
@@ -62,6 +63,8 @@ impl Mirror {
                 world.run_until(LOOK_INTERVAL, |_| false);
             }
         }
+        let is_complete = |world: &mut World| last_partition(standby(world)) == last_partition(world);
+        assert!(world.run_until(REPAIR_TIMEOUT, is_complete), "the mirror lacks added partitions");
         await_standby(world);
         standby(world).compare_logs();
     }
@@ -69,6 +72,12 @@ impl Mirror {
     pub fn fail_over_and_back(&self, world: &mut World) {
         mirroring::fail_over_and_back(world, &self.source, &self.standby);
     }
+}
+
+/// Of the topic that gets more partitions.
+fn last_partition(world: &World) -> Option<i32> {
+    let replicas = world.replicas().into_values().flatten().map(|(_, replica)| replica);
+    replicas.filter(|replica| &**replica.topic() == TOPICS[1].0).map(|replica| replica.id().partition).max()
 }
 
 fn difference(world: &mut World, name: &Name) -> Option<String> {
