@@ -52,6 +52,7 @@ pub struct Schedule {
     copies: Vec<ScheduledRecord>,
     /// Timestamps from here on come from a clock that has jumped ahead.
     jumped_from: Option<i64>,
+    jump_ms: i64,
     /// The records that were admitted with such a timestamp. Some may no longer wait.
     after_jump: BTreeSet<DueRecord>,
 }
@@ -76,6 +77,7 @@ impl Schedule {
             transactions: HashMap::new(),
             copies: vec![],
             jumped_from: None,
+            jump_ms: 0,
             after_jump: BTreeSet::new(),
         }
     }
@@ -215,7 +217,8 @@ impl Schedule {
     pub(super) fn note_jump(&mut self, now_ms: i64, jump: std::time::Duration) -> i64 {
         let jump_ms = jump.as_millis() as i64;
         self.jumped_from = (jump_ms > 0).then_some(now_ms + jump_ms / 2);
-        if jump_ms == 0 {
+        // A further jump must not make them due early. A smaller change is the drift of the clocks.
+        if std::mem::replace(&mut self.jump_ms, jump_ms).abs_diff(jump_ms) > 60_000 {
             self.after_jump.clear();
         }
         jump_ms
