@@ -96,7 +96,7 @@ const KINDS: &[RequestKind] = &[
         allocations: 19.0,
         wakes: 1.0,
         // A single packet, because each one wakes up the consumer.
-        calls: &[("recvfrom", 1.0), ("send", 1.0), ("epoll_wait", 1.0), ("preadv2", 2.0)],
+        calls: &[("recvfrom", 1.0), ("send", 1.0), ("epoll_wait", 1.0), ("preadv2", 2.0), ("mincore", 2.0)],
     },
     RequestKind {
         name: "a fetch of many batches",
@@ -112,6 +112,7 @@ const KINDS: &[RequestKind] = &[
             ("sendfile", 1.0),
             ("setsockopt", 2.0),
             ("preadv2", 3.0),
+            ("mincore", 1.0),
         ],
     },
 ];

@@ -15,6 +15,8 @@ use rustix::param::page_size;
 const BEYOND_END: u64 = 1 << 40;
 /// The length of a file's first mapping. It doubles as the file grows.
 const MIN_MAPPED: usize = 1 << 20;
+/// Their states fit on the stack, so that a probe allocates nothing.
+const PAGES_PER_CALL: usize = 1024;
 /// A quarter of the default `vm.max_map_count`, at which threads and allocations would fail.
 const MAX_KEPT_MAPPINGS: usize = 16_384;
 
@@ -79,12 +81,14 @@ impl ProbeMapping {
 
     /// Whether the pages with the mapped bytes from `at` to `end` are cached. `None` if the call fails.
     fn is_resident(&self, at: usize, end: usize) -> Option<bool> {
-        let start = at - at % page_size();
-        let mut states = vec![0_u8; (end - start).div_ceil(page_size())];
-        let address = self.map.as_mut_ptr().wrapping_add(start).cast();
-        // SAFETY: the kernel writes one byte for each page of the range, and does not access the pages.
-        let result = unsafe { libc::mincore(address, end - start, states.as_mut_ptr()) };
-        (result == 0).then(|| states.iter().all(|state| state & 1 == 1))
+        let (mut states, page) = ([0_u8; PAGES_PER_CALL], page_size());
+        (at - at % page..end).step_by(PAGES_PER_CALL * page).try_fold(true, |are_cached, start| {
+            let len = (end - start).min(PAGES_PER_CALL * page);
+            let address = self.map.as_mut_ptr().wrapping_add(start).cast();
+            // SAFETY: the kernel writes one byte for each page of the range, and does not access the pages.
+            let result = unsafe { libc::mincore(address, len, states.as_mut_ptr()) };
+            (result == 0).then(|| are_cached && states[..len.div_ceil(page)].iter().all(|it| it & 1 == 1))
+        })
     }
 }
 
