@@ -48,12 +48,10 @@ impl ScheduleProgress {
     /// Also lists records that no longer count. Releases up to 0.5.0 ignore the list.
     pub(super) fn batch_replacing(&self, replaced: &[DueRecord], now: Wall) -> Result<Prepared, BuildError> {
         let mut batch = BatchBuilder::new(Compression::NONE).control();
-        let value = if replaced.is_empty() {
-            postcard::to_stdvec(self)
-        } else {
-            postcard::to_stdvec(&(self, replaced))
-        };
-        let value = value.expect("a vector has room");
+        let mut value = postcard::to_stdvec(self).expect("a vector has room");
+        if !replaced.is_empty() {
+            value.extend(postcard::to_stdvec(replaced).expect("a vector has room"));
+        }
         batch.push(now.unix_ms(), Some(&KEY), Some(&value), &[]);
         batch.finish()
     }
