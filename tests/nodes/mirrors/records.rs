@@ -42,7 +42,9 @@ fn a_later_commit_does_not_reveal_a_record_whose_abort_marker_is_gone() {
     destination.kill9();
     assert_eq!(producer.end(3, false), 0);
     wait_until("the next transaction", || producer.add(3, "t") == 0);
-    assert_eq!((producer.produce(9, "t", 1), producer.end(3, true)), (0, 0));
+    // Compaction keeps the headers of a producer's last five batches, and with them their markers.
+    (1..=5).for_each(|sequence| assert_eq!(producer.produce(9, "t", sequence), 0));
+    assert_eq!(producer.end(3, true), 0);
     old.drave(&format!("topic set t {EAGER} delete.retention.ms=1")).ok();
     wait_until("the marker is removed", || {
         old.write("t", 1..2);
