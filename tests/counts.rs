@@ -112,7 +112,7 @@ const KINDS: &[RequestKind] = &[
             ("sendfile", 1.0),
             ("setsockopt", 2.0),
             ("preadv2", 3.0),
-            ("mincore", 1.0),
+            ("mincore", 2.0),
         ],
     },
 ];
