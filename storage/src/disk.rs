@@ -11,6 +11,7 @@ mod durable;
 mod error;
 #[cfg(feature = "testing")]
 pub mod fault;
+mod forward;
 mod loaded;
 mod lock;
 mod optional;
@@ -174,15 +175,20 @@ pub trait File: Send + Sync + Debug {
 
     /// Fills `buf` from `at`. Fails with `UnexpectedEof` if the file is too short.
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        let mut done = 0;
-        while done < buf.len() {
-            match self.read_at(&mut buf[done..], at + done as u64)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                n => done += n,
-            }
-        }
-        Ok(())
+        read_until_full(self, buf, at)
     }
+}
+
+/// Implements [`File::read_exact_at`] with [`File::read_at`].
+pub fn read_until_full(file: &(impl File + ?Sized), buf: &mut [u8], at: u64) -> io::Result<()> {
+    let mut done = 0;
+    while done < buf.len() {
+        match file.read_at(&mut buf[done..], at + done as u64)? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            n => done += n,
+        }
+    }
+    Ok(())
 }
 
 /// A range of an open file, which keeps the file open. The data of a fetch response.

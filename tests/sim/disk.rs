@@ -3,15 +3,14 @@
 use common::seam::simulation;
 use futures_util::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
-use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::disk::fault::{FaultDisk, Rng};
-use storage::disk::{DirEntry, Disk, File, Open, Volume};
-use storage::time::Wall;
+use storage::disk::{Disk, File, Open};
+use storage::forward_calls;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -24,8 +23,8 @@ impl Liveness {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    fn check(&self) -> io::Result<()> {
-        if self.0.load(Ordering::Relaxed) { Err(io::Error::other("the process has ended")) } else { Ok(()) }
+    fn guard<T>(&self, target: T) -> io::Result<T> {
+        if self.0.load(Ordering::Relaxed) { Err(io::Error::other("the process has ended")) } else { Ok(target) }
     }
 }
 
@@ -44,113 +43,41 @@ struct ProcessFile {
 }
 
 /// Files get the time of the machine's clock.
-fn set_time(disk: &FaultDisk) {
+fn set_time(disk: &FaultDisk) -> &FaultDisk {
     simulation::host().iter().for_each(|host| disk.set_time(host.wall()));
+    disk
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl Disk for ProcessDisk {
+    forward_calls!(|disk| disk.liveness.guard(&disk.disk)? => list, create_dir, make_private, rename, link, remove,
+        sync_dir, sync_all_after, modified, identity, lock);
+    forward_calls!(|disk| disk.disk => volume, space);
+
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
-        self.liveness.check()?;
-        set_time(&self.disk);
-        let file = self.disk.open(path, how)?;
+        let file = self.liveness.guard(&self.disk).map(set_time)?.open(path, how)?;
         Ok(Arc::new(ProcessFile { file, disk: self.disk.clone(), liveness: self.liveness.clone() }))
     }
 
-    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.liveness.check()?;
-        self.disk.list(dir)
-    }
-
-    fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.liveness.check()?;
-        self.disk.create_dir(dir)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.liveness.check()?;
-        self.disk.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.liveness.check()?;
-        self.disk.remove(path)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.liveness.check()?;
-        self.disk.sync_dir(dir)
-    }
-
-    fn sync_all_after(&self, dir: &Path, change: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
-        self.liveness.check()?;
-        self.disk.sync_all_after(dir, change)
-    }
-
-    fn modified(&self, path: &Path) -> io::Result<Wall> {
-        self.liveness.check()?;
-        self.disk.modified(path)
-    }
-
-    fn identity(&self, path: &Path) -> io::Result<u128> {
-        self.liveness.check()?;
-        self.disk.identity(path)
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        self.liveness.check()?;
-        self.disk.lock(path)
-    }
-
-    fn volume(&self, dir: &Path) -> io::Result<Volume> {
-        self.disk.volume(dir)
+    fn has_dir(&self, dir: &Path) -> bool {
+        self.liveness.guard(&self.disk).is_ok_and(|disk| disk.has_dir(dir))
     }
 }
 
+impl ProcessFile {
+    fn for_write(&self) -> io::Result<&dyn File> {
+        self.liveness.guard(&self.disk).map(set_time)?;
+        Ok(&*self.file)
+    }
+}
+
+#[deny(clippy::missing_trait_methods)]
 impl File for ProcessFile {
-    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        self.liveness.check()?;
-        self.file.read_at(buf, at)
-    }
-
-    fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
-        self.liveness.check()?;
-        set_time(&self.disk);
-        self.file.write_at(parts, at)
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.liveness.check()?;
-        self.file.len()
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.liveness.check()?;
-        set_time(&self.disk);
-        self.file.set_len(len)
-    }
-
-    fn set_modified(&self, time: Wall) -> io::Result<()> {
-        self.liveness.check()?;
-        self.file.set_modified(time)
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.liveness.check()?;
-        self.file.sync()
-    }
-
-    fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>> {
-        self.liveness.check()?;
-        self.file.map(len)
-    }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
-
-    fn is_cached(&self, at: u64, len: usize) -> bool {
-        self.file.is_cached(at, len)
-    }
+    forward_calls!(|file| file.liveness.guard(&file.file)? => read_at, read_exact_at, len, is_empty, set_modified, sync,
+        write_back, map);
+    forward_calls!(|file| file.for_write()? => write_at, set_len);
+    forward_calls!(|file| file.liveness.guard(&file.file).ok()? => load);
+    forward_calls!(|file| file.file => fd, set_unsendable, is_cached, memory, holds_read_buffer);
 }
 
 /// Latency of blocking disk calls.

@@ -11,17 +11,14 @@
 //! with compression.
 
 use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
-
 use super::write_back::{PacedFile, WriteBack};
-use super::{DirEntry, Disk, DiskErrorKind, File, MeasuredSpace, Open, Space, Volume, classify_error};
+use super::{Disk, DiskErrorKind, File, MeasuredSpace, Open, Space, classify_error};
+use crate::forward_calls;
 use crate::sync::Mutex;
-use crate::time::Wall;
 
 const FILE: &str = "reserved-space";
 /// The size of the reserve.
@@ -113,7 +110,8 @@ impl Reserve {
     }
 
     /// Measures the free space of the directory, of which clients leave `min_free` bytes, by default
-    /// [`Volume::default_min_free`]. Restores the reserve if the directory was full. To be called regularly. Blocks.
+    /// [`super::Volume::default_min_free`]. Restores the reserve if the directory was full. To be called regularly.
+    /// Blocks.
     pub fn update(&self, min_free: Option<u64>) {
         self.measure(min_free);
         if self.space.is_full() {
@@ -255,7 +253,10 @@ impl RandomBytes {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl Disk for ReservingDisk {
+    forward_calls!(|disk| disk.disk => list, has_dir, make_private, link, sync_all_after, modified, identity, volume);
+
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = self.with_space(path, || self.disk.open(path, how))?;
         Ok(match self.reserve(path) {
@@ -267,28 +268,12 @@ impl Disk for ReservingDisk {
         })
     }
 
-    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.disk.list(dir)
-    }
-
-    fn has_dir(&self, dir: &Path) -> bool {
-        self.disk.has_dir(dir)
-    }
-
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         self.with_space(dir, || self.disk.create_dir(dir))
     }
 
-    fn make_private(&self, dir: &Path) -> io::Result<()> {
-        self.disk.make_private(dir)
-    }
-
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.with_space(to, || self.disk.rename(from, to))
-    }
-
-    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.link(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -302,24 +287,8 @@ impl Disk for ReservingDisk {
         }
     }
 
-    fn sync_all_after(&self, dir: &Path, change: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
-        self.disk.sync_all_after(dir, change)
-    }
-
-    fn modified(&self, path: &Path) -> io::Result<Wall> {
-        self.disk.modified(path)
-    }
-
-    fn identity(&self, path: &Path) -> io::Result<u128> {
-        self.disk.identity(path)
-    }
-
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
         self.with_space(path, || self.disk.lock(path))
-    }
-
-    fn volume(&self, dir: &Path) -> io::Result<Volume> {
-        self.disk.volume(dir)
     }
 
     fn space(&self, dir: &Path) -> Arc<Space> {
@@ -327,10 +296,10 @@ impl Disk for ReservingDisk {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl File for ReservingFile {
-    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        self.file.read_at(buf, at)
-    }
+    forward_calls!(|file| file.file => read_at, read_exact_at, len, is_empty, set_modified, write_back, map, fd,
+        set_unsendable, is_cached, load, memory, holds_read_buffer);
 
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
@@ -340,41 +309,13 @@ impl File for ReservingFile {
         Ok(())
     }
 
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.reserve.with_space(0, || self.file.set_len(len))?;
         self.paced.truncated(len);
         Ok(())
     }
 
-    fn set_modified(&self, time: Wall) -> io::Result<()> {
-        self.file.set_modified(time)
-    }
-
     fn sync(&self) -> io::Result<()> {
         self.paced.sync()
-    }
-
-    fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>> {
-        self.file.map(len)
-    }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        self.file.fd()
-    }
-
-    fn set_unsendable(&self) {
-        self.file.set_unsendable();
-    }
-
-    fn is_cached(&self, at: u64, len: usize) -> bool {
-        self.file.is_cached(at, len)
-    }
-
-    fn load(&self, at: u64, len: usize) -> Option<Bytes> {
-        self.file.load(at, len)
     }
 }

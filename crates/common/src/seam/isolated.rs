@@ -19,7 +19,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
-use storage::disk::{DirEntry, Disk, File, Open, Volume, WriteBackStep, may_wait, without_blocking};
+use storage::disk::{DirEntry, Disk, File, Open, Volume, WriteBackStep, may_wait, read_until_full, without_blocking};
+use storage::forward_calls;
 use storage::sync::LONG_WAIT;
 use threads::{DiskThreads, TICK, leave_runtime};
 
@@ -94,7 +95,10 @@ fn dispensable(
     log_dirs.iter().filter(is_dispensable).cloned().collect()
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl Disk for IsolatingDisk {
+    forward_calls!(|disk| disk.disk => space);
+
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = self.call(path, move |disk, path| disk.open(path, how))?;
         let Some(threads) = self.threads(path).cloned() else { return Ok(file) };
@@ -192,7 +196,18 @@ impl Isolated<Arc<dyn File>> {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl File for Isolated<Arc<dyn File>> {
+    forward_calls!(|file| file.file() => set_unsendable, memory, holds_read_buffer);
+
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.len()? == 0)
+    }
+
+    fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
+        read_until_full(self, buf, at)
+    }
+
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         self.threads.check()?;
         if !may_wait() {
@@ -250,10 +265,6 @@ impl File for Isolated<Arc<dyn File>> {
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.file().fd().filter(|_| !self.threads.is_abandoned())
-    }
-
-    fn set_unsendable(&self) {
-        self.file().set_unsendable();
     }
 
     fn is_cached(&self, at: u64, len: usize) -> bool {
