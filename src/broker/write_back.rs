@@ -34,9 +34,10 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 /// Pairs each directory with the write-back of its file system.
 pub fn by_disk(dirs: impl Iterator<Item = PathBuf>) -> impl Iterator<Item = (PathBuf, Arc<WriteBack>)> {
     let mut known = HashMap::<u64, Arc<WriteBack>>::new();
+    let new = || Arc::new(WriteBack::with_chunk(seam::write_back_chunk()));
     dirs.map(move |dir| {
-        let shared = seam::device(&dir).map(|device| known.entry(device).or_default().clone());
-        (dir, shared.unwrap_or_default())
+        let shared = seam::device(&dir).map(|device| known.entry(device).or_insert_with(new).clone());
+        (dir, shared.unwrap_or_else(new))
     })
 }
 
@@ -51,7 +52,7 @@ pub fn start(disk: &ReservingDisk, clock: Clock) {
     }
     let memory = net::budget::available_memory() as u64 / MEMORY_DIVISOR;
     for (disk, reserve) in &disks {
-        let mut pace = WritePace::new(memory / disks.len() as u64);
+        let mut pace = WritePace::with_chunk(memory / disks.len() as u64, seam::write_back_chunk());
         disk.admit(&mut pace, clock.mono());
         let scheduler = Scheduler { pace, clock, sync_pause: MAX_SYNC_PAUSE };
         seam::spawn(scheduler.run(Arc::downgrade(disk), Arc::downgrade(reserve)));

@@ -36,7 +36,7 @@ pub use read_mode::{has_refused_read, may_wait, without_blocking};
 pub use real::RealDisk;
 pub use reserve::{MAX_RESERVED_WRITE, Reserve, ReservingDisk};
 pub use space::{MeasuredSpace, Space, Volume};
-pub use write_back::{DiskShare, WriteBack, WriteBackReport, WritePace, WritePriority};
+pub use write_back::{DiskShare, WRITE_BACK_CHUNK, WriteBack, WriteBackReport, WritePace, WritePriority};
 
 use bytes::Bytes;
 use std::fmt::Debug;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use storage::testing::skipped;
 
 use rustix::fs::{Advice, FlockOperation, fadvise, fcntl_lock, flock, statfs};
-use storage::disk::fault::{Errno, FaultDisk};
+use storage::disk::fault::{Errno, Fault, FaultDisk, Op, When};
 use storage::disk::sandbox::{Call, refuse};
-use storage::disk::{Disk, File, Open, RealDisk, os_code, without_blocking};
+use storage::disk::{Disk, File, Open, RealDisk, WriteBackStep, os_code, without_blocking};
 use storage::time::Wall;
 
 type Case = fn(&dyn Disk, &Path);
@@ -23,6 +23,8 @@ const CASES: &[(&str, Case)] = &[
     ("list", list),
     ("has a directory", has_dir),
     ("rename", rename),
+    ("hard links", hard_links),
+    ("write-back", write_back),
     ("remove", remove),
     ("removed but open", removed_but_open),
     ("sync", sync),
@@ -145,6 +147,51 @@ fn the_fault_disk_conforms() {
     }
 }
 
+#[test]
+fn a_linked_file_uses_space_until_its_last_name_is_removed() {
+    let disk = FaultDisk::new(1);
+    let [a, b] = ["/a", "/b"].map(Path::new);
+    put(&disk, a, b"abc").sync().unwrap();
+    disk.link(a, b).unwrap();
+    disk.sync_dir(Path::new("/")).unwrap();
+    disk.crash();
+    let used_after_removal = [a, b].map(|path| disk.remove(path).map(|()| disk.used()).unwrap());
+    assert_eq!(used_after_removal, [3, 0]);
+}
+
+#[test]
+fn the_page_cache_hides_the_loss_of_a_failed_write_back() {
+    let has_lost_bytes = |seed| {
+        let disk = FaultDisk::new(seed);
+        let file = put(&disk, Path::new("/f"), b"abc");
+        disk.inject(Fault { op: Op::WriteBack, under: "/".into(), when: When::Nth(1), errno: Errno::IO });
+        assert!(file.write_back(0..3, WriteBackStep::Begin).is_err());
+        file.sync().expect("the kernel reports an error once");
+        assert_eq!(bytes(&*file), b"abc");
+        let on_device = file.load(0, 3).unwrap();
+        disk.limit_page_cache();
+        while file.is_cached(0, 3) {
+            file.sync().unwrap();
+        }
+        assert_eq!(bytes(&*file), on_device, "after an eviction, other reads show the loss too");
+        on_device != b"abc"[..]
+    };
+    assert!((0..10).any(has_lost_bytes));
+}
+
+#[test]
+fn after_a_power_failure_the_first_read_waits_for_the_device() {
+    let (disk, path) = (FaultDisk::new(1), Path::new("/f"));
+    disk.sync_all_after(Path::new("/"), &mut || put(&disk, path, b"abc").sync()).unwrap();
+    disk.crash();
+    let file = disk.open(path, Open::Read).unwrap();
+    let can_read_at_once = || without_blocking(|| file.read_at(&mut [0; 3], 0)).is_some();
+    assert_eq!(file.load(0, 3).unwrap(), b"abc"[..]);
+    assert!(!can_read_at_once(), "a direct read does not fill the page cache");
+    assert_eq!(bytes(&*file), b"abc");
+    assert!(can_read_at_once());
+}
+
 fn kind<T>(result: std::io::Result<T>) -> ErrorKind {
     result.err().expect("an error").kind()
 }
@@ -262,6 +309,28 @@ fn rename(disk: &dyn Disk, dir: &Path) {
     assert_eq!(kind(disk.rename(&dir.join("other"), &dir.join("t-0-delete"))), ErrorKind::DirectoryNotEmpty);
     disk.rename(&dir.join("t-0-delete/log"), &dir.join("other/log")).unwrap();
     assert_eq!(names(disk, &dir.join("other")), [("log".into(), false, 3)]);
+}
+
+fn hard_links(disk: &dyn Disk, dir: &Path) {
+    let [a, b] = ["a", "b"].map(|name| dir.join(name));
+    assert_eq!(kind(disk.link(&a, &b)), ErrorKind::NotFound);
+    let file = put(disk, &a, b"ab");
+    disk.link(&a, &b).unwrap();
+    assert_eq!(kind(disk.link(&a, &b)), ErrorKind::AlreadyExists);
+    assert_eq!(disk.identity(&a).unwrap(), disk.identity(&b).unwrap());
+    file.write_at(&[IoSlice::new(b"c")], 2).unwrap();
+    disk.rename(&a, &b).unwrap();
+    assert_eq!(names(disk, dir), [("a".into(), false, 3), ("b".into(), false, 3)]);
+    disk.remove(&a).unwrap();
+    assert_eq!(bytes(&*disk.open(&b, Open::Read).unwrap()), b"abc");
+}
+
+fn write_back(disk: &dyn Disk, dir: &Path) {
+    let file = put(disk, &dir.join("f"), b"abc");
+    file.write_back(0..3, WriteBackStep::Begin).unwrap();
+    file.write_back(0..3, WriteBackStep::Finish).unwrap();
+    assert!(file.load(1, 2).is_none_or(|loaded| loaded == b"bc"[..]));
+    assert_eq!(file.load(1, 3), None, "beyond the end of the file");
 }
 
 fn remove(disk: &dyn Disk, dir: &Path) {

@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-use storage::disk::Disk;
+use storage::disk::{Disk, WRITE_BACK_CHUNK};
 use storage::disk::fault::{FaultDisk, Rng};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
@@ -89,6 +89,7 @@ pub struct ProcessHost {
     pub wall_offset: Arc<AtomicI64>,
     pub boot: String,
     pub disk: Arc<ProcessDisk>,
+    pub write_back_chunk: u64,
     pub data: DiskSpeed,
     pub metadata: DiskSpeed,
 }
@@ -108,6 +109,10 @@ impl Host for ProcessHost {
 
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
+    }
+
+    fn write_back_chunk(&self) -> u64 {
+        self.write_back_chunk
     }
 
     fn bucket(&self) -> Arc<dyn Bucket> {
@@ -235,6 +240,7 @@ pub struct Hardware {
     /// The error of the wall clock, ms.
     pub wall_offset: Arc<AtomicI64>,
     pub boots: u64,
+    write_back_chunk: u64,
 }
 
 impl Hardware {
@@ -247,7 +253,14 @@ impl Hardware {
             first_reading: Mono::MIN.plus(days(seed ^ u64::from(id) << 24, 1_000)),
             wall_offset: Arc::default(),
             boots: 1,
+            write_back_chunk: WRITE_BACK_CHUNK,
         }
+    }
+
+    /// Makes the kilobytes of a simulation leave the page cache, need write-back, and saturate a slow disk.
+    pub fn limit_memory(&mut self) {
+        self.disk.limit_page_cache();
+        self.write_back_chunk = 32;
     }
 
     pub fn host(&self, net: &Net, time: &Time) -> ProcessHost {
@@ -260,6 +273,7 @@ impl Hardware {
             wall_offset: self.wall_offset.clone(),
             boot: format!("boot {} of machine {}", self.boots, self.id),
             disk: Arc::new(disk),
+            write_back_chunk: self.write_back_chunk,
             data: self.data.clone(),
             metadata: self.metadata.clone(),
         }

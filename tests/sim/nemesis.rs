@@ -414,7 +414,8 @@ impl Nemesis {
             return;
         }
         self.lost.insert(at);
-        let op = [Op::Write, Op::Sync, Op::Open, Op::Read][world.rng.below(4)];
+        let ops = [Op::Write, Op::Sync, Op::Open, Op::Read, Op::WriteBack];
+        let op = ops[world.rng.below(ops.len() - usize::from(!world.setup.has_little_memory))];
         let dir = [DIR, OTHER_DIR][world.rng.below(2)];
         let when = if world.rng.one_in(2) { When::From(1) } else { When::OneIn(10) };
         let errno = if op == Op::Write && world.rng.one_in(2) { Errno::NOSPC } else { Errno::IO };

@@ -51,6 +51,8 @@ pub struct Setup {
     pub reminders: Option<i64>,
     /// A topic keeps each record until a group has finished it, and has a limit.
     pub has_queue: bool,
+    /// See [`crate::machine::Hardware::limit_memory`].
+    pub has_little_memory: bool,
     /// Broker settings that replace the usual ones.
     pub overrides: Vec<(&'static str, &'static str)>,
 }
@@ -79,6 +81,7 @@ impl Setup {
             has_dead_letters,
             reminders,
             has_queue,
+            has_little_memory: rng.one_in(2),
             overrides: vec![],
         }
     }
@@ -97,6 +100,7 @@ impl Setup {
             has_dead_letters: false,
             reminders: None,
             has_queue: false,
+            has_little_memory: false,
             overrides: vec![],
         }
     }

@@ -76,10 +76,14 @@ impl World {
         let trace = Trace::default();
         let mut rng = Rng::new(seed);
         let setup = setup(&mut rng);
+        let mut places: Vec<_> = setup.machines().map(|id| Place::new(id, seed)).collect();
+        if setup.has_little_memory {
+            places.iter_mut().for_each(|place| place.hardware.limit_memory());
+        }
         World {
             net: Net::new(seed ^ 0x6e65_7400, trace.clone()),
             history: History::new(time.clone(), trace.clone()),
-            places: setup.machines().map(|id| Place::new(id, seed)).collect(),
+            places,
             votes: Votes::default(),
             commands: vec![],
             clients: None,

@@ -23,7 +23,7 @@ pub use clock::Clock;
 pub use clock_guard::{ClockDoubt, ClockGuard, ClockReading, DeletionHold};
 pub use dedicated::{run_dedicated, spawn_dedicated};
 pub use isolated::IsolatingDisk;
-pub use machine::{boot_id, device, disk};
+pub use machine::{boot_id, device, disk, write_back_chunk};
 pub use panics::{CatchPanic, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;
 pub use work::{

@@ -1,7 +1,8 @@
 //! An in-memory disk that loses power, tears writes, fills up and fails on purpose, reproducibly for a seed.
 //!
 //! It gives only the guarantees of [`super`]. After [`FaultDisk::crash`] all synced data is present. Any part of the
-//! unsynced data may be present, torn at blocks of 512 B to 4 KiB. Handles and locks from before the crash are invalid.
+//! unsynced data may be present, torn at blocks of 512 B to 4 KiB. Handles and locks from before the crash are invalid,
+//! and the page cache is empty.
 
 mod contents;
 mod damage;
@@ -12,15 +13,18 @@ mod rng;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 use crate::sync::Mutex;
 use crate::time::Wall;
 
 use super::error::{after_sync, at_path};
-use super::{DirEntry, Disk, File, Open, Volume};
+use super::{DirEntry, Disk, File, MOST_LOADED, Open, Volume, WriteBackStep, check_may_block};
 use contents::Contents;
 use hang::Gate;
 use names::{FileRef, Names};
@@ -43,6 +47,8 @@ pub enum Op {
     Remove,
     SyncDir,
     Lock,
+    Link,
+    WriteBack,
 }
 
 /// Selects the matching calls that fail, counted from the injection.
@@ -57,7 +63,8 @@ pub enum When {
 }
 
 /// Makes calls of kind `op` at or below `under` fail with `errno`. A failing write first writes a prefix. A failing
-/// sync loses data that was not yet on the medium, and later syncs of that file or directory succeed without it.
+/// sync or write-back loses data that was not yet on the medium, and later syncs of that file or directory succeed
+/// without it.
 #[derive(Clone, Debug)]
 pub struct Fault {
     pub op: Op,
@@ -91,6 +98,7 @@ struct State {
     /// The modification time of written files.
     time: Wall,
     caches_reads: bool,
+    has_little_memory: bool,
 }
 
 impl fmt::Debug for FaultDisk {
@@ -117,6 +125,7 @@ impl FaultDisk {
             crashes: 0,
             time: Wall::default(),
             caches_reads: false,
+            has_little_memory: false,
         };
         FaultDisk { state: Arc::new(Mutex::new(state)), gate: Arc::default() }
     }
@@ -157,6 +166,12 @@ impl FaultDisk {
     /// prefix that fits.
     pub fn set_capacity(&self, bytes: u64) {
         self.state.lock().capacity = bytes;
+    }
+
+    /// Makes every second sync evict its file from the page cache, and every fourth direct read fall back to the cache,
+    /// as if no buffer were free.
+    pub fn limit_page_cache(&self) {
+        self.state.lock().has_little_memory = true;
     }
 
     /// Sets the modification time of files written from now on. It does not advance by itself.
@@ -229,7 +244,7 @@ impl State {
 
     /// The possible length of the file, at most `len`.
     fn available_len(&self, contents: &Contents, len: u64) -> u64 {
-        let free = if contents.unlinked { u64::MAX } else { self.capacity.saturating_sub(self.used) };
+        let free = if contents.links == 0 { u64::MAX } else { self.capacity.saturating_sub(self.used) };
         len.min((contents.live.len() as u64).saturating_add(free))
     }
 
@@ -238,7 +253,7 @@ impl State {
         let old = contents.live.len() as u64;
         change(contents);
         contents.modified = self.time;
-        if !contents.unlinked {
+        if contents.links > 0 {
             self.used = self.used - old + contents.live.len() as u64;
         }
     }
@@ -246,8 +261,10 @@ impl State {
     fn unlinked(&mut self, files: impl IntoIterator<Item = FileRef>) {
         for file in files {
             let mut file = file.lock();
-            file.unlinked = true;
-            self.used -= file.live.len() as u64;
+            file.links -= 1;
+            if file.links == 0 {
+                self.used -= file.live.len() as u64;
+            }
         }
     }
 }
@@ -298,6 +315,10 @@ impl Disk for FaultDisk {
             state.unlinked(replaced);
             Ok(())
         })
+    }
+
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.call(Op::Link, from, |state| state.names.link(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -412,7 +433,7 @@ impl Handle {
             body(&mut state, fault)
         };
         result.map_err(|errno| match op {
-            Op::Sync => after_sync(&self.path, errno),
+            Op::Sync | Op::WriteBack => after_sync(&self.path, errno),
             _ => at_path(&self.path, errno),
         })
     }
@@ -420,10 +441,8 @@ impl Handle {
     fn call<T>(&self, op: Op, body: impl FnOnce(&mut State) -> Result<T, Errno>) -> io::Result<T> {
         self.call_with_fault(op, |state, fault| fault.and_then(|()| body(state)))
     }
-}
 
-impl File for Handle {
-    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
+    fn read_through_cache(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         self.call(Op::Read, |state| {
             let mut contents = self.contents.lock();
             let from = contents.live.len().min(at as usize);
@@ -431,12 +450,22 @@ impl File for Handle {
             if contents.unreadable.overlaps(at, len) {
                 return Err(Errno::IO);
             }
+            contents.evicted.remove(at..at + len as u64);
             if state.caches_reads {
-                contents.uncached.remove(at..at + len as u64);
+                contents.damaged.remove(at..at + len as u64);
             }
             buf[..len].copy_from_slice(&contents.live[from..from + len]);
             Ok(len)
         })
+    }
+}
+
+impl File for Handle {
+    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
+        if !self.is_cached(at, buf.len()) {
+            check_may_block()?;
+        }
+        self.read_through_cache(buf, at)
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
@@ -479,13 +508,25 @@ impl File for Handle {
                 Ok(()) => contents.sync(),
                 Err(_) => contents.fail_sync(&mut state.rng),
             }
+            if fault.is_ok() && state.has_little_memory && state.rng.one_in(2) {
+                contents.evict();
+            }
             fault
+        })
+    }
+
+    /// A successful write-back changes nothing, because the bytes only reach the volatile cache of the device.
+    fn write_back(&self, _bytes: Range<u64>, _step: WriteBackStep) -> io::Result<()> {
+        self.call_with_fault(Op::WriteBack, |state, fault| {
+            fault.inspect_err(|_| self.contents.lock().fail_sync(&mut state.rng))
         })
     }
 
     fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>> {
         let mut bytes = vec![0; len];
-        self.read_exact_at(&mut bytes, 0).map_err(|e| at_path(&self.path, e))?;
+        if self.read_through_cache(&mut bytes, 0)? < len {
+            return Err(at_path(&self.path, io::ErrorKind::UnexpectedEof));
+        }
         Ok(Box::new(bytes))
     }
 
@@ -494,7 +535,20 @@ impl File for Handle {
     }
 
     fn is_cached(&self, at: u64, len: usize) -> bool {
-        !self.contents.lock().uncached.overlaps(at, len)
+        let contents = self.contents.lock();
+        !contents.damaged.overlaps(at, len) && !contents.evicted.overlaps(at, len)
+    }
+
+    fn load(&self, at: u64, len: usize) -> Option<Bytes> {
+        let read = |state: &mut State| {
+            let mut contents = self.contents.lock();
+            if state.has_little_memory && state.rng.one_in(4) {
+                contents.evicted.remove(at..at + len as u64);
+                return Ok(None);
+            }
+            Ok(contents.read_device(at as usize, len))
+        };
+        self.call(Op::Read, read).ok().flatten().filter(|_| len <= MOST_LOADED).map(Bytes::from)
     }
 }
 

@@ -17,6 +17,7 @@ mod share;
 #[cfg(test)]
 mod tests;
 
+pub use file::CHUNK as WRITE_BACK_CHUNK;
 pub(super) use file::PacedFile;
 pub use pace::{WritePace, WritePriority};
 pub use share::DiskShare;
@@ -33,6 +34,8 @@ use std::task::{Context, Poll, Waker};
 /// The write-back of one disk. It has no effect before the first [`WriteBack::admit`].
 #[derive(Debug)]
 pub struct WriteBack {
+    /// The unit of all sizes, in bytes.
+    chunk: u64,
     backlog: AtomicU64,
     /// All bytes that have gone from the backlog to the device.
     drained: AtomicU64,
@@ -88,7 +91,16 @@ impl WriteBackReport {
 
 impl Default for WriteBack {
     fn default() -> WriteBack {
+        WriteBack::with_chunk(WRITE_BACK_CHUNK)
+    }
+}
+
+impl WriteBack {
+    /// `chunk` is a power of two. With a small one, the kilobytes of a simulation cause rounds and saturation.
+    pub fn with_chunk(chunk: u64) -> WriteBack {
+        assert!(chunk.is_power_of_two());
         WriteBack {
+            chunk,
             backlog: AtomicU64::new(0),
             drained: AtomicU64::new(0),
             files: Mutex::default(),
@@ -100,9 +112,7 @@ impl Default for WriteBack {
             turns: Mutex::default(),
         }
     }
-}
 
-impl WriteBack {
     /// The dirty bytes, without the incomplete last chunk of each file.
     pub fn backlog(&self) -> u64 {
         self.backlog.load(Relaxed)
@@ -115,7 +125,7 @@ impl WriteBack {
 
     /// Whether the backlog contains a burst. An fsync that can be postponed should be.
     pub fn is_behind(&self) -> bool {
-        self.backlog() > pace::START_BYTES && self.backlog_rounds() > 2 * pace::SYNC_WINDOWS
+        self.backlog() > pace::START_CHUNKS * self.chunk && self.backlog_rounds() > 2 * pace::SYNC_WINDOWS
     }
 
     /// Whether such writes have to be charged to a [`DiskShare`].

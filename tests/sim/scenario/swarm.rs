@@ -10,6 +10,7 @@ use super::{Cluster, Outcome, backups, schemas, tiering, wait_until_healthy};
 use crate::client::{Client, command};
 use crate::invariants::tiers::Tiers;
 use crate::nemesis::Nemesis;
+use crate::setup::Setup;
 use crate::world::World;
 use metadata::image::{MetadataImage, PartitionImage};
 use mirror::Mirror;
@@ -30,7 +31,7 @@ pub fn run(seed: u64) -> Outcome {
     let (registered, mut client) = (schemas::Acknowledged::default(), None);
     let mut cluster = Cluster::start(
         seed,
-        |_| plan.setup(),
+        |_| Setup { has_little_memory: seed % 2 == 1, ..plan.setup() },
         |started| {
             client = Some(started.clone());
             if plan.has(Feature::Schemas) { schemas::writers(started, &registered) } else { vec![] }

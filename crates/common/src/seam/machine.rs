@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use storage::disk::{Disk, RealDisk};
+use storage::disk::{Disk, RealDisk, WRITE_BACK_CHUNK};
 
 /// The kernel's id of the running boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -15,6 +15,15 @@ pub fn disk() -> Arc<dyn Disk> {
         return host.disk();
     }
     Arc::new(RealDisk)
+}
+
+/// The unit of write-back on this machine's disks, in bytes.
+pub fn write_back_chunk() -> u64 {
+    #[cfg(feature = "simulation")]
+    if let Some(host) = super::simulation::host() {
+        return host.write_back_chunk();
+    }
+    WRITE_BACK_CHUNK
 }
 
 /// The id of the running boot. Empty if the system has none.

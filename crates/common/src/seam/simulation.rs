@@ -18,6 +18,9 @@ pub trait Host: Send + Sync {
     fn wall(&self) -> Wall;
     fn boot_id(&self) -> String;
     fn disk(&self) -> Arc<dyn Disk>;
+    fn write_back_chunk(&self) -> u64 {
+        storage::disk::WRITE_BACK_CHUNK
+    }
     fn bucket(&self) -> Arc<dyn Bucket>;
     /// Simulates the latency of data disks. Blocking work waits for it first.
     fn data_turn(&self) -> BoxFuture<'static, ()>;

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use crate::time::Wall;
 
-use super::damage::Ranges;
+use super::damage::{Ranges, difference};
 use super::rng::{Rng, mix};
 
 #[derive(Default)]
@@ -20,16 +20,27 @@ pub(super) struct Contents {
     pending: Vec<Change>,
     /// The modification time.
     pub(super) modified: Wall,
-    /// The file has no name any more, and does not count against the capacity.
-    pub(super) unlinked: bool,
-    /// Damaged bytes. All others are in the page cache.
-    pub(super) uncached: Ranges,
+    /// The number of names. A file without a name does not count against the capacity.
+    pub(super) links: usize,
+    /// Damaged and evicted bytes are not in the page cache. A read brings back only the evicted ones, unless the disk
+    /// [caches all reads](super::FaultDisk::cache_reads).
+    pub(super) damaged: Ranges,
+    pub(super) evicted: Ranges,
     pub(super) unreadable: Ranges,
 }
 
 enum Change {
     Write { at: usize, bytes: Box<[u8]> },
     SetLen(usize),
+}
+
+impl Change {
+    fn apply(&self, image: &mut Vec<u8>) {
+        match self {
+            Change::Write { at, bytes } => put(image, *at, bytes),
+            Change::SetLen(len) => image.resize(*len, 0),
+        }
+    }
 }
 
 impl Contents {
@@ -46,7 +57,8 @@ impl Contents {
     }
 
     fn heal(&mut self, range: Range<u64>) {
-        self.uncached.remove(range.clone());
+        self.damaged.remove(range.clone());
+        self.evicted.remove(range.clone());
         self.unreadable.remove(range);
     }
 
@@ -59,12 +71,7 @@ impl Contents {
 
     /// Applies all changes to the medium. Data lost in an earlier failed sync stays lost.
     pub(super) fn sync(&mut self) {
-        for change in self.pending.drain(..) {
-            match change {
-                Change::Write { at, bytes } => put(&mut self.durable, at, &bytes),
-                Change::SetLen(len) => self.durable.resize(len, 0),
-            }
-        }
+        self.pending.drain(..).for_each(|change| change.apply(&mut self.durable));
         self.durable.resize(self.live.len(), 0);
     }
 
@@ -82,7 +89,29 @@ impl Contents {
             self.pending.clear();
         }
         self.live.clone_from(&self.durable);
-        self.unlinked = false;
+        self.evict();
+    }
+
+    /// Removes a file without pending changes from the page cache. Bytes that a failed sync has lost are gone then.
+    pub(super) fn evict(&mut self) {
+        if self.live != self.durable {
+            self.damaged.insert(difference(&self.live, &self.durable));
+            self.live.clone_from(&self.durable);
+        }
+        self.evicted = Ranges::default();
+        self.evicted.insert(0..self.live.len() as u64);
+    }
+
+    /// Simulates a direct read. The kernel writes the pending changes first, but not those that a failed sync has lost.
+    /// Returns `None` if a byte is unreadable or beyond the end.
+    pub(super) fn read_device(&self, at: usize, len: usize) -> Option<Vec<u8>> {
+        if at + len > self.live.len() || self.unreadable.overlaps(at as u64, len) {
+            return None;
+        }
+        let mut device = self.durable.clone();
+        self.pending.iter().for_each(|change| change.apply(&mut device));
+        device.resize(self.live.len(), 0);
+        Some(device[at..at + len].to_vec())
     }
 
     fn surviving(&self, rng: &mut Rng) -> Vec<u8> {

@@ -23,7 +23,7 @@ impl Ranges {
         }
     }
 
-    fn insert(&mut self, range: Range<u64>) {
+    pub(super) fn insert(&mut self, range: Range<u64>) {
         if !range.is_empty() {
             self.0.push(range);
         }
@@ -45,7 +45,7 @@ impl FaultDisk {
         let mut contents = file.lock();
         state.used = state.used - contents.live.len() as u64 + bytes.len() as u64;
         let changed = difference(&contents.live, &bytes);
-        contents.uncached.insert(changed);
+        contents.damaged.insert(changed);
         contents.replace(bytes);
     }
 
@@ -62,7 +62,7 @@ impl FaultDisk {
     pub fn make_unreadable(&self, path: &Path, bytes: Range<u64>) {
         let file = self.state.lock().existing_file(path);
         let mut contents = file.lock();
-        contents.uncached.insert(bytes.clone());
+        contents.damaged.insert(bytes.clone());
         contents.unreadable.insert(bytes);
     }
 }
@@ -74,7 +74,7 @@ impl State {
 }
 
 /// The range from the first to the last byte that differs, or that only one of the two has.
-fn difference(old: &[u8], new: &[u8]) -> Range<u64> {
+pub(super) fn difference(old: &[u8], new: &[u8]) -> Range<u64> {
     let mut changed = (0..old.len().max(new.len())).filter(|at| old.get(*at) != new.get(*at));
     let Some(first) = changed.next() else { return 0..0 };
     first as u64..changed.next_back().unwrap_or(first) as u64 + 1

@@ -86,8 +86,22 @@ impl Names {
 
     pub(super) fn create_file(&mut self, path: &Path) -> Result<FileRef, Errno> {
         let (dir, name) = self.parent_and_name(path)?;
-        let id = self.link(dir, name);
-        Ok(self.files.entry(id).or_default().clone())
+        let id = self.add(dir, name);
+        let file = self.files.entry(id).or_default();
+        file.lock().links = 1;
+        Ok(file.clone())
+    }
+
+    /// Gives the file `from` the further name `to`.
+    pub(super) fn link(&mut self, from: &Path, to: &Path) -> Result<(), Errno> {
+        let id = self.find(from)?;
+        let (dir, name) = self.parent_and_name(to)?;
+        if self.live.get(dir, &name).is_some() {
+            return Err(Errno::EXIST);
+        }
+        self.files.get(&id).ok_or(Errno::PERM)?.lock().links += 1;
+        self.change(Change { removed: None, added: Some((dir, name, id)) });
+        Ok(())
     }
 
     pub(super) fn create_dir(&mut self, path: &Path) -> Result<(), Errno> {
@@ -96,7 +110,7 @@ impl Names {
             dir = match self.live.get(dir, &name) {
                 Some(found) if self.files.contains_key(&found) => return Err(Errno::NOTDIR),
                 Some(found) => found,
-                None => self.link(dir, name),
+                None => self.add(dir, name),
             };
         }
         Ok(())
@@ -115,11 +129,14 @@ impl Names {
         let old = self.find(to).ok();
         let removed = self.parent_and_name(from)?;
         let (dir, name) = self.parent_and_name(to)?;
-        if let Some(old) = old.filter(|old| *old != id) {
-            self.replaceable(id, old)?;
+        match old {
+            // POSIX: if both names are links to one file, both remain.
+            Some(old) if old == id => return Ok(None),
+            Some(old) => self.replaceable(id, old)?,
+            None => {}
         }
         self.change(Change { removed: Some(removed), added: Some((dir, name, id)) });
-        Ok(old.filter(|old| *old != id).and_then(|old| self.files.get(&old).cloned()))
+        Ok(old.and_then(|old| self.files.get(&old).cloned()))
     }
 
     /// Removes the names one by one, the deepest first, and returns their files.
@@ -193,12 +210,18 @@ impl Names {
         }
         self.live = self.durable.clone();
         self.remove_unreachable();
-        self.files.values().for_each(|file| file.lock().crash(rng));
+        for file in self.files.values() {
+            let mut file = file.lock();
+            file.crash(rng);
+            file.links = 0;
+        }
+        let named = self.live.0.values().flat_map(BTreeMap::values).filter_map(|id| self.files.get(id));
+        named.for_each(|file| file.lock().links += 1);
     }
 
     /// Total size of all files that have a name.
     pub(super) fn bytes(&self) -> u64 {
-        self.files.values().map(|file| file.lock()).filter(|f| !f.unlinked).map(|f| f.live.len() as u64).sum()
+        self.files.values().map(|file| file.lock()).filter(|f| f.links > 0).map(|f| f.live.len() as u64).sum()
     }
 
     fn dir(&self, path: &Path) -> Result<Id, Errno> {
@@ -212,7 +235,7 @@ impl Names {
         Ok((self.dir(path.parent().ok_or(Errno::INVAL)?)?, name))
     }
 
-    fn link(&mut self, dir: Id, name: String) -> Id {
+    fn add(&mut self, dir: Id, name: String) -> Id {
         self.last_id += 1;
         self.change(Change { removed: None, added: Some((dir, name, self.last_id)) });
         self.last_id

@@ -12,11 +12,12 @@ use std::task::Waker;
 
 /// Only complete chunks are written back. Smaller writes would use up a volume's IOPS, and an append can have to wait
 /// for a page that is on its way to the device. Most appends complete no chunk, and so cost nothing here.
-pub(super) const CHUNK: u64 = 256 << 10;
+pub const CHUNK: u64 = 256 << 10;
 /// How often an fsync waits for what was appended meanwhile. On a saturated disk, each pass halves the backlog.
 const MAX_SYNC_PASSES: usize = 8;
-/// The scheduler is woken at each multiple of this backlog, or a burst could use up its budget beside an idle device.
-const WAKE_STEP: u64 = 8 << 20;
+/// The scheduler is woken whenever the backlog has grown by so many chunks, or a burst could use up its budget beside
+/// an idle device.
+const WAKE_CHUNKS: u64 = 32;
 
 #[derive(Debug)]
 pub struct PacedFile {
@@ -38,10 +39,6 @@ struct Dirty {
     is_queued: bool,
 }
 
-fn chunk_start(at: u64) -> u64 {
-    at - at % CHUNK
-}
-
 impl PacedFile {
     pub fn new(file: Arc<dyn File>, dir: Arc<Space>) -> Arc<PacedFile> {
         let failed_flushes = dir.write_back().failed_flushes.load(Relaxed).into();
@@ -51,7 +48,7 @@ impl PacedFile {
     /// Notes a write of `len` bytes.
     #[inline]
     pub fn written(self: &Arc<Self>, at: u64, len: u64) {
-        let chunks = chunk_start(at)..chunk_start(at + len);
+        let chunks = self.chunk_start(at)..self.chunk_start(at + len);
         if !chunks.is_empty() {
             self.add(chunks);
         }
@@ -69,7 +66,7 @@ impl PacedFile {
 
     pub fn truncated(&self, len: u64) {
         let mut dirty = self.dirty.lock();
-        let end = dirty.bytes.end.min(chunk_start(len));
+        let end = dirty.bytes.end.min(self.chunk_start(len));
         let start = dirty.bytes.start.min(end);
         self.set(&mut dirty, start..end);
     }
@@ -150,6 +147,10 @@ impl PacedFile {
         self.dir.write_back()
     }
 
+    fn chunk_start(&self, at: u64) -> u64 {
+        at & !(self.disk().chunk - 1)
+    }
+
     fn dirty_bytes(&self) -> Range<u64> {
         self.dirty.lock().bytes.clone()
     }
@@ -165,7 +166,8 @@ impl PacedFile {
         let change = (bytes.end - bytes.start).wrapping_sub(dirty.bytes.end - dirty.bytes.start);
         let before = self.disk().backlog.fetch_add(change, Relaxed);
         dirty.bytes = bytes;
-        if before.wrapping_add(change) / WAKE_STEP > before / WAKE_STEP {
+        let step = WAKE_CHUNKS * self.disk().chunk;
+        if before.wrapping_add(change) / step > before / step {
             self.disk().turns.lock().scheduler.take().into_iter().for_each(Waker::wake);
         }
     }

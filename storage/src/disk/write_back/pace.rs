@@ -17,8 +17,8 @@ use std::time::Duration;
 /// The time that the device should take for one window.
 const ROUND: Duration = Duration::from_millis(40);
 /// With less, the latency of a device would limit its throughput.
-const MIN_WINDOW: u64 = 2 << 20;
-const MAX_WINDOW: u64 = 64 << 20;
+const MIN_WINDOW_CHUNKS: u64 = 8;
+const MAX_WINDOW_CHUNKS: u64 = 256;
 /// The backlog of a saturated disk. It keeps the device busy while admitted writers respond.
 const STEADY_WINDOWS: u64 = 3;
 /// In-sync replicas may exceed the limit of producers by so many windows, and thereby take precedence.
@@ -27,7 +27,7 @@ const BACKGROUND_WINDOWS: u64 = 2;
 /// A file with a smaller backlog is synced at once.
 pub(super) const SYNC_WINDOWS: u64 = STEADY_WINDOWS + REPLICA_WINDOWS + 1;
 /// A smaller backlog is left to the next fsync.
-pub(super) const START_BYTES: u64 = 64 << 20;
+pub(super) const START_CHUNKS: u64 = 256;
 /// The largest burst, in seconds of the disk's bandwidth.
 const BURST_SECONDS: u64 = 4;
 /// Covers the draining of a burst, at half of the bandwidth.
@@ -68,6 +68,7 @@ impl WritePriority {
 
 #[derive(Debug)]
 pub struct WritePace {
+    chunk: u64,
     /// The most dirty bytes, whatever the bandwidth.
     memory: u64,
     /// Decaying sums of the recent rounds.
@@ -98,9 +99,14 @@ enum Load {
 
 impl WritePace {
     pub fn new(memory: u64) -> WritePace {
-        let memory = memory.max(16 * MIN_WINDOW);
+        WritePace::with_chunk(memory, CHUNK)
+    }
+
+    /// `chunk` is that of [`super::WriteBack::with_chunk`].
+    pub fn with_chunk(memory: u64, chunk: u64) -> WritePace {
         WritePace {
-            memory,
+            chunk,
+            memory: memory.max(16 * MIN_WINDOW_CHUNKS * chunk),
             sampled_bytes: 0.0,
             sampled_time: Duration::ZERO,
             drained: 0,
@@ -113,7 +119,7 @@ impl WritePace {
     pub fn measure(&mut self, bytes: u64, time: Duration) {
         self.period.1 += time;
         // A short round shows the latency of the device.
-        if bytes < MIN_WINDOW {
+        if bytes < MIN_WINDOW_CHUNKS * self.chunk {
             return;
         }
         self.sampled_bytes += bytes as f64;
@@ -127,7 +133,7 @@ impl WritePace {
 
     /// Whether write-back should begin, although nobody waits for it.
     pub fn is_due(&self, backlog: u64) -> bool {
-        backlog >= START_BYTES.min(self.budget() / 4)
+        backlog >= (START_CHUNKS * self.chunk).min(self.budget() / 4)
     }
 
     /// Whether write-back must not be delayed: the bandwidth has to be measured, or the budget is running out.
@@ -160,12 +166,13 @@ impl WritePace {
     /// Whole chunks. The window grows gradually at first.
     pub(super) fn window(&self) -> u64 {
         let bytes = self.sampled_bytes * ROUND.div_duration_f64(self.sampled_time.max(MIN_SAMPLE_TIME));
-        (bytes as u64).clamp(MIN_WINDOW, MAX_WINDOW.min(self.memory / 16)) / CHUNK * CHUNK
+        let max_chunks = MAX_WINDOW_CHUNKS.min(self.memory / 16 / self.chunk);
+        (bytes as u64 / self.chunk).clamp(MIN_WINDOW_CHUNKS, max_chunks) * self.chunk
     }
 
     fn budget(&self) -> u64 {
         let burst = self.bandwidth().map_or(u64::MAX, |rate| rate.saturating_mul(BURST_SECONDS));
-        burst.max(START_BYTES).min(self.memory)
+        burst.max(START_CHUNKS * self.chunk).min(self.memory)
     }
 
     /// The bytes to admit in one round. The room for a burst is used without a charge, and must not be given twice.
