@@ -8,8 +8,6 @@ use common::types::ErrorCode;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 
-const MAX_QUERY_BYTES: usize = 1 << 20;
-
 struct ClientScope<'a> {
     cx: &'a Context<Node>,
     image: &'a MetadataImage,
@@ -33,9 +31,7 @@ impl ActivityScope for ClientScope<'_> {
 }
 
 pub(super) async fn report(cx: &Context<Node>, query: &[u8]) -> Result<Bytes, ErrorCode> {
-    let (Node::Broker(broker), ..=MAX_QUERY_BYTES) = (&cx.node, query.len()) else {
-        return Err(ErrorCode::InvalidRequest);
-    };
+    let Node::Broker(broker) = &cx.node else { return Err(ErrorCode::InvalidRequest) };
     let query = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
     let scope = ClientScope { cx, image: &broker.metadata.image(), query: &query };
     let report = ActivityReport::of(&broker.services, &query, &scope).await;

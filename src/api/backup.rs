@@ -13,9 +13,6 @@ use metadata::change::Operation;
 use transport::wire::backup::{BackupOverview, BackupReport, BackupRequest};
 use transport::wire::tagged;
 
-/// For requests that are parsed before they are authorized.
-const MAX_REQUEST_BYTES: usize = 64 << 10;
-
 pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<Bytes, ErrorCode> {
     let Node::Broker(node) = &cx.node else { return Err(ErrorCode::MismatchedEndpointType) };
     let services = &node.services;
@@ -24,7 +21,7 @@ pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<B
         return from_json::<BackupStep>(field)?.perform(services).await;
     }
     let (jobs, principal) = (&services.backups.jobs, cx.peer.principal().to_string());
-    let report = match from_json(&field[..field.len().min(MAX_REQUEST_BYTES)])? {
+    let report = match from_json(field)? {
         BackupRequest::Start(operation) => {
             // With it, a user can create any ACL and any user anyway.
             cx.authorize(Operation::Alter, Resource::Cluster)?;

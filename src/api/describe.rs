@@ -34,6 +34,17 @@ const FENCED_SINCE: i16 = 2;
 /// `max.request.partition.size.limit` say.
 const MIN_PAGE: i32 = 1;
 
+fn max_bytes(tag: i32) -> usize {
+    match tag {
+        tagged::CLIENTS | tagged::REPORT | tagged::NODE_ID | tagged::BALANCER => 1 << 10,
+        tagged::BACKUP => 64 << 10,
+        tagged::MIRROR => 512 << 10,
+        tagged::ACTIVITY => 1 << 20,
+        tagged::SCHEMA_REQUEST => 32 << 20,
+        _ => usize::MAX,
+    }
+}
+
 /// Serves a private request, whose response has only the same field, or an error.
 async fn answer_field(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClusterResponse {
     let answer = match tag {
@@ -41,11 +52,14 @@ async fn answer_field(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClus
             backup::serve(cx, tag, field).await.map_err(|code| (code, None))
         }
         tagged::MIRROR | tagged::MIRROR_POSITIONS | tagged::MIRROR_RECORDS => {
-            mirrors::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code)))
+            let is_denied = |code| tag == tagged::MIRROR && code == ErrorCode::ClusterAuthorizationFailed;
+            let explain = |code| balancer::explain(code).filter(|_| is_denied(code));
+            mirrors::serve(cx, tag, field).await.map_err(|code| (code, explain(code)))
         }
         tagged::SCHEMA_REQUEST..=tagged::SCHEMA_LOG => {
             super::schemas::serve(cx, tag, field).await.map_err(|code| (code, None))
         }
+        tagged::BROKER_LOAD => balancer::serve(cx, tag, field).await.map_err(|code| (code, None)),
         _ => balancer::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code))),
     };
     match answer {
@@ -58,6 +72,9 @@ async fn answer_field(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClus
 
 impl Api<Node> for DescribeClusterRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<DescribeClusterResponse> {
+        if self.unknown_tagged_fields.iter().any(|(tag, field)| field.len() > max_bytes(*tag)) {
+            return Err(ErrorCode::MessageTooLarge);
+        }
         if let Some(field) = self.unknown_tagged_fields.get(&tagged::INTEGRITY) {
             return Ok(ApiReply::Now(Box::pin(integrity::respond(cx, field)).await));
         }

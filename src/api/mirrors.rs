@@ -11,9 +11,6 @@ use common::types::ErrorCode;
 use metadata::change::Operation;
 use transport::wire::tagged;
 
-/// Fits a large trust store.
-const MAX_REQUEST_BYTES: usize = 512 << 10;
-
 pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<Bytes, ErrorCode> {
     let Node::Broker(node) = &cx.node else { return Err(ErrorCode::MismatchedEndpointType) };
     if tag == tagged::MIRROR_POSITIONS {
@@ -25,9 +22,6 @@ pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<B
         return mirror::serve_records(&node.services, field).await;
     }
     cx.authorize(Operation::Describe, Resource::Cluster)?;
-    if field.len() > MAX_REQUEST_BYTES {
-        return Err(ErrorCode::MessageTooLarge);
-    }
     let request = from_json(field)?;
     if !matches!(request, MirrorRequest::Describe | MirrorRequest::Show(_)) {
         cx.authorize(Operation::Alter, Resource::Cluster)?;

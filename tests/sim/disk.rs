@@ -24,7 +24,11 @@ impl Liveness {
     }
 
     fn guard<T>(&self, target: T) -> io::Result<T> {
-        if self.0.load(Ordering::Relaxed) { Err(io::Error::other("the process has ended")) } else { Ok(target) }
+        if self.0.load(Ordering::Relaxed) {
+            Err(io::Error::other("the process has ended"))
+        } else {
+            Ok(target)
+        }
     }
 }
 

@@ -19,7 +19,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
-use storage::disk::{DirEntry, Disk, File, Open, Volume, WriteBackStep, may_wait, read_until_full, without_blocking};
+use storage::disk::{
+    DirEntry, Disk, File, Open, Volume, WriteBackStep, may_wait, read_until_full, without_blocking,
+};
 use storage::forward_calls;
 use storage::sync::LONG_WAIT;
 use threads::{DiskThreads, TICK, leave_runtime};
