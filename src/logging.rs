@@ -4,6 +4,7 @@
 //!  tracing, panics, start errors ─► queue (bounded, the oldest lines are dropped) ─► the thread ─► stderr
 //! ```
 
+use common::USER_ACTION;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,10 +13,10 @@ use std::os::fd::AsFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
-use tracing::Level;
+use tracing::{Level, Metadata};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
-use tracing_subscriber::fmt::{FormatFields, format};
+use tracing_subscriber::fmt::{FormatFields, MakeWriter, format};
 
 /// Bytes of the lines that wait for stderr.
 const QUEUE_BYTES: usize = 1 << 20;
@@ -36,13 +37,17 @@ pub fn start() -> io::Result<()> {
 
 /// Queues one event, or one message with its line feed. Does not wait for stderr.
 pub fn write(line: &[u8]) {
-    LOG.push(line);
+    LOG.push(line, false);
 }
 
 /// The newest lines, also those that stderr has not accepted.
 pub fn recent() -> String {
-    let queue = LOG.queue();
-    queue.recent.iter().map(|line| String::from_utf8_lossy(line)).collect()
+    LOG.recent(|_| true)
+}
+
+/// Like [`recent`], without the events that are named [`USER_ACTION`].
+pub fn recent_without_user_actions() -> String {
+    LOG.recent(|line| !line.is_user_action)
 }
 
 /// Waits until stderr has accepted or refused all lines, for at most `LAST_LINES_TIMEOUT`. Must be called before the
@@ -52,11 +57,26 @@ pub fn finish() {
 }
 
 /// The writer for `tracing`, which writes each event in one call.
-pub struct Events;
+#[derive(Default)]
+pub struct Events {
+    is_user_action: bool,
+}
+
+impl MakeWriter<'_> for Events {
+    type Writer = Events;
+
+    fn make_writer(&self) -> Events {
+        Events::default()
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Events {
+        Events { is_user_action: event.name() == USER_ACTION }
+    }
+}
 
 impl Write for Events {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        write(event);
+        LOG.push(event, self.is_user_action);
         Ok(event.len())
     }
 
@@ -118,7 +138,7 @@ struct Queue {
     lines: VecDeque<Arc<[u8]>>,
     /// Total length of `lines`.
     bytes: usize,
-    recent: VecDeque<Arc<[u8]>>,
+    recent: VecDeque<RecentLine>,
     /// Total length of `recent`.
     recent_bytes: usize,
     /// Lines dropped since the last write. They preceded `lines`.
@@ -126,6 +146,11 @@ struct Queue {
     is_writing: bool,
     /// The process is ending: a line that stderr refuses is not tried again.
     is_ending: bool,
+}
+
+struct RecentLine {
+    text: Arc<[u8]>,
+    is_user_action: bool,
 }
 
 impl Log {
@@ -146,9 +171,13 @@ impl Log {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn push(&self, line: &[u8]) {
+    fn recent(&self, is_wanted: fn(&&RecentLine) -> bool) -> String {
+        self.queue().recent.iter().filter(is_wanted).map(|line| String::from_utf8_lossy(&line.text)).collect()
+    }
+
+    fn push(&self, line: &[u8], is_user_action: bool) {
         let line = line.into();
-        self.queue().push(line);
+        self.queue().push(line, is_user_action);
         self.changed.notify_all();
     }
 
@@ -204,11 +233,11 @@ impl Log {
 
 impl Queue {
     /// Drops the oldest lines if the queue is full. The newest ones show the present state, or the reason for the end.
-    fn push(&mut self, line: Arc<[u8]>) {
+    fn push(&mut self, line: Arc<[u8]>, is_user_action: bool) {
         self.recent_bytes += line.len();
-        self.recent.push_back(line.clone());
+        self.recent.push_back(RecentLine { text: line.clone(), is_user_action });
         while self.recent_bytes > RECENT_BYTES {
-            self.recent_bytes -= self.recent.pop_front().map_or(0, |line| line.len());
+            self.recent_bytes -= self.recent.pop_front().map_or(0, |line| line.text.len());
         }
         self.bytes += line.len();
         self.lines.push_back(line);
@@ -282,12 +311,12 @@ mod tests {
     #[test]
     fn a_full_queue_drops_the_oldest_lines_and_reports_their_number() {
         let (log, allow, lines) = log();
-        log.push(b"first\n");
+        log.push(b"first\n", false);
         allow.send(Ok(1)).unwrap();
         assert_eq!(lines.recv().unwrap(), b"f", "the thread is writing the line");
         let long = vec![b'x'; QUEUE_BYTES / 4];
-        (0..10).for_each(|_| log.push(&long));
-        log.push(b"last\n");
+        (0..10).for_each(|_| log.push(&long, false));
+        log.push(b"last\n", false);
         (0..6).for_each(|_| allow.send(ALL).unwrap());
         assert_eq!(lines.recv().unwrap(), b"irst\n");
         let count = String::from_utf8(lines.recv().unwrap()).unwrap();
@@ -299,7 +328,7 @@ mod tests {
     #[test]
     fn a_line_is_continued_after_an_error() {
         let (log, allow, lines) = log();
-        log.push(b"one line\n");
+        log.push(b"one line\n", false);
         for allowed in [Ok(4), Err(ErrorKind::StorageFull), ALL] {
             allow.send(allowed).unwrap();
         }
@@ -310,18 +339,18 @@ mod tests {
     fn finish_waits_for_the_last_line_unless_stderr_fails_or_hangs() {
         const NO_TIMEOUT: Duration = Duration::from_secs(3600);
         let (working, allow, lines) = log();
-        working.push(b"the reason\n");
+        working.push(b"the reason\n", false);
         allow.send(ALL).unwrap();
         working.finish(NO_TIMEOUT);
         assert_eq!(lines.try_recv().unwrap(), b"the reason\n");
 
         let (failing, allow, _lines) = log();
         drop(allow);
-        (0..100).for_each(|_| failing.push(b"the reason\n"));
+        (0..100).for_each(|_| failing.push(b"the reason\n", false));
         failing.finish(NO_TIMEOUT);
 
         let (hanging, _allow, _lines) = log();
-        hanging.push(b"the reason\n");
+        hanging.push(b"the reason\n", false);
         hanging.finish(Duration::from_millis(1));
     }
 }

@@ -146,7 +146,7 @@ fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
 fn start_log() {
     tracing_subscriber::fmt()
         .with_env_filter(log_filter::from_env())
-        .with_writer(|| logging::Events)
+        .with_writer(logging::Events::default())
         .with_ansi(has_colours())
         .fmt_fields(logging::EscapedFields)
         .event_format(systemd::WithJournalLevel(format()))
@@ -203,6 +203,7 @@ async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<(), String
     let id = loaded.config.node_id;
     let ready_message = loaded.config.monitoring.ready_message.clone();
     let monitoring = Monitoring::start(&loaded.config, logging::recent).map_err(|error| error.to_string())?;
+    monitoring.offer_filtered_log(logging::recent_without_user_actions);
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
     let start = if dev_task.is_some() { Broker::start_disposable } else { Broker::start };
     // In a task of its own, because it may block on the disk.

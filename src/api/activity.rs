@@ -1,15 +1,14 @@
 //! Serves this broker's activity report, limited to the resources that the client may describe.
 
 use super::authorizer::Resource;
-use super::context::{Context, Node};
+use super::context::Context;
+use super::private_calls::CallResult;
 use crate::services::activity::report::{ActivityQuery, ActivityReport, ActivityScope};
-use bytes::Bytes;
-use common::types::ErrorCode;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 
 struct ClientScope<'a> {
-    cx: &'a Context<Node>,
+    cx: &'a Context,
     image: &'a MetadataImage,
     query: &'a ActivityQuery,
 }
@@ -30,10 +29,7 @@ impl ActivityScope for ClientScope<'_> {
     }
 }
 
-pub(super) async fn report(cx: &Context<Node>, query: &[u8]) -> Result<Bytes, ErrorCode> {
-    let Node::Broker(broker) = &cx.node else { return Err(ErrorCode::InvalidRequest) };
-    let query = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
-    let scope = ClientScope { cx, image: &broker.metadata.image(), query: &query };
-    let report = ActivityReport::of(&broker.services, &query, &scope).await;
-    serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
+pub(super) async fn report(cx: &Context, query: ActivityQuery) -> CallResult<ActivityReport> {
+    let scope = ClientScope { cx, image: &cx.image(), query: &query };
+    Ok(ActivityReport::of(&cx.node.services, &query, &scope).await)
 }

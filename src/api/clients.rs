@@ -1,5 +1,8 @@
-//! The busiest clients of a broker, in a tagged field of DescribeCluster.
+//! The private call that lists the busiest clients of a node.
 
+use super::context::{Context, Node};
+use super::private_calls::CallResult;
+use crate::services::private_call::{Encoded, Payload};
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -13,10 +16,22 @@ use transport::wire::tagged;
 const WINDOW: Duration = Duration::from_secs(1);
 const MAX_LISTED: usize = 1_000;
 
-/// Counts the traffic of all connections for a second. `request` has the number of clients to list.
-pub(super) async fn busiest(client: &ClientInfo, request: &Bytes) -> Bytes {
-    let count = tagged::decode_numbers(request).next().unwrap_or(0);
-    let clients = client.neighbours();
+/// The number of clients to list.
+pub struct ClientCount(i64);
+
+impl Payload for ClientCount {
+    fn to_field(&self) -> Bytes {
+        tagged::encode_numbers([self.0])
+    }
+
+    fn from_field(field: Bytes) -> Option<ClientCount> {
+        Some(ClientCount(tagged::decode_numbers(&field).next().unwrap_or(0)))
+    }
+}
+
+/// Counts the traffic of all connections for a second.
+pub(super) async fn busiest(cx: &Context<Node>, ClientCount(count): ClientCount) -> CallResult<Encoded> {
+    let clients = cx.peer.neighbours();
     let before: Vec<TrafficTotals> = clients.iter().map(|client| client.traffic.totals()).collect();
     sleep(WINDOW).await;
     let growth = |(client, before): (&Arc<ClientInfo>, TrafficTotals)| {
@@ -25,7 +40,7 @@ pub(super) async fn busiest(client: &ClientInfo, request: &Bytes) -> Bytes {
     let mut busy: Vec<_> = clients.iter().zip(before).map(growth).collect();
     busy.sort_by_key(|(growth, _)| Reverse((growth.received + growth.sent, growth.requests)));
     busy.truncate(usize::try_from(count).unwrap_or(0).min(MAX_LISTED));
-    busy.iter().map(|(growth, client)| line(client, *growth)).collect::<String>().into()
+    Ok(Encoded(busy.iter().map(|(growth, client)| line(client, *growth)).collect::<String>().into()))
 }
 
 fn line(client: &ClientInfo, TrafficTotals { requests, received, sent }: TrafficTotals) -> String {

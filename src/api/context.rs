@@ -33,6 +33,9 @@ use transport::wire::header::RequestHeader;
 /// Returns a report about the process for administrators, by its name. Blocks.
 pub type NodeReports = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
+/// The name of the report with the newest log lines except those about user actions.
+pub(crate) const FILTERED_LOG: &str = "filtered log";
+
 /// The components that every node has. A node that is only a controller has no others.
 #[derive(Clone)]
 pub struct ControllerContext {
@@ -218,6 +221,12 @@ impl<N> Context<N> {
 }
 
 impl Context<Node> {
+    /// `None` on a controller's listener.
+    pub(super) fn at_broker(&self) -> Option<Context> {
+        let Node::Broker(node) = self.node.clone() else { return None };
+        Some(Context { node, peer: self.peer.clone(), header: self.header.clone(), timer: self.timer })
+    }
+
     /// Like [`Context::reconciled`]. A node that is only a controller has no partitions.
     pub async fn reconciled(&self) {
         if let Node::Broker(broker) = &self.node {

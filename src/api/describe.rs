@@ -1,14 +1,10 @@
 //! DescribeCluster and DescribeTopicPartitions: the metadata for administrators' tools.
 
 use super::authorizer::Resource;
-use super::clients::busiest;
 use super::context::{Context, ControllerContext, Node};
 use super::fetch::session::TopicKey;
 use super::metadata::{broker_ids, cluster_operations, controller, leader_of, offline_replicas, topic_name};
-use super::{Api, ApiReply, Handled, activity, integrity, problems};
-use super::{backup, balancer, mirrors};
-use bytes::Bytes;
-use common::seam;
+use super::{Api, ApiReply, Handled, private_calls};
 use common::types::ErrorCode;
 use config::is_coordinator_topic;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -21,7 +17,6 @@ use metadata::controller::topic_name_error;
 use metadata::image::{BrokerRegistration, PartitionImage, TopicImage};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use transport::wire::tagged;
 
 /// The endpoint types of DescribeCluster (KIP-919).
 const BROKERS: i8 = 1;
@@ -34,87 +29,21 @@ const FENCED_SINCE: i16 = 2;
 /// `max.request.partition.size.limit` say.
 const MIN_PAGE: i32 = 1;
 
-fn max_bytes(tag: i32) -> usize {
-    match tag {
-        tagged::CLIENTS | tagged::REPORT | tagged::NODE_ID | tagged::BALANCER => 1 << 10,
-        tagged::BACKUP => 64 << 10,
-        tagged::MIRROR => 512 << 10,
-        tagged::ACTIVITY => 1 << 20,
-        tagged::SCHEMA_REQUEST => 32 << 20,
-        _ => usize::MAX,
-    }
-}
-
-/// Serves a private request, whose response has only the same field, or an error.
-async fn answer_field(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClusterResponse {
-    let answer = match tag {
-        tagged::BACKUP | tagged::BACKUP_STEP => {
-            backup::serve(cx, tag, field).await.map_err(|code| (code, None))
-        }
-        tagged::MIRROR | tagged::MIRROR_POSITIONS | tagged::MIRROR_RECORDS => {
-            let is_denied = |code| tag == tagged::MIRROR && code == ErrorCode::ClusterAuthorizationFailed;
-            let explain = |code| balancer::explain(code).filter(|_| is_denied(code));
-            mirrors::serve(cx, tag, field).await.map_err(|code| (code, explain(code)))
-        }
-        tagged::SCHEMA_REQUEST..=tagged::SCHEMA_LOG => {
-            super::schemas::serve(cx, tag, field).await.map_err(|code| (code, None))
-        }
-        tagged::BROKER_LOAD => balancer::serve(cx, tag, field).await.map_err(|code| (code, None)),
-        _ => balancer::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code))),
-    };
-    match answer {
-        Ok(answer) => DescribeClusterResponse::default().with_unknown_tagged_field(tag, answer),
-        Err((code, why)) => DescribeClusterResponse::default()
-            .with_error_code(code.code())
-            .with_error_message(why.map(Into::into)),
-    }
-}
-
 impl Api<Node> for DescribeClusterRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<DescribeClusterResponse> {
-        if self.unknown_tagged_fields.iter().any(|(tag, field)| field.len() > max_bytes(*tag)) {
-            return Err(ErrorCode::MessageTooLarge);
+        if let Some(reply) = private_calls::serve_alone(&self, &cx).await {
+            return Ok(reply);
         }
-        if let Some(field) = self.unknown_tagged_fields.get(&tagged::INTEGRITY) {
-            return Ok(ApiReply::Now(Box::pin(integrity::respond(cx, field)).await));
-        }
-        if let Some(field) = self.unknown_tagged_fields.get(&tagged::TRANSACTION) {
-            return Box::pin(super::transactions::serve_broker_call(cx, field)).await;
-        }
-        if let Some((tag, field)) =
-            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::MIRROR_RECORDS).next()
-        {
-            return Ok(ApiReply::Now(Box::pin(answer_field(cx, *tag, field)).await));
-        }
-        let is_controller = matches!(cx.node, Node::Controller(_));
-        if is_controller && let Err(code) = cx.authorize(Operation::Alter, Resource::Cluster) {
-            return Err(code);
-        }
+        let described = match &cx.node {
+            Node::Broker(_) => describe_brokers(&self, &cx),
+            Node::Controller(node) => {
+                cx.authorize(Operation::Alter, Resource::Cluster)?;
+                describe_controllers(&self, node, cx.version())
+            }
+        };
         let image = cx.node.metadata.image();
         let operations = cluster_operations(&cx, &image, self.include_cluster_authorized_operations);
-        let mut described = match &cx.node {
-            Node::Broker(_) => describe_brokers(&self, &cx),
-            Node::Controller(node) => describe_controllers(&self, node, cx.version()),
-        };
-        if self.unknown_tagged_fields.contains_key(&tagged::NODE_ID) {
-            let id = tagged::encode_numbers([i64::from(cx.node.config.node_id.0)]);
-            described.unknown_tagged_fields.insert(tagged::NODE_ID, id);
-        }
-        if let Some(count) = self.unknown_tagged_fields.get(&tagged::CLIENTS) {
-            cx.authorize(Operation::Describe, Resource::Cluster)?;
-            // Boxed, because other requests need no memory for it.
-            let clients = Box::pin(busiest(&cx.peer, count)).await;
-            described.unknown_tagged_fields.insert(tagged::CLIENTS, clients);
-        }
-        if let Some(query) = self.unknown_tagged_fields.get(&tagged::ACTIVITY) {
-            let report = Box::pin(activity::report(&cx, query)).await?;
-            described.unknown_tagged_fields.insert(tagged::ACTIVITY, report);
-        }
-        if let Some(name) = self.unknown_tagged_fields.get(&tagged::REPORT) {
-            cx.authorize(Operation::Describe, Resource::Cluster)?;
-            let report = Box::pin(report(&cx, name)).await;
-            described.unknown_tagged_fields.extend(report.map(|report| (tagged::REPORT, report)));
-        }
+        let described = private_calls::serve_beside(&self, &cx, described).await;
         Ok(ApiReply::Now(match described.error_code {
             0 => described.with_cluster_authorized_operations(operations),
             _ => described,
@@ -124,32 +53,6 @@ impl Api<Node> for DescribeClusterRequest {
     fn refuse(code: ErrorCode) -> DescribeClusterResponse {
         DescribeClusterResponse::default().with_error_code(code.code())
     }
-}
-
-/// `None` if the node has no report with this name.
-async fn report(cx: &Context<Node>, name: &Bytes) -> Option<Bytes> {
-    if name == tagged::PROBLEMS {
-        return Some(problems::report(cx).into());
-    }
-    if name == tagged::DAMAGE {
-        return Some(problems::damage_report(cx).into());
-    }
-    let reports = cx.node.reports.clone();
-    // A user who may alter the cluster can grant itself any other permission.
-    let is_filtered =
-        name == tagged::LOG && !cx.may(&cx.node.metadata.image(), Operation::Alter, Resource::Cluster);
-    let name = String::from_utf8_lossy(name).into_owned();
-    let text = seam::run_blocking(move || reports.get()?(&name)).await?;
-    Some(Bytes::from(if is_filtered { without_user_actions(&text) } else { text }))
-}
-
-/// Omits the log lines of changes and denials, which contain other users' resources and settings.
-fn without_user_actions(log: &str) -> String {
-    const TARGETS: [&str; 3] = ["authorizer", "console::changes", "api::topic_log"];
-    const NOTE: &str =
-        "Lines about changes and denied requests are omitted: they need Alter on the cluster.\n";
-    let lines = log.split_inclusive('\n').filter(|line| !TARGETS.iter().any(|target| line.contains(target)));
-    lines.chain([NOTE]).collect()
 }
 
 fn describe_brokers(request: &DescribeClusterRequest, cx: &Context<Node>) -> DescribeClusterResponse {
@@ -357,19 +260,4 @@ fn partition_response(
         .with_eligible_leader_replicas(Some(broker_ids(partition.elr.iter().copied())))
         .with_last_known_elr(Some(broker_ids(last_known.into_iter())))
         .with_offline_replicas(broker_ids(offline_replicas(image, partition)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::without_user_actions;
-
-    #[test]
-    fn a_monitoring_user_gets_the_log_without_changes_and_denials() {
-        let log = "INFO authorizer: User:bob is denied Read on topic salaries\n\
-                   WARN storage::log: the segment list is damaged\n\
-                   INFO drave::api::topic_log: topic salaries created\n\
-                   INFO drave::console::changes: drave topic set salaries retention.ms=1\n";
-        let shown = without_user_actions(log);
-        assert!(shown.starts_with("WARN storage::log") && !shown.contains("salaries"), "{shown}");
-    }
 }

@@ -1,64 +1,64 @@
-//! Checks of stored data, the acceptance of lost records, and the confirmation of the clock: DescribeCluster with the
-//! field [`tagged::INTEGRITY`].
+//! The private call for checks of stored data, the acceptance of lost records, and the confirmation of the clock.
 
-use super::authorizer::Resource;
 use super::context::{Context, Node};
 use super::fetch::session::TopicKey;
 use super::metadata::topic_name;
+use super::private_calls::{CallError, CallResult};
+use crate::services::private_call::Payload;
 use crate::services::scrub::checks::{
     ABANDONED_AFTER, CheckJob, MAX_CHECKS, check_metadata_log, unrepaired_damage,
 };
+use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Uuid};
-use kafka_protocol::messages::DescribeClusterResponse;
-use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use replication::partition::replica::Replica;
 use transport::wire::integrity::{
     CheckReport, CheckState, IntegrityRequest, IntegrityResponse, LossConsent, UnrepairedDamage,
 };
-use transport::wire::tagged;
 
 const MAX_LISTED_TRANSACTIONS: usize = 100;
 
-/// An error code and its message.
-struct Refusal(ErrorCode, Option<String>);
+/// A message in the encoding of [`transport::wire::integrity`].
+pub struct Binary<T>(T);
 
-impl From<ErrorCode> for Refusal {
-    fn from(code: ErrorCode) -> Refusal {
-        Refusal(code, None)
+impl Payload for Binary<IntegrityRequest> {
+    fn to_field(&self) -> Bytes {
+        self.0.encode()
+    }
+
+    fn from_field(field: Bytes) -> Option<Self> {
+        IntegrityRequest::decode(&field).map(Binary)
     }
 }
 
-pub(super) async fn respond(cx: Context<Node>, field: &[u8]) -> DescribeClusterResponse {
-    let response = DescribeClusterResponse::default();
-    match serve(cx, field).await {
-        Ok(answer) => response.with_unknown_tagged_field(tagged::INTEGRITY, answer.encode()),
-        Err(Refusal(code, message)) => {
-            response.with_error_code(code.code()).with_error_message(message.map(StrBytes::from_string))
-        }
+impl Payload for Binary<IntegrityResponse> {
+    fn to_field(&self) -> Bytes {
+        self.0.encode()
+    }
+
+    fn from_field(field: Bytes) -> Option<Self> {
+        IntegrityResponse::decode(&field).map(Binary)
     }
 }
 
-async fn serve(cx: Context<Node>, field: &[u8]) -> Result<IntegrityResponse, Refusal> {
-    // A check needs it too: it keeps the disks busy, and rewrites files.
-    cx.authorize(Operation::Alter, Resource::Cluster)?;
-    let request = IntegrityRequest::decode(field).ok_or(ErrorCode::InvalidRequest)?;
-    let Context { node, peer, header, timer } = cx;
-    match (node, request) {
-        (Node::Broker(node), request) => {
-            serve_as_broker(&Context { node, peer, header, timer }, request).await
+pub(super) async fn serve(
+    cx: &Context<Node>,
+    Binary(request): Binary<IntegrityRequest>,
+) -> CallResult<Binary<IntegrityResponse>> {
+    match (cx.at_broker(), request) {
+        (Some(cx), request) => serve_as_broker(&cx, request).await.map(Binary),
+        (None, IntegrityRequest::StartCheck { topic: None }) => {
+            let rows = check_metadata_log(&cx.node.quorum, &cx.node.config).await;
+            let report =
+                CheckReport { node: cx.node.config.node_id.0, is_done: true, rows, ..Default::default() };
+            Ok(Binary(IntegrityResponse::Check(report)))
         }
-        (Node::Controller(node), IntegrityRequest::StartCheck { topic: None }) => {
-            let rows = check_metadata_log(&node.quorum, &node.config).await;
-            let node = node.config.node_id.0;
-            Ok(IntegrityResponse::Check(CheckReport { node, is_done: true, rows, ..CheckReport::default() }))
-        }
-        (Node::Controller(_), _) => Err(ErrorCode::InvalidRequest.into()),
+        (None, _) => Err(ErrorCode::InvalidRequest.into()),
     }
 }
 
-async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> Result<IntegrityResponse, Refusal> {
+async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> CallResult<IntegrityResponse> {
     match request {
         IntegrityRequest::StartCheck { topic } => start_check(cx, topic).map(IntegrityResponse::Check),
         IntegrityRequest::PollCheck { id } => {
@@ -66,7 +66,7 @@ async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> Result<Inte
                 let why = format!(
                     "the check has stopped: the node restarted, or was not polled for {ABANDONED_AFTER:?}"
                 );
-                Refusal(ErrorCode::ResourceNotFound, Some(why))
+                CallError::Failed(ErrorCode::ResourceNotFound, Some(why))
             })
         }
         IntegrityRequest::Loss { topic, partition, accept } => {
@@ -79,7 +79,7 @@ async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> Result<Inte
     }
 }
 
-fn start_check(cx: &Context, topic: Option<String>) -> Result<CheckReport, Refusal> {
+fn start_check(cx: &Context, topic: Option<String>) -> CallResult<CheckReport> {
     let (node, image) = (&cx.node, cx.image());
     let topic = match topic {
         Some(name) => Some(cx.topic(&image, &TopicKey::Name(topic_name(&name)), Operation::Describe)?.id),
@@ -95,7 +95,7 @@ fn start_check(cx: &Context, topic: Option<String>) -> Result<CheckReport, Refus
         let why = format!(
             "{MAX_CHECKS} checks are running already; interrupted ones stop after {ABANDONED_AFTER:?}"
         );
-        Refusal(ErrorCode::ThrottlingQuotaExceeded, Some(why))
+        CallError::Failed(ErrorCode::ThrottlingQuotaExceeded, Some(why))
     })
 }
 
@@ -104,7 +104,7 @@ async fn loss(
     topic: Uuid,
     partition: i32,
     accept: Option<LossConsent>,
-) -> Result<Option<UnrepairedDamage>, Refusal> {
+) -> CallResult<Option<UnrepairedDamage>> {
     let image = cx.image();
     let topic = cx.topic(&image, &TopicKey::Id(topic), Operation::Describe)?;
     let replica = cx.replica(topic, partition)?;
@@ -121,7 +121,7 @@ async fn loss(
         // The client retries until the running attempt has ended.
         let is_running = damage.state == CheckState::Repairing;
         let code = if is_running { ErrorCode::LeaderNotAvailable } else { ErrorCode::InvalidRequest };
-        return Err(Refusal(code, Some(why)));
+        return Err(CallError::Failed(code, Some(why)));
     }
     let offsets: Vec<String> =
         consent.ranges.iter().map(|range| format!("{}-{}", range.start, range.end - 1)).collect();

@@ -1,30 +1,26 @@
-//! Mirrors: DescribeCluster with the field [`tagged::MIRROR`], or with a request of another broker.
+//! The private calls of mirrors.
 
-use super::authorizer::Resource;
 use super::configs::requester;
-use super::context::{Context, Node};
-use crate::services::leaders::leader_calls::{from_json, to_json};
-use crate::services::mirror;
-use bytes::Bytes;
-use common::mirror::MirrorRequest;
-use common::types::ErrorCode;
-use metadata::change::Operation;
-use transport::wire::tagged;
+use super::context::Context;
+use super::private_calls::CallResult;
+use crate::services::mirror::{self, LedPositions, LocalChunk, PositionsRequest, RecordsRequest};
+use crate::services::private_call::WithBatches;
+use common::mirror::{MirrorReport, MirrorRequest};
 
-pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<Bytes, ErrorCode> {
-    let Node::Broker(node) = &cx.node else { return Err(ErrorCode::MismatchedEndpointType) };
-    if tag == tagged::MIRROR_POSITIONS {
-        cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
-        return Ok(to_json(mirror::local_positions(&node.services, &from_json(field)?)));
-    }
-    if tag == tagged::MIRROR_RECORDS {
-        cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
-        return mirror::serve_records(&node.services, field).await;
-    }
-    cx.authorize(Operation::Describe, Resource::Cluster)?;
-    let request = from_json(field)?;
-    if !matches!(request, MirrorRequest::Describe | MirrorRequest::Show(_)) {
-        cx.authorize(Operation::Alter, Resource::Cluster)?;
-    }
-    Ok(to_json(mirror::serve(&node.services, request, requester(&cx)).await))
+pub(super) fn is_change(request: &MirrorRequest) -> bool {
+    !matches!(request, MirrorRequest::Describe | MirrorRequest::Show(_))
+}
+
+pub(super) async fn serve(cx: &Context, request: MirrorRequest) -> CallResult<MirrorReport> {
+    Ok(mirror::serve(&cx.node.services, request, requester(cx)).await)
+}
+
+pub(super) async fn positions(cx: &Context, request: PositionsRequest) -> CallResult<LedPositions> {
+    Ok(mirror::local_positions(&cx.node.services, &request.0))
+}
+
+pub(super) async fn records(cx: &Context, request: RecordsRequest) -> CallResult<WithBatches<LocalChunk>> {
+    let chunk = request.serve(&cx.node.services.broker).await?;
+    let batches = chunk.batches.clone();
+    Ok(WithBatches(chunk, batches))
 }

@@ -280,13 +280,9 @@ fn malformed(error: codec::BadRequest, peer: &ClientInfo) -> Outgoing {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use transport::wire::header::PEER_KEYS;
-
-    const BEGIN: &str =
-        "<!-- apis: written by `DRAVE_BLESS=1 cargo test --lib the_protocol_page_lists_the_apis` -->\n";
-    const END: &str = "<!-- /apis -->";
 
     fn table() -> String {
         let row = |route: &Route| {
@@ -305,11 +301,19 @@ mod tests {
 
     #[test]
     fn the_protocol_page_lists_the_apis() {
+        check_protocol_page("apis", &table());
+    }
+
+    /// Compares the section that the test `the_protocol_page_lists_the_NAME` writes with `table`.
+    pub fn check_protocol_page(name: &str, table: &str) {
+        let command = format!("DRAVE_BLESS=1 cargo test --lib the_protocol_page_lists_the_{name}");
+        let (begin, end) =
+            (format!("<!-- {name}: written by `{command}` -->\n"), format!("<!-- /{name} -->"));
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/protocol.md");
         let page = std::fs::read_to_string(path).unwrap();
-        let (before, rest) = page.split_once(BEGIN).unwrap();
-        let (_, after) = rest.split_once(END).unwrap();
-        let wanted = format!("{before}{BEGIN}{}{END}{after}", table());
+        let (before, rest) = page.split_once(&begin).unwrap();
+        let (_, after) = rest.split_once(&end).unwrap();
+        let wanted = format!("{before}{begin}{table}{end}{after}");
         if std::env::var_os("DRAVE_BLESS").is_some() {
             std::fs::write(path, &wanted).unwrap();
         }

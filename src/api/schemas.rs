@@ -1,24 +1,25 @@
-//! The schema registry over Kafka connections: DescribeCluster with the field [`tagged::SCHEMA_REQUEST`]
-//! or a later one.
+//! The private calls of the schema registry.
 
-use super::authorizer::Resource;
 use super::configs::requester;
-use super::context::{Context, Node};
-use crate::services::leaders::leader_calls::{from_json, to_json};
-use bytes::Bytes;
-use common::types::ErrorCode;
-use metadata::change::Operation;
-use transport::wire::tagged;
+use super::context::Context;
+use super::private_calls::CallResult;
+use crate::services::private_call::WithBatches;
+use crate::services::schemas::{SchemaLogChunk, SchemaLogPosition, UserRequest};
+use schema::registry::{RegistryRequest, RegistryResponse};
 
-pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<Bytes, ErrorCode> {
-    let Node::Broker(node) = &cx.node else { return Err(ErrorCode::MismatchedEndpointType) };
-    let registry = &node.services.schemas;
-    if tag == tagged::SCHEMA_REQUEST {
-        return Ok(to_json(registry.serve((from_json(field)?, requester(&cx))).await));
-    }
-    cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
-    match tag {
-        tagged::SCHEMA_CHANGE => registry.write(&from_json(field)?).await.map(to_json),
-        _ => Ok(registry.read_log(from_json(field)?).await?.encode()),
-    }
+pub(super) async fn serve(cx: &Context, request: RegistryRequest) -> CallResult<RegistryResponse> {
+    Ok(cx.node.services.schemas.serve((request, requester(cx))).await)
+}
+
+pub(super) async fn write(cx: &Context, request: UserRequest) -> CallResult<RegistryResponse> {
+    Ok(cx.node.services.schemas.write(&request).await?)
+}
+
+pub(super) async fn read_log(
+    cx: &Context,
+    from: SchemaLogPosition,
+) -> CallResult<WithBatches<SchemaLogChunk>> {
+    let chunk = cx.node.services.schemas.read_log(from).await?;
+    let batches = chunk.batches.clone();
+    Ok(WithBatches(chunk, batches))
 }

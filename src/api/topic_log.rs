@@ -24,6 +24,7 @@ impl TopicChange {
 /// Principals and client ids may contain any character, so their `Debug` form is logged.
 pub(super) fn log_topic_change(cx: &Context, topic: &str, change: TopicChange) {
     tracing::info!(
+        name: common::USER_ACTION,
         user = ?cx.peer.principal(),
         address = cx.peer.host(),
         client = ?cx.header.client_id.as_deref().unwrap_or_default(),

@@ -24,7 +24,7 @@ pub async fn perform(
     let (user, words) = (client.principal(), without_secrets(&command.words));
     // Beforehand and in full, so that neither a crash nor padding hides a change.
     for part in parts(&words) {
-        tracing::info!("change by {user:?} from {} begins: {part}", client.host());
+        tracing::info!(name: common::USER_ACTION, "change by {user:?} from {} begins: {part}", client.host());
     }
     let attempt = async { ConsoleClient::within(connection.clone()).await?.run(command).await };
     let outcome = timeout(TIMEOUT, attempt).await.map_err(|_| ConsoleError::Unfinished);
@@ -35,7 +35,7 @@ pub async fn perform(
         Err(ConsoleError::Unfinished) => "timed out".into(),
         Err(error) => format!("failed ({})", error.status()),
     };
-    tracing::info!("change by {user:?} from {} {result}: drave {words:.LINE_BYTES$}", client.host());
+    tracing::info!(name: common::USER_ACTION, "change by {user:?} from {} {result}: drave {words:.LINE_BYTES$}", client.host());
     let (shown, reassigned) = outcome?;
     if !reassigned.is_empty() {
         elect_when_moved(connection, reassigned).map_err(|_| ConsoleError::UnfollowedReassignment)?;
@@ -49,6 +49,7 @@ fn elect_when_moved(connection: Arc<UserConnection>, moved: Vec<NamedPartition>)
         let elected = async { ConsoleClient::within(connection).await?.elect_when_moved(&moved).await };
         if let Err(error) = elected.await {
             tracing::warn!(
+                name: common::USER_ACTION,
                 "cannot elect the leaders of reassigned partitions: {error}; run drave partition elect"
             );
         }

@@ -22,6 +22,7 @@ mod telemetry;
 pub use observation::BrokerState;
 
 use crate::api::Node;
+use crate::api::context::FILTERED_LOG;
 use crate::console::Console;
 use crate::http::{HttpBindError, HttpRoutes, HttpServer, serve_registry, tls_for_browsers};
 use common::seam::{self, Clock};
@@ -41,6 +42,8 @@ use transport::wire::tagged;
 
 /// The time between two checks for problems if nobody asks for them.
 const PROBLEM_INTERVAL: Duration = Duration::from_secs(15);
+const OMITTED_LINES: &str =
+    "Lines about changes and denied requests are omitted: they need Alter on the cluster.\n";
 
 #[derive(Debug, thiserror::Error)]
 pub enum MonitoringError {
@@ -65,6 +68,7 @@ struct Shared {
     config: MonitoringSettings,
     /// Returns the newest log lines.
     log: fn() -> String,
+    filtered_log: OnceLock<fn() -> String>,
     state: Mutex<BrokerState>,
     /// Set once the node serves.
     node: Arc<OnceLock<Node>>,
@@ -91,6 +95,7 @@ impl Monitoring {
             clock,
             config: config.monitoring.clone(),
             log,
+            filtered_log: OnceLock::new(),
             state: Mutex::new(BrokerState::Recovering),
             node: Arc::default(),
             history,
@@ -108,6 +113,12 @@ impl Monitoring {
             seam::Thread::spawn("schema-registry", serving, ()).map_err(MonitoringError::Thread)?;
         }
         Ok(monitoring)
+    }
+
+    /// `log` returns the newest log lines except [user actions](common::USER_ACTION), for clients that may not alter
+    /// the cluster.
+    pub fn offer_filtered_log(&self, log: fn() -> String) {
+        self.0.filtered_log.get_or_init(|| log);
     }
 
     async fn run(self, server: HttpServer) {
@@ -155,6 +166,7 @@ impl Monitoring {
             tagged::DELAYS => Some(delays::report(&self.observe())),
             tagged::METRICS => Some(self.metrics(NamingRules::default())),
             tagged::LOG => Some((self.0.log)()),
+            FILTERED_LOG => Some(self.0.filtered_log.get()?() + OMITTED_LINES),
             _ => None,
         }
     }

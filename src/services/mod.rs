@@ -6,7 +6,7 @@
 //! |---|---|
 //! | run until the broker stops | an `async fn`, listed in `broker::tasks` |
 //! | run while this broker leads a partition | `LeaderTasks`, from [`leaders::events::role_changed`] |
-//! | call the leader of a partition | [`LeaderClient::route`] and `leaders::leader_calls::send` |
+//! | call the leader of a partition | [`LeaderClient::route`] and `leaders::leader_calls::send` or `private_call::send` |
 
 pub mod access;
 pub mod activity;
@@ -17,6 +17,7 @@ pub mod failed_links;
 pub mod lag;
 pub mod leaders;
 pub mod mirror;
+pub mod private_call;
 pub mod queues;
 pub mod schedules;
 pub mod schemas;

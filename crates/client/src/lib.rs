@@ -1,5 +1,5 @@
 //! A client for the commands, the console and mirrors. It works with any Kafka cluster, by public APIs alone. Only
-//! `reopen` and `integrity` need Drave.
+//! `reopen` and `private_calls` need Drave.
 //!
 //! ```text
 //!   commands ─┬─► ClusterClient ──► ClientConnection ─┬─► Dialer: over the network
@@ -17,12 +17,12 @@ mod features;
 mod group_samples;
 mod groups;
 mod idempotence;
-mod integrity;
 mod link;
 mod membership;
 mod moves;
 mod offsets;
 mod outcomes;
+mod private_calls;
 mod quorum;
 mod quotas;
 mod records;

@@ -14,5 +14,9 @@ pub mod testing;
 pub mod timing;
 pub mod types;
 
+/// The `name` of log events about a user's change or denied request. They contain that user's resources and settings,
+/// so only administrators get them in a report.
+pub const USER_ACTION: &str = "user action";
+
 // A released path.
 pub use config;

@@ -170,6 +170,11 @@ pub fn supports_format_5(image: &MetadataImage, broker: BrokerId) -> bool {
     image.brokers.get(broker).is_some_and(|broker| range(&broker.features, DRAVE_VERSION).1 >= FORMAT_5_SINCE)
 }
 
+/// Whether a broker has registered without support for this level of `drave.version`.
+pub fn lacks_level(image: &MetadataImage, broker: BrokerId, level: i16) -> bool {
+    image.brokers.get(broker).is_some_and(|broker| range(&broker.features, DRAVE_VERSION).1 < level)
+}
+
 /// The error message for a cluster without [`has_format_4`].
 pub fn format_4_needs(subject: &str) -> String {
     needs(subject, FORMAT_4_SINCE)

@@ -59,6 +59,10 @@ impl LeaderClient {
 }
 
 impl<F: Fn(&MetadataImage) -> Option<BrokerId>> RemoteLeader<'_, F> {
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.client.metadata.image()
+    }
+
     /// Sends one request, which cannot begin after the timeout. Gives up as soon as the leader changes: a frozen broker
     /// never responds, but has a successor long before the timeout.
     pub async fn call(

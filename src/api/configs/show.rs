@@ -6,7 +6,7 @@ use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::leaders::leader_calls::to_json;
+use crate::services::private_call::to_json;
 use crate::services::topics::configs::{effective, overrides};
 use common::types::ErrorCode;
 use config::{BrokerConfig, ConfigEntry, ConfigSynonym};

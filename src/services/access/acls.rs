@@ -36,7 +36,10 @@ pub fn describe(AclBinding { pattern, rule }: &AclBinding) -> String {
 
 /// Logs a refused request, in one form for all interfaces.
 pub fn log_denial(principal: &str, host: &str, action: Arguments<'_>, request: &str, why: &str) {
-    tracing::info!(target: "authorizer", "{principal} is denied {action} from {host}, request {request}: {why}");
+    tracing::info!(
+        name: common::USER_ACTION, target: "authorizer",
+        "{principal} is denied {action} from {host}, request {request}: {why}"
+    );
 }
 
 /// Logs the result of [`refusal`].

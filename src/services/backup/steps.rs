@@ -2,7 +2,7 @@
 
 use super::error::{BackupError, BackupResult, RETRY_INTERVAL, patiently};
 use crate::services::Services;
-use crate::services::leaders::leader_calls::{exchange_field, to_json};
+use crate::services::private_call::{self, to_json};
 use crate::services::topics::auto_create;
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
@@ -23,7 +23,6 @@ use std::ops::Range;
 use std::time::Duration;
 use tiered::PinnedLog;
 use tokio::time::{Instant, sleep};
-use transport::wire::tagged::BACKUP_STEP;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -106,9 +105,7 @@ impl BackupStep {
     ) -> BackupResult<T> {
         let response = match services.leaders.route(leader_of).ok_or(ErrorCode::LeaderNotAvailable)? {
             LeaderRoute::Local => self.perform(services).await?,
-            LeaderRoute::Remote(leader) => {
-                exchange_field(&leader, BACKUP_STEP, to_json(self), TIMEOUT).await??
-            }
+            LeaderRoute::Remote(leader) => private_call::send(&leader, &self, TIMEOUT).await??.0,
         };
         Ok(serde_json::from_slice(&response)
             .map_err(|error| LeaderCallError::Malformed(error.to_string()))?)

@@ -1,7 +1,7 @@
 //! The disk space of each broker, and the size and traffic of its replicas. Brokers exchange them as JSON.
 
 use crate::services::Services;
-use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::private_call;
 use common::types::{BrokerId, Offset, TopicPartition, Uuid};
 use futures_util::future::join_all;
 use metadata::MetadataImage;
@@ -13,12 +13,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::dirs::LogDirs;
-use transport::wire::tagged::BROKER_LOAD;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The partitions to measure. `None` for all.
-type Selection = Option<Vec<TopicPartition>>;
+pub type LoadRequest = Option<Vec<TopicPartition>>;
 
 #[derive(Default)]
 pub(super) struct ClusterLoad(pub BTreeMap<BrokerId, BrokerLoad>);
@@ -49,7 +48,7 @@ pub(super) struct ReplicaLoad {
 }
 
 impl BrokerLoad {
-    pub fn measure(services: &Services, dirs: &LogDirs, only: &Selection) -> BrokerLoad {
+    pub fn measure(services: &Services, dirs: &LogDirs, only: &LoadRequest) -> BrokerLoad {
         let (table, window) = (&services.broker.replicas, services.activity.lock().traffic_window);
         let replicas = only
             .as_ref()
@@ -95,17 +94,14 @@ impl BrokerLoad {
 
 impl ClusterLoad {
     /// Omits the brokers that do not respond.
-    pub async fn gather(services: &Services, dirs: &LogDirs, only: &Selection) -> ClusterLoad {
+    pub async fn gather(services: &Services, dirs: &LogDirs, only: &LoadRequest) -> ClusterLoad {
         let ask = |id: BrokerId| async move {
             let load = match services
                 .leaders
                 .route(|image: &MetadataImage| image.brokers.is_alive(id).then_some(id))?
             {
                 LeaderRoute::Local => BrokerLoad::measure(services, dirs, only),
-                LeaderRoute::Remote(broker) => {
-                    from_json(&exchange_field(&broker, BROKER_LOAD, to_json(only), TIMEOUT).await.ok()?.ok()?)
-                        .ok()?
-                }
+                LeaderRoute::Remote(broker) => private_call::send(&broker, only, TIMEOUT).await.ok()?.ok()?,
             };
             Some((id, load))
         };

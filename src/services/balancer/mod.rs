@@ -13,7 +13,7 @@ mod plan;
 mod progress;
 
 pub use directories::move_between_directories;
-pub use load::BrokerLoad;
+pub use load::{BrokerLoad, LoadRequest};
 
 use super::Services;
 use super::tiering::lowest_broker;

@@ -1,14 +1,11 @@
 //! Requests of the Kafka protocol on the routes of [`peer::LeaderClient`].
 
-use bytes::{Bytes, BytesMut};
-use common::types::{BrokerId, ErrorCode};
+use bytes::BytesMut;
+use common::types::BrokerId;
 use coordinator::transaction::record::NamedPartition;
-use kafka_protocol::messages::DescribeClusterRequest;
 use kafka_protocol::protocol::{Decodable, Request};
 use metadata::MetadataImage;
 use peer::{LeaderCallError, RemoteLeader};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 pub async fn send<R: Request>(
@@ -21,27 +18,6 @@ pub async fn send<R: Request>(
     request.encode(&mut body, version).map_err(malformed)?;
     let mut response = leader.call(R::KEY, version, &body, timeout).await?;
     R::Response::decode(&mut response, version).map_err(malformed)
-}
-
-/// Sends a private request as a field of DescribeCluster, and returns the same field of the response.
-pub async fn exchange_field(
-    leader: &RemoteLeader<'_, impl Fn(&MetadataImage) -> Option<BrokerId>>,
-    tag: i32,
-    field: Bytes,
-    timeout: Duration,
-) -> Result<Result<Bytes, ErrorCode>, LeaderCallError> {
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, field);
-    let mut response = send(leader, &request, 0, timeout).await?;
-    let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnsupportedVersion);
-    Ok(response.unknown_tagged_fields.remove(&tag).ok_or(code))
-}
-
-pub fn to_json(value: impl Serialize) -> Bytes {
-    serde_json::to_vec(&value).unwrap_or_default().into()
-}
-
-pub fn from_json<T: DeserializeOwned>(field: &[u8]) -> Result<T, ErrorCode> {
-    serde_json::from_slice(field).map_err(|_| ErrorCode::InvalidRequest)
 }
 
 fn malformed(error: impl ToString) -> LeaderCallError {

@@ -5,7 +5,7 @@
 mod digest;
 mod local;
 
-pub use local::serve_records;
+pub use local::{LocalChunk, RecordsRequest};
 
 use super::router::leader;
 use super::source_log::SourceLog;

@@ -37,9 +37,9 @@ mod supervisor;
 mod topics;
 mod verify;
 
-pub use deep::serve_records;
+pub use deep::{LocalChunk, RecordsRequest};
 pub use problems::problems;
-pub use report::{ObservedMirror, local_positions, observe};
+pub use report::{LedPositions, ObservedMirror, PositionsRequest, local_positions, observe};
 pub use requests::serve;
 
 use link::check_cluster;

@@ -3,17 +3,17 @@
 use super::status::describe_log;
 use super::{Mirror, MirrorResult};
 use crate::services::Services;
-use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::private_call;
 use common::mirror::{MirrorPosition, MirroredTopic};
 use common::types::{BrokerId, TopicPartition, Uuid};
 use futures_util::future::join_all;
 use metadata::MetadataImage;
 use metadata::principals::without_principals;
 use peer::LeaderRoute;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use transport::wire::tagged::MIRROR_POSITIONS;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Covers an election.
@@ -21,6 +21,12 @@ const SETTLE_TIME: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) type MirrorPositions = BTreeMap<TopicPartition, MirrorPosition>;
+
+/// Asks a broker for the positions of the partitions that it leads in these topics.
+#[derive(Serialize, Deserialize)]
+pub struct PositionsRequest(pub BTreeSet<Uuid>);
+
+pub type LedPositions = Vec<(TopicPartition, MirrorPosition)>;
 
 /// A partition that this broker copies.
 #[derive(Debug)]
@@ -43,10 +49,7 @@ pub fn observe(services: &Services) -> Vec<ObservedMirror> {
 }
 
 /// For the partitions that this broker leads.
-pub fn local_positions(
-    services: &Services,
-    topics: &BTreeSet<Uuid>,
-) -> Vec<(TopicPartition, MirrorPosition)> {
+pub fn local_positions(services: &Services, topics: &BTreeSet<Uuid>) -> LedPositions {
     let (image, replicas) = (services.broker.metadata.image(), services.broker.replicas.all());
     let led = replicas.iter().filter(|it| topics.contains(&it.id().topic) && it.published_offsets().leads);
     led.map(|it| (it.id(), with_status(services, &image, it.id(), describe_log(services, &image, it))))
@@ -85,10 +88,9 @@ pub(super) async fn positions(services: &Services, topics: &BTreeSet<Uuid>) -> M
     let ask = |id: BrokerId| async move {
         match services.leaders.route(|image: &MetadataImage| image.brokers.is_alive(id).then_some(id))? {
             LeaderRoute::Local => Some(local_positions(services, topics)),
-            LeaderRoute::Remote(broker) => from_json(
-                &exchange_field(&broker, MIRROR_POSITIONS, to_json(topics), TIMEOUT).await.ok()?.ok()?,
-            )
-            .ok(),
+            LeaderRoute::Remote(broker) => {
+                private_call::send(&broker, &PositionsRequest(topics.clone()), TIMEOUT).await.ok()?.ok()
+            }
         }
     };
     let image = services.broker.metadata.image();

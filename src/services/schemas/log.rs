@@ -1,7 +1,7 @@
 //! Reads the committed records of `_schemas` at its leader.
 
 use super::{SchemaRegistry, leader};
-use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::private_call::{self, WithBatches};
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
@@ -13,7 +13,6 @@ use std::time::Duration;
 use storage::batch::batches;
 use storage::disk::FileSlice;
 use tokio::time::timeout;
-use transport::wire::tagged;
 
 const CHUNK_BYTES: u64 = 1 << 20;
 /// The wait for records that an earlier leader may have acknowledged.
@@ -75,15 +74,6 @@ impl SchemaLogChunk {
         };
         self.is_in_doubt.then_some(cause)
     }
-
-    pub fn encode(&self) -> Bytes {
-        [to_json(self), self.batches.clone()].join(&b'\n').into()
-    }
-
-    fn decode(bytes: &Bytes) -> Result<SchemaLogChunk, ErrorCode> {
-        let len = bytes.iter().position(|byte| *byte == b'\n').ok_or(ErrorCode::CorruptMessage)?;
-        Ok(SchemaLogChunk { batches: bytes.slice(len + 1..), ..from_json(&bytes[..len])? })
-    }
 }
 
 impl SchemaRegistry {
@@ -91,9 +81,9 @@ impl SchemaRegistry {
         match self.readers.route(leader).ok_or(ErrorCode::LeaderNotAvailable)? {
             LeaderRoute::Local => self.read_log(from).await,
             LeaderRoute::Remote(leader) => {
-                let response =
-                    exchange_field(&leader, tagged::SCHEMA_LOG, to_json(from), RESPONSE_TIMEOUT).await;
-                SchemaLogChunk::decode(&response.map_err(|_| ErrorCode::BrokerNotAvailable)??)
+                let response = private_call::send(&leader, &from, RESPONSE_TIMEOUT).await;
+                let WithBatches(chunk, batches) = response.map_err(|_| ErrorCode::BrokerNotAvailable)??;
+                Ok(SchemaLogChunk { batches, ..chunk })
             }
         }
     }
@@ -164,6 +154,7 @@ pub(super) fn has_transactions(bytes: &Bytes) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::services::private_call::Payload;
 
     #[test]
     fn an_open_transaction_ends_the_chunk_and_leaves_the_reader_in_doubt() {
@@ -174,7 +165,7 @@ mod tests {
             (7, 7, (7, Some(ErrorCode::NotEnoughReplicas))),
         ] {
             let sent = SchemaLogChunk::stable(SchemaLogPosition::default(), last_stable, high_watermark, 9);
-            let chunk = SchemaLogChunk::decode(&sent.encode()).unwrap();
+            let chunk = SchemaLogChunk::from_field(sent.to_field()).unwrap();
             assert_eq!((chunk.high_watermark, chunk.doubt()), expected);
         }
     }
@@ -182,7 +173,8 @@ mod tests {
     #[test]
     fn a_chunk_of_release_0_4_is_readable() {
         let head = serde_json::json!({"from": SchemaLogPosition::default(), "high_watermark": 3, "is_in_doubt": false});
-        let chunk = SchemaLogChunk::decode(&format!("{head}\n").into()).unwrap();
+        let WithBatches::<SchemaLogChunk>(chunk, _) =
+            Payload::from_field(format!("{head}\n").into()).unwrap();
         assert_eq!((chunk.doubt(), chunk.aborted), (None, None));
     }
 }

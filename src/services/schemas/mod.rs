@@ -13,6 +13,7 @@ mod replay;
 mod validation;
 mod write;
 
+pub use log::{SchemaLogChunk, SchemaLogPosition};
 pub use problems::RegistryStatus;
 pub use validation::needs_schemas;
 

@@ -4,7 +4,7 @@ use super::log::SchemaLogPosition;
 use super::problems::topic_problem;
 use super::replay::RETRY_INTERVAL;
 use super::{Decision, SchemaRegistry, UserRequest, leader, unavailable};
-use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::private_call;
 use crate::services::topics::{auto_create, configs};
 use common::types::ErrorCode;
 use coordinator::log::ShardLog;
@@ -16,7 +16,6 @@ use schema::registry::{RegistryCode, RegistryError, RegistryResponse, SCHEMAS_TO
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
-use transport::wire::tagged;
 
 /// For an election, and again for the commit.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,11 +63,9 @@ impl SchemaRegistry {
     async fn forward(self: &Arc<Self>, request: &UserRequest) -> Result<RegistryResponse, ErrorCode> {
         match self.writers.route(leader).ok_or(ErrorCode::NotLeaderOrFollower)? {
             LeaderRoute::Local => self.write(request).await,
-            LeaderRoute::Remote(leader) => {
-                let response =
-                    exchange_field(&leader, tagged::SCHEMA_CHANGE, to_json(request), 2 * TIMEOUT).await;
-                from_json(&response.map_err(|_| ErrorCode::BrokerNotAvailable)??)
-            }
+            LeaderRoute::Remote(leader) => private_call::send(&leader, request, 2 * TIMEOUT)
+                .await
+                .map_err(|_| ErrorCode::BrokerNotAvailable)?,
         }
     }
 

@@ -2,17 +2,16 @@
 
 use super::{hanging_transactions, topic_transactions};
 use crate::services::Services;
-use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::private_call::{self, to_json};
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerIdAndEpoch, TopicPartition};
-use metadata::{MetadataImage, features};
+use metadata::MetadataImage;
 use peer::LeaderRoute;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
-use transport::wire::tagged;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,15 +42,12 @@ impl TransactionCall {
         let response = match services.transaction_peers.route(|image| is_wanted(image).then_some(broker)) {
             None => Err(ErrorCode::NotLeaderOrFollower),
             Some(LeaderRoute::Local) => self.serve(services).await,
-            Some(_) if !features::supports_format_5(&services.broker.metadata.image(), broker) => {
-                Err(ErrorCode::UnsupportedVersion)
-            }
             Some(LeaderRoute::Remote(remote)) => {
-                let response = exchange_field(&remote, tagged::TRANSACTION, to_json(self), TIMEOUT).await;
-                response.unwrap_or(Err(ErrorCode::RequestTimedOut))
+                let response = private_call::send(&remote, &self, TIMEOUT).await;
+                response.unwrap_or(Err(ErrorCode::RequestTimedOut)).map(|response| response.0)
             }
         };
-        from_json(&response?)
+        serde_json::from_slice(&response?).map_err(|_| ErrorCode::InvalidRequest)
     }
 
     pub async fn serve(self, services: &Services) -> Result<Bytes, ErrorCode> {

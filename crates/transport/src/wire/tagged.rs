@@ -5,24 +5,25 @@ use bytes::Bytes;
 /// A field of a partition in ListOffsets. In a request it has offsets, in the response the time of the record at each
 /// of them, or -1.
 pub const RECORD_TIMES: i32 = 10_000;
-/// Another field of a partition in ListOffsets. In a request it has the name of a share group, in the response the
+/// A field of a partition in ListOffsets. In a request it has the name of a share group, in the response the
 /// number of records that the group has in flight.
 pub const IN_FLIGHT: i32 = 10_001;
-/// A third field there, without a value. The response repeats it if the topic is a schedule topic.
+/// A field of a partition in ListOffsets, without a value. The response repeats it if the topic is a schedule topic.
 pub const IS_SCHEDULE: i32 = 10_002;
-/// A fourth field there, empty in a request. The response names the reason why the log starts at its offset, if known.
+/// A field of a partition in ListOffsets, empty in a request. The response names the reason why the log starts at its
+/// offset, if known.
 pub const START_REASON: i32 = 10_003;
 /// A field of a log directory in the response to DescribeLogDirs: the bytes that records of clients leave free.
 pub const MIN_FREE_BYTES: i32 = 10_000;
 
-/// A field of a log directory in that response: for how long its disk has not responded, in milliseconds.
+/// A field of a log directory in DescribeLogDirs: for how long its disk has not responded, in milliseconds.
 pub const UNRESPONSIVE_MS: i32 = 10_001;
 
-/// A third field of a log directory: the estimated time until it rejects records, in milliseconds.
+/// A field of a log directory in DescribeLogDirs: the estimated time until it rejects records, in milliseconds.
 pub const FULL_IN_MS: i32 = 10_002;
 
-/// A field of a tiered partition in that response, from its leader: the bytes in the object store, and those that await
-/// their upload.
+/// A field of a tiered partition in DescribeLogDirs, from its leader: the bytes in the object store, and those that
+/// await their upload.
 pub const REMOTE_BYTES: i32 = 10_000;
 /// A field of a partition with recent traffic: the bytes per second that clients produce to and consume from this
 /// replica.
@@ -34,17 +35,18 @@ pub const CLOCK: i32 = 10_000;
 /// A field of OffsetFetch. With it, a request asks for the history of the group. In the response it has the last
 /// rebalances, the newest first: each line has the time since then in milliseconds, a tab, and the reason.
 pub const REBALANCES: i32 = 10_000;
-/// A field of a partition in that response: an earlier committed offset, and the time since its commit in milliseconds.
+/// A field of a partition in OffsetFetch: an earlier committed offset, and the time since its commit in milliseconds.
 pub const EARLIER_COMMIT: i32 = 10_000;
-/// Another field of that response: the progress of the group in the last hour, the oldest sample first. Each has its
-/// time in milliseconds since the epoch, the number of consumed records, and that of all records.
+/// A field of the response to OffsetFetch: the progress of the group in the last hour, the oldest sample first. Each
+/// has its time in milliseconds since the epoch, the number of consumed records, and that of all records.
 pub const PROGRESS: i32 = 10_001;
 
-/// A field of DescribeCluster. A request asks with it for this number of clients, the busiest first. In the response
-/// each line has the requests, received and sent bytes of a second, the address, principal, client id and software,
-/// with tabs between them.
+// The private calls, which are fields of DescribeCluster. The table in `src/api/private_calls.rs` has their types.
+
+/// The request has the number of clients to list, the busiest first. Each line of the response has the requests,
+/// received and sent bytes of a second, the address, principal, client id and software, with tabs between them.
 pub const CLIENTS: i32 = 10_000;
-/// Another field there. A request asks with it for a report by its name. The response has the text, if there is one.
+/// The request has the name of a report, and the response its text. The field is absent if the name is unknown.
 pub const REPORT: i32 = 10_001;
 /// A report of the delays of requests. Each line has the cause, the mean delays of the last minute and the last hour in
 /// milliseconds, and the partition or client that it affects most, with tabs between them. `-` stands for none.
@@ -61,47 +63,47 @@ pub const WARNING: &str = "warning";
 pub const MAX_PROBLEMS: usize = 100;
 /// A report of all replicas with damaged records that the client may see, since 0.5.0: `[["orders",3]]`.
 pub const DAMAGE: &str = "damage";
-/// A third field of DescribeCluster, empty in a request. In the response it has the id of the responding node.
+/// The request is empty, and the response has the id of the responding node.
 pub const NODE_ID: i32 = 10_002;
-/// A fourth field there, with a message of [`super::integrity`]. The response has only this field, or an error.
+/// Checks of stored data, in the messages of [`super::integrity`].
 pub const INTEGRITY: i32 = 10_003;
-/// A fifth field there: a query for the lists and charts of the console, and the broker's report, both in JSON.
+/// The lists and charts of the console.
 pub const ACTIVITY: i32 = 10_004;
-/// A sixth field there, with a message of [`super::backup`]. The response has only this field, or an error.
+/// `drave backup`, in the messages of [`super::backup`].
 pub const BACKUP: i32 = 10_005;
-/// Likewise, for a broker that needs another one to take part in a backup or a restore.
+/// A broker has another one take part in a backup, a restore or a mirror.
 pub const BACKUP_STEP: i32 = 10_006;
-/// Likewise, with a request for the balancer or `null`. The response has the balancer's report.
+/// A request for the balancer, or `null`. The response has the balancer's report.
 pub const BALANCER: i32 = 10_007;
-/// Likewise, for the balancer to ask a broker for its disk space, and the size and traffic of its replicas.
+/// The balancer asks a broker for its disk space, and for the size and traffic of its replicas.
 pub const BROKER_LOAD: i32 = 10_008;
-/// Likewise, for `drave mirror`.
+/// `drave mirror`.
 pub const MIRROR: i32 = 10_009;
-/// Likewise, for a broker to ask another one for the positions of the partitions that it leads in some topics.
+/// A broker asks another one for the positions of the partitions that it leads in some topics.
 pub const MIRROR_POSITIONS: i32 = 10_010;
-/// Likewise, for a request to the built-in schema registry.
+/// A client's request to the built-in schema registry.
 pub const SCHEMA_REQUEST: i32 = 10_011;
-/// Likewise, for a broker to forward a change to the leader of `_schemas`.
+/// A broker forwards a change to the leader of `_schemas`.
 pub const SCHEMA_CHANGE: i32 = 10_012;
-/// Likewise, for a broker to read `_schemas` from its leader.
+/// A broker reads `_schemas` from its leader.
 pub const SCHEMA_LOG: i32 = 10_013;
-/// Likewise, for a broker to read a mirrored partition from its leader, to compare it with the source.
+/// A broker reads a mirrored partition from its leader, to compare it with the source.
 pub const MIRROR_RECORDS: i32 = 10_014;
-/// Likewise, for a broker to have the partitions of a transaction synced, or to ask a coordinator about its producers.
+/// A broker has the partitions of a transaction synced, or asks a coordinator about its producers.
 pub const TRANSACTION: i32 = 10_020;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and
 /// earlier releases create nothing. In the response, the field confirms the restore.
 pub const RESTORE: i32 = 10_000;
-/// Another field there: a newer topic of this name is deleted.
+/// A field of a topic in CreateTopics, beside [`RESTORE`]: a newer topic of this name is deleted.
 pub const REPLACE: i32 = 10_001;
 
 /// A field of a partition in the response to a ShareAcknowledge for a redrive: the numbers of records that were
 /// changed, that are deleted, and that the group has not given up.
 pub const REDRIVEN: i32 = 10_000;
-/// Another field there: the first unfinished offset, then the first and last offset of each run of dead-lettered
-/// records that can return.
+/// A field of a partition in the response to ShareAcknowledge: the first unfinished offset, then the first and last
+/// offset of each run of dead-lettered records that can return.
 pub const GIVEN_UP: i32 = 10_001;
 
 /// Reserved: release 0.5.0 sends it for a partition in a follower's Fetch and in its response.
@@ -111,7 +113,8 @@ pub const COMPACTED_COPY: i32 = 10_000;
 /// numbers of redriven records below the log start offset, of waiting records with a failed delivery, and of
 /// dead-lettered records that can return.
 pub const SHARE_COUNTS: i32 = 10_000;
-/// Another such field. A partition has the numbers of its `ShareOutcomes`, if any are stored.
+/// A field of a group in DescribeShareGroupOffsets, empty in a request. In the response, each partition has the numbers
+/// of its `ShareOutcomes`, if any are stored.
 pub const SHARE_OUTCOMES: i32 = 10_001;
 
 /// A field of a topic or group in DescribeConfigs, empty in a request. The response has its stored principals in JSON.

@@ -1,7 +1,7 @@
 //! Reads the batches of this cluster at their leader.
 
-use crate::services::Services;
-use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::private_call::{self, WithBatches};
+use crate::services::{LocalBroker, Services};
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, Offset, TopicPartition};
@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use transport::wire::tagged::MIRROR_RECORDS;
 
 const CHUNK_BYTES: usize = 1 << 20;
 /// Covers an election, or a download from the object store.
@@ -20,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct LocalChunk {
+pub struct LocalChunk {
     /// From the first offset that was read to the last stable offset.
     pub offsets: Range<Offset>,
     pub high_watermark: Offset,
@@ -31,11 +30,15 @@ pub(super) struct LocalChunk {
     pub batches: Bytes,
 }
 
-/// Serves the request of another broker: a line of JSON, and then the batches.
-pub async fn serve_records(services: &Services, request: &[u8]) -> Result<Bytes, ErrorCode> {
-    let (at, from) = from_json(request)?;
-    let chunk = read_here(services, at, from).await?;
-    Ok([to_json(&chunk), chunk.batches].join(&b'\n').into())
+/// Asks the leader of a partition for its batches from an offset on.
+#[derive(Serialize, Deserialize)]
+pub struct RecordsRequest(TopicPartition, Offset);
+
+impl RecordsRequest {
+    pub async fn serve(self, broker: &LocalBroker) -> Result<LocalChunk, ErrorCode> {
+        let replica = broker.replicas.get(self.0)?;
+        seam::run_blocking(move || read_replica(&replica, self.1)).await
+    }
 }
 
 /// Begins at the log start offset if that is above `from`.
@@ -69,19 +72,13 @@ async fn read_at_leader(
 ) -> Result<LocalChunk, ErrorCode> {
     let leader = |image: &MetadataImage| image.topics.partition(at)?.leader;
     match services.leaders.route(leader).ok_or(ErrorCode::NotLeaderOrFollower)? {
-        LeaderRoute::Local => read_here(services, at, from).await,
+        LeaderRoute::Local => RecordsRequest(at, from).serve(&services.broker).await,
         LeaderRoute::Remote(broker) => {
-            let response = exchange_field(&broker, MIRROR_RECORDS, to_json((at, from)), TIMEOUT).await;
-            let bytes = response.map_err(|_| ErrorCode::NotLeaderOrFollower)??;
-            let len = bytes.iter().position(|byte| *byte == b'\n').ok_or(ErrorCode::CorruptMessage)?;
-            Ok(LocalChunk { batches: bytes.slice(len + 1..), ..from_json(&bytes[..len])? })
+            let response = private_call::send(&broker, &RecordsRequest(at, from), TIMEOUT).await;
+            let WithBatches(chunk, batches) = response.map_err(|_| ErrorCode::NotLeaderOrFollower)??;
+            Ok(LocalChunk { batches, ..chunk })
         }
     }
-}
-
-async fn read_here(services: &Services, at: TopicPartition, from: Offset) -> Result<LocalChunk, ErrorCode> {
-    let replica = services.broker.replicas.get(at)?;
-    seam::run_blocking(move || read_replica(&replica, from)).await
 }
 
 fn read_replica(replica: &Replica, from: Offset) -> Result<LocalChunk, ErrorCode> {

@@ -4,6 +4,7 @@
 //! One user has no rights, and one has all of them. For each right, there is a user with only this one (`+`), and a
 //! user with all others (`-`).
 
+mod private_calls;
 mod requests;
 
 use crate::fixtures::recordings::recording;

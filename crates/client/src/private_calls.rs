@@ -1,4 +1,4 @@
-//! Checks of stored data, the acceptance of lost records, backups, and the balancer. Only Drave has them.
+//! Drave's private calls for checks of stored data, backups, the balancer, mirrors and the schema registry.
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;

@@ -1,0 +1,58 @@
+//! The private calls for a node's id and for its reports.
+
+use super::authorizer::Resource;
+use super::context::{Context, FILTERED_LOG, Node};
+use super::private_calls::{CallError, CallResult};
+use super::problems;
+use crate::services::private_call::{Encoded, Payload};
+use bytes::Bytes;
+use common::seam;
+use metadata::change::Operation;
+use transport::wire::tagged;
+
+pub struct NodeIdRequest;
+
+/// For example [`tagged::PROBLEMS`].
+pub struct ReportName(String);
+
+impl Payload for NodeIdRequest {
+    fn to_field(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    fn from_field(_: Bytes) -> Option<NodeIdRequest> {
+        Some(NodeIdRequest)
+    }
+}
+
+impl Payload for ReportName {
+    fn to_field(&self) -> Bytes {
+        self.0.clone().into()
+    }
+
+    fn from_field(field: Bytes) -> Option<ReportName> {
+        Some(ReportName(String::from_utf8_lossy(&field).into_owned()))
+    }
+}
+
+pub(super) async fn node_id(cx: &Context<Node>, _: NodeIdRequest) -> CallResult<Encoded> {
+    Ok(Encoded(tagged::encode_numbers([i64::from(cx.node.config.node_id.0)])))
+}
+
+pub(super) async fn report(cx: &Context<Node>, ReportName(name): ReportName) -> CallResult<Encoded> {
+    let text = match &*name {
+        tagged::PROBLEMS => Some(problems::report(cx)),
+        tagged::DAMAGE => Some(problems::damage_report(cx)),
+        // A user who may alter the cluster can grant itself any other permission.
+        tagged::LOG if !cx.may(&cx.node.metadata.image(), Operation::Alter, Resource::Cluster) => {
+            process_report(cx, FILTERED_LOG.to_owned()).await
+        }
+        _ => process_report(cx, name).await,
+    };
+    text.map(|text| Encoded(text.into())).ok_or(CallError::Unknown)
+}
+
+async fn process_report(cx: &Context<Node>, name: String) -> Option<String> {
+    let reports = cx.node.reports.clone();
+    seam::run_blocking(move || reports.get()?(&name)).await
+}

@@ -1,0 +1,84 @@
+//! Private calls: requests that only Drave knows, in a tagged field of DescribeCluster. The table in
+//! `api::private_calls` implements [`PrivateCall`] for each request type.
+
+use super::leaders::leader_calls;
+use bytes::Bytes;
+use common::types::{BrokerId, ErrorCode};
+use kafka_protocol::messages::DescribeClusterRequest;
+use metadata::{MetadataImage, features};
+use peer::{LeaderCallError, RemoteLeader};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+
+pub trait PrivateCall: Payload {
+    const TAG: i32;
+    /// The first level of `drave.version` whose brokers serve the call.
+    const SINCE: i16;
+    type Response: Payload;
+}
+
+/// The value of a tagged field. Types that implement serde's traits travel as JSON.
+pub trait Payload: Sized {
+    fn to_field(&self) -> Bytes;
+    fn from_field(field: Bytes) -> Option<Self>;
+}
+
+/// A response whose type depends on the request, or that is text.
+pub struct Encoded(pub Bytes);
+
+/// A line of JSON, followed by record batches.
+pub struct WithBatches<T>(pub T, pub Bytes);
+
+impl<T: Serialize + DeserializeOwned> Payload for T {
+    fn to_field(&self) -> Bytes {
+        to_json(self)
+    }
+
+    fn from_field(field: Bytes) -> Option<T> {
+        serde_json::from_slice(&field).ok()
+    }
+}
+
+impl Payload for Encoded {
+    fn to_field(&self) -> Bytes {
+        self.0.clone()
+    }
+
+    fn from_field(field: Bytes) -> Option<Encoded> {
+        Some(Encoded(field))
+    }
+}
+
+impl<T: Payload> Payload for WithBatches<T> {
+    fn to_field(&self) -> Bytes {
+        [self.0.to_field(), self.1.clone()].join(&b'\n').into()
+    }
+
+    fn from_field(field: Bytes) -> Option<Self> {
+        let len = field.iter().position(|byte| *byte == b'\n')?;
+        Some(WithBatches(T::from_field(field.slice(..len))?, field.slice(len + 1..)))
+    }
+}
+
+pub fn to_json(value: impl Serialize) -> Bytes {
+    serde_json::to_vec(&value).unwrap_or_default().into()
+}
+
+/// Makes one attempt. The inner error is the broker's; `UnsupportedVersion` if it runs a release without the call.
+pub async fn send<C: PrivateCall>(
+    broker: &RemoteLeader<'_, impl Fn(&MetadataImage) -> Option<BrokerId>>,
+    request: &C,
+    timeout: Duration,
+) -> Result<Result<C::Response, ErrorCode>, LeaderCallError> {
+    if features::lacks_level(&broker.image(), broker.id, C::SINCE) {
+        return Ok(Err(ErrorCode::UnsupportedVersion));
+    }
+    let request = DescribeClusterRequest::default().with_unknown_tagged_field(C::TAG, request.to_field());
+    let mut response = leader_calls::send(broker, &request, 0, timeout).await?;
+    let Some(field) = response.unknown_tagged_fields.remove(&C::TAG) else {
+        return Ok(Err(ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnsupportedVersion)));
+    };
+    let malformed = || LeaderCallError::Malformed(format!("the response to private call {}", C::TAG));
+    Payload::from_field(field).map(Ok).ok_or_else(malformed)
+}
