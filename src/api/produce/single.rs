@@ -28,11 +28,12 @@ pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
     let replica = led_replica(cx, &request)?;
     let records = std::mem::take(&mut request.records);
     let now = replica.time_for_client(&records, cx.now(), &cx.node.clock);
+    let bytes = records.len();
     let outcome = replica.append(LeaderAppend { records, acks, request: request_id(cx) }, now);
     if needs_schemas(&outcome) {
         return None;
     }
-    charge(cx, &replica, body.len());
+    charge(cx, &replica, bytes);
     Some(outgoing(cx, cx.envelope(), request, &replica, outcome))
 }
 
@@ -47,12 +48,13 @@ pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> 
     let acks = acks_of(&requests[0])?;
     let replica = led_replica(cx, &requests[0])?;
     let now = replica.time_for_client(&requests[0].records, cx.now(), &cx.node.clock);
+    let bytes = requests.iter().map(|request| request.records.len()).sum();
     let records = requests.iter_mut().map(|request| Ok(std::mem::take(&mut request.records))).collect();
     let outcomes = replica.append_group(records, request_id(cx), None, acks, now);
     if needs_schemas(&outcomes[0]) {
         return None;
     }
-    charge(cx, &replica, body.len() + following.iter().map(|frame| frame.body.len()).sum::<usize>());
+    charge(cx, &replica, bytes);
     let headers = std::iter::once(&cx.header).chain(following.iter().map(|frame| &frame.header));
     let responses = requests.into_iter().zip(outcomes).zip(headers).map(|((request, outcome), header)| {
         let envelope = Envelope { correlation_id: header.correlation_id, ..cx.envelope() };
