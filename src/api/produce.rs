@@ -1,21 +1,25 @@
 //! Produce: appends at once, in the order of arrival; then waits for the replicas that `acks` requires.
+//!
+//! ```text
+//!   any request ─────────┐
+//!   a group of requests ─┴─► partition::append ─┬─► ClientAppend ─► Replica::append_batches
+//!   the usual requests, by the fast decoder ────┘
+//! ```
 
 mod group;
+mod partition;
 mod response;
 mod single;
 
 pub(super) use group::serve_group;
-pub(super) use single::{serve_single, serve_singles};
+pub(super) use single::serve_singles;
 
 use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
 use super::fetch::session::TopicKey;
 use super::local_topic::LocalTopic;
-use super::transactions::{Verification, verify};
 use super::{Api, ApiReply, Handled, metadata_lag};
-use crate::services::schemas::needs_schemas;
-use common::seam;
-use common::types::{ErrorCode, Now, ProducerIdAndEpoch, TopicPartition, Uuid, millis};
+use common::types::{ErrorCode, Now, Uuid, millis};
 use config::is_coordinator_topic;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -23,29 +27,16 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName, Trans
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::{MetadataImage, features};
-use replication::partition::replica::{
-    Acks, AppendOutcome, AppendRejected, LeaderAppend, ProduceRequestId, Replica, UnsentAppends,
-    VerificationGuard,
-};
+use replication::partition::replica::{Acks, AppendOutcome, AppendRejected, UnsentAppends};
 use response::respond;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::BatchHeader;
-use storage::compress::Codec;
-use storage::disk::WritePriority;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// First version that names topics by id.
 const TOPIC_ID_SINCE: i16 = 13;
-/// First version with TRANSACTION_ABORTABLE (KIP-890).
-const ABORTABLE_SINCE: i16 = 11;
-/// First version in which the partition leader adds the partition to the transaction (KIP-890).
-const ADDS_PARTITION_SINCE: i16 = 12;
-/// First version that may contain zstd (KIP-110): clients with older versions could not read it back.
-const ZSTD_SINCE: i16 = 7;
 /// The most memory of a parked response, in bytes. Parked responses are not charged to the request budget; a larger one
 /// is awaited with its request still charged.
 const MAX_PARKED_BYTES: usize = 256 << 10;
@@ -53,11 +44,6 @@ const MAX_PARKED_BYTES: usize = 256 << 10;
 const PARKED_PARTITION_BYTES: usize = 300;
 /// How long a request may use its thread before it yields to other tasks.
 const YIELD_INTERVAL: Duration = Duration::from_millis(5);
-/// Compressed batches from this size on are validated on a blocking thread; the switch costs little compared with
-/// decompression.
-const OFFLOAD_BYTES: usize = 256 << 10;
-/// Limits the blocking threads that validate batches, because syncs use the same pool.
-static OFFLOADED: Semaphore = Semaphore::const_new(8);
 
 impl Api for ProduceRequest {
     /// librdkafka disables compression if the advertised minimum is above 0 (KAFKA-18659).
@@ -218,7 +204,9 @@ async fn append_topic(
     let found = slice.run(pin!(find_topic(cx, image, &topic, &topic.partition_data, shared.now))).await;
     let mut partitions = Vec::with_capacity(topic.partition_data.len());
     for partition in topic.partition_data {
-        partitions.push((partition.index, append(cx, &found, partition, shared, slice).await));
+        let batches = [partition.records.unwrap_or_default()].into();
+        let outcomes = partition::append(cx, (&found, partition.index), batches, shared, slice).await;
+        partitions.extend(outcomes.into_iter().map(|outcome| (partition.index, outcome)));
         slice.yield_if_used_up().await;
     }
     TopicOutcome { name: topic.name, id: topic.topic_id, partitions }
@@ -268,137 +256,6 @@ fn writable<'a>(cx: &Context, image: &'a MetadataImage, key: &TopicKey) -> Topic
 /// Brokers send no client id, in contrast to almost all clients, whose rights need not be checked for this.
 fn is_broker(cx: &Context) -> bool {
     cx.header.client_id.is_none() && cx.node.is_broker(&cx.peer)
-}
-
-async fn append(
-    cx: &Context,
-    topic: &Result<LocalTopic, ErrorCode>,
-    partition: PartitionProduceData,
-    SharedFields { acks, id, now }: SharedFields<'_>,
-    slice: &mut TimeSlice,
-) -> Result<AppendOutcome, AppendRejected> {
-    let records = partition.records.unwrap_or_default();
-    let note = |code: &ErrorCode| note_refusal(cx, topic, partition.index, &records, *code);
-    let (replica, acks) = find_replica(cx, topic, partition.index, acks?).inspect_err(note)?;
-    check_codec(cx, &records)?;
-    let guard = match id {
-        // Boxed, because other requests need no memory for it.
-        Some(id) => {
-            let guard = slice.run(Box::pin(verified(cx, &replica, id, &records)).as_mut()).await;
-            guard.inspect_err(note)?
-        }
-        None => None,
-    };
-    let now = replica.time_for_client(&records, now, &cx.node.clock);
-    let (append, mut has_updated) = (LeaderAppend { records, acks, request: request_id(cx) }, false);
-    loop {
-        let outcome = if is_expensive(&append.records) {
-            slice.unsent.send();
-            append_offloaded(replica.clone(), append.clone(), guard, now).await
-        } else {
-            replica.append_verified(&append, guard, now, &mut slice.unsent)
-        };
-        if has_updated || !needs_schemas(&outcome) {
-            charge(cx, &replica, append.records.len());
-            return outcome;
-        }
-        slice.unsent.send();
-        cx.node.services.schemas.update_accepted(&replica).await;
-        has_updated = true;
-    }
-}
-
-fn request_id(cx: &Context) -> ProduceRequestId {
-    ProduceRequestId { connection: cx.peer.id, correlation_id: cx.header.correlation_id }
-}
-
-/// Notes a batch that has not reached its replica.
-fn note_refusal(
-    cx: &Context,
-    topic: &Result<LocalTopic, ErrorCode>,
-    partition: i32,
-    records: &[u8],
-    code: ErrorCode,
-) {
-    let at = topic.as_ref().ok().map(|topic| TopicPartition { topic: topic.image.id, partition });
-    cx.node.replicas.refused_batches().note(at, records, request_id(cx), code, cx.now().mono);
-}
-
-/// If the disk is saturated, the connection may have to wait for its turn before its next request. That of another
-/// broker does not, if it also carries transaction markers or the state of share groups.
-fn charge(cx: &Context, replica: &Replica, bytes: usize) {
-    if !cx.peer.pace.is_exempt() {
-        replica.charge(&cx.peer.disk_share, WritePriority::Producer, bytes);
-    }
-}
-
-async fn append_offloaded(
-    replica: Arc<Replica>,
-    append: LeaderAppend,
-    guard: Option<VerificationGuard>,
-    now: Now,
-) -> Result<AppendOutcome, AppendRejected> {
-    // The semaphore is never closed.
-    let _permit = OFFLOADED.acquire().await;
-    let appending = seam::blocking(move || {
-        seam::catch_panic(|| replica.append_verified(&append, guard, now, &mut UnsentAppends::default()))
-    });
-    appending.await.ok().flatten().unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
-}
-
-/// Verifies the transaction of a batch, if it is the transaction's first one in this partition.
-async fn verified(
-    cx: &Context,
-    replica: &Replica,
-    id: &TransactionalId,
-    records: &[u8],
-) -> Result<Option<VerificationGuard>, ErrorCode> {
-    let Some(header) = first_header(records).filter(|header| header.attributes.is_transactional()) else {
-        return Ok(None);
-    };
-    let verification = Verification {
-        id,
-        producer: ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch },
-        sequence: header.base_sequence,
-        adds: cx.version() >= ADDS_PARTITION_SINCE,
-        knows_abortable: cx.version() >= ABORTABLE_SINCE,
-    };
-    verify(&cx.node, replica, verification).await.map_err(|code| match code {
-        ErrorCode::ConcurrentTransactions if cx.version() >= ADDS_PARTITION_SINCE => code,
-        // Producers retry after this error. They know no other one for a coordinator that does not respond.
-        ErrorCode::ConcurrentTransactions
-        | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::CoordinatorLoadInProgress
-        | ErrorCode::NotCoordinator => ErrorCode::NotEnoughReplicas,
-        code => code,
-    })
-}
-
-fn find_replica(
-    cx: &Context,
-    topic: &Result<LocalTopic, ErrorCode>,
-    partition: i32,
-    acks: Option<Acks>,
-) -> Result<(Arc<Replica>, Acks), ErrorCode> {
-    let topic = topic.as_ref().map_err(|code| *code)?;
-    topic.image.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let acks = acks.ok_or(ErrorCode::InvalidRequiredAcks)?;
-    Ok((topic.replica(cx, partition)?, acks))
-}
-
-/// Whether decompression takes too long for a thread that serves other connections.
-fn is_expensive(records: &[u8]) -> bool {
-    let is_compressed = |header: BatchHeader| header.attributes.codec() != Some(Codec::None);
-    records.len() >= OFFLOAD_BYTES && first_header(records).is_some_and(is_compressed)
-}
-
-fn check_codec(cx: &Context, records: &[u8]) -> Result<(), ErrorCode> {
-    let is_zstd = |header: BatchHeader| header.attributes.codec() == Some(Codec::Zstd);
-    if cx.version() < ZSTD_SINCE && first_header(records).is_some_and(is_zstd) {
-        Err(ErrorCode::UnsupportedCompressionType)
-    } else {
-        Ok(())
-    }
 }
 
 /// `None` if there are fewer bytes than a header; the append refuses them.

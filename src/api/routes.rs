@@ -3,7 +3,7 @@
 use super::context::{BrokerContext, Context, Node, ServingNode};
 use super::groups::serve_bare_heartbeat;
 use super::limits::RequestMeter;
-use super::produce::{serve_group, serve_single, serve_singles};
+use super::produce::{serve_group, serve_singles};
 use super::response_fields::{ResponseFields, response_fields};
 use super::{Api, ApiReply, sasl, transactions, versions};
 use bytes::Bytes;
@@ -202,8 +202,7 @@ pub fn serve_usual(
     frame: &RequestFrame,
 ) -> Option<Outgoing> {
     let serve: fn(&Context, &RequestFrame) -> Option<Outgoing> = match frame.header.api_key {
-        ProduceRequest::KEY if frame.following.is_empty() => |cx, frame| serve_single(cx, &frame.body),
-        ProduceRequest::KEY => |cx, frame| serve_singles(cx, &frame.body, &frame.following),
+        ProduceRequest::KEY => serve_singles,
         ConsumerGroupHeartbeatRequest::KEY => |cx, frame| serve_bare_heartbeat(cx, &frame.body),
         _ => return None,
     };

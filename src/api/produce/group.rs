@@ -1,15 +1,10 @@
-//! Serves a group of requests for one partition: their batches are appended with one write.
-//!
-//! [`transport::wire::produce_group`] defines which requests form a group. They fit into the receive buffer, so that
-//! none is so large that its batch must be validated on another thread.
+//! Decodes a group of requests for one partition, whose batches are appended with one write.
+//! [`transport::wire::produce_group`] defines which requests form a group.
 
-use super::{
-    TopicOutcome, acks_of, charge, check_codec, find_replica, find_topic, note_refusal, reply, request_id,
-    verified,
-};
+use super::partition::{append, check_codec};
+use super::{SharedFields, TimeSlice, TopicOutcome, acks_of, find_topic, reply};
 use crate::api::context::Context;
 use crate::api::routes::decode;
-use crate::services::schemas::needs_schemas;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -44,7 +39,7 @@ pub async fn serve_group(cx: Context, body: Bytes, following: Vec<RequestFrame>)
             }
         }
     }
-    let outcomes = append(&group).await;
+    let outcomes = append_all(&group).await;
     let mut outgoing = Vec::with_capacity(1 + group.len());
     for (member, outcome) in group.into_iter().zip(outcomes) {
         let Member { cx, acks, timeout_ms, topic, partition, .. } = member;
@@ -59,42 +54,17 @@ pub async fn serve_group(cx: Context, body: Bytes, following: Vec<RequestFrame>)
 }
 
 /// Appends the records of all members. Returns an outcome for each.
-async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> {
+async fn append_all(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> {
     let Some(Member { cx, topic, partition, .. }) = group.first() else { return vec![] };
     let now = cx.now();
     let found = find_topic(cx, &cx.image(), topic, slice::from_ref(partition), now).await;
-    // Equal for all members that are not refused.
-    let acks = group.iter().find_map(|member| member.acks.ok()).flatten();
-    let records = group.iter().map(Member::records);
-    let first = partition.records.as_deref().unwrap_or_default();
-    let checked = async {
-        let (replica, acks) = find_replica(cx, &found, partition.index, acks)?;
-        let guard = match &group[0].transactional_id {
-            Some(id) => Box::pin(verified(cx, &replica, id, first)).await?,
-            None => None,
-        };
-        Ok((replica, acks, guard))
-    };
-    match checked.await {
-        Ok((replica, acks, guard)) => {
-            let now = replica.time_for_client(first, now, &cx.node.clock);
-            let append = || replica.append_group(records.clone().collect(), request_id(cx), guard, acks, now);
-            let outcomes = append();
-            charge(cx, &replica, group.iter().flat_map(|it| &it.partition.records).map(Bytes::len).sum());
-            if !needs_schemas(&outcomes[0]) {
-                return outcomes;
-            }
-            cx.node.services.schemas.update_accepted(&replica).await;
-            append()
-        }
-        Err(code) => {
-            let refuse = |records: Result<Bytes, AppendRejected>| {
-                note_refusal(cx, &found, partition.index, &records?, code);
-                Err(code.into())
-            };
-            records.map(refuse).collect()
-        }
+    let (mut outcomes, mut slice) = (Vec::with_capacity(group.len()), TimeSlice::begin());
+    for members in group.chunk_by(Member::is_checked_like) {
+        let shared = SharedFields { acks: members[0].acks, id: members[0].transactional_id.as_ref(), now };
+        let batches = members.iter().map(Member::batch).collect();
+        outcomes.extend(append(cx, (&found, partition.index), batches, shared, &mut slice).await);
     }
+    outcomes
 }
 
 impl Member {
@@ -109,11 +79,15 @@ impl Member {
         Ok(Member { cx, acks, transactional_id, timeout_ms, topic, partition })
     }
 
-    /// The records, or the reason why they are refused.
-    fn records(&self) -> Result<Bytes, AppendRejected> {
-        self.acks?;
-        let records = self.partition.records.clone().unwrap_or_default();
-        check_codec(&self.cx, &records)?;
-        Ok(records)
+    fn batch(&self) -> Bytes {
+        self.partition.records.clone().unwrap_or_default()
+    }
+
+    /// Whether both requests pass, or fail, the checks that depend on their own batch.
+    fn is_checked_like(&self, other: &Member) -> bool {
+        let codec = |member: &Member| {
+            check_codec(&member.cx, member.partition.records.as_deref().unwrap_or_default())
+        };
+        self.acks == other.acks && codec(self) == codec(other)
     }
 }

@@ -1,64 +1,46 @@
-//! Serves the usual request of a producer: one uncompressed batch, outside of transactions, for a partition that this
-//! broker leads. It is not decoded into a message. Any other request, also one that is refused before the append, is
-//! left to `ProduceRequest::handle`, which has the same result.
+//! The fast decoder, for the usual request of a producer: one uncompressed batch, outside of transactions, for a
+//! partition that this broker leads. Any other request, also one that is refused before the append or has to wait for
+//! it, is left to the general decoder, which has the same result.
 
-use super::{TOPIC_ID_SINCE, TopicOutcome, charge, first_header, request_id};
+use super::partition::ClientAppend;
+use super::{TOPIC_ID_SINCE, TopicOutcome, first_header};
 use crate::api::ApiReply;
 use crate::api::context::{Context, Envelope};
 use crate::api::fetch::session::TopicKey;
 use crate::api::reply::parked_frame;
-use crate::services::schemas::needs_schemas;
 use bytes::Bytes;
 use common::types::{TopicPartition, Wall, millis};
 use config::is_coordinator_topic;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
-use replication::partition::replica::{Acks, AppendOutcome, AppendRejected, LeaderAppend, Replica};
+use replication::partition::replica::{Acks, AppendOutcome, AppendRejected, ProducerBatches, Replica};
 use std::sync::Arc;
 use storage::compress::Codec;
 use tokio::time::timeout;
 use transport::wire::single_produce::{AppendedOffsets, SingleProduce};
 use transport::wire::{Outgoing, RequestFrame};
 
-/// `None` if the request is left to the general path. It has had no effect then.
-pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
-    let mut request = read(cx, body)?;
-    let acks = acks_of(&request)?;
-    let replica = led_replica(cx, &request)?;
-    let records = std::mem::take(&mut request.records);
-    let now = replica.time_for_client(&records, cx.now(), &cx.node.clock);
-    let bytes = records.len();
-    let outcome = replica.append(LeaderAppend { records, acks, request: request_id(cx) }, now);
-    if needs_schemas(&outcome) {
-        return None;
-    }
-    charge(cx, &replica, bytes);
-    Some(outgoing(cx, cx.envelope(), request, &replica, outcome))
-}
-
-/// Serves a group of usual requests ([`transport::wire::produce_group`]) like [`serve_single`], with one write.
-pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> Option<Outgoing> {
-    let bodies = std::iter::once(body).chain(following.iter().map(|frame| &frame.body));
-    let mut requests = Vec::with_capacity(1 + following.len());
-    for body in bodies {
-        requests.push(read(cx, body)?);
-    }
+/// Serves a request, and the following ones of its group. `None` if they are left to the general path. Nothing is
+/// appended then.
+pub fn serve_singles(cx: &Context, frame: &RequestFrame) -> Option<Outgoing> {
+    let mut first = read(cx, &frame.body)?;
     // Except for their records, all requests of a group are equal.
-    let acks = acks_of(&requests[0])?;
-    let replica = led_replica(cx, &requests[0])?;
-    let now = replica.time_for_client(&requests[0].records, cx.now(), &cx.node.clock);
-    let bytes = requests.iter().map(|request| request.records.len()).sum();
-    let records = requests.iter_mut().map(|request| Ok(std::mem::take(&mut request.records))).collect();
-    let outcomes = replica.append_group(records, request_id(cx), None, acks, now);
-    if needs_schemas(&outcomes[0]) {
-        return None;
+    let mut batches = ProducerBatches::with_capacity(1 + frame.following.len());
+    batches.push(std::mem::take(&mut first.records));
+    for following in &frame.following {
+        batches.push(read(cx, &following.body)?.records);
     }
-    charge(cx, &replica, bytes);
-    let headers = std::iter::once(&cx.header).chain(following.iter().map(|frame| &frame.header));
-    let responses = requests.into_iter().zip(outcomes).zip(headers).map(|((request, outcome), header)| {
-        let envelope = Envelope { correlation_id: header.correlation_id, ..cx.envelope() };
-        outgoing(cx, envelope, request, &replica, outcome)
+    let acks = acks_of(&first)?;
+    let replica = led_replica(cx, &first)?;
+    let mut outcomes = ClientAppend::new(cx, &replica, batches, acks, None, cx.now()).run_at_once()?;
+    if frame.following.is_empty() {
+        return outcomes.pop().map(|outcome| outgoing(cx, cx.envelope(), first, &replica, outcome));
+    }
+    let frames = std::iter::once(frame).chain(&frame.following);
+    let responses = frames.zip(outcomes).map(|(frame, outcome)| {
+        let envelope = Envelope { correlation_id: frame.header.correlation_id, ..cx.envelope() };
+        outgoing(cx, envelope, first.clone(), &replica, outcome)
     });
     Some(Outgoing::Group(responses.collect()))
 }

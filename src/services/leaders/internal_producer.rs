@@ -1,14 +1,14 @@
 //! Appends records of this broker to the topics of clients: dead letters of share groups, and scheduled records.
 
-use super::leader_calls;
+use super::{leader_calls, producer_append};
 use crate::services::LocalBroker;
-use crate::services::schemas::{SchemaRegistry, needs_schemas};
+use crate::services::schemas::SchemaRegistry;
 use bytes::Bytes;
 use common::types::{ErrorCode, Offset, TopicPartition};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use peer::{LeaderClient, LeaderRoute};
-use replication::partition::replica::{Acks, LeaderAppend};
+use replication::partition::replica::{Acks, ProducerAppend, UnsentAppends};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,14 +77,12 @@ impl InternalProducer {
 
     async fn append_here(&self, at: TopicPartition, records: Bytes) -> Result<ProducedBatch, AppendFailure> {
         let replica = self.broker.replicas.get(at).map_err(|code| AppendFailure::refused(code, None))?;
-        let (append, now) =
-            (LeaderAppend { records, acks: Acks::All, request: Default::default() }, self.broker.clock.now());
-        let mut appended = replica.append(append.clone(), now);
-        if needs_schemas(&appended) {
-            self.schemas.update_accepted(&replica).await;
-            appended = replica.append(append, now);
-        }
-        let appended = appended
+        let (append, now) = (ProducerAppend::one(records, Acks::All), self.broker.clock.now());
+        let mut results =
+            producer_append::append(&self.schemas, &replica, &append, now, &mut UnsentAppends::default())
+                .await;
+        let appended = results
+            .remove(0)
             .map_err(|rejected| AppendFailure::refused(rejected.code, rejected.message.as_deref()))?;
         let batch = ProducedBatch { base_offset: appended.base_offset, log_start: appended.log_start };
         let Some(pending) = appended.pending else { return Ok(batch) };

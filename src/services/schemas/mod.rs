@@ -15,7 +15,6 @@ mod write;
 
 pub use log::{SchemaLogChunk, SchemaLogPosition};
 pub use problems::RegistryStatus;
-pub use validation::needs_schemas;
 
 use super::LocalBroker;
 use super::access::acls;

@@ -2,15 +2,10 @@
 
 use super::SchemaRegistry;
 use futures_util::future::BoxFuture;
-use replication::partition::replica::{AcceptedSchemas, AppendOutcome, AppendRejected, Replica};
+use replication::partition::replica::{AcceptedSchemas, Replica};
 use schema::registry::RegistryState;
 use std::sync::{Arc, Weak};
 use storage::schema_id::{RecordPart, SchemaId};
-
-/// Whether the append must be repeated after [`SchemaRegistry::update_accepted`].
-pub fn needs_schemas(outcome: &Result<AppendOutcome, AppendRejected>) -> bool {
-    outcome.as_ref().is_err_and(AppendRejected::needs_schemas)
-}
 
 impl SchemaRegistry {
     /// Boxed, because other appends need no memory for it.

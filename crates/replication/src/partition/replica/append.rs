@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use storage::batch::{BatchHeader, Prepared, TimestampType};
 use storage::disk::WritePriority;
@@ -27,12 +28,26 @@ pub enum Acks {
     All,
 }
 
-/// The records of one produce request for this partition.
+/// One batch from each request of a group. A single batch needs no allocation.
+pub type ProducerBatches = SmallVec<[Bytes; 1]>;
+/// A result for each batch.
+pub type AppendResults = SmallVec<[Result<AppendOutcome, AppendRejected>; 1]>;
+
+/// A producer's batches for this partition, from one Produce request or from a group of them.
 #[derive(Clone, Debug)]
-pub struct LeaderAppend {
-    pub records: Bytes,
+pub struct ProducerAppend {
+    pub batches: ProducerBatches,
     pub acks: Acks,
     pub request: ProduceRequestId,
+    /// Needed if the first batch begins a transaction in this partition.
+    pub guard: Option<VerificationGuard>,
+}
+
+/// The decision on a batch before the partition is locked.
+enum Admission {
+    Accepted(Prepared),
+    /// The batch is refused, or is stored already.
+    Decided(Result<AppendOutcome, AppendRejected>),
 }
 
 /// The conditions of an append.
@@ -46,12 +61,8 @@ struct AppendTerms {
     request: ProduceRequestId,
 }
 
-/// A batch in the log.
-struct Written {
-    appended: LogAppended,
-    epoch: LeaderEpoch,
-    wake_ups: WakeUps,
-}
+/// For each batch of a write, its offsets and the leader epoch.
+type Written = SmallVec<[Result<(LogAppended, LeaderEpoch), AppendRejected>; 1]>;
 
 /// The result of an append.
 pub struct AppendOutcome {
@@ -72,6 +83,13 @@ impl AppendOutcome {
         } else {
             ErrorCode::NotEnoughReplicasAfterAppend
         }
+    }
+}
+
+impl ProducerAppend {
+    /// A batch of this broker, outside of transactions.
+    pub fn one(batch: Bytes, acks: Acks) -> ProducerAppend {
+        ProducerAppend { batches: [batch].into(), acks, request: ProduceRequestId::default(), guard: None }
     }
 }
 
@@ -102,101 +120,79 @@ impl Replica {
         })
     }
 
-    /// Validates and appends a client's records, if this broker leads. With `acks=all` it also sends them to the
-    /// followers whose streams are ready.
-    pub fn append(self: &Arc<Self>, append: LeaderAppend, now: Now) -> Result<AppendOutcome, AppendRejected> {
-        self.append_verified(&append, None, now, &mut UnsentAppends::default())
-    }
-
-    /// Like [`Replica::append`], but further partitions of the request can share the frames. `guard` is for a batch
-    /// that begins a transaction in this partition.
-    pub fn append_verified(
+    /// Validates and appends a producer's batches, if this broker leads. All are admitted first, so a group can exceed
+    /// the limit of a queue or a schedule, like one large batch. Consecutive admitted batches take one write, and fail
+    /// together if one of them overtakes a refused batch or lacks its verification. `unsent` notifies the readers.
+    ///
+    /// If any batch [needs schemas](AppendRejected::needs_schemas), all get that result, and none is appended.
+    pub fn append_batches(
         self: &Arc<Self>,
-        append: &LeaderAppend,
-        guard: Option<VerificationGuard>,
+        append: &ProducerAppend,
         now: Now,
         unsent: &mut UnsentAppends,
-    ) -> Result<AppendOutcome, AppendRejected> {
-        let outcome = self.try_append(append, guard, now, unsent);
-        if let Err(rejected) = &outcome {
-            self.refused().note(Some(self.id), &append.records, append.request, rejected.code, now.mono);
+    ) -> AppendResults {
+        let ProducerAppend { batches, acks, request, guard } = append;
+        let (acks, request, settings) = (*acks, *request, self.settings.load());
+        let terms =
+            AppendTerms { acks, origin: AppendOrigin::Client, guard: *guard, required_epoch: None, request };
+        let mut admissions = self.admit_all(append, &settings, now).into_iter();
+        let mut results = AppendResults::with_capacity(batches.len());
+        let mut run = SmallVec::<[Prepared; 1]>::with_capacity(batches.len());
+        while results.len() < batches.len() {
+            let first = results.len();
+            let decided = admissions.find_map(|admission| match admission {
+                Admission::Accepted(batch) => {
+                    run.push(batch);
+                    None
+                }
+                Admission::Decided(result) => Some(result),
+            });
+            if !run.is_empty() {
+                let (written, wake_ups) = self.write(&mut run, terms, now);
+                unsent.add(wake_ups, acks, run.iter().map(Prepared::size).sum());
+                run.clear();
+                let outcome = |(appended, epoch)| self.outcome(appended, epoch, acks, &settings);
+                results.extend(written.into_iter().map(|written| written.map(outcome)));
+            }
+            results.extend(decided);
+            // Before the next write, which must not overtake a refused batch.
+            for (batch, result) in batches[first..].iter().zip(&results[first..]) {
+                self.record_result(batch, request, result, now);
+            }
         }
-        self.count_request(&outcome);
-        outcome
+        results
     }
 
-    fn try_append(
-        self: &Arc<Self>,
-        append: &LeaderAppend,
-        guard: Option<VerificationGuard>,
+    fn admit_all(
+        &self,
+        append: &ProducerAppend,
+        settings: &ReplicaSettings,
         now: Now,
-        unsent: &mut UnsentAppends,
-    ) -> Result<AppendOutcome, AppendRejected> {
-        self.check_space()?;
-        let settings = self.settings.load();
-        self.check_queue(&settings)?;
-        let mut batch = match self.prepare(&append.records, &settings, now) {
-            Ok(batch) => batch,
-            Err(rejected) => return self.reject_unless_stored(&append.records, append.acks, rejected),
-        };
-        let LeaderAppend { acks, request, .. } = *append;
-        let terms = AppendTerms { acks, origin: AppendOrigin::Client, guard, required_epoch: None, request };
-        let Written { appended, epoch, wake_ups } = self.append_batch(&mut batch, terms, now)?;
-        unsent.add(wake_ups, append.acks, batch.size());
-        Ok(self.outcome(appended, epoch, append.acks, &settings))
+    ) -> SmallVec<[Admission; 1]> {
+        let mut admissions = SmallVec::with_capacity(append.batches.len());
+        for batch in &append.batches {
+            match self.admit(batch, append.acks, settings, now) {
+                Admission::Decided(Err(rejected)) if rejected.needs_schemas() => {
+                    return append
+                        .batches
+                        .iter()
+                        .map(|_| Admission::Decided(Err(rejected.clone())))
+                        .collect();
+                }
+                admission => admissions.push(admission),
+            }
+        }
+        admissions
     }
 
-    /// Appends the records of several requests like [`Replica::append`], in their order, but with one write. An entry
-    /// that is refused already only keeps its place. `guard` is for a transaction that begins with the first of them.
-    pub fn append_group(
-        self: &Arc<Self>,
-        group: Vec<Result<Bytes, AppendRejected>>,
-        request: ProduceRequestId,
-        guard: Option<VerificationGuard>,
-        acks: Acks,
-        now: Now,
-    ) -> Vec<Result<AppendOutcome, AppendRejected>> {
-        let settings = self.settings.load();
-        let mut batches = Vec::with_capacity(group.len());
-        let mut check = |records: &Bytes| {
-            self.check_space()?;
-            self.check_queue(&settings)?;
-            match self.prepare(records, &settings, now) {
-                Ok(batch) => batches.push(batch),
-                Err(rejected) => return self.reject_unless_stored(records, acks, rejected).map(Some),
-            }
-            Ok(None)
-        };
-        let check_and_note = |records: Result<Bytes, AppendRejected>| {
-            let records = records?;
-            check(&records).inspect_err(|rejected| {
-                self.refused().note(Some(self.id), &records, request, rejected.code, now.mono)
-            })
-        };
-        let checked: Vec<Result<Option<AppendOutcome>, AppendRejected>> =
-            group.into_iter().map(check_and_note).collect();
-        let note = |batch: &Prepared, code| {
-            self.refused().note_batch(Some(self.id), &batch.header, request, code, now.mono)
-        };
-        // Later batches must not overtake one that will be appended again.
-        if let Some(rejected) =
-            checked.iter().filter_map(|it| it.as_ref().err()).find(|it| it.needs_schemas())
-        {
-            batches.iter().for_each(|batch| note(batch, rejected.code));
-            return checked.iter().map(|_| Err(rejected.clone())).collect();
+    fn admit(&self, batch: &Bytes, acks: Acks, settings: &ReplicaSettings, now: Now) -> Admission {
+        if let Err(rejected) = self.check_space().and_then(|()| self.check_queue(settings)) {
+            return Admission::Decided(Err(rejected));
         }
-        let mut appended =
-            self.append_batches(&mut batches, request, guard, acks, now).into_iter().zip(&batches);
-        let outcomes = checked.into_iter().map(|checked| {
-            if let Some(stored) = checked? {
-                return Ok(stored);
-            }
-            // Every batch has an outcome.
-            let (appended, batch) = appended.next().ok_or(ErrorCode::UnknownServerError)?;
-            let (appended, epoch) = appended.inspect_err(|rejected| note(batch, rejected.code))?;
-            Ok(self.outcome(appended, epoch, acks, &settings))
-        });
-        outcomes.inspect(|outcome| self.count_request(outcome)).collect()
+        match self.prepare(batch, settings, now) {
+            Ok(batch) => Admission::Accepted(batch),
+            Err(rejected) => Admission::Decided(self.reject_unless_stored(batch, acks, rejected)),
+        }
     }
 
     /// Checks a client's records.
@@ -252,14 +248,22 @@ impl Replica {
         })
     }
 
-    fn count_request(&self, outcome: &Result<AppendOutcome, AppendRejected>) {
-        if outcome.as_ref().is_err_and(AppendRejected::needs_schemas) {
-            return;
-        }
-        self.topic.add(TopicCount::ProduceRequests, 1);
-        if outcome.is_err() {
+    /// Counts a request, and notes its batch if it was refused.
+    fn record_result(
+        &self,
+        batch: &[u8],
+        request: ProduceRequestId,
+        result: &Result<AppendOutcome, AppendRejected>,
+        now: Now,
+    ) {
+        if let Err(rejected) = result {
+            self.refused().note_refusal(Some(self.id), batch, request, rejected.code, now.mono);
+            if rejected.needs_schemas() {
+                return;
+            }
             self.topic.add(TopicCount::FailedProduceRequests, 1);
         }
+        self.topic.add(TopicCount::ProduceRequests, 1);
     }
 
     fn count_records(&self, appended: &LogAppended) {
@@ -290,7 +294,7 @@ impl Replica {
     /// Appends a batch of a coordinator on this broker, if `epoch` is the current leader epoch. Returns the log end.
     pub fn append_as_coordinator(
         self: &Arc<Self>,
-        mut batch: Prepared,
+        batch: Prepared,
         guard: Option<VerificationGuard>,
         epoch: LeaderEpoch,
         now: Now,
@@ -303,75 +307,68 @@ impl Replica {
             required_epoch: Some(epoch),
             request: ProduceRequestId::default(),
         };
-        let written = self.append_batch(&mut batch, terms, now).map_err(|rejected| rejected.code)?;
-        Ok(written.appended.last_offset + 1)
+        let (appended, _) =
+            self.write(&mut [batch], terms, now).0.remove(0).map_err(|rejected| rejected.code)?;
+        Ok(appended.last_offset + 1)
     }
 
-    /// Checks role and sequence, writes once, and publishes the new offsets, all under the partition's lock.
-    fn append_batch(
-        self: &Arc<Self>,
-        batch: &mut Prepared,
-        terms: AppendTerms,
-        now: Now,
-    ) -> Result<Written, AppendRejected> {
+    /// Checks role and sequences, writes, and publishes the new offsets, all under the partition's lock.
+    fn write(self: &Arc<Self>, batches: &mut [Prepared], terms: AppendTerms, now: Now) -> (Written, WakeUps) {
         let mut inner = self.inner.lock();
-        let epoch = inner.check_append(terms.required_epoch, terms.acks)?;
-        self.check_order(&inner, std::slice::from_ref(batch), terms.request, now.mono)?;
-        inner.check_transaction(&batch.header, terms.guard)?;
-        let appended = match inner.log.append(batch, terms.origin, epoch, now) {
-            Ok(LogAppend::Done(appended)) => appended,
-            Ok(LogAppend::Duplicate(appended)) => {
-                // The sync that the first attempt waited for may have failed.
-                self.flush_if_due(&inner);
-                return Ok(Written { appended, epoch, wake_ups: inner.unlock() });
-            }
-            Err(error) => return Err(self.rejection(&mut inner, error)),
-        };
-        self.count_records(&appended);
-        inner.note_unsynced(appended.bytes, now);
-        self.log_changed(&mut inner);
-        self.flush_if_due(&inner);
-        Ok(Written { appended, epoch, wake_ups: inner.unlock() })
-    }
-
-    /// Like [`Replica::append_batch`] for the batches of a group. Returns an outcome for each.
-    fn append_batches(
-        self: &Arc<Self>,
-        batches: &mut [Prepared],
-        request: ProduceRequestId,
-        guard: Option<VerificationGuard>,
-        acks: Acks,
-        now: Now,
-    ) -> Vec<Result<(LogAppended, LeaderEpoch), AppendRejected>> {
-        let mut inner = self.inner.lock();
-        let checked = inner.check_append(None, acks).map_err(AppendRejected::from).and_then(|epoch| {
-            self.check_order(&inner, batches, request, now.mono)?;
-            inner.check_transactions(batches, guard)?;
-            Ok(epoch)
-        });
-        let epoch = match checked {
+        let mut written = Written::with_capacity(batches.len());
+        let epoch = match self.check_write(&mut inner, batches, terms, now) {
             Ok(epoch) => epoch,
-            Err(rejected) => return vec![Err(rejected); batches.len()],
+            Err(rejected) => return (Written::from_elem(Err(rejected), batches.len()), inner.unlock()),
         };
-        let mut outcomes = Vec::with_capacity(batches.len());
-        while outcomes.len() < batches.len() {
-            match inner.log.append_group(&mut batches[outcomes.len()..], epoch, now) {
-                Ok(appended) => outcomes.extend(appended.into_iter().map(|outcome| match outcome {
-                    Ok(LogAppend::Done(appended)) => {
-                        self.count_records(&appended);
-                        inner.note_unsynced(appended.bytes, now);
-                        Ok((appended, epoch))
-                    }
-                    Ok(LogAppend::Duplicate(appended)) => Ok((appended, epoch)),
-                    Err(error) => Err(self.rejection(&mut inner, error)),
-                })),
-                Err(error) => outcomes.resize(batches.len(), Err(self.rejection(&mut inner, error))),
+        while written.len() < batches.len() {
+            match &mut batches[written.len()..] {
+                // A group copies the state of its producers.
+                [last] => {
+                    let outcome = inner.log.append(last, terms.origin, epoch, now);
+                    written.push(self.record_write(&mut inner, outcome, epoch, now));
+                }
+                group => match inner.log.append_group(group, epoch, now) {
+                    Ok(outcomes) => written
+                        .extend(outcomes.into_iter().map(|it| self.record_write(&mut inner, it, epoch, now))),
+                    Err(error) => written.resize(batches.len(), Err(self.rejection(&mut inner, error))),
+                },
             }
         }
         self.log_changed(&mut inner);
+        // Also for a duplicate: the sync that its first attempt waited for may have failed.
         self.flush_if_due(&inner);
-        UnsentAppends::default().add(inner.unlock(), acks, batches.iter().map(Prepared::size).sum());
-        outcomes
+        (written, inner.unlock())
+    }
+
+    /// Returns the leader epoch.
+    fn check_write(
+        &self,
+        inner: &mut Inner,
+        batches: &[Prepared],
+        terms: AppendTerms,
+        now: Now,
+    ) -> Result<LeaderEpoch, AppendRejected> {
+        let epoch = inner.check_append(terms.required_epoch, terms.acks)?;
+        self.check_order(inner, batches, terms.request, now.mono)?;
+        inner.check_transactions(batches, terms.guard)?;
+        Ok(epoch)
+    }
+
+    fn record_write(
+        &self,
+        inner: &mut Inner,
+        outcome: Result<LogAppend, AppendError>,
+        epoch: LeaderEpoch,
+        now: Now,
+    ) -> Result<(LogAppended, LeaderEpoch), AppendRejected> {
+        match outcome.map_err(|error| self.rejection(inner, error))? {
+            LogAppend::Done(appended) => {
+                self.count_records(&appended);
+                inner.note_unsynced(appended.bytes, now);
+                Ok((appended, epoch))
+            }
+            LogAppend::Duplicate(appended) => Ok((appended, epoch)),
+        }
     }
 
     pub(super) fn flush_if_due(self: &Arc<Self>, inner: &Inner) {

@@ -101,19 +101,6 @@ impl Replica {
         inner.checkpointed_log_start = inner.checkpointed_log_start.max(log_start);
     }
 
-    #[deprecated(note = "use `append_fetched`")]
-    #[expect(deprecated, reason = "the parameters of a released method")]
-    pub fn append_compacted(
-        self: &Arc<Self>,
-        fetched_at: FetchedAt,
-        records: &Bytes,
-        _compaction: Option<transport::wire::compacted_copy::CompactedRecords>,
-        leader: LeaderOffsets,
-        now: Now,
-    ) -> Result<Offset, ErrorCode> {
-        self.append_fetched(fetched_at, records, leader, now)
-    }
-
     /// Appends the leader's batches unchanged, and applies its offsets. Returns the log end.
     pub fn append_fetched(
         self: &Arc<Self>,

@@ -35,7 +35,7 @@ mod tier;
 mod transactions;
 mod unsent;
 
-pub use append::{Acks, AppendOutcome, LeaderAppend};
+pub use append::{Acks, AppendOutcome, AppendResults, ProducerAppend, ProducerBatches};
 pub use backup::PinRequest;
 pub use batches::BatchSelection;
 pub(super) use deletion::Truncation;
@@ -55,6 +55,9 @@ pub use tier::TierUsage;
 pub use tiered::Downloads;
 pub use transactions::{MarkerTag, TransactionMarker, UnmarkedTransaction, VerificationGuard};
 pub use unsent::UnsentAppends;
+
+// A released name.
+pub use crate::released::LeaderAppend;
 
 use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOffsets, WakeUps};
 use super::state::{Assignment, LogOffsets, RoleTransition, State};

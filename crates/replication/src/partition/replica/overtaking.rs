@@ -72,37 +72,25 @@ impl Refusal {
 }
 
 impl RefusedBatches {
-    /// Notes that `records` were refused. `partition` is `None` if this broker does not know it.
-    pub fn note(
-        &self,
-        partition: Option<TopicPartition>,
-        records: &[u8],
-        request: ProduceRequestId,
-        code: ErrorCode,
-        now: Mono,
-    ) {
-        if let Ok(batch) = BatchHeader::parse(records) {
-            self.note_batch(partition, &batch, request, code, now);
-        }
-    }
-
     pub(in crate::partition) fn topics_deleted(&self, names: Vec<String>, now: Mono) {
         let deleted = &mut self.0.lock().deleted_topics;
         deleted.retain(|_, until| *until > now);
         deleted.extend(names.into_iter().map(|name| (name, now.plus(DELETED_TOPIC_MEMORY))));
     }
 
-    pub(super) fn note_batch(
+    /// Notes that `batch` was refused. `partition` is `None` if this broker does not know it.
+    pub fn note_refusal(
         &self,
         partition: Option<TopicPartition>,
-        batch: &BatchHeader,
+        batch: &[u8],
         request: ProduceRequestId,
         code: ErrorCode,
         now: Mono,
     ) {
-        if !may_pipeline(batch) || !is_retriable(code) {
+        let Some(batch) = BatchHeader::parse(batch).ok().filter(|it| may_pipeline(it) && is_retriable(code))
+        else {
             return;
-        }
+        };
         let mut refusals = self.0.lock();
         if refusals.latest.len() >= MAX_REFUSALS {
             refusals.incomplete_until = now.plus(MAX_REQUEST_AGE);
@@ -195,5 +183,7 @@ fn is_retriable(code: ErrorCode) -> bool {
             | ErrorCode::RecordListTooLarge
             | ErrorCode::TopicAuthorizationFailed
             | ErrorCode::TransactionAbortable
+            | ErrorCode::TransactionalIdAuthorizationFailed
+            | ErrorCode::UnsupportedCompressionType
     )
 }

@@ -282,7 +282,7 @@ impl Inner {
     }
 
     /// Checks that the first batch of a transaction was verified.
-    pub(super) fn check_transaction(
+    fn check_transaction(
         &mut self,
         header: &BatchHeader,
         guard: Option<VerificationGuard>,

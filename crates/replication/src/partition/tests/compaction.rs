@@ -29,12 +29,7 @@ fn put_at(replica: &Arc<Replica>, key: &str, value: &str, wall: Wall) {
     let mut batch = BatchBuilder::new(Compression::NONE);
     batch.push(wall.unix_ms(), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
     let records = batch.finish().unwrap().to_bytes();
-    replica
-        .append(
-            LeaderAppend { records, acks: Acks::Leader, request: Default::default() },
-            Now { wall, ..NOW },
-        )
-        .unwrap();
+    replica.append(LeaderAppend { records, acks: Acks::Leader }, Now { wall, ..NOW }).unwrap();
 }
 
 /// Keys and values, in order.

@@ -14,7 +14,7 @@ fn numbered(base_sequence: i32) -> Bytes {
 
 fn append_group(life: &BrokerProcess, sequences: &[i32]) -> Vec<Result<AppendOutcome, AppendRejected>> {
     let group = sequences.iter().map(|sequence| Ok(numbered(*sequence))).collect();
-    life.replica(TOPIC).append_group(group, Default::default(), None, Acks::All, NOW)
+    life.replica(TOPIC).append_group(group, None, Acks::All, NOW)
 }
 
 #[test]

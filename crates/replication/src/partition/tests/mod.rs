@@ -187,8 +187,7 @@ pub(crate) fn first_read() -> FollowerRead {
 }
 
 pub(crate) fn append(replica: &Arc<Replica>, value: &str) -> Result<Offset, ErrorCode> {
-    let appended = replica
-        .append(LeaderAppend { records: record(value), acks: Acks::All, request: Default::default() }, NOW);
+    let appended = replica.append(LeaderAppend { records: record(value), acks: Acks::All }, NOW);
     appended.map(|appended| appended.base_offset).map_err(|refused| refused.code)
 }
 
@@ -261,8 +260,7 @@ fn a_duplicate_batch_returns_the_original_append_time() {
     let records = batch.finish().unwrap().to_bytes();
     let later = Now { wall: NOW.wall.plus(Duration::from_millis(5)), ..NOW };
     for now in [NOW, later] {
-        let append =
-            LeaderAppend { records: records.clone(), acks: Acks::Leader, request: Default::default() };
+        let append = LeaderAppend { records: records.clone(), acks: Acks::Leader };
         let appended = life.replica(TOPIC).append(append, now).unwrap();
         assert_eq!((appended.base_offset, appended.log_append_time), (0, Some(NOW.wall)));
     }
@@ -757,9 +755,7 @@ async fn with_flush_messages_1_an_acknowledged_record_survives_power_loss() {
         let mut life = BrokerProcess::begin(&disk);
         life.reconciler.reconcile(image(1, &flush(0)), NOW);
         let replica = life.replica(TOPIC);
-        let appended = replica
-            .append(LeaderAppend { records: record("a"), acks: Acks::All, request: Default::default() }, NOW)
-            .unwrap();
+        let appended = replica.append(LeaderAppend { records: record("a"), acks: Acks::All }, NOW).unwrap();
         // The sync may finish before `append` returns.
         if let Some(pending) = appended.pending {
             pending.await.unwrap();

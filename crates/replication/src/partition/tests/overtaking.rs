@@ -1,7 +1,7 @@
 //! No batch overtakes one that its producer will retry.
 
 use super::*;
-use crate::partition::replica::ProduceRequestId;
+use crate::partition::replica::{ProduceRequestId, ProducerAppend};
 use std::cell::Cell;
 
 const RETRY: Result<Offset, ErrorCode> = Err(ErrorCode::NotEnoughReplicas);
@@ -21,7 +21,7 @@ struct Leader {
 }
 
 impl Leader {
-    /// One for each way to append.
+    /// One that receives each batch alone, and one that receives it in a group.
     fn both(epoch: i32) -> [Leader; 2] {
         [false, true].map(|in_groups| {
             let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(1)));
@@ -38,11 +38,10 @@ impl Leader {
         self.requests.update(|count| count + 1);
         let request = ProduceRequestId { connection, correlation_id: self.requests.get() };
         let (replica, records) = (self.life.replica(TOPIC), numbered(7, sequence));
-        let outcome = if self.in_groups {
-            replica.append_group(vec![Ok(records)], request, None, Acks::All, self.now).remove(0)
-        } else {
-            replica.append(LeaderAppend { records, acks: Acks::All, request }, self.now)
-        };
+        // An invalid batch has no effect on the one behind it.
+        let batches = self.in_groups.then(Bytes::new).into_iter().chain([records]).collect();
+        let append = ProducerAppend { batches, acks: Acks::All, request, guard: None };
+        let outcome = replica.append_batches(&append, self.now, &mut Default::default()).pop().unwrap();
         outcome.map(|done| done.base_offset).map_err(|rejected| rejected.code)
     }
 
@@ -64,6 +63,17 @@ fn later_batches_wait_for_one_that_a_full_queue_has_refused() {
             assert_eq!([second, first, second].map(|it| leader.send(it)), [RETRY, Ok(1), Ok(2)]);
         }
     }
+}
+
+#[test]
+fn a_batch_does_not_overtake_a_refused_one_of_its_own_group() {
+    let [leader, _] = Leader::both(0);
+    let mut corrupt = numbered(7, 0).to_vec();
+    *corrupt.last_mut().unwrap() ^= 1;
+    let group = [numbered(8, 0), corrupt.into(), numbered(7, 1)].map(Ok).into();
+    let results = leader.life.replica(TOPIC).append_group(group, None, Acks::All, NOW).into_iter();
+    let results = results.map(|result| result.map(|done| done.base_offset).map_err(|rejected| rejected.code));
+    assert_eq!(Vec::from_iter(results), [Ok(0), Err(ErrorCode::CorruptMessage), RETRY]);
 }
 
 #[test]
@@ -121,7 +131,7 @@ fn a_refusal_without_a_replica_counts_even_after_the_table_was_full() {
     for (leader, others) in Leader::both(0).into_iter().zip([0, 50_000]) {
         for id in 7..=7 + others {
             let refused = leader.life.table.refused_batches();
-            refused.note(
+            refused.note_refusal(
                 None,
                 &numbered(id, 0),
                 Default::default(),

@@ -54,12 +54,7 @@ fn a_follower_joins_the_isr_even_if_its_read_fails() {
     let life = begin(&disk, 1, &[]);
     let replica = life.replica(TOPIC);
     for value in ["a", "b", "c"] {
-        replica
-            .append(
-                LeaderAppend { records: record(value), acks: Acks::Leader, request: Default::default() },
-                NOW,
-            )
-            .unwrap();
+        replica.append(LeaderAppend { records: record(value), acks: Acks::Leader }, NOW).unwrap();
     }
     disk.inject(fault(Op::Read, "/data", Errno::IO));
     let FollowerReadResult { found, isr_change } = replica.read_as_follower(first_read(), NOW.mono);
@@ -100,7 +95,7 @@ async fn pending_records_are_synced_after_a_change_to_flush_messages_1() {
     let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(20)));
     life.reconciler.reconcile(truth(1, 0, &[1, 2]).image(0), NOW);
     let replica = life.replica(TOPIC);
-    let append = LeaderAppend { records: record("a"), acks: Acks::All, request: Default::default() };
+    let append = LeaderAppend { records: record("a"), acks: Acks::All };
     let pending = replica.append(append, NOW).unwrap().pending.expect("broker 2 lacks it");
     let synced = DecidedPartition { flush: true, partition_epoch: PartitionEpoch(1), ..truth(1, 0, &[1, 2]) };
     life.reconciler.reconcile(synced.image(1), NOW);
@@ -116,9 +111,7 @@ fn fetches_with_another_leader_epoch_are_rejected() {
     let mut life = begin(&Arc::new(FaultDisk::new(20)), 1, &[]);
     life.reconciler.reconcile(led_by(1, 1, &[]), NOW);
     let replica = life.replica(TOPIC);
-    replica
-        .append(LeaderAppend { records: record("a"), acks: Acks::Leader, request: Default::default() }, NOW)
-        .unwrap();
+    replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     let fenced = ErrorCode::FencedLeaderEpoch;
     let unknown = ErrorCode::UnknownLeaderEpoch;
     for (current_epoch, expected) in [(-1, Err(fenced)), (0, Err(fenced)), (2, Err(unknown)), (1, Ok(1))] {
@@ -196,9 +189,7 @@ fn followers_below_the_leaders_first_epoch_restart_at_its_log_start() {
         .unwrap();
     assert_eq!(replica.start_reason(95), Some(DeletionReason::BehindLeader));
     life.reconciler.reconcile(led_by(1, 4, &[]), NOW);
-    replica
-        .append(LeaderAppend { records: record("a"), acks: Acks::Leader, request: Default::default() }, NOW)
-        .unwrap();
+    replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     let diverging = |offset, last_epoch| {
         let wanted = ReadPosition { offset, current_epoch: LeaderEpoch(4), last_epoch };
         let found = replica.read_as_follower(FollowerRead { wanted, ..first_read() }, NOW.mono).found;
@@ -291,9 +282,7 @@ fn the_high_watermark_ignores_a_follower_with_a_failed_log_directory() {
     let replica = life.replica(TOPIC);
     let fetch = |from, offset| replica.read_as_follower(read_at(from, offset), NOW.mono);
     assert!([2, 3].map(|from| fetch(from, 0)).iter().all(|fetched| fetched.isr_change.is_none()));
-    replica
-        .append(LeaderAppend { records: record("a"), acks: Acks::Leader, request: Default::default() }, NOW)
-        .unwrap();
+    replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     assert_eq!(fetch(2, 1).isr_change, None);
     assert_eq!(replica.published_offsets().high_watermark, 0);
     let shrunk = DecidedPartition { partition_epoch: PartitionEpoch(1), ..truth(1, 0, &[1, 2]) };
@@ -370,12 +359,7 @@ fn throttled_followers_get_records_only_if_the_high_watermark_needs_them() {
     let replica = life.replica(TOPIC);
     assert!(replica.is_throttled_leader() && !replica.is_throttled_follower());
     let add = |value| {
-        replica
-            .append(
-                LeaderAppend { records: record(value), acks: Acks::Leader, request: Default::default() },
-                NOW,
-            )
-            .unwrap();
+        replica.append(LeaderAppend { records: record(value), acks: Acks::Leader }, NOW).unwrap();
         replica.published_offsets().high_watermark
     };
     let fetch = |offset, is_throttled| {
@@ -426,12 +410,7 @@ fn a_lower_min_insync_commits_records_only_on_the_current_leader() {
     for (leader, epoch, committed) in [(2, 1, 0), (1, 1, 1), (1, 0, 1)] {
         let mut life = begin(&Arc::new(FaultDisk::new(29)), 1, &[before]);
         let replica = life.replica(TOPIC);
-        replica
-            .append(
-                LeaderAppend { records: record("a"), acks: Acks::Leader, request: Default::default() },
-                NOW,
-            )
-            .unwrap();
+        replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
         assert_eq!(replica.published_offsets().high_watermark, 0);
         life.reconciler.reconcile(led_by(leader, epoch, &[after]), NOW);
         assert_eq!(replica.published_offsets().high_watermark, committed, "{leader} leads in epoch {epoch}");
@@ -449,9 +428,7 @@ fn a_higher_min_insync_applies_before_a_smaller_isr() {
     };
     life.reconciler.reconcile(alone(truth(1, 0, &[1, 2]).image(0)), NOW);
     let replica = life.replica(TOPIC);
-    replica
-        .append(LeaderAppend { records: record("a"), acks: Acks::Leader, request: Default::default() }, NOW)
-        .unwrap();
+    replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     let shrunk = DecidedPartition { partition_epoch: PartitionEpoch(1), ..truth(1, 0, &[1]) };
     life.reconciler.reconcile(shrunk.image(1), NOW);
     assert_eq!(replica.published_offsets().high_watermark, 0);

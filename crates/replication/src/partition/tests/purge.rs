@@ -105,9 +105,7 @@ impl Brokers {
         let mut batch = BatchBuilder::new(Compression::NONE);
         batch.push(NOW.wall.unix_ms(), Some(key.as_bytes()), value, &[]);
         let records = batch.finish().unwrap().to_bytes();
-        self.replica(self.leader)
-            .append(LeaderAppend { records, acks: Acks::Leader, request: Default::default() }, NOW)
-            .unwrap();
+        self.replica(self.leader).append(LeaderAppend { records, acks: Acks::Leader }, NOW).unwrap();
     }
 
     /// Enough rounds to remove a marker.

@@ -13,10 +13,8 @@ fn configure(life: &mut BrokerProcess, index: u64, changes: Vec<Change>) -> Arc<
 /// Appends a batch by itself and then as a group.
 fn append_twice(replica: &Arc<Replica>, batch: BatchBuilder) -> [Result<Offset, ErrorCode>; 2] {
     let records = batch.finish().unwrap().to_bytes();
-    let alone = replica
-        .append(LeaderAppend { records: records.clone(), acks: Acks::All, request: Default::default() }, NOW);
-    let in_group =
-        replica.append_group(vec![Ok(records)], Default::default(), None, Acks::All, NOW).remove(0);
+    let alone = replica.append(LeaderAppend { records: records.clone(), acks: Acks::All }, NOW);
+    let in_group = replica.append_group(vec![Ok(records)], None, Acks::All, NOW).remove(0);
     [alone, in_group].map(|outcome| outcome.map(|done| done.base_offset).map_err(|rejected| rejected.code))
 }
 

@@ -164,11 +164,7 @@ impl Node {
         let fields = ProducerFields { id: 7, epoch: 0, base_sequence: 0 };
         let mut batch = BatchBuilder::new(Compression::NONE).producer(fields).transactional();
         batch.push(NOW.wall.unix_ms(), None, Some(b"t"), &[]);
-        let append = LeaderAppend {
-            records: batch.finish().unwrap().to_bytes(),
-            acks: Acks::All,
-            request: Default::default(),
-        };
+        let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
         let guard = self.replica.begin_verification(producer, 0).unwrap();
         assert!(self.replica.append_verified(&append, guard, NOW, &mut Default::default()).is_ok());
         TransactionMarker {
@@ -384,11 +380,7 @@ async fn a_new_follower_takes_five_batches_of_a_producer_from_the_store() {
         let mut batch =
             BatchBuilder::new(Compression::NONE).producer(ProducerFields { id: 7, epoch: 0, base_sequence });
         batch.push(NOW.wall.unix_ms(), None, Some(b"i"), &[]);
-        let append = LeaderAppend {
-            records: batch.finish().unwrap().to_bytes(),
-            acks: Acks::All,
-            request: Default::default(),
-        };
+        let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
         assert!(leader.replica.append_verified(&append, None, NOW, &mut Default::default()).is_ok());
     }
     leader.tier().await.unwrap();

@@ -26,11 +26,7 @@ fn send(
     let fields = ProducerFields { id: P, epoch, base_sequence };
     let mut batch = BatchBuilder::new(Compression::NONE).producer(fields).transactional();
     batch.push(NOW.wall.unix_ms(), None, Some(b"value"), &[]);
-    let append = LeaderAppend {
-        records: batch.finish().unwrap().to_bytes(),
-        acks: Acks::All,
-        request: Default::default(),
-    };
+    let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
     let appended = replica.append_verified(&append, guard, NOW, &mut Default::default());
     appended.map(|appended| appended.base_offset).map_err(|refused| refused.code)
 }

@@ -285,10 +285,8 @@ impl Trio {
         let Some(leader) = replicas.iter().find(|replica| replica.published_offsets().leads) else { return };
         let value = format!("v{}", self.produced);
         self.produced += 1;
-        let Ok(appended) = leader.append(
-            LeaderAppend { records: record(&value), acks: Acks::All, request: Default::default() },
-            self.now,
-        ) else {
+        let Ok(appended) = leader.append(LeaderAppend { records: record(&value), acks: Acks::All }, self.now)
+        else {
             return;
         };
         let outcome = Box::pin(async { OptionFuture::from(appended.pending).await.unwrap_or(Ok(())) });

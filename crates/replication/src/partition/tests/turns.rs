@@ -84,7 +84,7 @@ impl Pair {
     fn produce(&self, value: &str) {
         let leader = self.brokers.iter().find(|broker| broker.replica.published_offsets().leads);
         let Some(leader) = leader else { return };
-        let append = LeaderAppend { records: record(value), acks: Acks::All, request: Default::default() };
+        let append = LeaderAppend { records: record(value), acks: Acks::All };
         let Ok(appended) = leader.replica.append(append, NOW) else { return };
         let outcome = appended.pending.map_or(Ok(()), block_on);
         if outcome.is_ok() {

@@ -67,10 +67,7 @@ impl LeaderConnection for SlowLeader {
 async fn a_fetcher_makes_progress_under_repeated_commands() {
     let leading = broker(1, &[truth(1, 0, &[1])]);
     let (leader, _inbox) = lead(&leading);
-    leader
-        .replica
-        .append(LeaderAppend { records: record("a"), acks: Acks::Leader, request: Default::default() }, NOW)
-        .unwrap();
+    leader.replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     let mut follower = broker(2, &[truth(1, 0, &[1])]);
     let change = follower.roles.try_recv().unwrap();
     let slow = SlowLeader(leader.clone(), Duration::from_millis(50));
@@ -87,13 +84,7 @@ async fn a_follower_waits_longer_for_a_leader_whose_reads_take_seconds() {
     let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1])]));
     let (leader, _inbox) = lead(&life);
     for _ in 0..5 {
-        leader
-            .replica
-            .append(
-                LeaderAppend { records: record("a"), acks: Acks::Leader, request: Default::default() },
-                NOW,
-            )
-            .unwrap();
+        leader.replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     }
     let slow = SlowLeader(leader.clone(), Duration::from_secs(5));
     let _fetchers = follow_by(slow, Arc::default(), leader.clock, 2, &mut follower);

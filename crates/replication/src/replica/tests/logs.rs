@@ -9,7 +9,7 @@ async fn records_are_acknowledged_after_all_isr_members_fetch_them() {
     let (leader, _inbox) = lead(&brokers[0]);
     let _fetchers = [(2, follow(2, &mut brokers[1], &leader)), (3, follow(3, &mut brokers[2], &leader))];
     for offset in 0..20 {
-        let records = LeaderAppend { records: record("value"), acks: Acks::All, request: Default::default() };
+        let records = LeaderAppend { records: record("value"), acks: Acks::All };
         let appended = leader.replica.append(records, NOW).unwrap();
         assert_eq!(appended.base_offset, offset);
         appended.pending.unwrap().await.unwrap();
@@ -150,8 +150,7 @@ async fn a_follower_below_the_log_start_continues_there() {
 async fn a_truncated_record_is_not_a_duplicate_later() {
     for more in 0..3 {
         let mut old = broker(2, &[truth(2, 0, &[2, 3])]);
-        let repeated =
-            LeaderAppend { records: idempotent(), acks: Acks::Leader, request: Default::default() };
+        let repeated = LeaderAppend { records: idempotent(), acks: Acks::Leader };
         let append_again =
             |life: &BrokerProcess| life.replica(TOPIC).append(repeated.clone(), NOW).unwrap().base_offset;
         assert_eq!(append_again(&old), 0);

@@ -166,10 +166,7 @@ impl StreamingLeader {
     }
 
     fn append(&self, value: &str, acks: Acks) -> AppendOutcome {
-        self.leader
-            .replica
-            .append(LeaderAppend { records: record(value), acks, request: Default::default() }, NOW)
-            .unwrap()
+        self.leader.replica.append(LeaderAppend { records: record(value), acks }, NOW).unwrap()
     }
 
     async fn append_and_commit(&self) {

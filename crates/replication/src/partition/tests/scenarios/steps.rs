@@ -93,9 +93,7 @@ impl World {
         };
         let to = words.number("to").or(self.decided().leader).expect("a leader");
         let appended = self.replica(to).and_then(|replica| {
-            replica
-                .append(LeaderAppend { records, acks, request: Default::default() }, self.now)
-                .map_err(|refused| refused.code)
+            replica.append(LeaderAppend { records, acks }, self.now).map_err(|refused| refused.code)
         });
         match appended {
             Err(code) => self.print(format!("{value}: {code:?}")),

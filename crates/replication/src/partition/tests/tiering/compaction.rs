@@ -19,11 +19,7 @@ impl Node {
             batch = batch.producer(ProducerFields { id, epoch, base_sequence: 0 }).transactional();
         }
         batch.push(NOW.wall.unix_ms(), Some(&[key]), value.as_ref().map(std::slice::from_ref), &[]);
-        let append = LeaderAppend {
-            records: batch.finish().unwrap().to_bytes(),
-            acks: Acks::All,
-            request: Default::default(),
-        };
+        let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
         let guard = producer.and_then(|producer| self.replica.begin_verification(producer, 0).unwrap());
         assert!(self.replica.append_verified(&append, guard, NOW, &mut Default::default()).is_ok());
         if let Some((producer, (_, committed))) = producer.zip(transaction) {
@@ -157,10 +153,7 @@ async fn a_deletion_applies_to_a_large_batch_that_counts_as_clean() {
     let mut large = BatchBuilder::new(storage::compress::Codec::Zstd.into());
     large.push(NOW.wall.unix_ms(), Some(&[1]), Some(&vec![0; 33 << 20]), &[]);
     let records = large.finish().unwrap().to_bytes();
-    leader
-        .replica
-        .append(LeaderAppend { records, acks: Acks::All, request: Default::default() }, NOW)
-        .unwrap();
+    leader.replica.append(LeaderAppend { records, acks: Acks::All }, NOW).unwrap();
     leader.put((1, None), None);
     assert_eq!(leader.tier().await, Ok(2));
     let (log, local) = (leader.replica.remote_log().unwrap(), leader.replica.reader().view());
