@@ -186,10 +186,10 @@ impl Replica {
     }
 
     fn admit(&self, batch: &Bytes, acks: Acks, settings: &ReplicaSettings, now: Now) -> Admission {
-        if let Err(rejected) = self.check_space().and_then(|()| self.check_queue(settings)) {
+        if let Err(rejected) = self.check_space() {
             return Admission::Decided(Err(rejected));
         }
-        match self.prepare(batch, settings, now) {
+        match self.check_queue(settings).and_then(|()| self.prepare(batch, settings, now)) {
             Ok(batch) => Admission::Accepted(batch),
             Err(rejected) => Admission::Decided(self.reject_unless_stored(batch, acks, rejected)),
         }

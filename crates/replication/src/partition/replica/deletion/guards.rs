@@ -46,9 +46,8 @@ enum Guard {
     /// No move to another log directory is about to switch to its copy, which must have the same segments.
     NoShadow,
     NoCompaction,
-    /// The log has neither failed nor been removed.
-    LogUsable,
-    NotResigned,
+    /// The replica has not resigned, and its log has not failed.
+    Serving,
 }
 
 /// The first guard that fails determines the error.
@@ -69,9 +68,9 @@ fn guards(reason: DeletionReason) -> &'static [Guard] {
         Recopy => &[DirOnline, SamePosition, NoShadow, NotElectable],
         LostTail | Failback => &[DirOnline, SamePositionOrLeaderless, NoShadow],
         // Checked when a round begins. The log rejects the result if its segments have changed since.
-        Compaction => &[NoShadow, LogUsable],
+        Compaction => &[NoShadow, Serving],
         // Checked for every change that a repair makes.
-        PeerStart | AcceptedLoss => &[NotResigned, NoShadow],
+        PeerStart | AcceptedLoss => &[Serving, NoShadow],
         // The controller has accepted the change of the topic, which every replica must apply.
         TieringDisabled => &[],
         // The log is empty, and has no replica yet.
@@ -128,10 +127,9 @@ impl Replica {
             Guard::NoCompaction => {
                 require(!self.retention_awaits_compaction(), ErrorCode::OperationNotAttempted)
             }
-            Guard::LogUsable => {
-                require(!inner.is_retired && !inner.log.has_failed(), ErrorCode::KafkaStorageError)
+            Guard::Serving => {
+                require(!inner.state.has_resigned() && !inner.log.has_failed(), ErrorCode::KafkaStorageError)
             }
-            Guard::NotResigned => require(!inner.state.has_resigned(), ErrorCode::NotLeaderOrFollower),
         }
     }
 }
