@@ -20,7 +20,7 @@ impl LedPartition {
         let inner = &mut *self.inner.lock();
         session.check()?;
         self.note_restored(inner, copies, &restored);
-        let Some(state) = &mut inner.state else { return Ok(FetchOutcome::Nothing) };
+        let Some(state) = inner.state.loaded_mut() else { return Ok(FetchOutcome::Nothing) };
         if restored.is_err() {
             state.copies_unavailable(now);
         }
@@ -68,7 +68,8 @@ impl LedPartition {
         restored: &Result<Vec<Bytes>, String>,
     ) {
         inner.read_failure = restored.as_ref().err().cloned();
-        let Some(state) = inner.state.as_mut().filter(|_| restored.as_ref().is_ok_and(Vec::is_empty)) else {
+        let Some(state) = inner.state.loaded_mut().filter(|_| restored.as_ref().is_ok_and(Vec::is_empty))
+        else {
             return;
         };
         let (group, partition, offset) = (self.group(), self.log.name(), copies.offsets[0].0);

@@ -40,7 +40,7 @@ impl LedPartition {
     /// `None` until the state is loaded, and while no record can expire.
     pub(in crate::leader) fn oldest_available(&self) -> Option<Offset> {
         let mut inner = self.inner.lock();
-        let state = inner.state.as_mut()?;
+        let state = inner.state.loaded_mut()?;
         state.log_start_moved(self.log.published().current().log_start);
         let first = state.oldest_available();
         self.wake_task_if_due(&inner);
@@ -49,7 +49,8 @@ impl LedPartition {
 
     fn is_loading(&self) -> bool {
         let inner = self.inner.lock();
-        inner.ended.is_none() && (inner.state.is_none() || inner.awaits_seek_check)
+        inner.state.ended().is_none()
+            && (inner.state.loaded().is_none() || inner.seek_check.blocks_deliveries())
     }
 
     /// `None` if no record has expired.
@@ -62,7 +63,7 @@ impl LedPartition {
         if inner.settings != settings {
             return None;
         }
-        inner.state.as_mut()?.expire_records(expired.offsets, &expired.skipped);
+        inner.state.loaded_mut()?.expire_records(expired.offsets, &expired.skipped);
         self.changed(&mut inner, self.clock.mono());
         Some(())
     }

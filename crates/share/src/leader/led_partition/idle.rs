@@ -44,7 +44,7 @@ impl LedPartition {
         let mut inner = self.inner.lock();
         let has_records = inner.next_read(&offsets, self.clock.mono()).is_some();
         self.wake_task_if_due(&inner);
-        if has_records || inner.state.as_ref()?.stats().locked > 0 || inner.settings.takes_turns() {
+        if has_records || inner.state.loaded()?.stats().locked > 0 || inner.settings.takes_turns() {
             return None;
         }
         inner.idle.0.push((notifier.clone(), number));

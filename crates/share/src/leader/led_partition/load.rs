@@ -4,6 +4,7 @@
 //! these offsets. Reading the state in the new leader epoch would hide that, so the part is removed first, in the old
 //! one.
 
+use super::lifecycle::LoadState;
 use super::{LedPartition, limits};
 use crate::leader::store::ShareStateStore;
 use crate::{OffsetRange, SharePartition};
@@ -30,7 +31,7 @@ impl LedPartition {
         let begun = ShareOutcomes { since: self.clock.now().wall.unix_ms(), ..ShareOutcomes::default() };
         let start = if state.start_offset.is_some() { 0 } else { self.first_offset().await? };
         let mut inner = self.inner.lock();
-        if inner.ended.is_none() {
+        if inner.state.ended().is_none() {
             let mut partition = SharePartition::load(state, start, limits(&inner.settings));
             if history.is_some() || store.stores_history() {
                 partition.track_failures(history.map(|history| history.given_up));
@@ -41,9 +42,9 @@ impl LedPartition {
             }
             partition.set_order(inner.settings.order_lookahead, &self.order.indexes);
             partition.count_from(outcomes.unwrap_or(begun));
-            inner.state = Some(partition);
+            inner.state = LoadState::Loaded(Box::new(partition));
             inner.next_look = Mono::MIN;
-            inner.needs_seek_check |= inner.awaits_seek_check;
+            inner.seek_check.reloaded();
             self.serve_next(&mut inner, self.clock.mono());
         }
         Ok(epoch)

@@ -5,6 +5,7 @@
 mod copies;
 mod expiry;
 mod idle;
+mod lifecycle;
 mod load;
 mod ordered;
 mod read;
@@ -27,6 +28,7 @@ use config::ShareGroupSettings;
 pub(super) use expiry::ExpiryRun;
 use idle::IdleSessions;
 pub(super) use idle::IdleWatch;
+use lifecycle::{LoadState, SeekCheck};
 pub(super) use read::FetchOutcome;
 pub use read::{DeliveredBatches, DeliveredRecords, FetchRoom};
 use replication::partition::changes::PartitionOffsets;
@@ -81,10 +83,7 @@ pub struct LedPartition {
 }
 
 struct Inner {
-    /// `None` until the state is loaded, and after the end.
-    state: Option<SharePartition>,
-    /// The reason of the end.
-    ended: Option<ErrorCode>,
+    state: LoadState,
     settings: ShareGroupSettings,
     /// The number of sessions that include the partition. Without any, it is unloaded.
     sessions: usize,
@@ -92,10 +91,7 @@ struct Inner {
     acknowledged: Vec<(WriteNumber, Option<RedriveReply>, OutcomeSender)>,
     /// Requests that wait for the task. The state may not be loaded yet.
     redrives: Vec<(Redrive, OutcomeSender)>,
-    /// A session has joined since the share coordinator was last asked for a seek.
-    needs_seek_check: bool,
-    /// The group had no session, so nothing is delivered until that check.
-    awaits_seek_check: bool,
+    seek_check: SeekCheck,
     /// The reasons why the last write and the last read of dead letters have failed.
     write_failure: Option<String>,
     read_failure: Option<String>,
@@ -143,14 +139,12 @@ impl LedPartition {
             order,
             work: Notify::new(),
             inner: Mutex::new(Inner {
-                state: None,
-                ended: None,
+                state: LoadState::Loading,
                 settings,
                 sessions: 1,
                 acknowledged: vec![],
                 redrives: vec![],
-                needs_seek_check: false,
-                awaits_seek_check: false,
+                seek_check: SeekCheck::Idle,
                 write_failure: None,
                 read_failure: None,
                 lost_copies: 0,
@@ -183,7 +177,7 @@ impl LedPartition {
 
     /// `None` until the state is loaded, and after the end.
     pub fn stats(&self) -> Option<ShareStats> {
-        self.inner.lock().state.as_ref().map(SharePartition::stats)
+        self.inner.lock().state.loaded().map(SharePartition::stats)
     }
 
     #[deprecated = "use `stats`"]
@@ -201,7 +195,7 @@ impl LedPartition {
 
     pub fn problems(&self) -> Vec<ShareProblem> {
         let inner = self.inner.lock();
-        let Some(state) = &inner.state else { return vec![] };
+        let Some(state) = inner.state.loaded() else { return vec![] };
         let stats = state.stats();
         let unwritten = inner.write_failure.clone().filter(|_| stats.waits_for_dead_letters);
         let needs_copies = stats.start_offset < self.log.published().current().log_start;
@@ -218,28 +212,27 @@ impl LedPartition {
 
     /// See [`SharePartition::unmatched_records`].
     pub fn unmatched_records(&self) -> Option<i64> {
-        self.inner.lock().state.as_ref().map_or(Some(0), SharePartition::unmatched_records)
+        self.inner.lock().state.loaded().map_or(Some(0), SharePartition::unmatched_records)
     }
 
     /// Whether sessions may use it. Otherwise the next ShareFetch loads the state anew.
     pub fn is_open(&self) -> bool {
-        self.inner.lock().ended.is_none()
+        self.inner.lock().state.ended().is_none()
     }
 
     /// Adds a session. Returns false if the partition has ended.
     pub fn join(&self) -> bool {
         let mut inner = self.inner.lock();
-        inner.awaits_seek_check |= inner.sessions == 0;
-        inner.needs_seek_check = true;
+        let is_first = inner.sessions == 0;
+        inner.seek_check.request(is_first);
         self.work.notify_one();
         inner.sessions += 1;
-        inner.ended.is_none()
+        inner.state.ended().is_none()
     }
 
-    /// Asks the share coordinator whether the state is still valid. A seek needs a group without members, but back-offs
-    /// and the sessions of former members keep the state loaded.
+    /// Asks the share coordinator whether the state is still valid.
     pub fn check_for_seek(&self) {
-        self.inner.lock().needs_seek_check = true;
+        self.inner.lock().seek_check.request(false);
         self.work.notify_one();
     }
 
@@ -248,7 +241,7 @@ impl LedPartition {
         let now = self.clock.mono();
         let mut inner = self.inner.lock();
         inner.sessions -= 1;
-        if let Some(state) = &mut inner.state {
+        if let Some(state) = inner.state.loaded_mut() {
             state.release_member(member, now);
         }
         if inner.sessions == 0 {
@@ -261,7 +254,7 @@ impl LedPartition {
         let mut inner = self.inner.lock();
         let isolation_changes = inner.settings.reads_committed != settings.reads_committed;
         let has_new_filter = inner.settings.filter != settings.filter;
-        if let Some(state) = &mut inner.state {
+        if let Some(state) = inner.state.loaded_mut() {
             if has_new_filter {
                 state.filter_changed();
             }
@@ -297,7 +290,7 @@ impl LedPartition {
             return Err(ErrorCode::InvalidRecordState);
         }
         // Until the state is loaded, no member has records.
-        let state = inner.state.as_mut().ok_or(ErrorCode::InvalidRecordState)?;
+        let state = inner.state.loaded_mut().ok_or(ErrorCode::InvalidRecordState)?;
         let write = state.acknowledge(&session.member, acknowledgements, is_renewal, now)?;
         Ok(write.map(|write| {
             let (outcome, receiver) = oneshot::channel();
@@ -312,7 +305,7 @@ impl LedPartition {
         self.check_leader()?;
         let (outcome, receiver) = oneshot::channel();
         let mut inner = self.inner.lock();
-        if let Some(code) = inner.ended {
+        if let Some(code) = inner.state.ended() {
             return Err(code);
         }
         inner.redrives.push((request, outcome));
@@ -339,11 +332,10 @@ impl LedPartition {
     /// Gives up the state. Requests that wait fail with `code`.
     pub fn end(&self, code: ErrorCode) {
         let mut inner = self.inner.lock();
-        if inner.ended.is_some() {
+        if inner.state.ended().is_some() {
             return;
         }
-        inner.ended = Some(code);
-        inner.unload();
+        inner.unload(LoadState::Ended(code));
         inner.fail_acknowledgements(code);
         inner.redrives.drain(..).for_each(|(_, outcome)| _ = outcome.send(Err(code)));
         inner.waiting.wake_all();
@@ -360,7 +352,7 @@ impl LedPartition {
 
     /// While a write is in flight, changes wait for its end. Locks of the usual duration end after those before.
     fn wake_task_if_due(&self, inner: &Inner) {
-        let deadline = inner.state.as_ref().and_then(SharePartition::next_deadline);
+        let deadline = inner.state.loaded().and_then(SharePartition::next_deadline);
         if deadline.is_some_and(|at| at < inner.next_look) {
             self.work.notify_one();
         }
@@ -369,20 +361,20 @@ impl LedPartition {
 
 impl Inner {
     fn failures(&self) -> FailureCounts {
-        let stats = self.state.as_ref().map(SharePartition::stats);
+        let stats = self.state.loaded().map(SharePartition::stats);
         let loaded = stats.map_or([0; 2], |stats| [stats.redelivered, stats.dead_letters]);
         [0, 1].map(|kind| self.unloaded_failures[kind] + loaded[kind])
     }
 
-    fn unload(&mut self) {
+    fn unload(&mut self, next: LoadState) {
         self.unloaded_failures = self.failures();
-        self.state = None;
+        self.state = next;
     }
 
     /// The available records up to the readable end of the log.
     fn next_read(&mut self, offsets: &PartitionOffsets, now: Mono) -> Option<OffsetRange> {
         let end = offsets.readable_end(self.isolation());
-        let state = self.state.as_mut().filter(|_| !self.awaits_seek_check)?;
+        let state = self.state.loaded_mut().filter(|_| !self.seek_check.blocks_deliveries())?;
         state.log_start_moved(offsets.log_start);
         state.next_read(now, end)
     }
@@ -399,7 +391,9 @@ impl Inner {
     /// The start offset was set, or the group was deleted: nobody holds locks any more, and the task loads the state
     /// again.
     fn drop_outdated_state(&mut self) {
-        self.unload();
+        if self.state.ended().is_none() {
+            self.unload(LoadState::Loading);
+        }
         self.fail_acknowledgements(ErrorCode::InvalidRecordState);
     }
 }

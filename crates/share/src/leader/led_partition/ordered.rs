@@ -58,7 +58,7 @@ impl LedPartition {
     /// `None` if the state is not loaded.
     fn with_state<T>(&self, change: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
         let mut inner = self.inner.lock();
-        let outcome = inner.state.as_mut().map(change);
+        let outcome = inner.state.loaded_mut().map(change);
         self.wake_task_if_due(&inner);
         outcome
     }
@@ -154,7 +154,7 @@ impl LedPartition {
         if heads.is_empty() {
             inner.unused_end = reading.end;
         }
-        let Some(state) = &mut inner.state else { return Ok(FetchOutcome::Nothing) };
+        let Some(state) = inner.state.loaded_mut() else { return Ok(FetchOutcome::Nothing) };
         let acquisition = Acquisition {
             member: &session.member,
             max_records: room.records,

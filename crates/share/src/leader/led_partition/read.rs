@@ -1,5 +1,6 @@
 //! Reads the log for a ShareFetch, and locks the records for its member.
 
+use super::lifecycle::LoadState;
 use super::{Inner, LedPartition};
 use crate::leader::expiry::RecordExpiry;
 use crate::leader::rebuilt::with_only_acquired;
@@ -167,20 +168,20 @@ impl LedPartition {
         let now = self.clock.mono();
         let offsets = self.log.published().current();
         let mut inner = self.inner.lock();
-        if let Some(code) = inner.ended {
+        if let Some(code) = inner.state.ended() {
             return Err(code);
         }
-        let Some(state) = &mut inner.state else { return Ok(None) };
+        let Some(state) = inner.state.loaded_mut() else { return Ok(None) };
         state.member_fetches(&session.member, now);
         let (is_probe, is_ordered) = (state.is_breaker_open(), state.is_ordered());
         let must_wait = state.is_paused(&session.member, now) || inner.is_reading;
         let next = if must_wait { None } else { inner.next_read(&offsets, now) };
-        if let Inner { cache: Some(cache), state: Some(state), .. } = &mut *inner {
+        if let Inner { cache: Some(cache), state: LoadState::Loaded(state), .. } = &mut *inner {
             cache.remove_below(state.ranges.start());
         }
         let deleted = next.filter(|next| next.first < offsets.log_start && !is_ordered);
         let max_copies = MAX_COPIES.min(room.records as usize);
-        let copies = deleted.and_then(|next| inner.state.as_mut()?.next_copies(next.first, max_copies));
+        let copies = deleted.and_then(|next| inner.state.loaded_mut()?.next_copies(next.first, max_copies));
         let Some(OffsetRange { first, last }) = next.filter(|_| deleted.is_none() || copies.is_some()) else {
             self.wake_task_if_due(&inner);
             self.serve_next(&mut inner, now);
@@ -324,7 +325,7 @@ impl PartitionReading<'_> {
         let mut skipped = withheld.unwanted;
         skipped.extend(batches.iter().filter(is_skipped).map(offsets));
         skipped.sort_by_key(|range| range.last);
-        let Some(state) = &mut inner.state else { return (vec![], false) };
+        let Some(state) = inner.state.loaded_mut() else { return (vec![], false) };
         let acquisition = Acquisition {
             member: &session.member,
             max_records: room.records,

@@ -2,6 +2,7 @@
 //!
 //! One write is in flight at a time. The next one has all changes that were made meanwhile.
 
+use super::lifecycle::LoadState;
 use super::{Inner, LedPartition, NO_END};
 use crate::leader::dead_letters::GivenUpRecords;
 use crate::leader::store::ShareStateStore;
@@ -124,14 +125,14 @@ impl LedPartition {
     ) -> Result<DueWork, WriteEnd> {
         let now = self.clock.mono();
         let inner = &mut *self.inner.lock();
-        let Some(state) = &mut inner.state else {
-            return Err(if inner.ended.is_some() { WriteEnd::Ended } else { WriteEnd::Outdated });
+        let Some(state) = inner.state.loaded_mut() else {
+            return Err(if inner.state.ended().is_some() { WriteEnd::Ended } else { WriteEnd::Outdated });
         };
         if !is_writing && store.stores_history() {
             state.track_failures(None);
         }
         state.log_start_moved(self.log.published().current().log_start);
-        for (request, outcome) in inner.redrives.extract_if(.., |_| !inner.awaits_seek_check) {
+        for (request, outcome) in inner.redrives.extract_if(.., |_| !inner.seek_check.blocks_deliveries()) {
             match state.redrive(&request) {
                 Ok((write, reply)) => inner.acknowledged.push((write, Some(reply), outcome)),
                 Err(code) => _ = outcome.send(Err(code)),
@@ -143,8 +144,7 @@ impl LedPartition {
             // A redrive may have changed nothing.
             inner.acknowledged.drain(..).for_each(|(_, reply, outcome)| _ = outcome.send(Ok(reply)));
             if inner.sessions == 0 && !state.has_work() && inner.redrives.is_empty() {
-                inner.unload();
-                inner.ended = Some(ErrorCode::ShareSessionNotFound);
+                inner.unload(LoadState::Ended(ErrorCode::ShareSessionNotFound));
                 return Err(WriteEnd::Ended);
             }
         }
@@ -153,7 +153,7 @@ impl LedPartition {
         inner.unused_end = NO_END;
         self.log_stuck_members(inner);
         self.serve_next(inner, now);
-        Ok(DueWork { write, letters, checks_for_seek: std::mem::take(&mut inner.needs_seek_check) })
+        Ok(DueWork { write, letters, checks_for_seek: inner.seek_check.begin() })
     }
 
     fn next_given_up(&self, state: &mut SharePartition, now: Mono) -> Option<GivenUpRecords> {
@@ -170,7 +170,7 @@ impl LedPartition {
     }
 
     fn log_stuck_members(&self, inner: &mut Inner) {
-        let stuck = || inner.state.iter().flat_map(SharePartition::stuck_members);
+        let stuck = || inner.state.loaded().into_iter().flat_map(SharePartition::stuck_members);
         if stuck().eq(&inner.logged_members) {
             return;
         }
@@ -189,8 +189,8 @@ impl LedPartition {
     /// After an error, deliveries continue: the next write is fenced if there was a seek.
     fn seek_checked(&self, summary: Result<Option<ShareStateSummary>, ErrorCode>) {
         let mut inner = self.inner.lock();
-        inner.awaits_seek_check &= inner.needs_seek_check;
-        let own = inner.state.as_ref().map(SharePartition::state_epoch);
+        inner.seek_check.answered();
+        let own = inner.state.loaded().map(SharePartition::state_epoch);
         // No leader has read the state of a group that was deleted and created again.
         let is_same = |stored: ShareStateSummary| {
             Some(stored.state_epoch) == own && stored.leader_epoch.known().is_some()
@@ -206,7 +206,7 @@ impl LedPartition {
         let failures = if outcome.is_ok() { 0 } else { inner.dead_letter_failures.saturating_add(1) };
         inner.dead_letter_failures = failures;
         inner.write_failure = outcome.as_ref().err().cloned();
-        let Some(state) = &mut inner.state else { return };
+        let Some(state) = inner.state.loaded_mut() else { return };
         match outcome {
             Ok(written) => state.dead_letters_written(&written, |at| self.letters.exists(at)),
             Err(reason) => {
@@ -228,7 +228,7 @@ impl LedPartition {
             return self.end(ErrorCode::NotLeaderOrFollower);
         }
         let mut inner = self.inner.lock();
-        let Some(state) = &mut inner.state else { return };
+        let Some(state) = inner.state.loaded_mut() else { return };
         match outcome {
             Ok(()) => state.write_committed(number, now),
             Err(ErrorCode::FencedStateEpoch | ErrorCode::InvalidRequest) => {

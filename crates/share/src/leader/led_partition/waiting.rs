@@ -54,7 +54,7 @@ impl LedPartition {
     ) -> WaitingPlace {
         let mut inner = self.inner.lock();
         let id = inner.waiting.add(session.clone(), notifier.clone(), number);
-        if inner.ended.is_some() {
+        if inner.state.ended().is_some() {
             notifier.notify(number);
         }
         self.serve_next(&mut inner, self.clock.mono());
@@ -68,19 +68,19 @@ impl LedPartition {
 
     /// See [`crate::SharePartition::awaits_member`].
     pub fn awaits_member(&self, member: &str) -> bool {
-        self.inner.lock().state.as_ref().is_some_and(|state| state.awaits_member(member))
+        self.inner.lock().state.loaded().is_some_and(|state| state.awaits_member(member))
     }
 
     /// Wakes the first waiting ShareFetch if there are records for it. Otherwise, the next committed records wake it.
     pub(super) fn serve_next(&self, inner: &mut Inner, now: Mono) {
         self.notify_idle_of_records(inner, now);
         // A paused member would take the wake-up and no records. Its request waits until its deadline.
-        while let (Some(state), Some(first)) = (&inner.state, inner.waiting.queue.front())
+        while let (Some(state), Some(first)) = (inner.state.loaded(), inner.waiting.queue.front())
             && state.is_paused(&first.session.member, now)
         {
             inner.waiting.remove(first.id);
         }
-        if inner.waiting.queue.is_empty() || inner.is_reading || inner.state.is_none() {
+        if inner.waiting.queue.is_empty() || inner.is_reading || inner.state.loaded().is_none() {
             return;
         }
         let offsets = self.log.published().current();
