@@ -125,10 +125,10 @@ fn partition(replica: &Replica, traffic_window: Duration) -> DescribeLogDirsPart
             .unknown_tagged_fields
             .insert(tagged::TRAFFIC, tagged::encode_numbers(rates.map(|rate| rate as i64)));
     }
-    if !marks.leads || !replica.is_tiered() {
+    if !marks.leads || !replica.tiering().is_tiered() {
         return response;
     }
-    let usage = replica.tier_usage();
+    let usage = replica.tiering().usage();
     let bytes = tagged::encode_numbers([usage.remote_bytes as i64, usage.lag_bytes as i64]);
     response.with_unknown_tagged_field(tagged::REMOTE_BYTES, bytes)
 }

@@ -105,7 +105,7 @@ pub async fn delete_finished_records(services: Arc<Services>) {
     loop {
         let tick = services.broker.clock.next_tick(INTERVAL);
         let mut limited = led_queues(&services);
-        limited.retain(|replica| replica.limits_queue_records() || replica.limits_queue_bytes());
+        limited.retain(|replica| replica.queue().limits_records() || replica.queue().limits_bytes());
         let _ = timeout_at(tick, join_all(limited.into_iter().map(|replica| make_room(&services, replica))))
             .await;
         sleep_until(tick).await;
@@ -123,9 +123,9 @@ pub async fn delete_finished_records(services: Arc<Services>) {
 async fn make_room(services: &Services, replica: Arc<Replica>) {
     let mut pause = INTERVAL;
     loop {
-        let is_wanted = timeout(pause, replica.room_wanted()).await.is_ok();
+        let is_wanted = timeout(pause, replica.queue().room_wanted()).await.is_ok();
         pause = if is_wanted { MIN_INTERVAL } else { INTERVAL.min(2 * pause) };
-        if replica.is_half_full_queue() {
+        if replica.queue().is_half_full() {
             delete_finished_in(services, replica.clone()).await;
             sleep(MIN_INTERVAL).await;
         }
@@ -140,14 +140,14 @@ fn led_queues(services: &Services) -> Vec<Arc<Replica>> {
 
 /// `None` if the topic is no queue any more, or has changed meanwhile.
 async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Option<ObservedQueue> {
-    let (epoch, groups) = (replica.published_offsets().leader_epoch, replica.queue_groups());
+    let (epoch, groups) = (replica.published_offsets().leader_epoch, replica.queue().groups());
     let mut progress = vec![];
     for group in &groups {
         let known = progress_of(services, group, &replica).await;
         progress.push((known, completed_count(services, group, &replica, known).await, group));
     }
     let offsets = replica.published_offsets();
-    if offsets.leader_epoch != epoch || replica.queue_groups() != groups {
+    if offsets.leader_epoch != epoch || replica.queue().groups() != groups {
         return None;
     }
     let epoch_end = |epoch| replica.epoch_end(epoch).map(|(_, end)| end);
@@ -174,7 +174,7 @@ async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Optio
     let bytes_from = if retained.is_some() { deletable } else { records_from };
     let completed = completed.min(offsets.high_watermark).max(records_from);
     let position = position_of(&replica, bytes_from).await;
-    replica.set_queue_backlog(QueueBacklog {
+    replica.queue().set_backlog(QueueBacklog {
         epoch,
         finished,
         records_from,
@@ -182,14 +182,14 @@ async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Optio
         bytes_from,
         position,
     });
-    let raised_limits = replica.raised_queue_limits();
+    let raised_limits = replica.queue().raised_limits();
     let lacks_bytes = raised_limits.iter().any(|limit| limit.starts_with("drave.queue.max.bytes"));
     Some(ObservedQueue {
         topic: replica.topic().clone(),
         partition: replica.id().partition,
         slowest: if lacks_bytes { furthest_back } else { busiest }.clone(),
         unfinished: (offsets.log_end - completed).max(0),
-        is_full: replica.is_full_queue(),
+        is_full: replica.queue().is_full(),
         raised_limits,
         awaits_transaction: (offsets.last_stable..offsets.high_watermark).contains(&records_from),
         retained,
@@ -219,7 +219,7 @@ async fn completed_count(
     progress: Option<QueueProgress>,
 ) -> Option<i64> {
     progress.filter(|known| {
-        replica.limits_queue_records() && known.finished < replica.published_offsets().log_end
+        replica.queue().limits_records() && known.finished < replica.published_offsets().log_end
     })?;
     let summary = share_summary(services, group, replica).await?;
     Some(summary.start_offset? + i64::from(summary.delivery_complete_count.max(0)))
@@ -227,11 +227,12 @@ async fn completed_count(
 
 /// The position of the batch with `first` in its segment. Only a queue with a limit for bytes reads its log for that.
 async fn position_of(replica: &Arc<Replica>, first: Offset) -> Option<u64> {
-    let (known, offsets) = (replica.queue_backlog(), replica.published_offsets());
+    let (known, offsets) = (replica.queue().backlog(), replica.published_offsets());
     if known.bytes_from == first && known.position.is_some() {
         return known.position;
     }
-    if !replica.limits_queue_bytes() || !(replica.local_log_start()..offsets.high_watermark).contains(&first)
+    if !replica.queue().limits_bytes()
+        || !(replica.local_log_start()..offsets.high_watermark).contains(&first)
     {
         return None;
     }
@@ -255,9 +256,9 @@ fn finished_end(
 
 /// The first offset from `finished` on that is neither aborted nor a marker. Only a full queue reads its log for that.
 async fn first_record(replica: &Arc<Replica>, finished: Offset) -> Offset {
-    let known = replica.queue_backlog();
+    let known = replica.queue().backlog();
     let mut first = if known.finished <= finished { known.records_from.max(finished) } else { finished };
-    if !replica.is_full_queue() {
+    if !replica.queue().is_full() {
         return first;
     }
     let replica = replica.clone();

@@ -100,7 +100,8 @@ impl LocalBroker {
     pub fn tier_usage(&self) -> BTreeMap<Arc<str>, TierUsage> {
         let mut topics = BTreeMap::<_, TierUsage>::new();
         for replica in self.tiered_replicas().iter().filter(|replica| replica.published_offsets().leads) {
-            let (sum, usage) = (topics.entry(replica.topic().clone()).or_default(), replica.tier_usage());
+            let (sum, usage) =
+                (topics.entry(replica.topic().clone()).or_default(), replica.tiering().usage());
             sum.remote_bytes += usage.remote_bytes;
             sum.lag_bytes += usage.lag_bytes;
             sum.lag_segments += usage.lag_segments;
@@ -151,7 +152,7 @@ async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, stor
             .retain(|id, (replica, _)| broker.replicas.get(*id).is_ok_and(|now| Arc::ptr_eq(&now, replica)));
         while tasks.try_join_next().is_some() {}
         for replica in broker.tiered_replicas() {
-            let state = (replica.published_offsets().leader_epoch, replica.is_tiered());
+            let state = (replica.published_offsets().leader_epoch, replica.tiering().is_tiered());
             match running.insert(replica.id(), (replica.clone(), state)) {
                 Some((known, before)) if Arc::ptr_eq(&known, &replica) => {
                     if before != state {

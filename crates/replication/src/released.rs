@@ -3,12 +3,16 @@
 #![allow(deprecated, reason = "released items refer to each other")]
 
 use crate::partition::replica::{
-    Acks, AppendOutcome, AppendRejected, FetchedAt, LeaderOffsets, ProduceRequestId, ProducerAppend,
-    RefusedBatches, Replica, UnsentAppends, VerificationGuard,
+    AcceptedSchemas, Acks, AppendOutcome, AppendRejected, FetchedAt, LeaderOffsets, ProduceRequestId,
+    ProducerAppend, QueueBacklog, RefusedBatches, Replica, TierUsage, UnsentAppends, VerificationGuard,
 };
 use bytes::Bytes;
-use common::types::{ErrorCode, Mono, Now, Offset, TopicPartition};
+use common::timing::TimingMistake;
+use common::types::{ErrorCode, Mono, Now, Offset, TopicPartition, Wall};
+use std::ops::Range;
 use std::sync::Arc;
+use storage::schema_id::RecordPart;
+use tiered::RemoteLog;
 use transport::wire::compacted_copy::CompactedRecords;
 
 type AppendResult = Result<AppendOutcome, AppendRejected>;
@@ -56,7 +60,55 @@ impl Replica {
     }
 }
 
+/// Forwards methods of [`Replica`] to the handlers of its features.
+macro_rules! moved {
+    ($($old:ident($($name:ident: $type:ty),*) $(-> $result:ty)? => $handler:ident.$new:ident;)*) => {$(
+        #[deprecated = concat!("use `", stringify!($handler), "().", stringify!($new), "`")]
+        pub fn $old(&self, $($name: $type),*) $(-> $result)? {
+            self.$handler().$new($($name),*)
+        }
+    )*};
+}
+
 impl Replica {
+    moved! {
+        is_queue() -> bool => queue.is_enabled;
+        queue_groups() -> Vec<String> => queue.groups;
+        queue_backlog() -> QueueBacklog => queue.backlog;
+        set_queue_backlog(backlog: QueueBacklog) => queue.set_backlog;
+        limits_queue_records() -> bool => queue.limits_records;
+        limits_queue_bytes() -> bool => queue.limits_bytes;
+        is_full_queue() -> bool => queue.is_full;
+        is_half_full_queue() -> bool => queue.is_half_full;
+        raised_queue_limits() -> Vec<String> => queue.raised_limits;
+        note_pending(pending: usize, applied: Offset) => schedule.note_pending;
+        is_full_schedule() -> bool => schedule.is_full;
+        timing_mistake() -> Option<(TimingMistake, Mono)> => schedule.timing_mistake;
+        accept_schemas(accepted: AcceptedSchemas) => schemas.accept;
+        part_without_schemas() -> Option<RecordPart> => schemas.part_without_schemas;
+        last_invalid_dead_letter() -> Option<Mono> => schemas.last_invalid_dead_letter;
+        is_tiered() -> bool => tiering.is_tiered;
+        remote_log() -> Option<&Arc<RemoteLog>> => tiering.remote_log;
+        tier_usage() -> TierUsage => tiering.usage;
+        request_upload(wanted: Option<Range<Offset>>) -> Result<[Range<Offset>; 2], ErrorCode> => tiering.request_upload;
+    }
+
+    #[deprecated = "use `queue().room_wanted`"]
+    pub async fn room_wanted(&self) {
+        self.queue().room_wanted().await;
+    }
+
+    #[deprecated = "use `lower_min_insync`"]
+    pub fn relax(&self) {
+        self.lower_min_insync();
+    }
+
+    /// The timestamp of the newest record. `None` without records, or if they cannot be read.
+    #[deprecated = "use `LogWriter::newest_timestamp`"]
+    pub fn newest(&self) -> Option<Wall> {
+        self.newest_timestamp().map(Wall::from_unix_ms)
+    }
+
     #[deprecated = "use `append_fetched`"]
     pub fn append_compacted(
         self: &Arc<Self>,

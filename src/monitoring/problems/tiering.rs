@@ -105,7 +105,7 @@ fn is_overdue(age: Duration, interval: Duration, retention: Option<Duration>) ->
 pub(super) fn topics(node: &BrokerContext) -> Vec<Problem> {
     let (mut first, backlog) = (BTreeMap::new(), backlog(node));
     for replica in node.services.broker.tiered_replicas() {
-        let no_store = (replica.is_tiered() && node.services.tiering.store.is_none()).then(|| {
+        let no_store = (replica.tiering().is_tiered() && node.services.tiering.store.is_none()).then(|| {
             Problem::new(
                 format!("{} uses tiered storage, but node {} has no object store", replica.topic(), node.id),
                 "it can neither upload its records nor read the uploaded ones",
@@ -141,7 +141,7 @@ fn backlog(node: &BrokerContext) -> String {
 }
 
 fn failed_task(node: BrokerId, replica: &Replica, backlog: &str) -> Option<Problem> {
-    let (error, time) = replica.remote_log()?.failure.lasting()?;
+    let (error, time) = replica.tiering().remote_log()?.failure.lasting()?;
     let summary = format!(
         "tiering of {} has been failing on node {node} for {} s: {error}{backlog}",
         replica.name(),
@@ -164,15 +164,23 @@ fn failed_task(node: BrokerId, replica: &Replica, backlog: &str) -> Option<Probl
 }
 
 fn failed_compaction(replica: &Replica) -> Option<Problem> {
-    let (error, _) =
-        replica.remote_log()?.compaction_failure.lasting().filter(|_| replica.published_offsets().leads)?;
+    let (error, _) = replica
+        .tiering()
+        .remote_log()?
+        .compaction_failure
+        .lasting()
+        .filter(|_| replica.published_offsets().leads)?;
     let summary = format!("compaction of {} in the object store has failed: {error}", replica.name());
     Some(Problem::new(summary, "replaced and deleted values remain readable", remedy(&error)))
 }
 
 fn unreadable_manifest(replica: &Replica) -> Option<Problem> {
-    let (error, _) =
-        replica.remote_log()?.manifest_failure.lasting().filter(|_| replica.published_offsets().leads)?;
+    let (error, _) = replica
+        .tiering()
+        .remote_log()?
+        .manifest_failure
+        .lasting()
+        .filter(|_| replica.published_offsets().leads)?;
     let summary = format!("a backup of {} cannot be read: {error}", replica.name());
     let consequence = "the partition's deleted records remain in the object store until that backup expires";
     Some(Problem::new(summary, consequence, remedy(&error)).warning())
@@ -180,6 +188,7 @@ fn unreadable_manifest(replica: &Replica) -> Option<Problem> {
 
 fn failed_read(node: BrokerId, replica: &Replica) -> Option<Problem> {
     let (error, end) = replica
+        .tiering()
         .remote_log()?
         .read_failure()
         .filter(|(_, end)| *end > replica.published_offsets().log_start)?;

@@ -25,8 +25,9 @@ fn groups_with_ttl(services: &Services) -> Vec<(Arc<Replica>, String)> {
         let has_ttl = |group: &String| {
             replica.has_record_ttl() || image.configs.share_group(group, defaults).time_to_live.is_some()
         };
-        found
-            .extend(replica.queue_groups().into_iter().filter(has_ttl).map(|group| (replica.clone(), group)));
+        found.extend(
+            replica.queue().groups().into_iter().filter(has_ttl).map(|group| (replica.clone(), group)),
+        );
     }
     found
 }

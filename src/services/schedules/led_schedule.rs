@@ -107,7 +107,7 @@ impl LedSchedule {
     /// Runs until this broker no longer leads the partition, or until [`LedSchedule::end`].
     pub async fn run(self: Arc<Self>) {
         // The count of an earlier term may cover records that were truncated since.
-        self.replica.note_pending(0, 0);
+        self.replica.schedule().note_pending(0, 0);
         let published = self.replica.published();
         loop {
             // Earlier leaders may have appended records that are not committed yet, such as their progress.
@@ -162,9 +162,10 @@ impl LedSchedule {
             stats,
             is_stopped: stopped_by.is_some(),
             is_paused: self.mode() == ScheduleMode::Paused,
-            is_full: self.replica.is_full_schedule(),
+            is_full: self.replica.schedule().is_full(),
             mistake: self
                 .replica
+                .schedule()
                 .timing_mistake()
                 .filter(|(_, at)| self.context.clock.mono().since(*at) < MISTAKE_NOTICE)
                 .map(|(mistake, _)| mistake),
@@ -381,7 +382,7 @@ impl ScheduleHost for LedSchedule {
     }
 
     fn report(&self, stats: ScheduleStats) {
-        self.replica.note_pending(stats.waiting + stats.uncommitted, stats.applied);
+        self.replica.schedule().note_pending(stats.waiting + stats.uncommitted, stats.applied);
         self.status.lock().stats = stats;
     }
 }

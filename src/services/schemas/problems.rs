@@ -148,7 +148,10 @@ pub(super) fn topic_problem(broker: &LocalBroker, image: &MetadataImage) -> Opti
 }
 
 fn invalid_dead_letters(replica: &Replica, now: Mono) -> Option<Problem> {
-    replica.last_invalid_dead_letter().filter(|time| now.since(*time) < DEAD_LETTER_WARNING_TIME)?;
+    replica
+        .schemas()
+        .last_invalid_dead_letter()
+        .filter(|time| now.since(*time) < DEAD_LETTER_WARNING_TIME)?;
     let topic = replica.topic();
     let problem = Problem::new(
         format!("dead letters in topic {topic} have failed schema validation within the last hour"),
@@ -159,7 +162,8 @@ fn invalid_dead_letters(replica: &Replica, now: Mono) -> Option<Problem> {
 }
 
 fn missing_subject(replica: &Replica) -> Option<Problem> {
-    let (topic, subject) = (replica.topic(), replica.part_without_schemas()?.subject(replica.topic()));
+    let (topic, subject) =
+        (replica.topic(), replica.schemas().part_without_schemas()?.subject(replica.topic()));
     let problem = Problem::new(
         format!("topic {topic} validates schemas, but subject {subject} has none"),
         "its producers are rejected",

@@ -41,6 +41,6 @@ impl SchemaRegistry {
             ids.sort_unstable();
             ids
         });
-        replica.accept_schemas(AcceptedSchemas { ids, as_of: self.status.lock().as_of });
+        replica.schemas().accept(AcceptedSchemas { ids, as_of: self.status.lock().as_of });
     }
 }

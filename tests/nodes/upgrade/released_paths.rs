@@ -18,6 +18,7 @@ use coordinator::transaction::record::NamedPartition;
 use drave::api::is_internal;
 use drave::broker::BrokerError::Protection;
 use placement::report::BalancerOrder;
+use replication::partition::replica::{Acks, LeaderAppend, LogFault, PinRequest, QueueBacklog, Replica};
 use schedule::ScheduleFigures;
 use share::ShareFigures;
 use transport::tls::{InvalidProtection, ListenerProtection};
@@ -28,6 +29,11 @@ const _: fn(&drave::api::ControllerContext) = |node| {
     let _ = (common::seam::Clock::corrected_wall, common::seam::ClockGuard::resume_from_record);
     let _ = (common::seam::SteadyClock::expiry_now, replication::partition::replica::Replica::newest);
     let _ = (PartialCopy::from_tags, replication::partition::replica::Replica::append_compacted);
+    let _ = |replica: &std::sync::Arc<Replica>, records: bytes::Bytes, now| {
+        let _ = replica.append(LeaderAppend { records: records.clone(), acks: Acks::All }, now);
+        let _ = replica.append_group(vec![Ok(records)], None, Acks::All, now);
+        (replica.is_full_queue(), replica.is_full_schedule(), replica.tier_usage(), replica.relax())
+    };
     let _ = storage::log::LogWriter::trusted_compacted_end;
     let _ = net::BoundListener::protected_by;
     let _ = (BbrRestarts::new, BbrRestarts::before_send, transport::tls::OwnedOutput::socket);

@@ -1,7 +1,7 @@
-//! Failures of a log that leave the replica online.
+//! Failures of a log that leave its replica online.
 
-use super::Replica;
-use crate::partition::changes::BackgroundTask;
+use std::sync::atomic::Ordering;
+use storage::sync::{AtomicBool, Mutex};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFault {
@@ -9,21 +9,63 @@ pub enum LogFault {
     Retention,
 }
 
-impl Replica {
-    /// The current faults, with their errors. Does not lock the log.
+/// The end of the log as recovery has found it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RecoveredTail {
+    Intact,
+    /// The tail is lost, and the replica has neither led nor fetched since, so nobody relies on these records.
+    Unclaimed,
+    /// The tail was lost. It has been repaired or dropped, or the replica has led with it.
+    Settled,
+}
+
+/// Readable without the replica's lock, which a hanging disk may hold.
+#[derive(Debug)]
+pub(super) struct ReplicaHealth {
+    faults: Mutex<Vec<(LogFault, String)>>,
+    tail: Mutex<RecoveredTail>,
+    has_blocked_client: AtomicBool,
+}
+
+impl ReplicaHealth {
+    pub fn after_recovery(has_lost_tail: bool) -> ReplicaHealth {
+        let tail = Mutex::new(if has_lost_tail { RecoveredTail::Unclaimed } else { RecoveredTail::Intact });
+        ReplicaHealth { faults: Mutex::default(), tail, has_blocked_client: AtomicBool::new(false) }
+    }
+
+    /// The current faults, with their errors.
     pub fn faults(&self) -> Vec<(LogFault, String)> {
-        let mut faults = self.faults.lock();
-        faults.retain(|(fault, _)| *fault != LogFault::Compaction || self.is_compacted());
-        faults.clone()
+        self.faults.lock().clone()
     }
 
     /// `None` ends the fault.
-    pub(in crate::partition) fn set_fault(&self, fault: LogFault, error: Option<String>) {
-        if error.is_some() {
-            self.marker.mark_dirty(BackgroundTask::ProblemCheck);
-        }
+    pub fn set_fault(&self, fault: LogFault, error: Option<String>) {
         let mut faults = self.faults.lock();
         faults.retain(|(recorded, _)| *recorded != fault);
         faults.extend(error.map(|error| (fault, error)));
+    }
+
+    pub fn had_lost_tail(&self) -> bool {
+        *self.tail.lock() != RecoveredTail::Intact
+    }
+
+    pub fn has_unclaimed_tail(&self) -> bool {
+        *self.tail.lock() == RecoveredTail::Unclaimed
+    }
+
+    pub fn settle_tail(&self) {
+        let mut tail = self.tail.lock();
+        if *tail == RecoveredTail::Unclaimed {
+            *tail = RecoveredTail::Settled;
+        }
+    }
+
+    /// Damage has failed a request.
+    pub fn note_blocked_client(&self) {
+        self.has_blocked_client.store(true, Ordering::Relaxed);
+    }
+
+    pub fn take_blocked_client(&self) -> bool {
+        self.has_blocked_client.swap(false, Ordering::Relaxed)
     }
 }

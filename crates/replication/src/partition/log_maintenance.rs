@@ -186,7 +186,9 @@ impl DirMaintenance {
         self.note_changes(&replicas);
         self.checkpoint_synced();
         // The producers of a queue may wait for the room.
-        let is_urgent = |replica: &&Arc<Replica>| replica.take_retention_request() || replica.is_queue();
+        let is_urgent = |replica: &&Arc<Replica>| {
+            replica.tiering().take_retention_request() || replica.queue().is_enabled()
+        };
         let urgent: Vec<_> = replicas.iter().filter(is_urgent).cloned().collect();
         // Room on a nearly full disk is needed at once, also if somebody has just shortened the retention of a topic.
         let is_low = self.dir.space().is_low();
@@ -274,7 +276,8 @@ impl DirMaintenance {
     }
 
     fn apply_retention(&self, replicas: &[Arc<Replica>], now: Now, hold: DeletionHold) {
-        let mut tiered: Vec<_> = replicas.iter().filter(|replica| replica.is_tiered()).cloned().collect();
+        let mut tiered: Vec<_> =
+            replicas.iter().filter(|replica| replica.tiering().is_tiered()).cloned().collect();
         tiered.iter().for_each(|replica| replica.expire_tiered(hold));
         // With an older log start offset, recovery would take deleted segments for remote ones.
         tiered.retain(|replica| !replica.is_log_start_checkpointed());
@@ -310,7 +313,7 @@ fn retain(replica: &Replica, now: Now) {
     }
     replica.set_fault(LogFault::Retention, retained.as_ref().err().map(ToString::to_string));
     match retained {
-        Ok(retained) if retained.segments > 0 && replica.is_tiered() => {
+        Ok(retained) if retained.segments > 0 && replica.tiering().is_tiered() => {
             let local_start = replica.local_log_start();
             tracing::info!(partition = %replica.name(), ?retained, local_start, "retention removed local segments");
         }

@@ -5,6 +5,7 @@
 //!                       (only writer)           ├─ state    pure: role, high watermark, ISR
 //!                                               └─ changes  publishes offsets, notifies readers
 //! ```
+//! - `features`: the state of queues, schedules, schema validation, tiering and backups, and their checks of records
 //! - `deletion`: every deletion from a log, with its reason and its guards
 //! - `truncation`: drops records that a follower's leader does not have
 //! - `truncated`: expires the copies of committed records that were truncated
@@ -20,6 +21,9 @@ pub mod checkpoint;
 pub mod cleaner;
 pub mod data_loss;
 pub mod driver;
+mod durability;
+mod faults;
+pub mod features;
 mod flusher;
 pub mod log_maintenance;
 pub mod moves;
@@ -28,6 +32,7 @@ pub mod reconcile;
 mod recopies;
 pub mod repair;
 pub mod replica;
+mod retained;
 pub mod session_changes;
 pub mod state;
 pub mod table;

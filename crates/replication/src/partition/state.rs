@@ -82,6 +82,17 @@ pub enum RoleTransition {
     Stale,
 }
 
+/// The stages of a replica, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lifecycle {
+    /// The replica takes the roles that the metadata assigns.
+    Serving,
+    /// The replica takes no further role: its log or its disk has failed, or it is being closed or removed.
+    Resigned,
+    /// The partition was removed from this broker, and its directory renamed.
+    Retired,
+}
+
 /// The offsets of this replica's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogOffsets {
@@ -114,6 +125,7 @@ pub struct ReadReplica {
 #[derive(Debug)]
 pub struct State {
     me: BrokerId,
+    lifecycle: Lifecycle,
     assignment: Assignment,
     extent: LogOffsets,
     high_watermark: Offset,
@@ -150,6 +162,7 @@ impl State {
         };
         let mut state = State {
             me,
+            lifecycle: Lifecycle::Serving,
             assignment,
             extent,
             high_watermark: checkpointed,
@@ -196,7 +209,9 @@ impl State {
     /// Gives up its role for good: later assignments are ignored. A pending ISR change stays pending until the
     /// controller decides, because the next replica opened here would not count its members.
     pub fn resign(&mut self) {
+        self.lifecycle = self.lifecycle.max(Lifecycle::Resigned);
         self.assignment.leader = None;
+        // These epochs fence all requests and assignments.
         (self.assignment.leader_epoch, self.assignment.partition_epoch) =
             (LeaderEpoch::MAX, PartitionEpoch::MAX);
         self.followers.clear();
@@ -204,7 +219,17 @@ impl State {
     }
 
     pub fn has_resigned(&self) -> bool {
-        self.assignment.leader_epoch == LeaderEpoch::MAX
+        self.lifecycle >= Lifecycle::Resigned
+    }
+
+    /// Only a replica that has resigned can retire.
+    pub(super) fn retire(&mut self) {
+        debug_assert!(self.has_resigned());
+        self.lifecycle = Lifecycle::Retired;
+    }
+
+    pub fn lifecycle(&self) -> Lifecycle {
+        self.lifecycle
     }
 
     fn begin_epoch(&mut self, now: Mono) -> RoleTransition {

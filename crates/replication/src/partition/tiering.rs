@@ -16,7 +16,8 @@ pub use followers::{FollowerDisks, PeerDisks};
 use super::checkpoint;
 use super::data_loss::DataLoss;
 use super::deletion::DeletionReason;
-use super::replica::{FetchedAt, Replica, ReplicaTier, Truncation};
+use super::features::ReplicaTier;
+use super::replica::{FetchedAt, Replica, Truncation};
 use super::table::PartitionTable;
 use super::truncation::truncate;
 use common::metrics::TopicCount;
@@ -100,7 +101,7 @@ impl TieringTask {
             // After a crash, reads below the log start offset of the head would have to wait for the lease.
             if !self.replica.is_log_start_checkpointed() {
                 // Retention writes one checkpoint for all logs of a directory.
-                self.replica.request_local_retention();
+                self.replica.tiering().request_local_retention();
             }
             let outcome = self.step().await;
             self.turn = None;
@@ -131,7 +132,7 @@ impl TieringTask {
         let owner = self.tier.log.store.owner();
         if std::mem::replace(&mut self.owner, owner) != owner {
             (self.writer, self.staged, self.unused) = Default::default();
-            *self.tier.verified.lock() = Default::default();
+            self.tier.set_verified(Default::default());
         }
         let offsets = self.replica.published_offsets();
         let epoch = offsets.leader_epoch;
@@ -139,7 +140,7 @@ impl TieringTask {
         self.compaction.take_if(|_| writer.is_none() || !offsets.leads);
         let outcome = if offsets.leads {
             self.lead(writer, epoch).await
-        } else if self.replica.is_tiered() {
+        } else if self.replica.tiering().is_tiered() {
             self.follow(epoch).await
         } else {
             Ok(())
@@ -147,16 +148,22 @@ impl TieringTask {
         outcome.and(self.download_missing().await)
     }
 
+    /// The log, including the deleted records that a backup has reserved.
+    fn view_for_upload(&self) -> Arc<LogView> {
+        let view = self.replica.reader().view();
+        self.replica.tiering().backup().and_then(|backup| backup.with_reserved(&view)).map_or(view, Arc::new)
+    }
+
     /// The log of the leader in `epoch`. A new role is published before any truncation.
     fn led_log(&self, epoch: LeaderEpoch) -> Result<Arc<LogView>, TierError> {
-        let view = self.replica.view_for_upload();
+        let view = self.view_for_upload();
         self.replica.check_leader(epoch).map(|()| view).map_err(|_| TierError::RoleChanged)
     }
 
     /// `None` if the partition has nothing in the store, and is not tiered.
     async fn claim(&self, epoch: LeaderEpoch) -> Result<Option<HeadWriter>, TierError> {
         let stored = self.tier.log.load_head().await?;
-        if stored.is_none() && !self.replica.is_tiered() {
+        if stored.is_none() && !self.replica.tiering().is_tiered() {
             return Ok(None);
         }
         let local = (&*self.led_log(epoch)?, self.replica.reader());
@@ -167,7 +174,7 @@ impl TieringTask {
     /// In an outage, each attempt to upload a segment ends at the claim.
     fn count_failed_claim(&self, error: &TierError) {
         let is_of_store = matches!(error, TierError::Bucket(_) | TierError::Timeout(_));
-        if is_of_store && self.replica.tier_usage().lag_segments > 0 {
+        if is_of_store && self.replica.tiering().usage().lag_segments > 0 {
             self.tier.log.counters.add(TopicCount::RemoteCopyRequests, 1);
             self.tier.log.counters.add(TopicCount::RemoteCopyErrors, 1);
         }
@@ -188,7 +195,7 @@ impl TieringTask {
         } else if local.log_start_offset > log_start {
             writer = writer.update(None, &local).await?;
         }
-        if self.replica.uploads() && writer.head().end() < self.replica.indivisible_end() {
+        if self.replica.tiering().uploads() && writer.head().end() < self.replica.indivisible_end() {
             let start = writer.head().log_start;
             writer = self.replace_from(writer, start).await?;
         }
@@ -216,10 +223,10 @@ impl TieringTask {
 
     /// Closed segments that begin below this offset are uploaded. A backup overrides the topic's copy lag.
     async fn upload_due_end(&self, local: &Arc<LogView>) -> Offset {
-        let Some(lag) = self.replica.copy_lag() else { return Offset::MAX };
+        let Some(lag) = self.replica.tiering().copy_lag() else { return Offset::MAX };
         let (local, now) = (local.clone(), self.clock.now().wall);
         let due_end = seam::run_blocking(move || lag.due_end(&local.extents(), now)).await;
-        due_end.max(*self.tier.backup_end.lock())
+        due_end.max(self.tier.backup_end())
     }
 
     async fn report_loss(&self, offsets: Range<Offset>) {
@@ -238,7 +245,7 @@ impl TieringTask {
         writer: HeadWriter,
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
-        let (uploaded, wanted) = (writer.head().end(), *self.tier.backup_end.lock());
+        let (uploaded, wanted) = (writer.head().end(), self.tier.backup_end());
         let sealed = local.sealed_segments().into_iter().find(|segment| segment.end > uploaded);
         let mut stable = sealed.unwrap_or(local.active_base_offset()..local.log_end_offset);
         stable.end = stable.end.min(self.replica.published_offsets().last_stable);
@@ -293,7 +300,7 @@ impl TieringTask {
 
     async fn try_compact(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
         let (mut round, cleaner) = (self.compaction.take(), self.table.cleaner_config().borrow().clone());
-        let Some(policy) = &self.replica.remote_compaction().filter(|_| cleaner.enabled) else {
+        let Some(policy) = &self.replica.tiering().remote_compaction().filter(|_| cleaner.enabled) else {
             return Ok(writer);
         };
         let (head, now) = (writer.head().clone(), self.clock.for_expiry(self.clock.now()));
@@ -350,12 +357,8 @@ impl TieringTask {
 
     async fn follow(&self, epoch: LeaderEpoch) -> Result<(), TierError> {
         let (log, local) = (&self.tier.log, self.replica.reader().view());
-        let skip = self
-            .tier
-            .skip
-            .lock()
-            .take()
-            .filter(|(at, _)| *at == FetchedAt { epoch, offset: local.log_end_offset });
+        let skip =
+            self.tier.take_skip().filter(|(at, _)| *at == FetchedAt { epoch, offset: local.log_end_offset });
         let local_start = local.local_log_start_offset();
         let known_end = || log.view().map_or(0, |known| known.end).max(local.log_start_offset);
         // After a failed read, the leader may have replaced the object.
@@ -433,9 +436,9 @@ impl TieringTask {
     }
 
     fn awaited(&self) -> Range<Offset> {
-        let may_remove = self.replica.is_tiered() && self.tier.log.store.allows_local_removal();
-        let end = if may_remove { *self.tier.due_end.lock() } else { 0 };
-        self.replica.verified_end().max(self.replica.local_log_start())..end
+        let may_remove = self.replica.tiering().is_tiered() && self.tier.log.store.allows_local_removal();
+        let end = if may_remove { self.tier.due_end() } else { 0 };
+        self.replica.tiering().verified_end().max(self.replica.local_log_start())..end
     }
 
     /// Releases the local segments below `end` for removal.
@@ -446,8 +449,8 @@ impl TieringTask {
         epoch: LeaderEpoch,
     ) -> Result<(), TierError> {
         self.tier.log.verify(segment, self.replica.reader().clone(), end - 1).await?;
-        *self.tier.verified.lock() = (epoch, end);
-        self.replica.request_local_retention();
+        self.tier.set_verified((epoch, end));
+        self.replica.tiering().request_local_retention();
         Ok(())
     }
 }

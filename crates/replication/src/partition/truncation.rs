@@ -117,7 +117,7 @@ pub(super) fn truncate(
         Truncation::LostTail(_) | Truncation::Recopy | Truncation::Failback(_) => committed,
         // Such a log may have restarted, although the leader has the records below `end`.
         Truncation::ByEpoch { end, .. }
-            if replica.is_tiered() && log_end == replica.published_offsets().log_start =>
+            if replica.tiering().is_tiered() && log_end == replica.published_offsets().log_start =>
         {
             end.min(committed - 1).max(log_end)
         }

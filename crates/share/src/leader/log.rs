@@ -77,7 +77,7 @@ impl ShareLog for Replica {
     }
 
     fn is_queue_of(&self, group: &str) -> bool {
-        self.queue_groups().iter().any(|named| named == group)
+        self.queue().groups().iter().any(|named| named == group)
     }
 
     fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset> {

@@ -14,7 +14,7 @@ pub struct CopyLag {
 impl CopyLag {
     /// `None` if uploads are not delayed. No limit exceeds local retention, which would wait for the upload. A
     /// compacted topic has no delay, because its compaction waits for the upload too.
-    pub(super) fn of(topic: &TopicConfig, local: &RetentionLimits) -> Option<CopyLag> {
+    pub(in crate::partition) fn of(topic: &TopicConfig, local: &RetentionLimits) -> Option<CopyLag> {
         let limit =
             |own: i64, retention: Option<u64>| u64::try_from(own).ok().into_iter().chain(retention).min();
         let ms = limit(topic.tiering.copy_lag_ms, local.ms);

@@ -1,8 +1,11 @@
 //! Queues: topics that keep each record until some groups have finished it.
 
-use super::{AppendRejected, Replica, ReplicaSettings};
+use super::{ReplicaTiering, ReplicaView};
+use crate::partition::replica::AppendRejected;
 use common::types::{ErrorCode, LeaderEpoch, Offset};
 use config::TopicConfig;
+use storage::sync::Mutex;
+use tokio::sync::Notify;
 
 /// Deleted segments wait up to a second for their removal. Beyond this size, or the limit if that is higher, they count
 /// towards `drave.queue.max.bytes`, so that they cannot fill the disk.
@@ -36,9 +39,22 @@ pub struct QueueBacklog {
     pub position: Option<u64>,
 }
 
+#[derive(Debug, Default)]
+pub(super) struct QueueState {
+    backlog: Mutex<QueueBacklog>,
+    room_wanted: Notify,
+}
+
+/// A replica as a part of a queue. For any other topic, it has no groups and no limits.
+pub struct ReplicaQueue<'a> {
+    state: &'a QueueState,
+    replica: ReplicaView<'a>,
+    tiering: ReplicaTiering<'a>,
+}
+
 impl QueueSettings {
     /// `None` if the topic names no groups.
-    pub(super) fn of(topic: &TopicConfig) -> Option<QueueSettings> {
+    pub(in crate::partition) fn of(topic: &TopicConfig) -> Option<QueueSettings> {
         let limit = |value: i64| u64::try_from(value).unwrap_or(u64::MAX);
         (!topic.queue_groups.is_empty()).then(|| QueueSettings {
             groups: topic.queue_groups.clone(),
@@ -56,57 +72,66 @@ impl QueueSettings {
     }
 }
 
-impl Replica {
-    pub fn is_queue(&self) -> bool {
-        self.settings.load().queue.is_some()
+impl<'a> ReplicaQueue<'a> {
+    pub(super) fn new(state: &'a QueueState, replica: ReplicaView<'a>, tiering: ReplicaTiering<'a>) -> Self {
+        ReplicaQueue { state, replica, tiering }
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.replica.settings.load().queue.is_some()
     }
 
     /// `drave.queue.groups`
-    pub fn queue_groups(&self) -> Vec<String> {
-        self.settings.load().queue.as_ref().map_or(vec![], |queue| queue.groups.clone())
+    pub fn groups(&self) -> Vec<String> {
+        self.replica.settings.load().queue.as_ref().map_or(vec![], |queue| queue.groups.clone())
     }
 
-    pub fn queue_backlog(&self) -> QueueBacklog {
-        let epoch = self.published_offsets().leader_epoch;
-        Some(*self.backlog.lock()).filter(|backlog| backlog.epoch == epoch).unwrap_or_default()
+    pub fn backlog(&self) -> QueueBacklog {
+        let epoch = self.replica.published.current().leader_epoch;
+        Some(*self.state.backlog.lock()).filter(|backlog| backlog.epoch == epoch).unwrap_or_default()
     }
 
-    pub fn set_queue_backlog(&self, backlog: QueueBacklog) {
-        *self.backlog.lock() = backlog;
+    pub fn set_backlog(&self, backlog: QueueBacklog) {
+        *self.state.backlog.lock() = backlog;
     }
 
-    pub fn limits_queue_records(&self) -> bool {
-        self.settings.load().queue.as_ref().is_some_and(|queue| queue.max_records < u64::MAX)
+    pub fn limits_records(&self) -> bool {
+        self.replica.settings.load().queue.as_ref().is_some_and(|queue| queue.max_records < u64::MAX)
     }
 
-    pub fn limits_queue_bytes(&self) -> bool {
-        self.settings.load().queue.as_ref().is_some_and(|queue| queue.max_bytes < u64::MAX)
+    pub fn limits_bytes(&self) -> bool {
+        self.replica.settings.load().queue.as_ref().is_some_and(|queue| queue.max_bytes < u64::MAX)
     }
 
     /// Whether producers have to wait until records are finished and deleted.
-    pub fn is_full_queue(&self) -> bool {
-        self.settings.load().queue.as_ref().is_some_and(|queue| queue.is_reached_by(self.queue_usage(queue)))
-    }
-
-    pub fn is_half_full_queue(&self) -> bool {
-        self.settings
+    pub fn is_full(&self) -> bool {
+        self.replica
+            .settings
             .load()
             .queue
             .as_ref()
-            .is_some_and(|queue| queue.is_half_reached_by(self.queue_usage(queue)))
+            .is_some_and(|queue| queue.is_reached_by(self.usage(queue)))
+    }
+
+    pub fn is_half_full(&self) -> bool {
+        self.replica
+            .settings
+            .load()
+            .queue
+            .as_ref()
+            .is_some_and(|queue| queue.is_half_reached_by(self.usage(queue)))
     }
 
     /// Waits until a producer finds the queue at least half full.
     pub async fn room_wanted(&self) {
-        self.room_wanted.notified().await;
+        self.state.room_wanted.notified().await;
     }
 
     /// Refuses records while the queue is full. Clients repeat their requests after this error.
-    pub(super) fn check_queue(&self, settings: &ReplicaSettings) -> Result<(), AppendRejected> {
-        let Some(queue) = &settings.queue else { return Ok(()) };
-        let usage = self.queue_usage(queue);
+    pub(super) fn admit(&self, queue: &QueueSettings) -> Result<(), AppendRejected> {
+        let usage = self.usage(queue);
         if queue.is_half_reached_by(usage) {
-            self.room_wanted.notify_one();
+            self.state.room_wanted.notify_one();
         }
         if !queue.is_reached_by(usage) {
             return Ok(());
@@ -118,22 +143,23 @@ impl Replica {
     }
 
     /// The limits that the queue has reached, as `key=value` with twice the current usage.
-    pub fn raised_queue_limits(&self) -> Vec<String> {
-        let settings = self.settings.load();
+    pub fn raised_limits(&self) -> Vec<String> {
+        let settings = self.replica.settings.load();
         let Some(queue) = &settings.queue else { return vec![] };
-        let (records, bytes) = self.queue_usage(queue);
+        let (records, bytes) = self.usage(queue);
         let limits = [("records", records, queue.max_records), ("bytes", bytes, queue.max_bytes)];
         let reached = limits.into_iter().filter(|(_, used, limit)| used >= limit);
         reached.map(|(unit, used, _)| format!("drave.queue.max.{unit}={}", 2 * used.max(1))).collect()
     }
 
     /// The records and bytes that count towards the limits.
-    fn queue_usage(&self, queue: &QueueSettings) -> (u64, u64) {
-        let (offsets, view) = (self.published_offsets(), self.reader.view());
-        let QueueBacklog { completed, bytes_from, position, .. } = self.queue_backlog();
+    fn usage(&self, queue: &QueueSettings) -> (u64, u64) {
+        let (offsets, view) = (self.replica.published.current(), self.replica.reader.view());
+        let QueueBacklog { completed, bytes_from, position, .. } = self.backlog();
         let records = (offsets.log_end - completed.max(offsets.log_start)).max(0) as u64;
         let first = bytes_from.max(offsets.log_start);
-        let segments = view.size_from(first) + self.remote_bytes(first, self.local_log_start());
+        let segments =
+            view.size_from(first) + self.tiering.remote_bytes(first, view.local_log_start_offset());
         let before_first = position.filter(|_| first == bytes_from).unwrap_or(0);
         let deleted = view.size() - view.size_from(offsets.log_start);
         let excess = deleted.saturating_sub(queue.max_bytes.max(MAX_DELETED_BYTES));

@@ -1,17 +1,17 @@
 //! Validates the schema ids of produced records.
 //!
 //! An append cannot wait for the registry. If an id may be newer than the replica's list, the append is rejected
-//! without any effect, and the caller [updates](Replica::accept_schemas) the list and appends again.
+//! without any effect, and the caller [updates](ReplicaSchemas::accept) the list and appends again.
 
-use super::{AppendRejected, Replica, ReplicaSettings};
+use super::ReplicaView;
+use crate::partition::replica::{AppendRejected, ReplicaSettings};
 use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, Mono, Now};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use storage::batch::{Headers, Prepared};
 use storage::schema_id::{RecordPart, SchemaId};
-use storage::sync::ArcSwap;
-use storage::sync::Mutex;
+use storage::sync::{ArcSwap, Mutex};
 use storage::validate::{SchemaIdCheck, SchemaViolation, validate_with_ids};
 
 const UNVERIFIED: &str = "the schema id cannot be verified, because topic _schemas is unavailable";
@@ -22,7 +22,7 @@ const MAX_LISTED_RECORDS: usize = 1000;
 pub struct AcceptedSchemas {
     /// For keys and for values. Sorted.
     pub ids: [Vec<SchemaId>; 2],
-    /// They include all registrations until then.
+    /// The ids include all registrations until this time.
     pub as_of: Option<Mono>,
 }
 
@@ -38,21 +38,25 @@ impl Default for SchemaValidation {
     }
 }
 
-impl AppendRejected {
-    pub fn needs_schemas(&self) -> bool {
-        self.needs_schemas
-    }
+/// A replica of a topic that validates schema ids.
+pub struct ReplicaSchemas<'a> {
+    state: &'a OnceLock<Box<SchemaValidation>>,
+    replica: ReplicaView<'a>,
 }
 
-impl Replica {
-    pub fn accept_schemas(&self, accepted: AcceptedSchemas) {
-        self.schemas.get_or_init(Box::default).accepted.store(Arc::new(accepted));
+impl<'a> ReplicaSchemas<'a> {
+    pub(super) fn new(state: &'a OnceLock<Box<SchemaValidation>>, replica: ReplicaView<'a>) -> Self {
+        ReplicaSchemas { state, replica }
     }
 
-    /// Unknown until a record is rejected.
+    pub fn accept(&self, accepted: AcceptedSchemas) {
+        self.state.get_or_init(Box::default).accepted.store(Arc::new(accepted));
+    }
+
+    /// The part of a record whose subject has no schema. Unknown until a record is rejected.
     pub fn part_without_schemas(&self) -> Option<RecordPart> {
         let (accepted, validates) =
-            (self.schemas.get()?.accepted.load(), self.settings.load().validates_schemas);
+            (self.state.get()?.accepted.load(), self.replica.settings.load().validates_schemas);
         let is_lacking =
             |part: &RecordPart| validates[*part as usize] && accepted.ids[*part as usize].is_empty();
         accepted.as_of.and(RecordPart::BOTH.into_iter().find(is_lacking))
@@ -60,16 +64,16 @@ impl Replica {
 
     /// A dead letter is stored even if it is invalid. Its rejection would block its share group, or lose the record.
     pub fn last_invalid_dead_letter(&self) -> Option<Mono> {
-        *self.schemas.get()?.last_invalid_letter.lock()
+        *self.state.get()?.last_invalid_letter.lock()
     }
 
-    pub(super) fn validate_with_schemas(
+    pub(super) fn admit(
         &self,
         records: &Bytes,
         settings: &ReplicaSettings,
         now: Now,
     ) -> Result<Prepared, AppendRejected> {
-        let validation = self.schemas.get_or_init(Box::default);
+        let validation = self.state.get_or_init(Box::default);
         let (accepted, mut violations, mut has_invalid_letter, mut needs_update) =
             (validation.accepted.load(), vec![], false, false);
         let mut report = |violation: SchemaViolation, mut headers: Headers<'_>| {
@@ -84,7 +88,7 @@ impl Replica {
             std::array::from_fn(|part| settings.validates_schemas[part].then_some(&accepted.ids[part][..]));
         let batch =
             validate_with_ids(records, &settings.rules, now.wall, Some(SchemaIdCheck::new(ids, &mut report)));
-        let batch = batch.map_err(|invalid| self.count_invalid(invalid))?;
+        let batch = batch.map_err(|invalid| self.replica.count_invalid(invalid))?;
         if needs_update && accepted.as_of < Some(now.mono) {
             // Producers retry after this error.
             return Err(AppendRejected {
@@ -96,11 +100,11 @@ impl Replica {
         if has_invalid_letter {
             *validation.last_invalid_letter.lock() = Some(now.mono);
         }
-        if violations.is_empty() { Ok(batch) } else { Err(self.schema_rejection(&violations)) }
+        if violations.is_empty() { Ok(batch) } else { Err(self.rejection(&violations)) }
     }
 
-    fn schema_rejection(&self, violations: &[SchemaViolation]) -> AppendRejected {
-        self.topic.add(TopicCount::InvalidBatches, 1);
+    fn rejection(&self, violations: &[SchemaViolation]) -> AppendRejected {
+        self.replica.counters.add(TopicCount::InvalidBatches, 1);
         let records = Vec::from_iter(violations.iter().map(|&SchemaViolation { index, part, id }| {
             let found = id.map_or("no schema id".into(), |id| format!("schema id {id}"));
             (
@@ -108,7 +112,7 @@ impl Replica {
                 format!(
                     "the {} has {found}, but the topic requires an active schema of subject {}",
                     part.name(),
-                    part.subject(self.topic())
+                    part.subject(&self.replica.counters.topic)
                 ),
             )
         }));

@@ -1,17 +1,18 @@
 //! The replica's side of tiered storage: the state that it shares with `partition::tiering`, and total retention.
 
-use super::backup::ReplicaBackup;
+use super::ReplicaView;
+use super::backup::{BackupState, ReplicaBackup};
 use super::copy_lag::CopyLag;
-use super::deletion::DeletionReason;
-use super::{FetchedAt, Replica};
 use crate::partition::changes::BackgroundTask;
+use crate::partition::deletion::DeletionReason;
+use crate::partition::replica::FetchedAt;
 use common::seam::DeletionHold;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Wall};
 use std::ops::Range;
-use std::sync::Arc;
-use storage::log::{LogError, LogView, SegmentExtent, SegmentRewrite};
+use std::sync::{Arc, OnceLock};
+use storage::log::SegmentExtent;
 use storage::sync::Mutex;
-use tiered::{CompactionPolicy, RemoteLog, RemoteSegment, RemoteStore};
+use tiered::{CompactionPolicy, RemoteLog, RemoteMiss, RemoteSegment, RemoteView};
 use tokio::sync::Notify;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -26,23 +27,37 @@ pub struct TierSettings {
     pub compaction: Option<CompactionPolicy>,
 }
 
+/// The state that a replica shares with its tiering task.
 #[derive(Debug)]
 pub(in crate::partition) struct ReplicaTier {
     pub log: Arc<RemoteLog>,
+    /// Wakes the task.
+    pub has_work: Notify,
+    progress: Mutex<TierProgress>,
+    backup: Mutex<BackupState>,
+}
+
+#[derive(Debug, Default)]
+struct TierProgress {
     /// Local retention waits to remove the records below this offset. Their remote copy is verified only then, because
     /// it can be lost at any time before.
-    pub due_end: Mutex<Offset>,
+    due_end: Offset,
     /// Retention is to run ahead of its schedule.
-    needs_retention: Mutex<bool>,
+    needs_retention: bool,
     /// The offset below which this replica has verified the remote copy. Valid only in its leader epoch: the next
     /// leader may detach segments.
-    pub verified: Mutex<(LeaderEpoch, Offset)>,
+    verified: (LeaderEpoch, Offset),
     /// A follower's position, and the leader's local log start offset, which is above it.
-    pub skip: Mutex<Option<(FetchedAt, Offset)>>,
+    skip: Option<(FetchedAt, Offset)>,
     /// A backup waits for the upload of the records below this offset, even from the active segment.
-    pub backup_end: Mutex<Offset>,
-    pub(super) backup: Mutex<ReplicaBackup>,
-    pub has_work: Notify,
+    backup_end: Offset,
+}
+
+/// A replica's use of the object store. Without a store, the replica has no remote records and requests do nothing.
+#[derive(Clone, Copy)]
+pub struct ReplicaTiering<'a> {
+    tier: &'a OnceLock<Arc<ReplicaTier>>,
+    replica: ReplicaView<'a>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,64 +68,104 @@ pub struct TierUsage {
     pub lag_segments: u64,
 }
 
-impl Replica {
+impl ReplicaTier {
+    pub fn due_end(&self) -> Offset {
+        self.progress.lock().due_end
+    }
+
+    pub fn backup_end(&self) -> Offset {
+        self.progress.lock().backup_end
+    }
+
+    pub fn set_verified(&self, verified: (LeaderEpoch, Offset)) {
+        self.progress.lock().verified = verified;
+    }
+
+    pub fn take_skip(&self) -> Option<(FetchedAt, Offset)> {
+        self.progress.lock().skip.take()
+    }
+}
+
+impl<'a> ReplicaTiering<'a> {
+    pub(super) fn new(tier: &'a OnceLock<Arc<ReplicaTier>>, replica: ReplicaView<'a>) -> Self {
+        ReplicaTiering { tier, replica }
+    }
+
+    /// Only the first call creates a remote log.
+    pub(in crate::partition) fn attach(&self, log: impl FnOnce() -> Arc<RemoteLog>) -> Arc<ReplicaTier> {
+        let create = || {
+            let (has_work, progress, backup) = Default::default();
+            Arc::new(ReplicaTier { log: log(), has_work, progress, backup })
+        };
+        self.tier.get_or_init(create).clone()
+    }
+
+    /// `None` without a store.
+    pub(in crate::partition) fn backup(&self) -> Option<ReplicaBackup<'a>> {
+        self.tier.get().map(|tier| ReplicaBackup::new(&tier.backup, tier, self.replica))
+    }
+
+    /// Local retention would remove the records below `end` if their remote copy were verified.
+    pub(in crate::partition) fn set_due_end(&self, end: impl FnOnce() -> Offset) {
+        if let Some(tier) = self.tier.get().filter(|_| self.is_tiered()) {
+            let end = end();
+            tier.progress.lock().due_end = end;
+        }
+    }
+
+    pub(in crate::partition) fn with_remote<T>(
+        &self,
+        read: impl FnOnce(RemoteView<'_>) -> Result<T, RemoteMiss>,
+    ) -> Result<T, ErrorCode> {
+        let tier = self.tier.get().ok_or(ErrorCode::KafkaStorageError)?;
+        let offsets = self.replica.published.current();
+        if self.replica.settings.load().log.compact
+            && tier.log.forget_if_stale(offsets.leads.then_some(offsets.leader_epoch))
+        {
+            tier.has_work.notify_one();
+        }
+        tier.log.view().and_then(read).map_err(|miss| match miss {
+            RemoteMiss::Pending => ErrorCode::OffsetMovedToTieredStorage,
+            RemoteMiss::Failed => {
+                // A follower may not know yet that the object has been replaced.
+                tier.has_work.notify_one();
+                // Unlike OFFSET_OUT_OF_RANGE, this does not make consumers reset their position.
+                ErrorCode::KafkaStorageError
+            }
+        })
+    }
+
     pub fn is_tiered(&self) -> bool {
-        self.settings.load().tier.is_some()
+        self.replica.settings.load().tier.is_some()
     }
 
     pub(in crate::partition) fn uploads(&self) -> bool {
-        self.settings.load().tier.as_ref().is_some_and(|tier| tier.uploads)
+        self.replica.settings.load().tier.as_ref().is_some_and(|tier| tier.uploads)
     }
 
     pub(in crate::partition) fn copy_lag(&self) -> Option<CopyLag> {
-        self.settings.load().tier.as_ref()?.copy_lag
+        self.replica.settings.load().tier.as_ref()?.copy_lag
     }
 
     pub(in crate::partition) fn remote_compaction(&self) -> Option<CompactionPolicy> {
-        self.settings.load().tier.as_ref().filter(|tier| tier.uploads)?.compaction.clone()
+        self.replica.settings.load().tier.as_ref().filter(|tier| tier.uploads)?.compaction.clone()
     }
 
     pub(in crate::partition) fn stays_on_disk(&self) -> bool {
-        self.settings.load().tier.as_ref().is_some_and(|tier| tier.stays_on_disk)
-    }
-
-    /// See [`storage::log::LogWriter::indivisible_end`].
-    pub(in crate::partition) fn indivisible_end(&self) -> Offset {
-        self.inner.lock().log.indivisible_end()
-    }
-
-    pub(in crate::partition) fn compaction_mark(&self) -> i64 {
-        self.inner.lock().log.compaction_mark()
-    }
-
-    pub(in crate::partition) fn begin_download(&self, view: Arc<LogView>) -> SegmentRewrite {
-        self.reader.rewrite_remote(view, self.settings.load().log.clone())
-    }
-
-    /// Returns `false` if the start of the log has changed meanwhile. Blocks.
-    pub(in crate::partition) fn install_download(
-        &self,
-        download: &mut SegmentRewrite,
-    ) -> Result<bool, LogError> {
-        download.finish()?;
-        let (end, mut is_installed) = (self.local_log_start(), false);
-        self.inner.lock().state.purged_below(end);
-        self.change_for_repair(&mut |log| log.prepend(download).map(|done| is_installed = done))?;
-        self.sync_once().inspect_err(|error| self.sync_failed(error))?;
-        Ok(is_installed)
+        self.replica.settings.load().tier.as_ref().is_some_and(|tier| tier.stays_on_disk)
     }
 
     /// Makes the leader bring the start and the end of the remote log up to `wanted`, or else to those of its own log.
     /// Returns that goal, and the offsets that the remote log has so far.
     pub fn request_upload(&self, wanted: Option<Range<Offset>>) -> Result<[Range<Offset>; 2], ErrorCode> {
-        let offsets = self.published_offsets();
+        let offsets = self.replica.published.current();
         offsets.check_leader(LeaderEpoch::NONE)?;
         let tier = self.tier.get().ok_or(ErrorCode::KafkaStorageError)?;
         // The high watermark of a new leader may not cover all acknowledged records yet.
         let own = offsets.log_start..offsets.log_end;
         let wanted =
             wanted.map_or(own.clone(), |wanted| wanted.start.min(own.start)..wanted.end.min(own.end));
-        *tier.backup_end.lock() = wanted.end;
+        tier.progress.lock().backup_end = wanted.end;
         let claimed = tier.log.view().ok().filter(|remote| remote.head.leader_epoch == offsets.leader_epoch);
         let remote = claimed.map_or(0..0, |remote| remote.head.log_start..remote.head.end());
         if remote != wanted {
@@ -119,51 +174,30 @@ impl Replica {
         Ok([wanted, remote])
     }
 
-    pub(in crate::partition) fn attach_store(&self, store: &Arc<RemoteStore>) -> Arc<ReplicaTier> {
-        let create = || {
-            let log = RemoteLog::new(store.clone(), self.id, self.topic.clone());
-            Arc::new(ReplicaTier {
-                log,
-                due_end: Mutex::default(),
-                needs_retention: Mutex::default(),
-                verified: Mutex::default(),
-                skip: Mutex::default(),
-                backup_end: Mutex::default(),
-                backup: Mutex::default(),
-                has_work: Notify::new(),
-            })
-        };
-        self.tier.get_or_init(create).clone()
-    }
-
-    pub fn remote_log(&self) -> Option<&Arc<RemoteLog>> {
+    pub fn remote_log(&self) -> Option<&'a Arc<RemoteLog>> {
         self.tier.get().map(|tier| &tier.log)
     }
 
-    pub fn local_log_start(&self) -> Offset {
-        self.reader.view().local_log_start_offset()
-    }
-
     /// The first offset that is not uploaded, if it is known.
-    pub(super) fn uploaded_end(&self) -> Option<Offset> {
+    pub(in crate::partition) fn uploaded_end(&self) -> Option<Offset> {
         Some(self.remote_log().filter(|_| self.is_tiered())?.view().ok()?.end)
     }
 
     /// The offset below which local segments may be removed.
     pub(in crate::partition) fn verified_end(&self) -> Offset {
-        let (epoch, end) = self.tier.get().map(|tier| *tier.verified.lock()).unwrap_or_default();
-        if epoch == self.published_offsets().leader_epoch { end } else { 0 }
+        let (epoch, end) = self.tier.get().map(|tier| tier.progress.lock().verified).unwrap_or_default();
+        if epoch == self.replica.published.current().leader_epoch { end } else { 0 }
     }
 
     pub(in crate::partition) fn request_local_retention(&self) {
         if let Some(tier) = self.tier.get() {
-            *tier.needs_retention.lock() = true;
-            self.marker.mark_dirty(BackgroundTask::LogMaintenance);
+            tier.progress.lock().needs_retention = true;
+            self.replica.marker.mark_dirty(BackgroundTask::LogMaintenance);
         }
     }
 
     pub(in crate::partition) fn take_retention_request(&self) -> bool {
-        self.tier.get().is_some_and(|tier| std::mem::take(&mut *tier.needs_retention.lock()))
+        self.tier.get().is_some_and(|tier| std::mem::take(&mut tier.progress.lock().needs_retention))
     }
 
     /// Whether the object store has the records below `end`, or has not been asked yet.
@@ -174,13 +208,13 @@ impl Replica {
     /// The leader has the records at this follower's position only in the object store.
     pub(crate) fn skip_remote_records(&self, position: FetchedAt, leader_local_start: Offset) {
         if let Some(tier) = self.tier.get() {
-            *tier.skip.lock() = Some((position, leader_local_start));
+            tier.progress.lock().skip = Some((position, leader_local_start));
             tier.has_work.notify_one();
         }
     }
 
-    pub fn tier_usage(&self) -> TierUsage {
-        let view = self.reader.view();
+    pub fn usage(&self) -> TierUsage {
+        let view = self.replica.reader.view();
         let end = self.uploaded_end().unwrap_or(0).max(view.local_log_start_offset());
         let mut waiting = view.sealed_segments();
         waiting.retain(|segment| segment.end > end && self.uploads());
@@ -192,22 +226,26 @@ impl Replica {
     }
 
     /// The size of the remote segments with offsets in `from..below`.
-    pub(super) fn remote_bytes(&self, from: Offset, below: Offset) -> u64 {
+    pub(in crate::partition) fn remote_bytes(&self, from: Offset, below: Offset) -> u64 {
         let Some(Ok(remote)) = self.remote_log().map(RemoteLog::view) else { return 0 };
         remote.head.within(from..below).iter().map(|segment| segment.bytes).sum()
     }
 
-    /// Applies total retention, if this replica leads a tiered partition. Needs no request to the store, so expired
-    /// records free the disk during an outage too. Blocks.
-    pub(in crate::partition) fn expire_tiered(&self, hold: DeletionHold) {
-        let offsets = self.published_offsets();
-        let Some(settings) = self.settings.load().tier.clone().filter(|_| offsets.leads) else { return };
+    /// The deletion that total retention requires, if this replica leads a tiered partition. Needs no request to the
+    /// store, so expired records free the disk during an outage too. Blocks.
+    pub(in crate::partition) fn expired(
+        &self,
+        hold: DeletionHold,
+    ) -> Option<(DeletionReason, LeaderEpoch, Offset)> {
+        let offsets = self.replica.published.current();
+        let settings = self.replica.settings.load().tier.clone().filter(|_| offsets.leads)?;
         let remote = self.remote_log().and_then(|log| log.view().ok());
         let remote = remote.as_ref().filter(|remote| remote.end == remote.head.end());
         let remote = remote.map_or(&[][..], |remote| remote.head.within(offsets.log_start..remote.end));
-        let segments = remote.iter().map(RemoteSegment::extent).chain(self.reader.view().extents());
+        let segments = remote.iter().map(RemoteSegment::extent).chain(self.replica.reader.view().extents());
         let segments = without_overlaps(offsets.log_start, segments);
-        let now = hold.time_for(|| self.reader.view().earliest_timestamp().filter(|_| remote.is_empty()));
+        let now =
+            hold.time_for(|| self.replica.reader.view().earliest_timestamp().filter(|_| remote.is_empty()));
         let start_with =
             |limits: &TierSettings| retained_start(&segments, limits, now).min(offsets.high_watermark);
         let start = start_with(&settings);
@@ -217,13 +255,7 @@ impl Replica {
         } else {
             DeletionReason::TieredRetentionTime
         };
-        // The next leader applies retention itself, and the replica has reported any storage error.
-        let _ = self.delete_before(reason, offsets.leader_epoch, start);
-    }
-
-    pub(in crate::partition) fn is_log_start_checkpointed(&self) -> bool {
-        let inner = self.inner.lock();
-        inner.checkpointed_log_start >= inner.log.log_start_offset()
+        Some((reason, offsets.leader_epoch, start))
     }
 }
 

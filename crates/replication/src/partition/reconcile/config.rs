@@ -89,7 +89,7 @@ impl TopicSettings {
     /// Applies a lower `min.insync.replicas`, once the partitions have their roles in the same image.
     pub fn relax(&mut self, table: &PartitionTable) {
         if std::mem::take(&mut self.has_stricter) {
-            table.all().iter().for_each(|replica| replica.relax());
+            table.all().iter().for_each(|replica| replica.lower_min_insync());
         }
     }
 

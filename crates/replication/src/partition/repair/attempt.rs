@@ -163,8 +163,8 @@ impl Attempt {
             let Some(state) = self.copy_from_any(damaged).await? else { return Ok(None) };
             state
         };
-        self.replica.request_local_retention();
-        if state == RepairState::Lost && self.replica.may_be_uploaded(offsets.end) {
+        self.replica.tiering().request_local_retention();
+        if state == RepairState::Lost && self.replica.tiering().may_be_uploaded(offsets.end) {
             // Retention removes the segment once its remote copy is verified.
             state = RepairState::Repairing;
         }

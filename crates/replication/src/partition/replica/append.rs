@@ -3,10 +3,9 @@
 use super::rejected::{AppendRejected, producer_error};
 use super::{Inner, ProduceRequestId, Replica, ReplicaSettings, UnsentAppends, VerificationGuard};
 use crate::partition::changes::{AwaitedOffset, OffsetWait, PublishedOffsets, WakeUps};
-use crate::partition::flusher;
 use bytes::Bytes;
 use common::metrics::TopicCount;
-use common::seam::Clock;
+use common::seam::{self, Clock};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use storage::batch::{BatchHeader, Prepared, TimestampType};
 use storage::disk::WritePriority;
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
-use storage::validate::{InvalidRecords, validate};
 
 /// The balancer's copies reach the disk in small steps. Larger bursts of write-back stall the appends of other logs.
 /// A saturated disk is busy anyway, and its rounds would pause for each of these fsyncs.
@@ -189,37 +187,10 @@ impl Replica {
         if let Err(rejected) = self.check_space() {
             return Admission::Decided(Err(rejected));
         }
-        match self.check_queue(settings).and_then(|()| self.prepare(batch, settings, now)) {
+        match self.features.admit(self.view(), settings, batch, now) {
             Ok(batch) => Admission::Accepted(batch),
             Err(rejected) => Admission::Decided(self.reject_unless_stored(batch, acks, rejected)),
         }
-    }
-
-    /// Checks a client's records.
-    fn prepare(
-        &self,
-        records: &Bytes,
-        settings: &ReplicaSettings,
-        now: Now,
-    ) -> Result<Prepared, AppendRejected> {
-        let mut batch = if settings.validates_schemas == [false; 2] {
-            validate(records, &settings.rules, now.wall).map_err(|invalid| self.count_invalid(invalid))?
-        } else {
-            self.validate_with_schemas(records, settings, now)?
-        };
-        self.check_timing(&mut batch, settings, now.mono).map(|()| batch)
-    }
-
-    pub(super) fn count_invalid(&self, invalid: InvalidRecords) -> AppendRejected {
-        let (count, by) = match &invalid {
-            InvalidRecords::TooLarge { size, .. } => (TopicCount::BytesRejected, *size),
-            InvalidRecords::NoKeys { at } => (TopicCount::RecordsWithoutKey, at.len()),
-            InvalidRecords::Magic(_) => (TopicCount::OldFormatBatches, 1),
-            InvalidRecords::Corrupt(_) => (TopicCount::CorruptBatches, 1),
-            _ => (TopicCount::InvalidBatches, 1),
-        };
-        self.topic.add(count, by as u64);
-        AppendRejected::from(invalid)
     }
 
     /// A schedule may repeat a batch after the topic's settings have become stricter. If it were rejected, the schedule
@@ -349,7 +320,14 @@ impl Replica {
         now: Now,
     ) -> Result<LeaderEpoch, AppendRejected> {
         let epoch = inner.check_append(terms.required_epoch, terms.acks)?;
-        self.check_order(inner, batches, terms.request, now.mono)?;
+        let (partition, leadership) = ((&**self.topic(), self.id), (epoch, inner.elected));
+        self.refused().check_order(
+            partition,
+            leadership,
+            inner.log.producers(),
+            (batches, terms.request),
+            now.mono,
+        )?;
         inner.check_transactions(batches, terms.guard)?;
         Ok(epoch)
     }
@@ -364,7 +342,7 @@ impl Replica {
         match outcome.map_err(|error| self.rejection(inner, error))? {
             LogAppend::Done(appended) => {
                 self.count_records(&appended);
-                inner.note_unsynced(appended.bytes, now);
+                inner.durability.appended(appended.bytes, now);
                 Ok((appended, epoch))
             }
             LogAppend::Duplicate(appended) => Ok((appended, epoch)),
@@ -376,11 +354,12 @@ impl Replica {
         let unsynced = inner.log.log_end_offset() - inner.log.synced_end_offset();
         let has_copied_much = || {
             self.is_balancer_copy()
-                && inner.unsynced.is_some_and(|tail| tail.bytes >= MAX_UNSYNCED_COPY_BYTES)
+                && inner.durability.unsynced_bytes() >= MAX_UNSYNCED_COPY_BYTES
                 && !self.dir.load().space().write_back().is_rationed(WritePriority::Producer)
         };
         if (unsynced >= flush_messages || has_copied_much()) && self.request_flush() {
-            flusher::flush_soon(self.clone());
+            let replica = self.clone();
+            seam::blocking(move || replica.flush());
         }
     }
 

@@ -1,13 +1,13 @@
 //! The replica's side of checks and repairs (`partition::repair`), as their target and as their source.
 
 use super::deletion::{DeletionReason, LogDeletion};
-use super::{FetchedAt, Replica};
+use super::{FetchedAt, LogFault, Replica};
+use crate::partition::changes::BackgroundTask;
 use bytes::Bytes;
 use common::types::{ErrorCode, Offset};
 use peer::{RepairRange, RepairRefusal, RepairResponse};
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 use storage::batch::RawBatch;
 use storage::log::{LogCheck, LogError, LogWriter, ReadError, SegmentRewrite, StoredRange};
 
@@ -21,6 +21,22 @@ impl Replica {
         self.reader.view().needs_repair()
     }
 
+    /// The current faults, with their errors. Does not lock the log.
+    pub fn faults(&self) -> Vec<(LogFault, String)> {
+        if !self.is_compacted() {
+            self.health.set_fault(LogFault::Compaction, None);
+        }
+        self.health.faults()
+    }
+
+    /// `None` ends the fault.
+    pub(in crate::partition) fn set_fault(&self, fault: LogFault, error: Option<String>) {
+        if error.is_some() {
+            self.marker.mark_dirty(BackgroundTask::ProblemCheck);
+        }
+        self.health.set_fault(fault, error);
+    }
+
     /// The damaged range at the end of the log.
     pub fn lost_tail(&self) -> Option<Range<Offset>> {
         self.reader.view().lost_tail()
@@ -28,7 +44,7 @@ impl Replica {
 
     /// Whether recovery has found a lost tail. Even after its repair, later records may be missing.
     pub fn had_lost_tail(&self) -> bool {
-        self.had_lost_tail
+        self.health.had_lost_tail()
     }
 
     /// The offsets that cannot be read.
@@ -41,13 +57,13 @@ impl Replica {
 
     /// Clients retry after this error. Unlike OFFSET_OUT_OF_RANGE, it does not make consumers reset their position.
     pub(super) fn block_client(&self) -> ErrorCode {
-        self.has_blocked_client.store(true, Ordering::Relaxed);
+        self.health.note_blocked_client();
         ErrorCode::KafkaStorageError
     }
 
     /// Whether damage has failed a request since the last call, or blocks all appends.
     pub(in crate::partition) fn take_blocked_client(&self) -> bool {
-        self.has_blocked_client.swap(false, Ordering::Relaxed) || self.inner.lock().log.lacks_producer_state()
+        self.health.take_blocked_client() || self.inner.lock().log.lacks_producer_state()
     }
 
     /// The lost tail that recovery has found, if nobody relies on this replica to have its records. Unless the
@@ -60,8 +76,9 @@ impl Replica {
         let assignment = inner.state.assignment();
         let is_eligible =
             assignment.isr.contains(&self.me) || (knows_lost_tails && assignment.elr.contains(&self.me));
-        let tail =
-            self.lost_tail().filter(|_| inner.has_unclaimed_tail && inner.state.follows() && !is_eligible)?;
+        let tail = self
+            .lost_tail()
+            .filter(|_| self.health.has_unclaimed_tail() && inner.state.follows() && !is_eligible)?;
         Some((FetchedAt { epoch: assignment.leader_epoch, offset: tail.end }, tail))
     }
 

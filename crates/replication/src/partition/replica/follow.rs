@@ -48,19 +48,21 @@ impl Replica {
         if !self.has_space() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let mut inner = self.inner.lock();
+        let inner = self.inner.lock();
         inner.state.check_follower(epoch)?;
-        // A fetch would acknowledge the missing records.
-        inner.has_unclaimed_tail = inner.has_unclaimed_tail && self.lost_tail().is_some();
-        if inner.has_unclaimed_tail {
-            return Err(ErrorCode::KafkaStorageError);
+        if self.health.has_unclaimed_tail() {
+            if self.lost_tail().is_some() {
+                // A fetch would acknowledge the missing records.
+                return Err(ErrorCode::KafkaStorageError);
+            }
+            self.health.settle_tail();
         }
         let extent = inner.state.extent();
         let log_start = extent.log_start;
         let offset = extent.log_end;
         let last_epoch = (offset > log_start).then(|| inner.log.epochs().epoch_at(offset - 1)).flatten();
         let may_acknowledge = extent.promised_end >= offset;
-        let written = inner.checkpointed_log_start;
+        let written = inner.durability.checkpointed_log_start();
         let last_epoch = last_epoch.unwrap_or(LeaderEpoch::NONE);
         let is_log_start_checkpointed = written >= log_start;
         Ok(FetchPosition {
@@ -98,7 +100,7 @@ impl Replica {
     pub(in crate::partition) fn log_start_checkpointed(&self, log_start: Offset) {
         let mut inner = self.inner.lock();
         let log_start = log_start.min(inner.log.log_start_offset());
-        inner.checkpointed_log_start = inner.checkpointed_log_start.max(log_start);
+        inner.durability.log_start_checkpointed(log_start);
     }
 
     /// Appends the leader's batches unchanged, and applies its offsets. Returns the log end.
@@ -119,7 +121,7 @@ impl Replica {
             let appended = inner.log.append_as_follower(records, now);
             // After an error, the batches before it remain, and the next fetch continues after them.
             if inner.log.log_end_offset() > fetched_at.offset {
-                inner.note_unsynced(records.len() as u64, now);
+                inner.durability.appended(records.len() as u64, now);
             }
             let moved = self.note_extent(&mut inner);
             if let Err(error) = appended {

@@ -1,28 +1,25 @@
-//! Maintains a partition's log: syncs, checkpoints, and its removal.
+//! The steps of background work that need the replica's lock: syncs, checkpoints, compaction, tiering, backups, and the
+//! removal of the log. Each replica compacts its own log: the last records are the same everywhere, the gaps are not.
 
-use super::{Inner, Replica, UnsyncedTail};
+use super::deletion::{DeletionReason, LogDeletion};
+use super::{Inner, PinRequest, Replica};
 use crate::partition::changes::BackgroundTask;
+use crate::partition::durability::MAX_UNSYNCED_BYTES;
+use crate::partition::state::Lifecycle;
 use common::metrics::LOG_FLUSHES;
-use common::types::{Mono, Now, Offset, Wall, millis};
+use common::seam;
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, Wall, millis};
 use config::is_coordinator_topic;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 use storage::disk::{DiskErrorKind, DiskShare, WritePriority, classify_error};
-use storage::log::{LogError, Unsynced};
+use storage::log::{
+    Compactable, CompactionLimits, CompactionRules, LogError, LogView, ReadError, SegmentRewrite, Unsynced,
+};
 use storage::producers::ProducerState;
+use tiered::PinnedLog;
 use tokio::time::Instant;
-
-/// Limits for the unsynced part of one log, which recovery reads after a crash: its size, and the age of its oldest
-/// record.
-const MAX_UNSYNCED_BYTES: u64 = 64 << 20;
-const MAX_UNSYNCED_AGE: Duration = Duration::from_secs(60);
-
-/// States of `flush_state`.
-const IDLE: u8 = 0;
-const RUNNING: u8 = 1;
-/// Records were appended after the running sync had begun: it is repeated.
-const RUNNING_AND_REQUESTED: u8 = 2;
 
 /// The values of one log in the checkpoints of its directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,37 +42,27 @@ impl Replica {
         }
     }
 
-    /// Requests a flush. Returns true if the caller must run [`Replica::flush`] on a thread that may block. Otherwise a
-    /// running flush includes the request.
+    /// Requests a flush. Returns true if the caller must run [`Replica::flush`] on a thread that may block.
     pub(in crate::partition) fn request_flush(&self) -> bool {
-        let next = |state| Some(if state == IDLE { RUNNING } else { RUNNING_AND_REQUESTED });
-        self.flush_state.fetch_update(Ordering::AcqRel, Ordering::Acquire, next) == Ok(IDLE)
+        self.flusher.request()
     }
 
     /// Syncs until no request is left. One fsync covers all earlier appends. Blocks.
     pub fn flush(&self) {
-        loop {
-            if let Err(error) = self.sync_once() {
-                self.sync_failed(&error);
-            }
-            if self.flush_state.compare_exchange(RUNNING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok() {
-                return;
-            }
-            self.flush_state.store(RUNNING, Ordering::Release);
-        }
+        self.flusher.run(|| self.sync_once().unwrap_or_else(|error| self.sync_failed(&error)));
     }
 
     /// Handles a failed sync. The files of a retired log may be deleted already. After a lack of file descriptors, log
     /// maintenance repeats the sync.
     pub(super) fn sync_failed(&self, error: &LogError) {
         let mut inner = self.inner.lock();
-        if inner.is_retired {
+        if inner.state.lifecycle() == Lifecycle::Retired {
             tracing::debug!(partition = %self.name(), %error, "a retired log could not be flushed");
             return;
         }
         if !inner.log.has_failed() {
             tracing::warn!(partition = %self.name(), %error, "log flush failed; retrying");
-            inner.unsynced = Some(UnsyncedTail { since: Now::default(), bytes: MAX_UNSYNCED_BYTES });
+            inner.durability.retry_sync();
             self.marker.mark_dirty(BackgroundTask::LogMaintenance);
             return;
         }
@@ -97,7 +84,7 @@ impl Replica {
         LOG_FLUSHES.record(begun.elapsed());
         let mut inner = self.inner.lock();
         inner.log.synced(synced);
-        inner.synced_bytes += bytes;
+        inner.durability.synced(bytes);
         self.log_changed(&mut inner);
         Ok(())
     }
@@ -105,13 +92,13 @@ impl Replica {
     /// The part of the log to sync, and its size in bytes.
     fn take_unsynced(&self) -> Result<(Option<Unsynced>, u64), LogError> {
         let mut inner = self.inner.lock();
-        let bytes = inner.unsynced.take().map_or(0, |unsynced| unsynced.bytes);
+        let bytes = inner.durability.begin_sync();
         Ok((inner.log.unsynced()?, bytes))
     }
 
     /// Bytes synced since the last call.
     pub(in crate::partition) fn take_synced_bytes(&self) -> u64 {
-        std::mem::take(&mut self.inner.lock().synced_bytes)
+        self.inner.lock().durability.take_synced_bytes()
     }
 
     /// Whether the unsynced part of the log exceeds a limit of size or age.
@@ -123,9 +110,10 @@ impl Replica {
     }
 
     fn flush_due(&self, inner: &Inner, max_bytes: u64) -> Option<Mono> {
-        let unsynced = inner.unsynced.filter(|_| !inner.log.has_failed())?;
-        let limit = millis(self.settings.load().flush_ms).min(MAX_UNSYNCED_AGE);
-        Some(if unsynced.bytes >= max_bytes { Mono::default() } else { unsynced.since.mono.plus(limit) })
+        inner
+            .durability
+            .sync_due(millis(self.settings.load().flush_ms), max_bytes)
+            .filter(|_| !inner.log.has_failed())
     }
 
     /// The time of the next maintenance if the partition does not change until then.
@@ -134,18 +122,12 @@ impl Replica {
         self.flush_due(&inner, MAX_UNSYNCED_BYTES).into_iter().chain(inner.log.next_deletion()).min()
     }
 
-    /// The timestamp of the newest record. `None` without records, or if they cannot be read.
-    #[deprecated(note = "use `LogWriter::newest_timestamp`")]
-    pub fn newest(&self) -> Option<Wall> {
-        self.inner.lock().log.newest_timestamp().ok().flatten().map(Wall::from_unix_ms)
-    }
-
     /// The values for the checkpoints of the log directory.
     pub fn marked(&self) -> CheckpointValues {
         let inner = self.inner.lock();
         CheckpointValues {
-            recovery_point: inner.log.synced_end_offset().min(inner.max_recovery_point),
-            high_watermark: inner.state.high_watermark().min(inner.max_recovery_point),
+            recovery_point: inner.log.synced_end_offset().min(inner.durability.max_recovery_point()),
+            high_watermark: inner.state.high_watermark().min(inner.durability.max_recovery_point()),
             log_start: inner.log.log_start_offset(),
             compacted_end: inner.log.compacted_end(),
         }
@@ -184,7 +166,7 @@ impl Replica {
             self.storage_error(&mut inner, &error);
             return Err(error);
         }
-        inner.is_retired = true;
+        inner.state.retire();
         Ok(())
     }
 
@@ -199,5 +181,134 @@ impl Replica {
     /// The partition's directory.
     pub fn path(&self) -> PathBuf {
         self.inner.lock().log.dir()
+    }
+
+    /// Waits until the leader's present log is committed. Returns its end, and the ISR.
+    pub async fn committed_end(&self, epoch: LeaderEpoch) -> Result<(Offset, Vec<BrokerId>), ErrorCode> {
+        let offsets = self.published_offsets();
+        offsets.check_leader(epoch)?;
+        self.published.clone().wait_for_commit(offsets.log_end, offsets.leader_epoch).await?;
+        let inner = self.inner.lock();
+        inner.state.check_in_sync()?;
+        Ok((offsets.log_end, inner.state.assignment().isr.to_vec()))
+    }
+
+    /// Makes the committed records below `end` durable, in any role, for a transaction that includes a topic with
+    /// `flush.messages=1`. Waiting callers share the next fsync.
+    pub async fn sync_up_to(self: Arc<Self>, end: Offset) -> Result<(), ErrorCode> {
+        let is_synced = || self.reader.view().synced_end_offset >= end;
+        let turn = self.flusher.turn().await;
+        if !is_synced() {
+            let replica = self.clone();
+            // The turn outlasts a cancelled caller, so a hanging disk blocks only one thread.
+            seam::run_blocking(move || (replica.sync(), turn)).await.0?;
+        }
+        if is_synced() { Ok(()) } else { Err(ErrorCode::OffsetOutOfRange) }
+    }
+
+    /// The segments to compact, if enough of the log is dirty. May read index files.
+    pub(in crate::partition) fn compactable(&self, now: Now) -> Result<Option<Compactable>, ReadError> {
+        let settings = self.settings.load();
+        // The leader compacts a tiered log in the object store. Here, a tombstone could go before a remote record.
+        if !settings.log.compact || settings.tier.is_some() {
+            return Ok(None);
+        }
+        let first_dirty = match self.lock_for(LogDeletion::in_any_epoch(DeletionReason::Compaction)) {
+            Ok(inner) => inner.log.compacted_end(),
+            Err(_) => return Ok(None),
+        };
+        let config = &settings.compaction;
+        let last_stable = self.published_offsets().last_stable;
+        let newest = (config.min_lag_ms > 0)
+            .then(|| Wall::from_unix_ms(now.wall.unix_ms().saturating_sub(config.min_lag_ms)));
+        let found = self.reader.compactable(CompactionLimits { first_dirty, last_stable, newest })?;
+        Ok(found.filter(|found| {
+            let is_overdue =
+                now.wall.unix_ms().saturating_sub(found.oldest_dirty.unix_ms()) > config.max_lag_ms;
+            is_overdue || found.dirty_ratio() > config.min_cleanable_dirty_ratio
+        }))
+    }
+
+    pub fn is_compacted(&self) -> bool {
+        self.settings.load().log.compact
+    }
+
+    pub(super) fn mark_if_compacted(&self) {
+        if self.is_compacted() {
+            self.marker.mark_dirty(BackgroundTask::Cleaner);
+        }
+    }
+
+    pub(in crate::partition) fn pause_retention(&self, is_paused: bool) {
+        self.is_retention_paused.store(is_paused, Ordering::Relaxed);
+    }
+
+    /// Whether retention waits for a round of compaction. On a nearly full disk it does not.
+    pub(super) fn retention_awaits_compaction(&self) -> bool {
+        self.is_retention_paused.load(Ordering::Relaxed)
+            && self.is_compacted()
+            && !self.dir().space().is_low()
+    }
+
+    pub(in crate::partition) fn compaction_rules(&self, now: Now) -> CompactionRules {
+        let inner = self.inner.lock();
+        inner.log.compaction_rules(now.wall).purging_below(inner.state.purge_limit())
+    }
+
+    pub(in crate::partition) fn may_be_emptied(&self) -> bool {
+        self.inner.lock().state.may_be_emptied()
+    }
+
+    /// See [`storage::log::LogWriter::indivisible_end`].
+    pub(in crate::partition) fn indivisible_end(&self) -> Offset {
+        self.inner.lock().log.indivisible_end()
+    }
+
+    pub(in crate::partition) fn compaction_mark(&self) -> i64 {
+        self.inner.lock().log.compaction_mark()
+    }
+
+    pub(in crate::partition) fn begin_download(&self, view: Arc<LogView>) -> SegmentRewrite {
+        self.reader.rewrite_remote(view, self.settings.load().log.clone())
+    }
+
+    /// Returns `false` if the start of the log has changed meanwhile. Blocks.
+    pub(in crate::partition) fn install_download(
+        &self,
+        download: &mut SegmentRewrite,
+    ) -> Result<bool, LogError> {
+        download.finish()?;
+        let (end, mut is_installed) = (self.local_log_start(), false);
+        self.inner.lock().state.purged_below(end);
+        self.change_for_repair(&mut |log| log.prepend(download).map(|done| is_installed = done))?;
+        self.sync_once().inspect_err(|error| self.sync_failed(error))?;
+        Ok(is_installed)
+    }
+
+    pub(in crate::partition) fn is_log_start_checkpointed(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.durability.checkpointed_log_start() >= inner.log.log_start_offset()
+    }
+
+    /// Keeps the present records for a backup. Returns the offset from which they are reserved.
+    pub fn reserve_for_backup(&self, number: u64) -> Result<Offset, ErrorCode> {
+        let backup = self.tiering().backup().ok_or(ErrorCode::KafkaStorageError)?;
+        if !backup.is_running(number) {
+            return Err(ErrorCode::OperationNotAttempted);
+        }
+        self.check_dir()?;
+        let inner = self.inner.lock();
+        inner.state.check_leader(LeaderEpoch::NONE)?;
+        Ok(backup.reserve(number, inner.state.assignment().leader_epoch))
+    }
+
+    /// Has the remote log pinned once its uploads reach `goal`. `None` until then.
+    pub fn request_pin(&self, request: PinRequest, goal: Offset) -> Result<Option<PinnedLog>, ErrorCode> {
+        self.check_leader(request.epoch)?;
+        self.tiering().backup().ok_or(ErrorCode::KafkaStorageError)?.request_pin(request, goal)
+    }
+
+    pub(crate) fn newest_timestamp(&self) -> Option<i64> {
+        self.inner.lock().log.newest_timestamp().ok().flatten()
     }
 }

@@ -3,12 +3,12 @@
 //! It stamps them with its own leader epoch, which the CRC does not cover, so replication and clients see one history
 //! of epochs.
 
-use super::{FetchedAt, Inner, Isolation, Replica};
+use super::{FetchedAt, Inner, Replica};
 use bytes::{Bytes, BytesMut};
 use common::metrics::TopicCount;
 use common::mirror::{MirrorEnd, MirrorPosition, MirrorState};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, ProducerIdAndEpoch, Wall};
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 use std::sync::Arc;
 use storage::batch::{BatchBuilder, BatchHeader, EndTxn, HEADER_LEN, Outcome, Prepared, TimestampType};
 use storage::compress::Compression;
@@ -19,14 +19,6 @@ pub struct OpenTransaction {
     pub producer: ProducerIdAndEpoch,
     /// Spans its batches.
     pub offsets: Range<Offset>,
-}
-
-/// The first record at or after any of these times, in milliseconds since the epoch.
-#[derive(Clone, Debug)]
-pub(super) struct RetainedRecord {
-    times: RangeInclusive<i64>,
-    offset: Offset,
-    epoch: LeaderEpoch,
 }
 
 impl OpenTransaction {
@@ -69,7 +61,7 @@ impl Replica {
         inner.check_mirror_position(position)?;
         let (appended, bytes) = (inner.log.append_as_follower(&records, now), records.len() as u64);
         // After an error, the batches before it remain.
-        inner.note_unsynced(bytes, now);
+        inner.durability.appended(bytes, now);
         self.log_changed(&mut inner);
         appended.map_err(|error| self.rejection(&mut inner, error).code)?;
         self.flush_if_due(&inner);
@@ -117,13 +109,14 @@ impl Replica {
 
     /// Whether the cleaner has passed records that the log still spans, in either tier.
     pub fn has_compacted_records(&self) -> bool {
-        let remote = self.remote_log().and_then(|log| log.view().ok()).map_or(0, |it| it.head.compacted_end);
+        let remote =
+            self.tiering().remote_log().and_then(|log| log.view().ok()).map_or(0, |it| it.head.compacted_end);
         let local = self.inner.lock().log.compacted_end();
         local.max(remote) > self.published_offsets().log_start
     }
 
-    /// The first offset that `retention.ms` does not let this log delete at `now`. Reads one block, unless the record
-    /// of the last call is still retained. Remote segments count whole: the leader has deleted the expired ones.
+    /// The first offset that `retention.ms` does not let this log delete at `now`. Remote segments count whole:
+    /// the leader has deleted the expired ones. Blocks.
     pub fn retained_from(&self, now: Wall) -> Option<Offset> {
         let (settings, offsets) = (self.settings.load(), self.published_offsets());
         let local_limit = settings.log.retention_ms.filter(|_| settings.log.delete);
@@ -131,28 +124,13 @@ impl Replica {
         let Some(limit) = limit.filter(|_| self.local_log_start() <= offsets.log_start) else {
             return Some(offsets.log_start);
         };
-        let (oldest, epoch) = (now.unix_ms().saturating_sub_unsigned(limit).max(0), offsets.leader_epoch);
-        let known = self.first_retained.lock().clone();
-        let known = known.filter(|it| it.epoch == epoch && it.times.contains(&oldest));
-        if let Some(known) = known.filter(|it| it.offset >= offsets.log_start) {
-            return Some(known.offset);
-        }
-        // Records without a timestamp expire by the time of their file.
-        if self.timestamp_at(offsets.log_start).ok()?.is_none_or(|time| time < 0) {
-            return Some(offsets.log_start);
-        }
-        let Some(found) = self.at_time(oldest, Isolation::ReadUncommitted).ok()? else {
-            return Some(offsets.high_watermark);
-        };
-        let (times, offset) = (oldest..=found.timestamp, found.offset);
-        *self.first_retained.lock() = Some(RetainedRecord { times, offset, epoch });
-        Some(offset)
+        self.retained_start.find(self, now.unix_ms().saturating_sub_unsigned(limit).max(0))
     }
 
     /// The local part of the position.
     pub fn describe_for_mirror(&self) -> MirrorPosition {
-        let size =
-            self.size() + self.remote_bytes(self.published_offsets().log_start, self.local_log_start());
+        let size = self.size()
+            + self.tiering().remote_bytes(self.published_offsets().log_start, self.local_log_start());
         let is_compacted = self.has_compacted_records();
         let inner = self.inner.lock();
         let (offsets, producers) = (inner.offsets(), || inner.log.producers().iter());

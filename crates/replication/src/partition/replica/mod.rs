@@ -4,54 +4,38 @@
 //!  append, truncate, retain ──► lock ──► log ──► state ──► publish ──► unlock ──► waiters, subscribers
 //!  read ──────────────────────► reader (no lock), up to the published high watermark; for followers up to the log end
 //! ```
+//! Only this module and its submodules can take the lock. The state of topic features is in `partition::features`.
 
 mod append;
-mod backup;
-mod batches;
-mod compaction;
-mod copy_lag;
 mod damage;
 pub mod deletion;
-mod faults;
 mod follow;
-mod isr;
+mod lead;
 mod lock;
 mod maintenance;
 mod mirror;
-mod offsets;
 mod overtaking;
-mod queue;
 mod read;
 mod rejected;
-mod remote_read;
-mod schedule;
-mod schemas;
 mod settings;
 mod shadow;
-mod stream;
-mod sync_on_request;
-mod throttled;
-mod tier;
 mod transactions;
 mod unsent;
 
+pub use super::faults::LogFault;
+pub use super::features::{AcceptedSchemas, PinRequest, QueueBacklog, TierUsage};
 pub use append::{Acks, AppendOutcome, AppendResults, ProducerAppend, ProducerBatches};
-pub use backup::PinRequest;
-pub use batches::BatchSelection;
 pub(super) use deletion::Truncation;
-pub use faults::LogFault;
 pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
+pub(crate) use lead::FollowerEnd;
+pub use lead::{FollowerRead, FollowerReadResult};
 pub use maintenance::CheckpointValues;
 pub use mirror::OpenTransaction;
 pub use overtaking::{ProduceRequestId, RefusedBatches};
-pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPosition, ReadRecords};
+pub use read::{BatchSelection, ConsumerRead, Isolation, ReadPosition, ReadRecords};
 pub use rejected::AppendRejected;
-pub use schemas::AcceptedSchemas;
 pub use settings::{ReplicaSettings, target_rules};
 pub use shadow::SharedCopy;
-pub(crate) use stream::FollowerEnd;
-pub(super) use tier::ReplicaTier;
-pub use tier::TierUsage;
 pub use tiered::Downloads;
 pub use transactions::{MarkerTag, TransactionMarker, UnmarkedTransaction, VerificationGuard};
 pub use unsent::UnsentAppends;
@@ -60,18 +44,26 @@ pub use unsent::UnsentAppends;
 pub use crate::released::LeaderAppend;
 
 use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOffsets, WakeUps};
+use super::durability::LogDurability;
+use super::faults::ReplicaHealth;
+use super::features::{
+    ReplicaFeatures, ReplicaQueue, ReplicaSchedule, ReplicaSchemas, ReplicaTier, ReplicaTiering, ReplicaView,
+};
+use super::flusher::Flusher;
+use super::retained::RetainedStart;
 use super::state::{Assignment, LogOffsets, RoleTransition, State};
 use common::metrics::{RecentTraffic, TopicCounters};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
 use config::is_coordinator_topic;
 use lock::ReplicaLock;
-pub use queue::QueueBacklog;
 use shadow::Shadow;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
 use storage::log::{LogError, LogReader, LogWriter};
-use storage::sync::{ArcSwap, AtomicBool, AtomicI64, AtomicU8};
+use storage::sync::{ArcSwap, AtomicBool, Mutex};
+use tiered::{RemoteLog, RemoteStore};
 use transactions::{LastMarkers, Verifications};
 
 /// This broker's replica of a partition.
@@ -84,38 +76,19 @@ pub struct Replica {
     reader: LogReader,
     published: Arc<PublishedOffsets>,
     settings: ArcSwap<ReplicaSettings>,
-    /// See `maintenance`.
-    flush_state: AtomicU8,
-    /// See `sync_on_request`.
-    sync_turn: Arc<tokio::sync::Mutex<()>>,
-    /// See `overtaking`.
+    features: ReplicaFeatures,
+    flusher: Flusher,
+    health: ReplicaHealth,
+    retained_start: RetainedStart,
+    start_reason: deletion::StartReason,
+    /// The table of the whole broker.
     refused: OnceLock<Arc<RefusedBatches>>,
-    backlog: storage::sync::Mutex<QueueBacklog>,
-    /// See [`Replica::room_wanted`].
-    room_wanted: tokio::sync::Notify,
-    /// See [`Replica::retained_from`].
-    first_retained: storage::sync::Mutex<Option<mirror::RetainedRecord>>,
-    /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
-    settled_records: AtomicI64,
-    /// The last one in a schedule topic, with its time.
-    timing_mistake: storage::sync::Mutex<Option<(common::timing::TimingMistake, Mono)>>,
-    faults: storage::sync::Mutex<Vec<(LogFault, String)>>,
-    /// The log start offset that the last deletion has set. Readers must not wait for the lock.
-    start_reason: storage::sync::Mutex<Option<(Offset, deletion::DeletionReason)>>,
     /// Held during all steps of a truncation. That of an earlier leader would undo the limit for the recovery point.
-    pub(super) truncating: storage::sync::Mutex<()>,
-    /// See `damage`.
-    has_blocked_client: AtomicBool,
-    had_lost_tail: bool,
-    /// See `throttled`.
+    pub(super) truncating: Mutex<()>,
     is_balancer_copy: AtomicBool,
     /// Retention waits for a round of compaction.
     is_retention_paused: AtomicBool,
-    /// Set once a record is validated against the schema registry.
-    schemas: OnceLock<Box<schemas::SchemaValidation>>,
     traffic: RecentTraffic,
-    /// Set by `partition::tiering`.
-    tier: OnceLock<Arc<ReplicaTier>>,
     marker: DirtyMarker,
     inner: ReplicaLock,
 }
@@ -125,17 +98,7 @@ pub struct Replica {
 struct Inner {
     state: State,
     log: LogWriter,
-    /// `None` after a sync of the whole log.
-    unsynced: Option<UnsyncedTail>,
-    /// Bytes synced since log maintenance last took the count. It writes the recovery points after enough of them.
-    synced_bytes: u64,
-    /// The log start in the checkpoint.
-    checkpointed_log_start: Offset,
-    /// Limits the checkpoints during a truncation: the records above are about to be removed.
-    max_recovery_point: Offset,
-    /// The end of the records that the log had when it was opened. The checkpointed high watermark may be older than
-    /// their commit.
-    recovered_end: Offset,
+    durability: LogDurability,
     /// Set while the replica moves to another log directory.
     shadow: Option<Shadow>,
     /// Transactions whose first batch here waits for the coordinator.
@@ -143,20 +106,8 @@ struct Inner {
     last_markers: LastMarkers,
     /// When this replica last began a leader epoch.
     elected: Mono,
-    /// The partition was removed from this broker, and its directory renamed.
-    is_retired: bool,
-    /// Recovery has found a lost tail, and the replica has neither led nor fetched since.
-    has_unclaimed_tail: bool,
     /// Readers of the changes since the replica was locked.
     wake_ups: WakeUps,
-}
-
-/// The records that a power failure would lose.
-#[derive(Clone, Copy, Debug)]
-struct UnsyncedTail {
-    /// The time of the oldest append.
-    since: Now,
-    bytes: u64,
 }
 
 impl Replica {
@@ -176,25 +127,14 @@ impl Replica {
         state.set_min_insync(settings.min_insync);
         // Recovery does not know which markers are committed.
         log.on_high_watermark(state.high_watermark());
-        // Records that recovery found above the recovery point count as appended when the process started.
-        let is_synced = view.synced_end_offset >= view.log_end_offset;
-        let unsynced = (!is_synced).then(|| UnsyncedTail { since: Now::default(), bytes: 0 });
-        let max_recovery_point = Offset::MAX;
-        let checkpointed_log_start = log.log_start_offset();
         let inner = Inner {
             state,
             log,
-            unsynced,
-            synced_bytes: 0,
-            checkpointed_log_start,
-            max_recovery_point,
-            recovered_end: view.log_end_offset,
+            durability: LogDurability::after_recovery(&view),
             shadow: None,
             verifications: Verifications::default(),
             last_markers: LastMarkers::default(),
             elected: Mono::default(),
-            is_retired: false,
-            has_unclaimed_tail: view.lost_tail().is_some(),
             wake_ups: WakeUps::default(),
         };
         Replica {
@@ -205,21 +145,13 @@ impl Replica {
             reader,
             published: Arc::new(PublishedOffsets::new(inner.offsets())),
             settings: ArcSwap::new(settings),
-            flush_state: AtomicU8::new(0),
-            sync_turn: Arc::default(),
-            refused: OnceLock::new(),
-            backlog: Default::default(),
-            room_wanted: Default::default(),
-            timing_mistake: Default::default(),
-            first_retained: Default::default(),
+            features: ReplicaFeatures::default(),
+            flusher: Flusher::new(),
+            health: ReplicaHealth::after_recovery(view.lost_tail().is_some()),
+            retained_start: RetainedStart::default(),
             start_reason: Default::default(),
-            truncating: Default::default(),
-            faults: Default::default(),
-            has_blocked_client: AtomicBool::new(false),
-            had_lost_tail: inner.has_unclaimed_tail,
-            settled_records: AtomicI64::new(0),
-            tier: OnceLock::new(),
-            schemas: OnceLock::new(),
+            refused: OnceLock::new(),
+            truncating: Mutex::default(),
             is_balancer_copy: AtomicBool::new(false),
             is_retention_paused: AtomicBool::new(false),
             traffic: RecentTraffic::default(),
@@ -230,6 +162,11 @@ impl Replica {
 
     pub fn id(&self) -> TopicPartition {
         self.id
+    }
+
+    /// `topic-partition`, for log messages.
+    pub fn name(&self) -> String {
+        format!("{}-{}", self.topic(), self.id.partition)
     }
 
     /// The partition, as its directory and the checkpoint files name it.
@@ -272,6 +209,70 @@ impl Replica {
         self.reader.view().segment_count()
     }
 
+    pub fn local_log_start(&self) -> Offset {
+        self.reader.view().local_log_start_offset()
+    }
+
+    pub fn queue(&self) -> ReplicaQueue<'_> {
+        self.features.queue(self.view())
+    }
+
+    pub fn schedule(&self) -> ReplicaSchedule<'_> {
+        self.features.schedule(self.view())
+    }
+
+    pub fn schemas(&self) -> ReplicaSchemas<'_> {
+        self.features.schemas(self.view())
+    }
+
+    pub fn tiering(&self) -> ReplicaTiering<'_> {
+        self.features.tiering(self.view())
+    }
+
+    fn view(&self) -> ReplicaView<'_> {
+        let Replica { settings, published, reader, topic, marker, .. } = self;
+        ReplicaView { settings, published, reader, counters: topic, marker }
+    }
+
+    pub(super) fn attach_store(&self, store: &Arc<RemoteStore>) -> Arc<ReplicaTier> {
+        self.tiering().attach(|| RemoteLog::new(store.clone(), self.id, self.topic.clone()))
+    }
+
+    /// Uses the table of the broker, which has refusals from before this replica was opened.
+    pub(super) fn share_refused(&self, refused: &Arc<RefusedBatches>) {
+        self.refused.get_or_init(|| refused.clone());
+    }
+
+    fn refused(&self) -> &RefusedBatches {
+        self.refused.get_or_init(Arc::default)
+    }
+
+    /// Whether the balancer is creating this replica, or moving it to another log directory.
+    pub fn is_balancer_copy(&self) -> bool {
+        self.is_balancer_copy.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_balancer_copy(&self, is_copy: bool) {
+        self.is_balancer_copy.store(is_copy, Ordering::Relaxed);
+    }
+
+    /// Whether the replication throttle (KIP-73) counts records that this replica sends to followers.
+    pub fn is_throttled_leader(&self) -> bool {
+        let settings = self.settings.load();
+        settings.leader_throttled.include(self.id.partition, self.me)
+    }
+
+    /// Whether the replication throttle (KIP-73) counts records that this replica fetches.
+    pub fn is_throttled_follower(&self) -> bool {
+        let settings = self.settings.load();
+        settings.follower_throttled.include(self.id.partition, self.me)
+    }
+
+    /// Whether this replica is in the ISR. Then its fetches are never throttled.
+    pub fn is_in_sync(&self) -> bool {
+        self.inner.lock().state.is_in_sync(self.me)
+    }
+
     /// Applies an assignment from the metadata. A new leader also syncs the records that recovery has found and that
     /// are not acknowledged yet, without waiting for the next append.
     pub fn apply_assignment(self: &Arc<Self>, assignment: Assignment, now: Now) -> RoleTransition {
@@ -288,7 +289,7 @@ impl Replica {
                 let epoch = inner.state.assignment().leader_epoch;
                 inner.log.begin_epoch(epoch);
                 inner.elected = now.mono;
-                inner.has_unclaimed_tail = false;
+                self.health.settle_tail();
                 self.end_interrupted(&mut inner, now);
                 self.flush_if_due(&inner);
             }
@@ -308,7 +309,7 @@ impl Replica {
         self.published_offsets().leader_epoch.known().is_some()
     }
 
-    /// Applies a changed topic configuration. Only [`Replica::relax`] lowers `min.insync.replicas`.
+    /// Applies a changed topic configuration. Only [`Replica::lower_min_insync`] lowers `min.insync.replicas`.
     pub fn configure(self: &Arc<Self>, settings: Arc<ReplicaSettings>) {
         if Arc::ptr_eq(&self.settings.load(), &settings) {
             return;
@@ -326,7 +327,7 @@ impl Replica {
 
     /// Lowers `min.insync.replicas` to the configured value. The role must be at least as new: another leader could
     /// lack records that are committed here with fewer replicas.
-    pub fn relax(&self) {
+    pub fn lower_min_insync(&self) {
         let min_insync = self.settings.load().min_insync;
         let mut inner = self.inner.lock();
         if inner.state.min_insync() != min_insync {
@@ -478,10 +479,6 @@ fn extent(log: &LogWriter, synced: bool) -> LogOffsets {
 }
 
 impl Inner {
-    fn note_unsynced(&mut self, bytes: u64, now: Now) {
-        self.unsynced.get_or_insert(UnsyncedTail { since: now, bytes: 0 }).bytes += bytes;
-    }
-
     fn offsets(&self) -> PartitionOffsets {
         let LogOffsets { log_start, log_end, promised_end } = self.state.extent();
         let high_watermark = self.state.high_watermark();

@@ -10,13 +10,12 @@
 //! The broker may not know of a refusal: an earlier process or another leader may have made it, even that of a deleted
 //! topic of the same name. A sequence above 0 then counts as following one.
 
-use super::{AppendRejected, Inner, Replica};
+use super::AppendRejected;
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchHeader, Prepared};
-use storage::producers::LONG_LIVED_PRODUCER;
+use storage::producers::{LONG_LIVED_PRODUCER, Producers};
 use storage::sync::Mutex;
 
 /// An upper limit for the time that a request is in flight.
@@ -102,6 +101,27 @@ impl RefusedBatches {
             *latest = refusal;
         }
     }
+
+    /// Refuses the batches of one write if any could overtake an earlier one of its producer.
+    pub(super) fn check_order(
+        &self,
+        partition: (&str, TopicPartition),
+        leadership: (LeaderEpoch, Mono),
+        known: &Producers,
+        (batches, request): (&[Prepared], ProduceRequestId),
+        now: Mono,
+    ) -> Result<(), AppendRejected> {
+        // The log compares the further batches of a producer with its first one.
+        for run in batches.chunk_by(|one, next| one.header.producer_id == next.header.producer_id) {
+            let first = &run[0].header;
+            let is_unknown = may_pipeline(first) && known.get(first.producer_id).is_none();
+            if is_unknown && !self.0.lock().admits(partition, leadership, (first, request), now) {
+                let message = Some(RETRY_IN_ORDER.into());
+                return Err(AppendRejected { message, ..ErrorCode::NotEnoughReplicas.into() });
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Refusals {
@@ -124,40 +144,6 @@ impl Refusals {
             || now < self.incomplete_until
             || self.latest.contains_key(&(batch.producer_id, None));
         batch.base_sequence == 0 || !may_follow_refusal
-    }
-}
-
-impl Replica {
-    /// Uses the table of the broker, which has refusals from before this replica was opened.
-    pub(in crate::partition) fn share_refused(&self, refused: &Arc<RefusedBatches>) {
-        self.refused.get_or_init(|| refused.clone());
-    }
-
-    pub(super) fn refused(&self) -> &RefusedBatches {
-        self.refused.get_or_init(Arc::default)
-    }
-
-    /// Refuses the batches of one write if any could overtake an earlier one of its producer.
-    pub(super) fn check_order(
-        &self,
-        inner: &Inner,
-        batches: &[Prepared],
-        request: ProduceRequestId,
-        now: Mono,
-    ) -> Result<(), AppendRejected> {
-        let leadership = (inner.state.assignment().leader_epoch, inner.elected);
-        // The log compares the further batches of a producer with its first one.
-        for run in batches.chunk_by(|one, next| one.header.producer_id == next.header.producer_id) {
-            let first = &run[0].header;
-            let is_unknown = may_pipeline(first) && inner.log.producers().get(first.producer_id).is_none();
-            if is_unknown
-                && !self.refused().0.lock().admits((self.topic(), self.id), leadership, (first, request), now)
-            {
-                let message = Some(RETRY_IN_ORDER.into());
-                return Err(AppendRejected { message, ..ErrorCode::NotEnoughReplicas.into() });
-            }
-        }
-        Ok(())
     }
 }
 

@@ -1,14 +1,17 @@
-//! Reads for consumers without the lock, up to the published high watermark, and for followers up to the log end.
-//! Followers fetch records before the leader has synced them.
+//! Reads records and looks up offsets for clients, without the lock and up to the published high watermark.
+//!
+//! Reads below the local log start offset never wait. Until the records are downloaded, they fail with
+//! OFFSET_MOVED_TO_TIERED_STORAGE, and the caller repeats them after [`Downloads::progress`]. Clients never see that
+//! code.
 
-use super::{Downloads, Inner, Replica};
+use super::{Downloads, Replica};
 use crate::partition::changes::PartitionOffsets;
-use crate::partition::state::{FollowerFetch, IsrChange};
-use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Offset};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use std::ops::Range;
 use storage::batch::{BatchHeader, HEADER_LEN};
 use storage::disk::FileSlice;
-use storage::log::{LogRead, ReadEnd, ReadError};
+use storage::log::{BatchRead, ReadEnd, ReadError, TimestampedOffset};
+use tiered::RemoteBatches;
 
 /// Whether a consumer reads the records of open transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,27 +42,6 @@ pub struct ConsumerRead {
     pub may_follow: bool,
 }
 
-/// A follower's read.
-#[derive(Clone, Copy, Debug)]
-pub struct FollowerRead {
-    pub from: BrokerId,
-    pub broker_epoch: BrokerEpoch,
-    pub wanted: ReadPosition,
-    pub log_start: Offset,
-    pub max_bytes: usize,
-    pub at_least_one: bool,
-    /// The leader's throttle is exhausted. Followers that the high watermark waits for are read for anyway (KIP-73).
-    pub is_throttled: bool,
-}
-
-/// The result of a follower's read.
-#[derive(Debug)]
-pub struct FollowerReadResult {
-    pub found: Result<ReadRecords, ErrorCode>,
-    /// To be proposed to the controller, even if the read fails: the change is returned only once.
-    pub isr_change: Option<IsrChange>,
-}
-
 /// The records that were read, and the offsets at that time.
 #[derive(Debug)]
 pub struct ReadRecords {
@@ -81,16 +63,11 @@ pub struct ReadRecords {
     pub awaited: Option<Downloads>,
 }
 
-/// The result of checking a follower's position, before the read.
-pub(super) enum PositionOutcome {
-    Accepted(PartitionOffsets, Option<IsrChange>),
-    /// The position is accepted, but the follower gets no records now.
-    Throttled(PartitionOffsets, Option<IsrChange>),
-    Diverges(PartitionOffsets, (LeaderEpoch, Offset)),
-}
-
 impl ReadRecords {
-    fn empty(offsets: &PartitionOffsets, diverging_epoch: Option<(LeaderEpoch, Offset)>) -> ReadRecords {
+    pub(super) fn empty(
+        offsets: &PartitionOffsets,
+        diverging_epoch: Option<(LeaderEpoch, Offset)>,
+    ) -> ReadRecords {
         ReadRecords {
             high_watermark: offsets.high_watermark,
             last_stable: offsets.last_stable,
@@ -110,6 +87,19 @@ impl Isolation {
     pub fn from_wire(level: i8) -> Isolation {
         if level == 1 { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
     }
+}
+
+/// The committed batches that a share group wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchSelection {
+    /// The epoch in which this broker leads. In any other one, the read fails.
+    pub epoch: LeaderEpoch,
+    pub first: Offset,
+    /// The read ends with the batch that contains this offset.
+    pub last: Offset,
+    /// A first batch of any size is returned.
+    pub max_bytes: usize,
+    pub isolation: Isolation,
 }
 
 impl Replica {
@@ -172,143 +162,18 @@ impl Replica {
         Ok(ReadRecords::empty(&self.published_offsets(), None))
     }
 
-    /// Reads whole batches for a follower. The fetch offset acknowledges all records below it and may raise the high
-    /// watermark, unless the logs diverge.
-    pub fn read_as_follower(&self, read: FollowerRead, now: Mono) -> FollowerReadResult {
-        match self.record_position(&read, now) {
-            Ok(PositionOutcome::Accepted(offsets, isr_change)) => {
-                FollowerReadResult { found: self.read_for_follower(&read, &offsets), isr_change }
-            }
-            Ok(PositionOutcome::Throttled(offsets, isr_change)) => {
-                FollowerReadResult { found: Ok(ReadRecords::empty(&offsets, None)), isr_change }
-            }
-            Ok(PositionOutcome::Diverges(offsets, at)) => {
-                FollowerReadResult { found: Ok(ReadRecords::empty(&offsets, Some(at))), isr_change: None }
-            }
-            Err(code) => FollowerReadResult { found: Err(code), isr_change: None },
-        }
-    }
-
-    /// Reads at a position that was accepted.
-    fn read_for_follower(
-        &self,
-        read: &FollowerRead,
-        offsets: &PartitionOffsets,
-    ) -> Result<ReadRecords, ErrorCode> {
-        let mut found = ReadRecords::empty(offsets, None);
-        let ReadPosition { offset, current_epoch, .. } = read.wanted;
-        let batches =
-            self.read_as_leader(current_epoch, offset..offsets.log_end, read.max_bytes, read.at_least_one)?;
-        if offset < self.published_offsets().high_watermark {
-            // A compaction round may have ended since the position was accepted.
-            self.check_not_purged(&self.inner.lock(), read)?;
-        }
-        found.stop = batches.stop;
-        found.slices.extend(batches.slice);
-        Ok(found)
-    }
-
-    /// Reads records of a follower's leader in `epoch`.
-    pub(super) fn read_as_leader(
-        &self,
-        epoch: LeaderEpoch,
-        range: Range<Offset>,
-        max_bytes: usize,
-        at_least_one: bool,
-    ) -> Result<LogRead, ErrorCode> {
-        let batches = self.reader.read_for_follower(range.start, range.end, max_bytes as u64, at_least_one);
-        let batches = batches.map_err(|error| self.read_error(&error))?;
-        // This replica may have become a follower since, and have truncated its log. Another leader's records must not
-        // be sent. A new role is published before any truncation, so this check finds it.
-        self.published_offsets().check_leader(epoch)?;
-        Ok(batches)
-    }
-
-    pub(super) fn record_position(
-        &self,
-        read: &FollowerRead,
-        now: Mono,
-    ) -> Result<PositionOutcome, ErrorCode> {
-        self.check_dir()?;
-        let mut inner = self.inner.lock();
-        // An acknowledgement is valid only in its leader epoch.
-        inner.state.check_leader(read.wanted.current_epoch.max(LeaderEpoch(0)))?;
-        inner.state.check_fetching(read.from, read.broker_epoch)?;
-        inner.state.set_follower_active(read.from);
-        let outcome = self.check_and_record(&mut inner, read, now);
-        if !matches!(outcome, Ok(PositionOutcome::Accepted(..) | PositionOutcome::Throttled(..))) {
-            // The follower is not idle any more. If this request was delayed, the follower's session does not know that
-            // yet, and must read the partition again.
-            self.published.mark_dirty();
-        }
-        outcome
-    }
-
-    fn check_and_record(
-        &self,
-        inner: &mut Inner,
-        read: &FollowerRead,
-        now: Mono,
-    ) -> Result<PositionOutcome, ErrorCode> {
-        if let Some(at @ (_, epoch_end)) = self.divergence(read.wanted)? {
-            if read.wanted.offset <= epoch_end {
-                // A copy of a compacted log lacks the epochs without a remaining batch. That is no data loss.
-                self.check_not_purged(inner, read)?;
-            }
-            return Ok(PositionOutcome::Diverges(inner.offsets(), at));
-        }
-        let offset = read.wanted.offset;
-        if self.is_incomparable(read.wanted)
-            || !(inner.log.log_start_offset()..=inner.log.log_end_offset()).contains(&offset)
-        {
-            return Err(ErrorCode::OffsetOutOfRange);
-        }
-        if offset < inner.log.local_log_start_offset() {
-            // The follower drops its local records before it continues.
-            inner.state.follower_starts_empty(read.from, read.broker_epoch);
-            return Err(ErrorCode::OffsetMovedToTieredStorage);
-        }
-        let FollowerRead { from, broker_epoch, log_start, .. } = *read;
-        let is_empty =
-            read.wanted.last_epoch.known().is_none() && offset <= log_start.max(inner.log.log_start_offset());
-        if !is_empty {
-            self.check_not_purged(inner, read)?;
-        }
-        let fetch = FollowerFetch { broker_epoch, offset, log_start };
-        let moved = inner.state.follower_fetched(from, fetch, now)?;
-        if is_empty {
-            inner.state.follower_starts_empty(from, broker_epoch);
-        }
-        self.publish(inner, moved.high_watermark);
-        let offsets = inner.offsets();
-        if read.is_throttled && !inner.state.is_waited_for(from) {
-            Ok(PositionOutcome::Throttled(offsets, moved.isr_change))
-        } else {
-            Ok(PositionOutcome::Accepted(offsets, moved.isr_change))
-        }
-    }
-
     /// Compares the reader's position with this log. Returns the largest common leader epoch and its end if the logs
     /// diverge. Fails with OFFSET_OUT_OF_RANGE if this log has no record of such an old epoch: the reader must start
     /// over.
-    fn divergence(&self, wanted: ReadPosition) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
+    pub(super) fn divergence(
+        &self,
+        wanted: ReadPosition,
+    ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
         if wanted.last_epoch.known().is_none() {
             return Ok(None);
         }
         let (epoch, end) = self.epoch_end(wanted.last_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
         Ok((epoch < wanted.last_epoch || end < wanted.offset).then_some((epoch, end)))
-    }
-
-    /// Whether the reader is at the log start, and its last record is of an older epoch than the first record here. The
-    /// records before the log start are deleted, so the logs cannot be compared.
-    fn is_incomparable(&self, wanted: ReadPosition) -> bool {
-        let view = self.reader.view();
-        let start = view.log_start_offset;
-        let older = wanted.last_epoch;
-        let is_first = |epoch, from| from == start && (LeaderEpoch(0)..epoch).contains(&older);
-        start > 0
-            && wanted.offset == start
-            && view.epochs.earliest().is_some_and(|first| is_first(first.epoch, first.start_offset))
     }
 
     pub(super) fn read_error(&self, error: &ReadError) -> ErrorCode {
@@ -339,7 +204,7 @@ impl Replica {
         match self.reader.read_verified(from, below, max_bytes) {
             Err(ReadError::NotLocal { local_start }) => {
                 let end = below.min(local_start);
-                match self.with_remote(|remote| remote.read(from..end, max_bytes as usize))? {
+                match self.tiering().with_remote(|remote| remote.read(from..end, max_bytes as usize))? {
                     None if end < below => self.read_as_coordinator(end, below, max_bytes),
                     found => Ok(found.map(|found| FileSlice::loaded(found.bytes))),
                 }
@@ -357,7 +222,7 @@ impl Replica {
             return Ok(None);
         }
         if from < self.local_log_start() {
-            return self.with_remote(|remote| remote.timestamp_near(from));
+            return self.tiering().with_remote(|remote| remote.timestamp_near(from));
         }
         Ok(self.first_header(from, offsets.high_watermark)?.map(|header| header.max_timestamp))
     }
@@ -370,47 +235,133 @@ impl Replica {
         Ok(BatchHeader::parse(&header).ok())
     }
 
-    /// `topic-partition`, for log messages.
-    pub fn name(&self) -> String {
-        format!("{}-{}", self.topic(), self.id.partition)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::partition::tests::trio::DecidedPartition;
-    use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, first_read};
-    use common::types::PartitionEpoch;
-    use std::sync::Arc;
-    use storage::disk::fault::FaultDisk;
-
-    /// Between the check of the position and the read, the broker may become a follower and truncate its log.
-    #[test]
-    fn a_leader_that_becomes_a_follower_rejects_a_read_in_progress() {
-        let mut life = BrokerProcess::of(1, &Arc::new(FaultDisk::new(1)), &["/data"], || {});
-        life.reconciler.reconcile(led_by(BrokerId(1), LeaderEpoch(0)).image(0), NOW);
-        let replica = life.replica(TOPIC);
-        append(&replica, "a").unwrap();
-        let read = first_read();
-        let Ok(PositionOutcome::Accepted(offsets, _)) = replica.record_position(&read, NOW.mono) else {
-            panic!("it leads")
+    /// Reads whole batches up to the high watermark, or to the last stable offset.
+    pub fn read_batches(&self, wanted: &BatchSelection) -> Result<BatchRead, ErrorCode> {
+        self.check_dir()?;
+        let offsets = self.published_offsets();
+        offsets.check_leader(wanted.epoch)?;
+        let below = offsets.readable_end(wanted.isolation);
+        let read = self.reader.read_batches(wanted.first, wanted.last, below, wanted.max_bytes as u64);
+        let read = match read {
+            Err(ReadError::NotLocal { .. }) if wanted.first >= below => Ok(BatchRead::default()),
+            Err(ReadError::NotLocal { local_start }) => {
+                let end = below.min(local_start);
+                match self.tiering().with_remote(|remote| remote.read(wanted.first..end, wanted.max_bytes))? {
+                    Some(found) => BatchRead::of(FileSlice::loaded(found.bytes), wanted.last, &found.aborted),
+                    None => return self.read_batches(&BatchSelection { first: end, ..*wanted }),
+                }
+            }
+            read => read,
         };
-        assert_eq!(replica.read_for_follower(&read, &offsets).map(|found| found.slices.len()), Ok(1));
-        life.reconciler.reconcile(led_by(BrokerId(2), LeaderEpoch(1)).image(1), NOW);
-        let found = replica.read_for_follower(&read, &offsets).map(drop);
-        assert_eq!(found, Err(ErrorCode::FencedLeaderEpoch));
+        read.map_err(|error| self.read_error(&error))
     }
 
-    fn led_by(leader: BrokerId, epoch: LeaderEpoch) -> DecidedPartition {
-        DecidedPartition {
-            leader: Some(leader),
-            leader_epoch: epoch,
-            partition_epoch: PartitionEpoch(epoch.0),
-            isr: vec![BrokerId(1), BrokerId(2)],
-            elr: vec![],
-            brokers: DecidedPartition::unfenced([1, 2, 3]),
-            flush: false,
+    /// The first offset that a consumer can read.
+    pub fn earliest(&self) -> TimestampedOffset {
+        self.with_epoch(self.published_offsets().log_start)
+    }
+
+    pub fn earliest_local(&self) -> TimestampedOffset {
+        self.with_epoch(self.local_log_start())
+    }
+
+    /// The last offset in the object store, or -1 (KIP-1005).
+    pub fn latest_tiered(&self) -> TimestampedOffset {
+        let end = self.tiering().uploaded_end().filter(|end| *end > self.published_offsets().log_start);
+        self.with_epoch(end.unwrap_or(0) - 1)
+    }
+
+    /// The first offset that is not in the object store, or -1 if that is unknown (KIP-1023).
+    pub fn earliest_pending_upload(&self) -> TimestampedOffset {
+        self.with_epoch(
+            self.tiering().uploaded_end().map_or(-1, |end| end.max(self.published_offsets().log_start)),
+        )
+    }
+
+    fn with_epoch(&self, offset: Offset) -> TimestampedOffset {
+        let leader_epoch = self.reader.view().epochs.epoch_at(offset).unwrap_or(LeaderEpoch::NONE);
+        TimestampedOffset { offset, timestamp: -1, leader_epoch }
+    }
+
+    /// The offset after the last one that a consumer can read. Fails with OFFSET_NOT_AVAILABLE until a new leader's
+    /// high watermark has reached the start of its epoch: before, it may be lower than the previous leader's.
+    pub fn latest(&self, isolation: Isolation) -> Result<TimestampedOffset, ErrorCode> {
+        let offsets = self.published_offsets();
+        self.check_watermark_known(offsets.high_watermark)?;
+        let offset = offsets.readable_end(isolation);
+        Ok(TimestampedOffset { offset, timestamp: -1, leader_epoch: offsets.leader_epoch })
+    }
+
+    /// The first record at or after `timestamp` that a consumer can read.
+    pub fn at_time(
+        &self,
+        timestamp: i64,
+        isolation: Isolation,
+    ) -> Result<Option<TimestampedOffset>, ErrorCode> {
+        let below = self.latest(isolation)?.offset;
+        let found =
+            self.reader.offset_for_timestamp(timestamp, below).map_err(|error| self.read_error(&error))?;
+        // Second, so that a segment that leaves the disk meanwhile is not missed.
+        let view = self.reader.view();
+        let offsets = view.log_start_offset..view.local_log_start_offset().min(below);
+        if offsets.is_empty() {
+            return Ok(found);
         }
+        Ok(self.tiering().with_remote(|remote| remote.at_time(offsets, timestamp))?.or(found))
+    }
+
+    /// The first record with the largest timestamp that a consumer can read. As in Kafka, only local ones count.
+    pub fn at_max_timestamp(&self, isolation: Isolation) -> Result<Option<TimestampedOffset>, ErrorCode> {
+        let below = self.latest(isolation)?.offset;
+        self.reader.offset_of_max_timestamp(below).map_err(|error| self.read_error(&error))
+    }
+
+    /// The largest leader epoch up to `epoch`, and its end offset.
+    pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        self.reader.view().end_offset_for_epoch(epoch)
+    }
+
+    fn check_watermark_known(&self, high_watermark: Offset) -> Result<(), ErrorCode> {
+        let epoch_start = self.reader.view().epochs.latest().map_or(0, |latest| latest.start_offset);
+        if high_watermark < epoch_start { Err(ErrorCode::OffsetNotAvailable) } else { Ok(()) }
+    }
+
+    /// Must be called before the read whose download is awaited. `None` if the partition uses no object store.
+    pub fn downloads(&self) -> Option<Downloads> {
+        self.tiering().remote_log().map(|log| log.store.downloads())
+    }
+
+    /// Completes `found` with the first remote records of a consumer's read.
+    fn read_remote(
+        &self,
+        mut read: ConsumerRead,
+        offsets: Range<Offset>,
+        mut found: ReadRecords,
+    ) -> Result<ReadRecords, ErrorCode> {
+        found.aborted = (read.isolation == Isolation::ReadCommitted).then(Vec::new);
+        if offsets.is_empty() || (read.max_bytes == 0 && !read.at_least_one) {
+            return Ok(found);
+        }
+        let downloads = self.downloads();
+        match self.tiering().with_remote(|remote| remote.read(offsets.clone(), read.max_bytes)) {
+            Err(ErrorCode::OffsetMovedToTieredStorage) => found.awaited = downloads,
+            Err(code) => return Err(code),
+            Ok(None) => {
+                // The epoch has been checked, and may end within the gap.
+                (read.wanted.offset, read.wanted.last_epoch) = (offsets.end, LeaderEpoch::NONE);
+                return self.read(read);
+            }
+            Ok(Some(batches)) if batches.bytes.len() > read.max_bytes && !read.at_least_one => {
+                found.stop = ReadEnd::Bytes
+            }
+            Ok(Some(RemoteBatches { bytes, end_offset, aborted })) => {
+                if let Some(listed) = &mut found.aborted {
+                    listed.extend(aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)));
+                }
+                found.slices.push(FileSlice::loaded(bytes));
+                (found.consumed, found.stop) = ((end_offset - offsets.start) as u64, ReadEnd::Segment);
+            }
+        }
+        Ok(found)
     }
 }

@@ -16,6 +16,12 @@ pub struct AppendRejected {
     pub needs_schemas: bool,
 }
 
+impl AppendRejected {
+    pub fn needs_schemas(&self) -> bool {
+        self.needs_schemas
+    }
+}
+
 impl From<ErrorCode> for AppendRejected {
     fn from(code: ErrorCode) -> AppendRejected {
         let message = (code == ErrorCode::PolicyViolation).then(|| READ_ONLY.to_owned());

@@ -1,8 +1,6 @@
 //! The parts of a topic's configuration that a replica uses.
 
-use super::copy_lag::CopyLag;
-use super::queue::QueueSettings;
-use super::tier::TierSettings;
+use crate::partition::features::{CopyLag, QueueSettings, TierSettings};
 use common::timing::{TargetRules, TimingRules};
 use config::{
     CompactionConfig, CompressionConfig, CompressionType, MessageTimestampType, ThrottledReplicas,
@@ -84,9 +82,7 @@ impl ReplicaSettings {
             follower_throttled: topic.follower_throttled_replicas.clone(),
         }
     }
-}
 
-impl ReplicaSettings {
     /// Ignores local retention, so that reads never need the object store.
     pub(in crate::partition) fn keep_on_disk(&mut self) {
         if let Some(tier) = &mut self.tier {

@@ -109,7 +109,9 @@ impl Replica {
         let mut inner = self.inner.lock();
         inner.log.switch_dir(copy, now)?;
         self.dir.store(dir);
-        (inner.shadow, inner.unsynced) = (None, None);
+        inner.shadow = None;
+        // The copy is durable.
+        inner.durability.begin_sync();
         self.log_changed(&mut inner);
         // The maintenance of the new directory has not visited the partition yet.
         self.marker.taken(BackgroundTask::LogMaintenance);

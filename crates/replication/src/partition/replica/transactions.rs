@@ -159,7 +159,7 @@ impl Replica {
         self.inner.lock().unmarked_transaction(producer_id)
     }
 
-    /// Likewise for all producers, if a transaction holds back consumers.
+    /// The open transactions that this replica may end, if any of them holds back consumers.
     pub fn unmarked_transactions(&self) -> Vec<UnmarkedTransaction> {
         let offsets = self.published_offsets();
         if !offsets.leads || offsets.last_stable >= offsets.high_watermark {
@@ -198,7 +198,7 @@ impl Replica {
             let appended =
                 inner.log.append_marker((producer.id, producer.epoch), end, bumps_epoch, epoch, now);
             let appended = appended.map_err(|error| self.rejection(&mut inner, error).code)?;
-            inner.note_unsynced(appended.bytes, now);
+            inner.durability.appended(appended.bytes, now);
         }
         if !is_repeated {
             let Inner { verifications, last_markers, log, .. } = &mut *inner;
@@ -209,14 +209,12 @@ impl Replica {
         self.flush_if_due(&inner);
         Ok((inner.log.log_end_offset(), epoch))
     }
-}
 
-impl Replica {
     /// Ends the transactions that a deletion of the topic has interrupted. Their coordinators wrote no markers here
     /// meanwhile, and may have forgotten them. A new leader does this before its first append. The coordinator refuses
     /// to commit a transaction that is still open, and records in the metadata those that it had committed already.
     ///
-    /// Likewise aborts the transactions of a mirror's source that were open at the promotion.
+    /// Also aborts the transactions of a mirror's source that were open at the promotion.
     pub(super) fn end_interrupted(&self, inner: &mut Inner, now: Now) {
         let interrupted_in =
             inner.state.assignment().restored_in.max(inner.promotion().map(|(_, epoch)| epoch));
@@ -229,7 +227,7 @@ impl Replica {
             let outcome = if has_committed { Outcome::Commit } else { Outcome::Abort };
             let end = EndTxn { outcome, coordinator_epoch: state.coordinator_epoch.max(LeaderEpoch(0)) };
             match inner.log.append_marker(producer, end, fences, leader_epoch, now) {
-                Ok(appended) => inner.note_unsynced(appended.bytes, now),
+                Ok(appended) => inner.durability.appended(appended.bytes, now),
                 Err(error) => {
                     let AppendRejected { code, .. } = self.rejection(inner, error);
                     tracing::error!(

@@ -241,7 +241,7 @@ fn a_missed_tombstone_still_counts_after_tiering_is_enabled() {
     let mut brokers = lagging(Some(3));
     brokers.changes.push(set("remote.storage.enable", "true"));
     brokers.assign(None);
-    assert!(brokers.replica(1).is_tiered());
+    assert!(brokers.replica(1).tiering().is_tiered());
     brokers.catch_up(3);
     assert!(brokers.history(3).is_empty());
 }

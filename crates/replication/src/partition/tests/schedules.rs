@@ -60,7 +60,7 @@ fn a_full_schedule_takes_only_cancellations() {
     assert_eq!(append_twice(&replica, first), [full; 2]);
     let second = ProducerFields { id: 7, epoch: 0, base_sequence: 2 };
     assert_eq!(append_twice(&replica, tombstone(&[]).producer(second)), [full; 2]);
-    replica.note_pending(1, 4);
+    replica.schedule().note_pending(1, 4);
     assert_eq!(["c", "d"].map(|value| append(&replica, value)), [Ok(4), full]);
 }
 

@@ -119,7 +119,7 @@ impl Node {
             let epoch = leader.replica.published_offsets().leader_epoch;
             let (answer, _) = ask(follower, &leader.replica, epoch, NOW.mono).unwrap();
             if matches!(answer.sent, Err((ErrorCode::OffsetMovedToTieredStorage, _))) {
-                self.replica.skip_remote_records(answer.asked, leader.replica.local_log_start());
+                self.replica.tiering().skip_remote_records(answer.asked, leader.replica.local_log_start());
                 self.task.step().await.unwrap();
             }
             act(&self.life.table, &self.replica, answer, NOW).transpose().unwrap();
@@ -273,7 +273,7 @@ async fn a_deposed_leader_changes_and_deletes_nothing() {
     let (bucket, mut old, mut new) = pair().await;
     old.produce("ab");
     new.catch_up(&old).await;
-    let (log, local) = (old.replica.remote_log().unwrap().clone(), old.replica.reader().view());
+    let (log, local) = (old.replica.tiering().remote_log().unwrap().clone(), old.replica.reader().view());
     old.tier().await.unwrap();
     let mut sweeper = tiered::HeadWriter::claim(&log, log.load_head().await.unwrap(), LeaderEpoch(0), &local)
         .await
@@ -302,7 +302,7 @@ async fn a_missing_object_keeps_the_followers_copy_and_is_no_reason_to_skip() {
     assert!(follower.tier().await.is_err());
     assert_eq!((follower.replica.local_log_start(), follower.consume().await.unwrap()), (2, "abcd".into()));
     assert_eq!(leader.consume().await, Err(ErrorCode::KafkaStorageError));
-    assert!(matches!(leader.replica.remote_log().unwrap().read_failure(), Some((_, 4))));
+    assert!(matches!(leader.replica.tiering().remote_log().unwrap().read_failure(), Some((_, 4))));
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,7 +16,7 @@ impl TieringTask {
     pub(super) async fn download_missing(&self) -> Result<(), TierError> {
         let local = self.replica.reader().view();
         let missing = local.log_start_offset..local.local_log_start_offset();
-        if missing.is_empty() || !self.replica.stays_on_disk() {
+        if missing.is_empty() || !self.replica.tiering().stays_on_disk() {
             return Ok(());
         }
         let (head, _) = self.tier.log.load_head().await?.unwrap_or_default();

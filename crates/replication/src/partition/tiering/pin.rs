@@ -1,17 +1,19 @@
 //! Answers the running backup. The same task sweeps, so no object vanishes between a manifest and its pin.
 
 use super::TieringTask;
-use tiered::{HeadWriter, TierError};
+use crate::partition::deletion::DeletionReason;
+use tiered::{HeadWriter, PinnedLog, TierError};
 
 impl TieringTask {
     pub(super) async fn pin_for_backup(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
         let epoch = writer.head().leader_epoch;
-        if !self.replica.is_tiered() {
+        if !self.replica.tiering().is_tiered() {
             // Later backups do not contain this partition.
             return writer.close_pin(&*self.led_log(epoch)?).await;
         }
-        let Some((request, goal)) = self.replica.unanswered_pin(epoch) else { return Ok(writer) };
-        if self.replica.uploads() && writer.head().end() < goal {
+        let unanswered = self.replica.tiering().backup().and_then(|backup| backup.unanswered_pin(epoch));
+        let Some((request, goal)) = unanswered else { return Ok(writer) };
+        if self.replica.tiering().uploads() && writer.head().end() < goal {
             return Ok(writer);
         }
         if request.repairs {
@@ -23,7 +25,13 @@ impl TieringTask {
             writer = writer.update(None, &local).await?;
         }
         let (writer, manifest) = writer.pin(request.number, &local).await?;
-        self.replica.answer_pin(request, manifest, self.unused.pinned_bytes());
+        let starts_by_retention = matches!(
+            self.replica.start_reason(self.replica.published_offsets().log_start),
+            Some(DeletionReason::TieredRetentionTime | DeletionReason::TieredRetentionSize)
+        );
+        let pinned =
+            PinnedLog { manifest, backup_only_bytes: self.unused.pinned_bytes(), starts_by_retention };
+        self.replica.tiering().backup().inspect(|backup| backup.answer_pin(request, pinned));
         Ok(writer)
     }
 

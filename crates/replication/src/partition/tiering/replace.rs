@@ -22,7 +22,7 @@ pub(super) struct StagedTail {
 
 impl TieringTask {
     pub(super) fn can_extend(&self, head: &PartitionHead) -> bool {
-        self.replica.uploads() && head.end() >= self.replica.indivisible_end()
+        self.replica.tiering().uploads() && head.end() >= self.replica.indivisible_end()
     }
 
     /// See [`PartitionHead::upload_start`].
@@ -38,9 +38,8 @@ impl TieringTask {
     /// The offsets of a segment, if they can be uploaded again.
     pub(super) fn replaceable(&self, head: &PartitionHead, segment: &RemoteSegment) -> Option<Range<Offset>> {
         let offsets = segment.offsets().start.max(head.log_start)..segment.end;
-        let can_upload = self.replica.uploads()
-            && offsets.start
-                >= self.replica.view_for_upload().local_log_start_offset().max(head.compacted_end)
+        let can_upload = self.replica.tiering().uploads()
+            && offsets.start >= self.view_for_upload().local_log_start_offset().max(head.compacted_end)
             && offsets.end.max(self.replica.indivisible_end())
                 <= self.replica.published_offsets().last_stable;
         can_upload.then_some(offsets)

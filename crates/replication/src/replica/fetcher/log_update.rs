@@ -26,7 +26,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
             }
             Some(code @ ErrorCode::OffsetMovedToTieredStorage) => {
                 // Another task waits for the object store, so that the other partitions are not delayed.
-                replica.skip_remote_records(fetched_at, partition.log_start);
+                replica.tiering().skip_remote_records(fetched_at, partition.log_start);
                 Err(code)
             }
             Some(ErrorCode::PositionOutOfRange) => {

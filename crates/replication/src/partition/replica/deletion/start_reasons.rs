@@ -12,22 +12,21 @@ use std::sync::Arc;
 use storage::checkpoint::{StartReasonRows, read_start_reasons, write_start_reasons};
 use storage::dirs::DirHandle;
 use storage::disk::Disk;
-use storage::log::LogWriter;
 use storage::sync::Mutex;
 
-impl Replica {
-    /// The reason why the log starts at `start`, if it is known.
-    pub fn start_reason(&self, start: Offset) -> Option<DeletionReason> {
-        self.start_reason.lock().filter(|(offset, _)| *offset == start && start > 0).map(|(_, reason)| reason)
+/// The log start offset that the last deletion has set, and its reason. Readers must not wait for the replica's lock.
+#[derive(Debug, Default)]
+pub(in crate::partition::replica) struct StartReason(Mutex<Option<(Offset, DeletionReason)>>);
+
+impl StartReason {
+    pub fn at(&self, start: Offset) -> Option<DeletionReason> {
+        self.0.lock().filter(|(offset, _)| *offset == start && start > 0).map(|(_, reason)| reason)
     }
 
-    /// Counts a deletion, and notes its reason if it has raised the log start offset.
-    pub(super) fn record_deletion(&self, reason: DeletionReason, old_start: Offset, log: &LogWriter) {
-        reason.count();
-        let start = log.log_start_offset();
+    pub fn start_moved(&self, reason: DeletionReason, old_start: Offset, start: Offset) {
         if start != old_start {
             // A truncation that lowers the start has not deleted the records before it.
-            *self.start_reason.lock() = (start > old_start).then_some((start, reason));
+            *self.0.lock() = (start > old_start).then_some((start, reason));
         }
     }
 }
@@ -66,7 +65,7 @@ impl StartReasons {
         let stored =
             DeletionReason::ALL.iter().copied().find(|reason| Some(reason.name()) == name.as_deref());
         let reason = stored.or((restored == Some(start)).then_some(DeletionReason::BackupRestore));
-        *replica.start_reason.lock() = reason.map(|reason| (start, reason));
+        *replica.start_reason.0.lock() = reason.map(|reason| (start, reason));
     }
 
     /// Writes the reasons of `replicas`, which are all those in `dir`, if any has changed. Blocks.
@@ -77,7 +76,7 @@ impl StartReasons {
         replicas: &[Arc<Replica>],
     ) {
         let row = |replica: &Arc<Replica>| {
-            let (id, (start, reason)) = (replica.id(), (*replica.start_reason.lock())?);
+            let (id, (start, reason)) = (replica.id(), (*replica.start_reason.0.lock())?);
             Some(((id.topic, id.partition), (start, reason.name().to_owned())))
         };
         let stored = self.of(dir);

@@ -8,13 +8,13 @@ const LARGE_SEGMENTS: &str = "internal.segment.bytes=99000000 local.retention.by
 
 impl Node {
     async fn back_up(&mut self) {
-        self.replica.request_upload(None).unwrap();
+        self.replica.tiering().request_upload(None).unwrap();
         self.task.step().await.unwrap();
     }
 
     /// Brokers 1 and 2 of a new cluster, in leader epoch 5.
     pub(super) async fn restored(&self, bucket: &MemoryBucket) -> (Node, Node) {
-        let source = self.replica.remote_log().unwrap();
+        let source = self.replica.tiering().remote_log().unwrap();
         let (head, _) = source.load_head().await.unwrap().unwrap();
         let (plan, store_id) =
             (PartitionRestore::plan(source.clone(), &head, &[]).await.unwrap(), Uuid::from_u128(1));
@@ -98,7 +98,7 @@ async fn a_repeated_copy_adds_only_the_missing_segments() {
     for records in ["abc", "def"] {
         original.produce(records);
         original.back_up().await;
-        let source = original.replica.remote_log().unwrap();
+        let source = original.replica.tiering().remote_log().unwrap();
         let (head, _) = source.load_head().await.unwrap().unwrap();
         let (plan, replaced) =
             (PartitionRestore::plan(source.clone(), &head, &[]).await.unwrap(), bucket.replaced());

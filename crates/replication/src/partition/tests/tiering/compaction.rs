@@ -116,7 +116,7 @@ async fn every_key_keeps_its_last_value_while_rounds_are_interrupted() {
                     bucket.heal();
                     sleep(HOUR).await;
                 }
-                2 => _ = leader.replica.request_upload(None).unwrap(),
+                2 => _ = leader.replica.tiering().request_upload(None).unwrap(),
                 3 => _ = leader.tier().await.unwrap(),
                 _ => {}
             }
@@ -156,7 +156,7 @@ async fn a_deletion_applies_to_a_large_batch_that_counts_as_clean() {
     leader.replica.append(LeaderAppend { records, acks: Acks::All }, NOW).unwrap();
     leader.put((1, None), None);
     assert_eq!(leader.tier().await, Ok(2));
-    let (log, local) = (leader.replica.remote_log().unwrap(), leader.replica.reader().view());
+    let (log, local) = (leader.replica.tiering().remote_log().unwrap(), leader.replica.reader().view());
     let writer = tiered::HeadWriter::claim(log, log.load_head().await.unwrap(), LeaderEpoch(0), &local).await;
     writer.unwrap().update_compacted(None, 2, &local).await.unwrap();
     leader.learn(1, 1, COMPACTED);

@@ -5,7 +5,7 @@ use crate::partition::replica::FetchedAt;
 use metadata::change::TopicOrigin;
 
 async fn forbid_writes(node: &Node) {
-    node.replica.remote_log().unwrap().store.check(&[BrokerId(9)]).await.unwrap_err();
+    node.replica.tiering().remote_log().unwrap().store.check(&[BrokerId(9)]).await.unwrap_err();
 }
 
 #[tokio::test(start_paused = true)]
@@ -20,7 +20,7 @@ async fn a_follower_catches_up_although_no_leader_can_claim_the_head() {
         node.learn(1, 1, "");
     }
     leader.produce("e");
-    follower.replica.remote_log().unwrap().failure.record(&Err(TierError::Unclaimed));
+    follower.replica.tiering().remote_log().unwrap().failure.record(&Err(TierError::Unclaimed));
     sleep(HOUR).await;
     follower.catch_up(&leader).await;
     assert_eq!(follower.consume().await.unwrap(), "abcde");
@@ -51,9 +51,9 @@ async fn a_follower_of_a_copy_keeps_the_records_that_the_original_has_deleted() 
     original.replica.delete_records(2).unwrap();
     original.tier().await.unwrap();
     forbid_writes(&follower).await;
-    follower.replica.remote_log().unwrap().failure.record(&Err(TierError::Unclaimed));
+    follower.replica.tiering().remote_log().unwrap().failure.record(&Err(TierError::Unclaimed));
     sleep(HOUR).await;
-    follower.replica.skip_remote_records(FetchedAt { epoch: LeaderEpoch(0), offset: 2 }, 4);
+    follower.replica.tiering().skip_remote_records(FetchedAt { epoch: LeaderEpoch(0), offset: 2 }, 4);
     assert_eq!(
         (follower.task.step().await, follower.replica.local_log_start()),
         (Err(TierError::Unclaimed), 0)
@@ -69,15 +69,15 @@ async fn a_follower_of_a_copy_keeps_the_records_that_differ_in_the_store() {
     original.produce("abcd");
     original.tier().await.unwrap();
     forbid_writes(&follower).await;
-    follower.replica.remote_log().unwrap().failure.record(&Err(TierError::Unclaimed));
+    follower.replica.tiering().remote_log().unwrap().failure.record(&Err(TierError::Unclaimed));
     sleep(HOUR).await;
-    follower.replica.skip_remote_records(FetchedAt { epoch: LeaderEpoch(0), offset: 2 }, 4);
+    follower.replica.tiering().skip_remote_records(FetchedAt { epoch: LeaderEpoch(0), offset: 2 }, 4);
     assert!(matches!(follower.task.step().await, Err(TierError::Diverged(_))));
     assert_eq!(follower.replica.local_log_start(), 0);
 }
 
 async fn take_over(node: &mut Node, ids: &[u128]) {
-    let store = node.replica.remote_log().unwrap().store.clone();
+    let store = node.replica.tiering().remote_log().unwrap().store.clone();
     store.set_takeovers(&Vec::from_iter(ids.iter().copied().map(Uuid::from_u128)));
     store.check(&[]).await.unwrap();
     node.tier().await.unwrap();
@@ -96,7 +96,7 @@ async fn clusters_that_take_the_store_in_turn_serve_only_their_own_records() {
     original.learn(1, 1, "");
     let outcome = original.task.step().await;
     assert_eq!(outcome, Err(TierError::Replaced(0)));
-    original.replica.remote_log().unwrap().failure.record(&outcome);
+    original.replica.tiering().remote_log().unwrap().failure.record(&outcome);
     sleep(HOUR).await;
     assert_eq!(original.consume().await, Err(ErrorCode::KafkaStorageError));
 

@@ -26,6 +26,7 @@ impl BackedUp {
         for node in [&leader, &other] {
             let catalog = catalog.clone();
             node.replica
+                .tiering()
                 .remote_log()
                 .unwrap()
                 .store
@@ -35,7 +36,7 @@ impl BackedUp {
     }
 
     fn log(&self) -> Arc<RemoteLog> {
-        self.leader.replica.remote_log().unwrap().clone()
+        self.leader.replica.tiering().remote_log().unwrap().clone()
     }
 
     fn record(&self, event: BackupEvent) {
@@ -54,7 +55,7 @@ impl BackedUp {
     async fn pin(&mut self, number: u64, repairs: bool) -> ManifestRef {
         let replica = self.leader.replica.clone();
         let request = PinRequest { number, repairs, epoch: replica.published_offsets().leader_epoch };
-        let [goal, _] = replica.request_upload(None).unwrap();
+        let [goal, _] = replica.tiering().request_upload(None).unwrap();
         assert_eq!(replica.request_pin(request, goal.end), Ok(None));
         self.leader.task.step().await.unwrap();
         replica.request_pin(request, goal.end).unwrap().unwrap().manifest
@@ -253,7 +254,7 @@ async fn a_takeover_keeps_the_local_records_and_the_unknown_backups() {
     let manifest = original.back_up(1).await;
     original.leader.replica.delete_records(4).unwrap();
     original.sweep().await;
-    copy.replica.remote_log().unwrap().store.set_takeovers(&[Uuid::max()]);
+    copy.replica.tiering().remote_log().unwrap().store.set_takeovers(&[Uuid::max()]);
     for _ in 0..2 {
         assert_eq!((copy.tier().await, copy.consume().await.unwrap()), (Ok(4), "abxy".into()));
         sleep(HOUR).await;

@@ -249,9 +249,12 @@ fn upload(
     goal: Option<Range<Offset>>,
 ) -> Result<UploadProgress, ErrorCode> {
     let replica = services.broker.replicas.get(at)?;
-    let [goal, remote] = replica.request_upload(goal)?;
-    let failure =
-        replica.remote_log().and_then(|log| log.failure.lasting()).map(|(error, _)| error.to_string());
+    let [goal, remote] = replica.tiering().request_upload(goal)?;
+    let failure = replica
+        .tiering()
+        .remote_log()
+        .and_then(|log| log.failure.lasting())
+        .map(|(error, _)| error.to_string());
     let awaits_commit = replica.published_offsets().last_stable <= remote.end && remote.end < goal.end;
     Ok(UploadProgress { goal, remote, failure, awaits_commit, pinned: None })
 }

@@ -1,0 +1,104 @@
+//! The parts of one log that a crash would lose, and those that its checkpoints may promise.
+
+use common::types::{Mono, Now, Offset};
+use std::time::Duration;
+use storage::log::LogView;
+
+/// Limits for the unsynced part of one log, which recovery reads after a crash: its size, and the age of its oldest
+/// record.
+pub(super) const MAX_UNSYNCED_BYTES: u64 = 64 << 20;
+const MAX_UNSYNCED_AGE: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(super) struct LogDurability {
+    /// `None` after a sync of the whole log.
+    unsynced: Option<UnsyncedTail>,
+    /// Bytes synced since log maintenance last took the count. It writes the recovery points after enough of them.
+    synced_bytes: u64,
+    checkpointed_log_start: Offset,
+    max_recovery_point: Offset,
+    recovered_end: Offset,
+}
+
+/// The records that a power failure would lose.
+#[derive(Clone, Copy, Debug)]
+struct UnsyncedTail {
+    /// The time of the oldest append.
+    since: Mono,
+    bytes: u64,
+}
+
+impl LogDurability {
+    /// Records that recovery has found above the recovery point count as appended when the process started.
+    pub fn after_recovery(log: &LogView) -> LogDurability {
+        let is_synced = log.synced_end_offset >= log.log_end_offset;
+        LogDurability {
+            unsynced: (!is_synced).then(|| UnsyncedTail { since: Mono::default(), bytes: 0 }),
+            synced_bytes: 0,
+            checkpointed_log_start: log.log_start_offset,
+            max_recovery_point: Offset::MAX,
+            recovered_end: log.log_end_offset,
+        }
+    }
+
+    pub fn appended(&mut self, bytes: u64, now: Now) {
+        self.unsynced.get_or_insert(UnsyncedTail { since: now.mono, bytes: 0 }).bytes += bytes;
+    }
+
+    pub fn unsynced_bytes(&self) -> u64 {
+        self.unsynced.map_or(0, |tail| tail.bytes)
+    }
+
+    /// Returns the bytes that the sync covers.
+    pub fn begin_sync(&mut self) -> u64 {
+        self.unsynced.take().map_or(0, |tail| tail.bytes)
+    }
+
+    pub fn synced(&mut self, bytes: u64) {
+        self.synced_bytes += bytes;
+    }
+
+    /// Makes the next sync due at once.
+    pub fn retry_sync(&mut self) {
+        self.unsynced = Some(UnsyncedTail { since: Mono::default(), bytes: MAX_UNSYNCED_BYTES });
+    }
+
+    pub fn take_synced_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.synced_bytes)
+    }
+
+    /// The time at which the unsynced records exceed `max_age` or `max_bytes`.
+    pub fn sync_due(&self, max_age: Duration, max_bytes: u64) -> Option<Mono> {
+        let UnsyncedTail { since, bytes } = self.unsynced?;
+        Some(if bytes >= max_bytes { Mono::default() } else { since.plus(max_age.min(MAX_UNSYNCED_AGE)) })
+    }
+
+    pub fn checkpointed_log_start(&self) -> Offset {
+        self.checkpointed_log_start
+    }
+
+    pub fn log_start_checkpointed(&mut self, log_start: Offset) {
+        self.checkpointed_log_start = self.checkpointed_log_start.max(log_start);
+    }
+
+    /// Limits the checkpoints during a truncation: the records above are about to be removed.
+    pub fn max_recovery_point(&self) -> Offset {
+        self.max_recovery_point
+    }
+
+    /// Returns the previous limit.
+    pub fn limit_recovery_point(&mut self, limit: Offset) -> Offset {
+        std::mem::replace(&mut self.max_recovery_point, limit)
+    }
+
+    /// The end of the records that the log had when it was opened. The checkpointed high watermark may be older than
+    /// their commit.
+    pub fn recovered_end(&self) -> Offset {
+        self.recovered_end
+    }
+
+    pub fn truncated(&mut self, log_start: Offset, log_end: Offset) {
+        self.checkpointed_log_start = self.checkpointed_log_start.min(log_start);
+        self.recovered_end = self.recovered_end.min(log_end);
+    }
+}
