@@ -18,8 +18,41 @@ use std::path::PathBuf;
 const FUNCTION_LINES: usize = 70;
 /// Widest comment. rustfmt limits only the code.
 const COMMENT_COLUMNS: usize = 120;
-/// Longest file, likewise, without its test modules.
-const FILE_LINES: usize = 450;
+/// Longest file, in such lines, without its test modules.
+const FILE_LINES: usize = 800;
+/// The most files with methods of one type. Each of them sees all its fields.
+const FILES_PER_TYPE: usize = 3;
+/// The types that are spread over more files, with their package. No type may be added, and no number raised.
+const SPREAD_TYPES: &[(&str, &str, usize)] = &[
+    ("client", "ClusterClient", 25),
+    ("config", "BrokerConfig", 4),
+    ("coordinator", "ClassicGroup", 8),
+    ("coordinator", "ConsumerProtocolGroup", 6),
+    ("coordinator", "GroupDraft", 4),
+    ("coordinator", "GroupMachine", 14),
+    ("drave", "Mirror", 25),
+    ("drave", "Restore", 6),
+    ("drave", "SchemaRegistry", 6),
+    ("peer", "QuorumAdmin", 4),
+    ("placement", "DraftLayout", 5),
+    ("replication", "Fetcher", 5),
+    ("replication", "Inner", 8),
+    ("replication", "Reconciler", 13),
+    ("replication", "Replica", 11),
+    ("replication", "State", 7),
+    ("replication", "TieringTask", 4),
+    ("schema", "AvroSchema", 6),
+    ("schema", "ProtobufSchema", 4),
+    ("schema", "RegistryCall", 10),
+    ("share", "LedPartition", 9),
+    ("share", "SharePartition", 13),
+    ("storage", "LogReader", 9),
+    ("storage", "LogView", 5),
+    ("storage", "LogWriter", 18),
+    ("storage", "Segment", 6),
+    ("tiered", "RemoteLog", 6),
+    ("tiered", "RemoteStore", 11),
+];
 
 /// Text that must not appear in product code or its comments.
 const BANNED: &[&str] = &["TODO", "FIXME", "allow(dead_code", "allow(unused", "allow(clippy::disallowed"];
@@ -64,6 +97,33 @@ fn functions_and_files_are_short() {
         }
     }
     report(wrong);
+}
+
+/// A further `impl` file splits the text, but not the state. The forwarding methods in `released.rs` see no field.
+#[test]
+fn the_methods_of_a_type_stand_in_few_files() {
+    let mut files: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
+    for source in product().iter().filter(|source| !source.path.ends_with("/released.rs")) {
+        for name in source.code.iter().filter_map(|line| inherent_impl(line)) {
+            files.entry((layers::package(source), name)).or_default().insert(&source.path);
+        }
+    }
+    let spread = files.iter().map(|((package, name), files)| (*package, *name, files.len()));
+    let spread = Vec::from_iter(spread.filter(|(.., count)| *count > FILES_PER_TYPE));
+    let new = spread.iter().filter(|found| !SPREAD_TYPES.contains(found));
+    let new =
+        new.map(|found| format!("{found:?}: extend one of its files, or give a part of its state a type"));
+    let gone = SPREAD_TYPES.iter().filter(|listed| !spread.contains(listed));
+    report(
+        new.chain(gone.map(|listed| format!("{listed:?}: lower or remove it if it has shrunk"))).collect(),
+    );
+}
+
+/// The type of a line such as `impl<'a> Name<'a> {`.
+fn inherent_impl(line: &str) -> Option<&str> {
+    let rest = line.strip_prefix("impl").filter(|rest| rest.ends_with(" {") && !rest.contains(" for "))?;
+    let rest = if rest.starts_with('<') { rest.split_once("> ")?.1 } else { rest.strip_prefix(' ')? };
+    rest.split(['<', ' ']).next()
 }
 
 /// Clippy cannot ban `Disk::remove` in one package only. `process_crash` removes a marker file.

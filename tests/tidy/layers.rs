@@ -151,7 +151,7 @@ fn released_paths(source: &ProductSource) -> Vec<Segments<'_>> {
 }
 
 /// The name under which other packages import it.
-fn package(source: &ProductSource) -> &str {
+pub fn package(source: &ProductSource) -> &str {
     source.path.split_once("/src/").map_or("drave", |(folder, _)| folder.trim_start_matches("crates/"))
 }
 
