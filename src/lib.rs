@@ -8,6 +8,7 @@ mod console;
 mod http;
 pub mod monitoring;
 pub mod probe;
+mod released;
 mod services;
 
 pub use console::decode_group_record;

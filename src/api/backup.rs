@@ -4,8 +4,8 @@ use super::authorizer::Resource;
 use super::configs::requester;
 use super::context::Context;
 use super::private_calls::CallResult;
-use crate::services::backup::steps::BackupStep;
 use crate::services::private_call::{Encoded, to_json};
+use crate::services::steps::BackupStep;
 use crate::services::tiering::backup_broker;
 use metadata::change::Operation;
 use transport::wire::backup::{BackupOverview, BackupReport, BackupRequest};
@@ -38,7 +38,7 @@ pub(super) async fn serve(cx: &Context, request: BackupRequest) -> CallResult<En
 }
 
 pub(super) async fn perform_step(cx: &Context, step: BackupStep) -> CallResult<Encoded> {
-    Ok(Encoded(step.perform(&cx.node.services).await?))
+    Ok(Encoded(cx.node.services.steps.perform(step).await?))
 }
 
 fn visible_overview(cx: &Context) -> Option<BackupOverview> {
@@ -46,7 +46,7 @@ fn visible_overview(cx: &Context) -> Option<BackupOverview> {
     if !cx.may(&image, Operation::Describe, Resource::Cluster) {
         return None;
     }
-    let mut overview = cx.node.services.backup_overview()?;
+    let mut overview = cx.node.services.for_backups().backup_overview()?;
     let all = overview.uncovered_topics.len();
     overview.uncovered_topics.retain(|name| cx.may(&image, Operation::Describe, Resource::Topic(name)));
     overview.hidden_topics = all - overview.uncovered_topics.len();

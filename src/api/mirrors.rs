@@ -12,11 +12,11 @@ pub(super) fn is_change(request: &MirrorRequest) -> bool {
 }
 
 pub(super) async fn serve(cx: &Context, request: MirrorRequest) -> CallResult<MirrorReport> {
-    Ok(mirror::serve(&cx.node.services, request, requester(cx)).await)
+    Ok(mirror::serve(&cx.node.services.mirrors, request, requester(cx)).await)
 }
 
 pub(super) async fn positions(cx: &Context, request: PositionsRequest) -> CallResult<LedPositions> {
-    Ok(mirror::local_positions(&cx.node.services, &request.0))
+    Ok(mirror::local_positions(&cx.node.services.mirrors, &request.0))
 }
 
 pub(super) async fn records(cx: &Context, request: RecordsRequest) -> CallResult<WithBatches<LocalChunk>> {

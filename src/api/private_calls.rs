@@ -9,11 +9,11 @@ use super::{
     ApiReply, activity, backup, balancer, clients, integrity, mirrors, reports, schemas, transactions,
 };
 use crate::services::activity::report::{ActivityQuery, ActivityReport};
-use crate::services::backup::steps::BackupStep;
 use crate::services::balancer::{BrokerLoad, LoadRequest};
 use crate::services::mirror::{LedPositions, LocalChunk, PositionsRequest, RecordsRequest};
 use crate::services::private_call::{Encoded, Payload, PrivateCall, WithBatches};
 use crate::services::schemas::{SchemaLogChunk, SchemaLogPosition, UserRequest};
+use crate::services::steps::BackupStep;
 use crate::services::transactions::transaction_calls::TransactionCall;
 use bytes::Bytes;
 use common::mirror::{MirrorReport, MirrorRequest};

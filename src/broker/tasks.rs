@@ -119,7 +119,7 @@ pub fn spawn(
         seam::spawn(balancer::run(services.clone(), dirs.clone())),
         seam::spawn(balancer::move_between_directories(services.clone(), dirs.clone())),
         // Other clusters, and the object store.
-        seam::spawn(mirror::run(services.clone())),
+        seam::spawn(mirror::run(services.mirrors.clone())),
         seam::spawn(tiering::run(services.clone(), incarnation)),
         // The schema registry.
         seam::spawn(services.schemas.clone().follow()),

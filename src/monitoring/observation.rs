@@ -226,12 +226,12 @@ impl Observation {
             schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
             queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),
             schema_registry: broker.and_then(|broker| broker.services.schemas.status()),
-            mirrors: broker.map_or(vec![], |broker| mirror::observe(&broker.services)),
+            mirrors: broker.map_or(vec![], |broker| mirror::observe(&broker.services.mirrors)),
             balancing: broker.map(|broker| broker.services.balancer.lock().work_left()).unwrap_or_default(),
             object_store: broker.and_then(|broker| broker.services.tiering.store.clone()),
             backups: broker
-                .filter(|broker| broker.services.takes_backups())
-                .and_then(|broker| broker.services.backup_overview()),
+                .filter(|broker| broker.services.for_backups().takes_backups())
+                .and_then(|broker| broker.services.for_backups().backup_overview()),
             tiered_topics: broker.map(|broker| broker.services.broker.tier_usage()).unwrap_or_default(),
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),
             fetch_sessions: broker

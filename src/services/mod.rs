@@ -23,12 +23,13 @@ pub mod schedules;
 pub mod schemas;
 pub mod scrub;
 pub mod share_groups;
+pub mod steps;
 pub mod tiering;
 pub mod topics;
 pub mod transactions;
 
 use activity::ActivityHistory;
-use backup::Backups;
+use backup::{BackupServices, Backups};
 use balancer::BalancerStatus;
 use common::seam::Clock;
 use common::types::BrokerId;
@@ -44,7 +45,7 @@ use lag::group_lag::GroupLags;
 use leaders::internal_producer::InternalProducer;
 use leaders::leader_tasks::LeaderTasks;
 use metadata::Metadata;
-use mirror::Mirrors;
+use mirror::MirrorServices;
 use peer::{BrokerConnector, LeaderClient, ShareStateClient, ShareTurnsClient};
 use queues::Queues;
 use replication::partition::table::PartitionTable;
@@ -57,9 +58,11 @@ use share_groups::share_outcomes::CountedPartitions;
 use share_groups::share_state::LocalShareCoordinator;
 use share_groups::share_stats::SharedPartitions;
 use std::sync::Arc;
+use steps::Steps;
 use storage::sync::Mutex;
 use tiering::Tiering;
 use tokio::sync::{Notify, watch};
+use transactions::transaction_calls::TransactionCalls;
 use transport::dialer::Dialer;
 
 /// The parts of this broker on which all services build.
@@ -76,7 +79,9 @@ pub struct LocalBroker {
 pub struct Services {
     pub broker: LocalBroker,
     pub groups: Arc<GroupCoordinator>,
-    pub transactions: TransactionCoordinator,
+    pub transactions: Arc<TransactionCoordinator>,
+    pub transaction_calls: Arc<TransactionCalls>,
+    pub steps: Arc<Steps>,
     pub share_coordinator: Arc<LocalShareCoordinator>,
     /// The share coordinators of all brokers.
     pub share_state: Arc<ShareStateClient>,
@@ -87,7 +92,7 @@ pub struct Services {
     pub scrubber: Scrubber,
     pub tiering: Tiering,
     pub backups: Backups,
-    pub mirrors: Mirrors,
+    pub mirrors: Arc<MirrorServices>,
     pub schemas: Arc<SchemaRegistry>,
     pub balancer: Mutex<BalancerStatus>,
     pub group_lags: watch::Sender<GroupLags>,
@@ -102,8 +107,6 @@ pub struct Services {
     pub brokers: Arc<BrokerConnector>,
     failed_links: Mutex<FailedLinks>,
     leaders: LeaderClient,
-    /// Connections for `transaction_calls` alone, because responses on the shared ones wait for these calls.
-    transaction_peers: LeaderClient,
     /// `log.flush.interval.messages` in the configuration file.
     static_flush_messages: i64,
     coordinator_tasks: LeaderTasks,
@@ -135,13 +138,27 @@ impl Services {
             ShareLeader::new(clock, share_state.clone(), letters, config.share_groups.clone(), image.clone())
                 .with_session_memory(session_bytes)
                 .with_peers(ShareTurnsClient { me: id, brokers: connector() });
+        let transactions =
+            TransactionCoordinator::new(TransactionConfig::from(&*config), clock, Arc::new(image));
+        let transactions = Arc::new(transactions);
+        let peers = leaders(Arc::new(connector()));
+        let transaction_calls =
+            Arc::new(TransactionCalls { broker: broker.clone(), coordinator: transactions.clone(), peers });
+        let steps = Arc::new(Steps {
+            broker: broker.clone(),
+            leaders: leaders(brokers.clone()),
+            groups: groups.clone(),
+            share_coordinator: share_coordinator.clone(),
+            share_state: share_state.clone(),
+            transactions: transactions.clone(),
+        });
+        let mirrors =
+            Arc::new(MirrorServices::new(steps.clone(), transaction_calls.clone(), schemas.clone()));
         Services {
             groups,
-            transactions: TransactionCoordinator::new(
-                TransactionConfig::from(&*config),
-                clock,
-                Arc::new(image),
-            ),
+            transactions,
+            transaction_calls,
+            steps,
             share_coordinator,
             share_state,
             share_leader: Arc::new(share_leader),
@@ -150,7 +167,7 @@ impl Services {
             scrubber: Scrubber::default(),
             tiering,
             backups: Backups::default(),
-            mirrors: Mirrors::default(),
+            mirrors,
             schemas,
             balancer: Mutex::default(),
             group_lags: watch::Sender::default(),
@@ -160,13 +177,17 @@ impl Services {
             lag_wanted: Notify::new(),
             activity: Mutex::default(),
             leaders: leaders(brokers.clone()),
-            transaction_peers: leaders(Arc::new(connector())),
             static_flush_messages: TopicConfig::resolve(&config, &Overrides::new()).flush_messages,
             brokers,
             failed_links: Mutex::default(),
             coordinator_tasks: LeaderTasks::default(),
             broker,
         }
+    }
+
+    pub fn for_backups(&self) -> BackupServices<'_> {
+        let Services { broker, backups, tiering, steps, .. } = self;
+        BackupServices { broker, backups, tiering, steps }
     }
 
     /// Fails pending requests, so that clients look for the next coordinator.

@@ -182,15 +182,13 @@ async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Optio
         bytes_from,
         position,
     });
-    let raised_limits = replica.queue().raised_limits();
-    let lacks_bytes = raised_limits.iter().any(|limit| limit.starts_with("drave.queue.max.bytes"));
     Some(ObservedQueue {
         topic: replica.topic().clone(),
         partition: replica.id().partition,
-        slowest: if lacks_bytes { furthest_back } else { busiest }.clone(),
+        slowest: if replica.queue().lacks_bytes() { furthest_back } else { busiest }.clone(),
         unfinished: (offsets.log_end - completed).max(0),
         is_full: replica.queue().is_full(),
-        raised_limits,
+        raised_limits: replica.queue().raised_limits(),
         awaits_transaction: (offsets.last_stable..offsets.high_watermark).contains(&records_from),
         retained,
     })

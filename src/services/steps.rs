@@ -1,30 +1,72 @@
-//! The steps of backups, restores and mirrors that run on coordinators and partition leaders. They travel as JSON.
+//! The steps of backups, restores and mirrors that run on coordinators and partition leaders: reading and writing the
+//! progress of groups, and uploading logs. They travel as JSON.
 
-use super::error::{BackupError, BackupResult, RETRY_INTERVAL, patiently};
-use crate::services::Services;
+use crate::services::LocalBroker;
 use crate::services::private_call::{self, to_json};
+use crate::services::share_groups::share_state::LocalShareCoordinator;
 use crate::services::topics::auto_create;
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::backup::SavedOffset;
 use coordinator::group::command::CommitReply;
+use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::share::command::AlterShareOffsets;
 use coordinator::mirrored::LastCopy;
+use coordinator::share::counts::ShareCounts;
+use coordinator::transaction::coordinator::TransactionCoordinator;
 use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use peer::{LeaderCallError, LeaderRoute};
-use replication::partition::replica::PinRequest;
+use metadata::features::has_format_5;
+use peer::{LeaderCallError, LeaderClient, LeaderRoute, ShareStateClient};
+use replication::partition::replica::{PinRequest, Replica};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 use tiered::PinnedLog;
 use tokio::time::{Instant, sleep};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Covers an election, and the time in which a coordinator loads its state.
+pub const FAILOVER_TIME: Duration = Duration::from_secs(15);
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const CONCURRENT_REQUESTS: usize = 32;
+
+/// Performs steps on this broker, and sends them to others.
+pub struct Steps {
+    pub(super) broker: LocalBroker,
+    pub(super) leaders: LeaderClient,
+    pub(super) groups: Arc<GroupCoordinator>,
+    pub(super) share_coordinator: Arc<LocalShareCoordinator>,
+    /// The share coordinators of all brokers.
+    pub(super) share_state: Arc<ShareStateClient>,
+    pub(super) transactions: Arc<TransactionCoordinator>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StepError {
+    #[error(transparent)]
+    Call(#[from] LeaderCallError),
+    #[error("{0}")]
+    Cluster(ErrorCode),
+    /// The progress of a group can be set only while it has no members.
+    #[error("it has members: stop them, and run the command again")]
+    HasMembers,
+}
+
+pub type StepResult<T> = Result<T, StepError>;
+
+/// An error of an operation that [`retry_during_failover`] repeats.
+pub trait MayPass {
+    /// Whether a later attempt can succeed without an administrator.
+    fn may_pass(&self) -> bool;
+}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -86,7 +128,7 @@ pub enum MirrorStep {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct UploadProgress {
+pub struct UploadProgress {
     pub goal: Range<Offset>,
     pub remote: Range<Offset>,
     /// The reason why waiting will not help soon.
@@ -96,63 +138,169 @@ pub(super) struct UploadProgress {
     pub pinned: Option<PinnedLog>,
 }
 
-impl BackupStep {
+impl From<ErrorCode> for StepError {
+    fn from(code: ErrorCode) -> StepError {
+        match code {
+            ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => StepError::HasMembers,
+            code => StepError::Cluster(code),
+        }
+    }
+}
+
+impl MayPass for StepError {
+    fn may_pass(&self) -> bool {
+        *self != StepError::HasMembers
+    }
+}
+
+impl MayPass for ErrorCode {
+    fn may_pass(&self) -> bool {
+        StepError::from(*self).may_pass()
+    }
+}
+
+/// Retries an idempotent operation for the duration of a failover.
+pub async fn retry_during_failover<T, E: MayPass, F: Future<Output = Result<T, E>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, E> {
+    let deadline = Instant::now() + FAILOVER_TIME;
+    loop {
+        match attempt().await {
+            Err(error) if error.may_pass() && Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+impl Steps {
     /// Makes one attempt on the broker that `leader_of` finds.
-    pub async fn send<T: DeserializeOwned>(
-        self,
-        services: &Services,
+    async fn send<T: DeserializeOwned>(
+        &self,
+        step: BackupStep,
         leader_of: impl Fn(&MetadataImage) -> Option<BrokerId>,
-    ) -> BackupResult<T> {
-        let response = match services.leaders.route(leader_of).ok_or(ErrorCode::LeaderNotAvailable)? {
-            LeaderRoute::Local => self.perform(services).await?,
-            LeaderRoute::Remote(leader) => private_call::send(&leader, &self, TIMEOUT).await??.0,
+    ) -> StepResult<T> {
+        let response = match self.leaders.route(leader_of).ok_or(ErrorCode::LeaderNotAvailable)? {
+            LeaderRoute::Local => self.perform(step).await?,
+            LeaderRoute::Remote(leader) => private_call::send(&leader, &step, TIMEOUT).await??.0,
         };
         Ok(serde_json::from_slice(&response)
             .map_err(|error| LeaderCallError::Malformed(error.to_string()))?)
     }
 
-    pub async fn ask_coordinator<T: DeserializeOwned>(
-        &self,
-        services: &Services,
-        group: &str,
-    ) -> BackupResult<T> {
-        patiently::<_, BackupError, _>(|| async {
-            auto_create::for_broker(&services.broker, OFFSETS_TOPIC).await;
-            self.clone().send(services, |image| image.topics.coordinator_of(OFFSETS_TOPIC, group)).await
+    pub async fn ask_coordinator<T: DeserializeOwned>(&self, group: &str, step: BackupStep) -> StepResult<T> {
+        retry_during_failover(|| async {
+            auto_create::for_broker(&self.broker, OFFSETS_TOPIC).await;
+            self.send(step.clone(), |image| image.topics.coordinator_of(OFFSETS_TOPIC, group)).await
         })
         .await
     }
 
-    /// Makes one attempt.
-    pub async fn ask_share_coordinator<T: DeserializeOwned>(
-        self,
-        services: &Services,
-        key: &SharePartitionKey,
-    ) -> BackupResult<T> {
-        let key = key.to_string();
-        self.send(services, |image| image.topics.coordinator_of(SHARE_STATE_TOPIC, &key)).await
+    pub async fn has_members(&self, group: &str) -> StepResult<bool> {
+        self.ask_coordinator(group, BackupStep::HasMembers { group: group.into() }).await
     }
 
-    pub async fn perform(self, services: &Services) -> Result<Bytes, ErrorCode> {
-        let groups = &services.groups;
-        match self {
+    /// Makes one attempt.
+    pub async fn ask_share_coordinator<T: DeserializeOwned>(
+        &self,
+        key: &SharePartitionKey,
+        step: MirrorStep,
+    ) -> StepResult<T> {
+        let key = key.to_string();
+        self.send(BackupStep::Mirror(step), |image| image.topics.coordinator_of(SHARE_STATE_TOPIC, &key))
+            .await
+    }
+
+    /// Omits the partitions whose leader or share coordinator does not respond, and all below `drave.version` 7.
+    pub async fn share_counts(
+        &self,
+        group: &str,
+        partitions: Vec<TopicPartition>,
+    ) -> BTreeMap<TopicPartition, ShareCounts> {
+        if !has_format_5(&self.broker.metadata.image()) {
+            return BTreeMap::new();
+        }
+        let found = stream::iter(partitions).map(async |partition| {
+            let key = SharePartitionKey { group: group.to_owned(), partition };
+            let (log_start, _) = self.share_state.bounds(key.clone(), None).await.ok()?;
+            let step = MirrorStep::CountShareRecords { key: key.clone(), log_start };
+            Some((partition, self.ask_share_coordinator::<ShareCounts>(&key, step).await.ok()?))
+        });
+        found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
+    }
+
+    /// Asks the leader of each partition of a coordinator's topic. Returns the results by partition.
+    pub async fn ask_all_coordinators<T: DeserializeOwned>(
+        &self,
+        topic: &str,
+        step: fn(i32) -> BackupStep,
+    ) -> Vec<StepResult<T>> {
+        let count = self.broker.metadata.image().topics.by_name(topic).map_or(0, |it| it.partition_count());
+        let ask = |partition: i32| {
+            let leader =
+                move |image: &MetadataImage| image.topics.by_name(topic)?.partition(partition)?.leader;
+            retry_during_failover(move || self.send(step(partition), leader))
+        };
+        join_all((0..count).map(ask)).await
+    }
+
+    /// Sends one step to each leader. `step` receives that broker's partitions with their leader epochs.
+    pub async fn ask_leaders<T: DeserializeOwned + Clone>(
+        &self,
+        partitions: Vec<TopicPartition>,
+        step: impl Fn(Vec<(TopicPartition, LeaderEpoch)>) -> BackupStep,
+    ) -> Vec<(TopicPartition, StepResult<T>)> {
+        let (image, mut by_leader) = (self.broker.metadata.image(), BTreeMap::<_, Vec<_>>::new());
+        for at in partitions {
+            let (leader, epoch) = image
+                .topics
+                .partition(at)
+                .map_or((None, LeaderEpoch::NONE), |known| (known.leader, known.leader_epoch));
+            by_leader.entry(leader).or_default().push((at, epoch));
+        }
+        let mut calls = vec![];
+        for led in by_leader.into_values() {
+            calls.push(self.ask_leader::<T>(step(led.clone()), led));
+        }
+        join_all(calls).await.concat()
+    }
+
+    async fn ask_leader<T: DeserializeOwned + Clone>(
+        &self,
+        step: BackupStep,
+        led: Vec<(TopicPartition, LeaderEpoch)>,
+    ) -> Vec<(TopicPartition, StepResult<T>)> {
+        let first = led[0].0;
+        let outcomes: StepResult<Vec<Result<T, ErrorCode>>> =
+            self.send(step, |image| image.topics.partition(first)?.leader).await;
+        let outcome = |nth: usize| -> StepResult<T> {
+            let all = outcomes.as_ref().map_err(StepError::clone)?;
+            Ok(all.get(nth).cloned().ok_or(ErrorCode::UnknownServerError)??)
+        };
+        led.iter().enumerate().map(|(nth, (at, _))| (*at, outcome(nth))).collect()
+    }
+
+    pub async fn perform(&self, step: BackupStep) -> Result<Bytes, ErrorCode> {
+        let (groups, replicas) = (&self.groups, &self.broker.replicas);
+        match step {
             BackupStep::ReadOffsets { partition } => groups.saved_offsets(partition).await.map(to_json),
             BackupStep::ReadShareStates { partition } => {
-                services.share_coordinator.states(partition).await.map(to_json)
+                self.share_coordinator.states(partition).await.map(to_json)
             }
             BackupStep::Upload(partitions) => Ok(to_json(Vec::from_iter(
-                partitions.into_iter().map(|(at, goal)| upload(services, at, goal)),
+                partitions.into_iter().map(|(at, goal)| upload(&*replicas.get(at)?, goal)),
             ))),
             BackupStep::Reserve { number, partitions } => {
-                let reserve = |at| services.broker.replicas.get(at)?.reserve_for_backup(number);
+                let reserve = |at| replicas.get(at)?.reserve_for_backup(number);
                 Ok(to_json(Vec::from_iter(partitions.into_iter().map(reserve))))
             }
             BackupStep::Pin { number, repairs, partitions } => {
-                let pin = |(at, epoch, goal)| pin(services, at, goal, PinRequest { number, repairs, epoch });
+                let pin =
+                    |(at, epoch, goal)| pin(&*replicas.get(at)?, goal, PinRequest { number, repairs, epoch });
                 Ok(to_json(Vec::from_iter(partitions.into_iter().map(pin))))
             }
             BackupStep::AwaitMarkers { partition } => {
-                await_markers(|| services.transactions.committing(partition)).await.map(to_json)
+                await_markers(|| self.transactions.committing(partition)).await.map(to_json)
             }
             BackupStep::HasMembers { group } => {
                 groups.query(&group, |machine| machine.has_members(&group)).await.map(to_json)
@@ -174,7 +322,7 @@ impl BackupStep {
                 check_committed(topics.await?).map(to_json)
             }
             BackupStep::CreateShareStates { group, starts } => {
-                let image = services.broker.metadata.image();
+                let image = self.broker.metadata.image();
                 if starts.iter().any(|(at, _)| image.topics.partition(*at).is_none()) {
                     return Err(ErrorCode::UnknownTopicId);
                 }
@@ -185,15 +333,13 @@ impl BackupStep {
                     .await?
                     .map(to_json)
             }
-            BackupStep::Mirror(step) => step.perform(services).await,
+            BackupStep::Mirror(step) => self.perform_for_mirror(step).await,
         }
     }
-}
 
-impl MirrorStep {
-    async fn perform(self, services: &Services) -> Result<Bytes, ErrorCode> {
-        let (groups, shares) = (&services.groups, &services.share_coordinator);
-        match self {
+    async fn perform_for_mirror(&self, step: MirrorStep) -> Result<Bytes, ErrorCode> {
+        let (groups, shares) = (&self.groups, &self.share_coordinator);
+        match step {
             MirrorStep::ReadOffsets { partition } => groups.stored_positions(partition).await.map(to_json),
             MirrorStep::ReadShareStarts { partition } => {
                 shares.stored_positions(partition).await.map(to_json)
@@ -243,73 +389,38 @@ fn check_committed(reply: CommitReply) -> Result<(), ErrorCode> {
     reply?.into_iter().flat_map(|topic| topic.partitions).find_map(|(_, error)| error).map_or(Ok(()), Err)
 }
 
-fn upload(
-    services: &Services,
-    at: TopicPartition,
-    goal: Option<Range<Offset>>,
-) -> Result<UploadProgress, ErrorCode> {
-    let replica = services.broker.replicas.get(at)?;
-    let [goal, remote] = replica.tiering().request_upload(goal)?;
-    let failure = replica
-        .tiering()
-        .remote_log()
-        .and_then(|log| log.failure.lasting())
-        .map(|(error, _)| error.to_string());
+fn upload(replica: &Replica, goal: Option<Range<Offset>>) -> Result<UploadProgress, ErrorCode> {
+    let tiering = replica.tiering();
+    let [goal, remote] = tiering.request_upload(goal)?;
+    let failure =
+        tiering.remote_log().and_then(|log| log.failure.lasting()).map(|(error, _)| error.to_string());
     let awaits_commit = replica.published_offsets().last_stable <= remote.end && remote.end < goal.end;
     Ok(UploadProgress { goal, remote, failure, awaits_commit, pinned: None })
 }
 
 fn pin(
-    services: &Services,
-    at: TopicPartition,
+    replica: &Replica,
     goal: Option<Range<Offset>>,
     request: PinRequest,
 ) -> Result<UploadProgress, ErrorCode> {
-    let progress = upload(services, at, goal)?;
-    let pinned = services.broker.replicas.get(at)?.request_pin(request, progress.goal.end)?;
-    Ok(UploadProgress { pinned, ..progress })
-}
-
-/// Sends one step to each leader. `step` receives that broker's partitions with their leader epochs.
-pub(super) async fn ask_leaders<T: DeserializeOwned + Clone>(
-    services: &Services,
-    partitions: Vec<TopicPartition>,
-    step: impl Fn(Vec<(TopicPartition, LeaderEpoch)>) -> BackupStep,
-) -> Vec<(TopicPartition, BackupResult<T>)> {
-    let (image, mut by_leader) = (services.broker.metadata.image(), BTreeMap::<_, Vec<_>>::new());
-    for at in partitions {
-        let (leader, epoch) = image
-            .topics
-            .partition(at)
-            .map_or((None, LeaderEpoch::NONE), |known| (known.leader, known.leader_epoch));
-        by_leader.entry(leader).or_default().push((at, epoch));
-    }
-    let mut calls = vec![];
-    for led in by_leader.into_values() {
-        calls.push(ask_leader::<T>(services, step(led.clone()), led));
-    }
-    join_all(calls).await.concat()
-}
-
-async fn ask_leader<T: DeserializeOwned + Clone>(
-    services: &Services,
-    step: BackupStep,
-    led: Vec<(TopicPartition, LeaderEpoch)>,
-) -> Vec<(TopicPartition, BackupResult<T>)> {
-    let first = led[0].0;
-    let outcomes: BackupResult<Vec<Result<T, ErrorCode>>> =
-        step.send(services, |image| image.topics.partition(first)?.leader).await;
-    let outcome = |nth: usize| -> BackupResult<T> {
-        let all = outcomes.as_ref().map_err(BackupError::clone)?;
-        Ok(all.get(nth).cloned().ok_or(ErrorCode::UnknownServerError)??)
-    };
-    led.iter().enumerate().map(|(nth, (at, _))| (*at, outcome(nth))).collect()
+    let progress = upload(replica, goal)?;
+    Ok(UploadProgress { pinned: replica.request_pin(request, progress.goal.end)?, ..progress })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::future::ready;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_errors_that_may_pass_are_retried() {
+        for (code, waited) in
+            [(ErrorCode::NotCoordinator, FAILOVER_TIME), (ErrorCode::NonEmptyGroup, Duration::ZERO)]
+        {
+            let start = Instant::now();
+            let outcome = retry_during_failover(|| ready(StepResult::<()>::Err(code.into()))).await;
+            assert_eq!((outcome, start.elapsed()), (Err(code.into()), waited));
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_backup_waits_for_the_markers_of_earlier_commits_only() {

@@ -122,7 +122,7 @@ pub async fn run(services: Arc<Services>, incarnation: Uuid) {
             ownership::run(services, store),
             run_replicas(services, store),
             delete_topics(services, store),
-            backup::run(services, store),
+            backup::run(services.for_backups(), store),
         )
         .await;
     };
@@ -197,5 +197,5 @@ async fn delete_topics_once(services: &Services, store: &Arc<RemoteStore>) -> Re
     if backup_broker(&image) != Some(broker.id) {
         return Ok(());
     }
-    backup::prune_deleted_topics(services, store).await
+    backup::prune_deleted_topics(services.for_backups(), store).await
 }

@@ -2,7 +2,6 @@
 
 use super::Refused;
 use crate::api::context::{Context, Node};
-use crate::services::backup::steps::BackupStep;
 use common::types::ErrorCode;
 use config::{ORDER_BY_KEY, SHARE_ORDER};
 use metadata::controller::OFFSETS_TOPIC;
@@ -31,9 +30,7 @@ pub(super) async fn changeable(
             format!("a controller cannot see the group's members: change {SHARE_ORDER} through a broker");
         return Err((ErrorCode::InvalidRequest, why));
     };
-    let group = &resource.name;
-    let step = BackupStep::HasMembers { group: group.clone() };
-    match step.ask_coordinator::<bool>(&broker.services, group).await {
+    match broker.services.steps.has_members(&resource.name).await {
         Ok(false) => Ok(resource),
         Ok(true) => Err((
             ErrorCode::InvalidConfig,

@@ -12,9 +12,7 @@ use crate::api::metadata::topic_name;
 use crate::api::request_merge::{first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::share_groups::share_offsets::{
-    Summaries, UNKNOWN, counts, ends, lag, outcomes, summaries,
-};
+use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, outcomes, summaries};
 use common::types::{ErrorCode, Offset, ShareOutcomes, ShareStateSummary, TopicPartition, Uuid};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::share::command::*;
@@ -114,7 +112,7 @@ async fn describe(
     let counted =
         summaries.keys().copied().filter(|_| group.unknown_tagged_fields.contains_key(&SHARE_COUNTS));
     let counted = Vec::from_iter(counted);
-    let counts = counts(&cx.node.services, &id, counted).await;
+    let counts = cx.node.services.steps.share_counts(&id, counted).await;
     let wants_outcomes = group.unknown_tagged_fields.contains_key(&SHARE_OUTCOMES);
     let outcomes =
         if wants_outcomes { outcomes(&cx.node.services, &id, &summaries).await } else { BTreeMap::new() };

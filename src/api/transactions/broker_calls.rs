@@ -6,5 +6,5 @@ use crate::services::private_call::Encoded;
 use crate::services::transactions::transaction_calls::TransactionCall;
 
 pub(in crate::api) async fn serve(cx: &Context, call: TransactionCall) -> CallResult<Encoded> {
-    Ok(Encoded(call.serve(&cx.node.services).await?))
+    Ok(Encoded(cx.node.services.transaction_calls.serve(call).await?))
 }

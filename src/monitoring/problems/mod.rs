@@ -54,7 +54,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("coordinator", |node| node.services.groups.problems()),
     ("damage", damage::damaged_replicas),
     ("damage", damage::recent_repair),
-    ("mirror", |node| mirror::problems(&node.services)),
+    ("mirror", |node| mirror::problems(&node.services.mirrors)),
     ("damage", |node| node.services.scrubber.problems()),
     ("data_loss", replicas::data_loss),
     ("truncation", elections::truncated_records),

@@ -58,7 +58,9 @@ pub(super) fn backups(node: &BrokerContext) -> Vec<Problem> {
 /// Only warnings: a cluster that was stopped for a while, or has just been upgraded, is healthy.
 pub(super) fn backup_policy(node: &BrokerContext) -> Vec<Problem> {
     let (services, broker) = (&node.services, &node.services.broker);
-    let Some(time) = services.last_complete_backup().filter(|_| services.takes_backups()) else {
+    let Some(time) =
+        services.for_backups().last_complete_backup().filter(|_| services.for_backups().takes_backups())
+    else {
         return vec![];
     };
     let (age, retention) = (Clock::wall().since(time), broker.backup_retention());
@@ -83,7 +85,9 @@ pub(super) fn backup_policy(node: &BrokerContext) -> Vec<Problem> {
 /// Only a warning once a later backup is intact.
 pub(super) fn damaged_backups(node: &BrokerContext) -> Vec<Problem> {
     let catalog = node.services.broker.metadata.image().backups.clone();
-    let Some(&last) = catalog.damaged.last().filter(|_| node.services.takes_backups()) else { return vec![] };
+    let Some(&last) = catalog.damaged.last().filter(|_| node.services.for_backups().takes_backups()) else {
+        return vec![];
+    };
     let problem = Problem::new(
         format!("backup {last} has failed its verification"),
         "a restore from it may lack records",

@@ -115,7 +115,7 @@ impl ActivityHistory {
         current.seconds += elapsed.as_secs_f64();
         current.free_bytes = free_bytes;
         current.mirrors.clear();
-        for copied in mirror::observe(services) {
+        for copied in mirror::observe(&services.mirrors) {
             let lag = current.mirrors.entry(copied.mirror).or_default();
             *lag = lag.plus(MirrorLag { records: copied.position.lag(), behind_ms: copied.position.lag_ms });
         }

@@ -230,7 +230,9 @@ impl ActivityReport {
             let topic = self.topics.entry(observed.topic.to_string()).or_default();
             combine(&mut topic.schedule, Some(schedule), ScheduleActivity::plus);
         }
-        for copied in mirror::observe(services).into_iter().filter(|it| it.position.stopped_by.is_some()) {
+        for copied in
+            mirror::observe(&services.mirrors).into_iter().filter(|it| it.position.stopped_by.is_some())
+        {
             self.topics.entry(copied.topic.to_string()).or_default().is_mirror_stopped = true;
         }
         let history = services.activity.lock();

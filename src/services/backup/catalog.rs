@@ -3,8 +3,9 @@
 use super::BackupContext;
 use super::contents::ClusterBackup;
 use super::create::OnBackupProgress;
-use super::error::{BackupError, BackupResult, RETRY_INTERVAL, patiently};
+use super::error::{BackupError, BackupResult};
 use crate::services::LocalBroker;
+use crate::services::steps::{RETRY_INTERVAL, retry_during_failover};
 use crate::services::tiering::backup_broker;
 use crate::services::topics::configs;
 use crate::services::topics::metadata_wait::catch_up;
@@ -68,7 +69,7 @@ pub(super) async fn begin(
     on_progress: OnBackupProgress<'_>,
 ) -> BackupResult<Option<RunningBackup>> {
     let (broker, deadline) = (&cx.services.broker, Instant::now() + MAX_WAIT);
-    patiently(|| catch_up(&broker.metadata)).await?;
+    retry_during_failover(|| catch_up(&broker.metadata)).await?;
     if !has_format_5(&broker.metadata.image()) {
         return Ok(None);
     }
@@ -77,7 +78,7 @@ pub(super) async fn begin(
         sleep(RETRY_INTERVAL).await;
     }
     adopt(cx).await?;
-    patiently(|| take_number(cx)).await.map(Some)
+    Ok(Some(retry_during_failover(|| take_number(cx)).await?))
 }
 
 /// Fails if an erasure or another backup has taken the number first.
@@ -111,12 +112,12 @@ pub(super) async fn commit(
 ) -> BackupResult<()> {
     let number = backup.number;
     let sealed = BackupEvent::Sealed { number, record: backup.record(), untiered };
-    patiently(|| cx.record(sealed.clone())).await?;
+    retry_during_failover(|| cx.record(sealed.clone())).await?;
     if cx.catalog().stage(number) != Some(BackupStage::Sealed) {
         return Err(superseded());
     }
     cx.store.put_backup(number, backup).await?;
-    patiently(|| cx.record(BackupEvent::Stored(number))).await?;
+    retry_during_failover(|| cx.record(BackupEvent::Stored(number))).await?;
     if cx.catalog().stage(number) != Some(BackupStage::Stored) {
         // The write took so long that the backup has expired.
         cx.store.delete_backup(number).await?;

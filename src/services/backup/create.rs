@@ -7,31 +7,27 @@
 //! In this order, a record that the backup shows as processed, delivered or dead-lettered has its result in the store.
 //! A part that is unavailable keeps its state from the previous backup, and does not stop the others.
 
+mod gaps;
 mod pinning;
 
 use super::contents::{ClusterBackup, TopicBackup};
-use super::error::{BackupResult, FAILOVER_TIME, RETRY_INTERVAL, patiently};
-use super::steps::{BackupStep, UploadProgress, ask_leaders};
+use super::error::BackupResult;
 use super::{BackupContext, abridged, catalog};
+use crate::services::steps::{BackupStep, StepResult, UploadProgress};
+use crate::services::steps::{RETRY_INTERVAL, retry_during_failover};
 use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::RunningBackup;
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition};
-use config::{is_queue, is_tiered, is_uploaded, schedule_target};
-use futures_util::future::join_all;
+use config::{Overrides, is_queue, is_tiered, is_uploaded, schedule_target};
+use gaps::{BackupGaps, GapReason, reason_to_give_up};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use schema::registry::SCHEMAS_TOPIC;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tiered::{PartitionHead, PinnedLog, TierError};
 use tokio::time::{Instant, sleep};
-
-/// The default `transaction.timeout.ms`, and the time until the coordinator notices it.
-const TRANSACTION_TIME: Duration = Duration::from_secs(75);
-/// For one segment. Uploads that hang fail much earlier.
-const UPLOAD_TIME: Duration = Duration::from_secs(600);
 
 pub(super) type OnBackupProgress<'a> = &'a (dyn Fn(String) + Sync);
 type Pending = BTreeMap<TopicPartition, Option<UploadProgress>>;
@@ -39,7 +35,7 @@ type Pending = BTreeMap<TopicPartition, Option<UploadProgress>>;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum BackupCause {
     Periodic,
-    /// It is always verified, and remains for the whole retention.
+    /// A manual backup is always verified, and remains for the whole retention.
     Manual,
 }
 
@@ -53,6 +49,10 @@ enum Phase {
 
 impl Phase {
     fn of(TopicBackup { name, configs, .. }: &TopicBackup) -> Phase {
+        Phase::of_settings(name, configs)
+    }
+
+    fn of_settings(name: &str, configs: &Overrides) -> Phase {
         match schedule_target(configs) {
             Some(_) => Phase::Schedules,
             None if is_queue(configs) => Phase::Queues,
@@ -72,8 +72,7 @@ struct NewBackup<'a> {
     /// The log start offsets before the progress of groups was read.
     reserved: BTreeMap<TopicPartition, Offset>,
     pinned: BTreeMap<TopicPartition, PinnedLog>,
-    /// The names of partitions, by reason.
-    gaps: BTreeMap<String, Vec<String>>,
+    gaps: BackupGaps,
 }
 
 pub(super) async fn create(
@@ -89,25 +88,22 @@ pub(super) async fn create(
     let mut health = backups.health.lock();
     health.running_since = None;
     health.failure = match &outcome {
-        Ok(backup) if backup.gaps.is_empty() => {
-            health.set_complete(backup);
-            None
-        }
-        Ok(backup) => {
-            // The problem is also shown to users who may not describe the topics before the colon.
-            let (_, why) = backup.gaps[0].split_once(": ").unwrap_or_default();
-            Some(format!("the last backup is incomplete: {why}"))
+        Ok((backup, gaps)) => {
+            if gaps.is_empty() {
+                health.set_complete(backup);
+            }
+            gaps.problem()
         }
         Err(error) => Some(format!("the last backup has failed: {error}")),
     };
-    outcome
+    outcome.map(|(backup, _)| backup)
 }
 
 async fn begin_and_take(
     cx: BackupContext<'_>,
     cause: BackupCause,
     on_progress: OnBackupProgress<'_>,
-) -> BackupResult<ClusterBackup> {
+) -> BackupResult<(ClusterBackup, BackupGaps)> {
     let running = catalog::begin(cx, on_progress).await?;
     let (backup, previous, reserved, pinned, gaps) = Default::default();
     let outcome =
@@ -120,7 +116,7 @@ async fn begin_and_take(
 }
 
 impl NewBackup<'_> {
-    async fn take(mut self, cause: BackupCause) -> BackupResult<ClusterBackup> {
+    async fn take(mut self, cause: BackupCause) -> BackupResult<(ClusterBackup, BackupGaps)> {
         let (store, metadata) = (self.cx.store, &self.cx.services.broker.metadata);
         (self.on_progress)("reading the progress of groups".into());
         let previous = match ClusterBackup::latest(store).await {
@@ -144,7 +140,7 @@ impl NewBackup<'_> {
             self.read_all::<()>(TRANSACTIONS_TOPIC, |partition| BackupStep::AwaitMarkers { partition }, &[])
                 .await;
         }
-        patiently(|| catch_up(metadata)).await?;
+        retry_during_failover(|| catch_up(metadata)).await?;
         let image = metadata.image();
         self.backup.add_metadata(&image, store, &previous);
         self.previous = previous;
@@ -156,42 +152,29 @@ impl NewBackup<'_> {
         match self.running {
             Some(running) => self.commit(running, cause, &image).await?,
             None => {
-                self.describe_gaps();
+                self.backup.gaps = self.gaps.describe();
                 self.backup.number = store.add_backup(&self.backup).await?;
             }
         }
-        Ok(self.backup)
+        Ok((self.backup, self.gaps))
     }
 
-    /// A topic whose uploads are suspended still has earlier ones to pin.
+    /// The partitions of the backup. A topic whose uploads are suspended still has earlier uploads to pin.
     fn covered(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         image.partitions_with(|own| is_uploaded(own) || (self.running.is_some() && is_tiered(own))).collect()
     }
 
-    fn describe_gaps(&mut self) {
-        self.backup.gaps =
-            self.gaps.iter().map(|(why, names)| format!("{}: {why}", abridged(names))).collect();
-    }
-
-    /// Asks the leader of each partition of a coordinator's topic.
+    /// Reads each partition of a coordinator's topic. One that is unavailable keeps its `previous` state.
     async fn read_all<T: DeserializeOwned + Clone + Default>(
         &mut self,
         topic: &str,
         step: fn(i32) -> BackupStep,
         previous: &[T],
     ) -> Vec<T> {
-        let services = self.cx.services;
-        let count =
-            services.broker.metadata.image().topics.by_name(topic).map_or(0, |topic| topic.partition_count());
-        let read = |partition: i32| {
-            let leader =
-                move |image: &MetadataImage| image.topics.by_name(topic)?.partition(partition)?.leader;
-            patiently(move || step(partition).send::<T>(services, leader))
-        };
-        let outcomes = join_all((0..count).map(read)).await.into_iter().enumerate();
-        let or_previous = |(partition, outcome): (usize, BackupResult<T>)| {
+        let outcomes = self.cx.services.steps.ask_all_coordinators(topic, step).await.into_iter().enumerate();
+        let or_previous = |(partition, outcome): (usize, StepResult<T>)| {
             outcome.unwrap_or_else(|error| {
-                self.gaps.entry(error.to_string()).or_default().push(format!("{topic}-{partition}"));
+                self.gaps.add(format!("{topic}-{partition}"), GapReason::Unavailable(error));
                 previous.get(partition).cloned().unwrap_or_default()
             })
         };
@@ -206,7 +189,7 @@ impl NewBackup<'_> {
             (self.on_progress)(self.describe_wait(&pending));
             let asked = Vec::from_iter(pending.keys().copied());
             let step = |led| self.upload_step(led, &pending, repairs);
-            let outcomes = ask_leaders::<UploadProgress>(self.cx.services, asked, step).await;
+            let outcomes = self.cx.services.steps.ask_leaders::<UploadProgress>(asked, step).await;
             for (at, outcome) in outcomes {
                 let before = pending.remove(&at).flatten();
                 if let Ok(UploadProgress { goal, remote, pinned, .. }) = &outcome {
@@ -239,14 +222,15 @@ impl NewBackup<'_> {
                 self.omit_deleted_topics(&image);
             }
             for at in left.into_keys() {
-                self.add_gap(at, "uploads were disabled during the backup".into());
+                self.add_gap(at, GapReason::UploadsDisabled);
             }
             sleep(RETRY_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Omits finished ones too: a schedule topic must not remain without the target that was deleted with it.
+    /// Also omits topics whose uploads have finished: a schedule topic must not remain without the target that was
+    /// deleted with it.
     fn omit_deleted_topics(&mut self, image: &MetadataImage) {
         let deleted = self.backup.topics.extract_if(.., |id, _| image.topics.by_id(*id).is_none());
         let names = Vec::from_iter(deleted.map(|(_, topic)| topic.name));
@@ -303,24 +287,33 @@ impl NewBackup<'_> {
     }
 
     /// Ignores an omitted topic.
-    fn add_gap(&mut self, at: TopicPartition, why: String) {
+    fn add_gap(&mut self, at: TopicPartition, why: GapReason) {
         let name = self.name(at);
         let Some(topic) = self.backup.topics.get_mut(&at.topic) else { return };
         // The latest head has more records than that of an earlier backup.
         topic.partitions[at.partition as usize].head = None;
-        self.gaps.entry(why).or_default().push(name);
+        self.gaps.add(name, why);
     }
 }
 
-/// `waited` is the time since any partition has made progress.
-fn reason_to_give_up(outcome: &BackupResult<UploadProgress>, waited: Duration) -> Option<String> {
-    let (limit, why) = match outcome {
-        Err(error) => (FAILOVER_TIME, error.to_string()),
-        Ok(UploadProgress { failure: Some(why), .. }) => (FAILOVER_TIME, why.clone()),
-        Ok(UploadProgress { awaits_commit: true, .. }) => {
-            (TRANSACTION_TIME, "a transaction is open, or too few replicas are in sync".into())
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topics_that_feed_others_are_uploaded_first() {
+        for (name, settings, phase) in [
+            (
+                "timers",
+                &[("drave.schedule.target", "jobs"), ("drave.queue.groups", "g")][..],
+                Phase::Schedules,
+            ),
+            ("jobs", &[("drave.queue.groups", "workers")], Phase::Queues),
+            ("results", &[], Phase::Others),
+            (SCHEMAS_TOPIC, &[], Phase::Schemas),
+        ] {
+            let configs = settings.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+            assert!(Phase::of_settings(name, &configs) == phase, "{name}");
         }
-        Ok(_) => (UPLOAD_TIME, "the upload is too slow".into()),
-    };
-    (waited >= limit).then_some(why)
+    }
 }

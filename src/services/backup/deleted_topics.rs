@@ -1,8 +1,7 @@
 //! Deletes the objects of deleted topics, as far as no backup needs them. They have no leader that could sweep.
 
 use super::contents::ClusterBackup;
-use super::{BackupContext, catalog};
-use crate::services::Services;
+use super::{BackupContext, BackupServices, catalog};
 use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::{BackupCatalog, BackupStage};
 use common::types::{Offset, Uuid};
@@ -11,7 +10,7 @@ use std::sync::Arc;
 use storage::sync::Mutex;
 use tiered::{KeptManifest, RemoteStore, TierError};
 
-/// Spares reading the backups again while nothing changes.
+/// The results of earlier prunings, so that the backups are read again only after a change.
 #[derive(Default)]
 pub(super) struct PrunedTopics(Mutex<BTreeMap<Uuid, PrunedTopic>>);
 
@@ -19,13 +18,13 @@ pub(super) struct PrunedTopics(Mutex<BTreeMap<Uuid, PrunedTopic>>);
 struct PrunedTopic {
     /// No later backup contains the topic.
     last_number: u64,
-    /// As of the last pruning.
-    keepers: Keepers,
+    /// The retaining backups at the last pruning.
+    retaining: RetainingBackups,
     bytes: u64,
 }
 
 /// The backups that may keep records of a topic, each with the offset below which they are erased.
-type Keepers = BTreeMap<u64, Offset>;
+type RetainingBackups = BTreeMap<u64, Offset>;
 
 impl PrunedTopics {
     pub fn bytes(&self) -> u64 {
@@ -33,24 +32,25 @@ impl PrunedTopics {
     }
 
     /// The marked topics that have to be pruned.
-    fn due(&self, marked: &BTreeSet<Uuid>, catalog: &BackupCatalog) -> BTreeMap<Uuid, Keepers> {
+    fn due(&self, marked: &BTreeSet<Uuid>, catalog: &BackupCatalog) -> BTreeMap<Uuid, RetainingBackups> {
         let (mut known, mut due) = (self.0.lock(), BTreeMap::new());
         known.retain(|topic, _| marked.contains(topic));
         for &topic in marked {
             let new = PrunedTopic { last_number: catalog.last_number, ..PrunedTopic::default() };
             let pruned = known.entry(topic).or_insert(new);
-            let keepers = keepers(catalog, topic, pruned.last_number);
-            // The manifests of the others are unknown.
-            let are_stored = keepers.keys().all(|number| catalog.stage(*number) == Some(BackupStage::Stored));
-            if are_stored && (pruned.bytes == 0 || pruned.keepers != keepers) {
-                due.insert(topic, keepers);
+            let retaining = retaining_backups(catalog, topic, pruned.last_number);
+            // The manifests of unfinished and removed backups are unknown.
+            let are_stored =
+                retaining.keys().all(|number| catalog.stage(*number) == Some(BackupStage::Stored));
+            if are_stored && (pruned.bytes == 0 || pruned.retaining != retaining) {
+                due.insert(topic, retaining);
             }
         }
         due
     }
 }
 
-fn keepers(catalog: &BackupCatalog, topic: Uuid, last_number: u64) -> Keepers {
+fn retaining_backups(catalog: &BackupCatalog, topic: Uuid, last_number: u64) -> RetainingBackups {
     let pinned =
         catalog.backups.iter().filter(|(_, (_, record))| record.is_pinned).map(|(number, _)| *number);
     let running = catalog.running.filter(|running| running.is_pinned).map(|running| running.number);
@@ -59,7 +59,7 @@ fn keepers(catalog: &BackupCatalog, topic: Uuid, last_number: u64) -> Keepers {
 }
 
 pub(in crate::services) async fn prune_deleted_topics(
-    services: &Services,
+    services: BackupServices<'_>,
     store: &Arc<RemoteStore>,
 ) -> Result<(), TierError> {
     let (metadata, pruned) = (&services.broker.metadata, &services.backups.deleted_topics);
@@ -73,7 +73,7 @@ pub(in crate::services) async fn prune_deleted_topics(
     let catalog = image.known_backups().ok_or(TierError::Unchecked)?;
     marked.retain(|topic| !image.topics.is_kept(*topic));
     let mut due = pruned.due(&marked, &catalog);
-    let numbers = BTreeSet::from_iter(due.values().flat_map(|keepers| keepers.keys().copied()));
+    let numbers = BTreeSet::from_iter(due.values().flat_map(|retaining| retaining.keys().copied()));
     let (mut kept, mut outcome) = (BTreeMap::<Uuid, BTreeSet<KeptManifest>>::new(), Ok(()));
     for number in numbers {
         match ClusterBackup::load(store, number).await {
@@ -85,20 +85,20 @@ pub(in crate::services) async fn prune_deleted_topics(
                 }
             }
             Err(error) if error.is_lost_object() => {
-                due.retain(|_, keepers| !keepers.contains_key(&number));
+                due.retain(|_, retaining| !retaining.contains_key(&number));
                 outcome = Err(error);
             }
             Err(error) => return Err(error),
         }
     }
-    for (topic, keepers) in due {
+    for (topic, retaining) in due {
         match store.prune_marked_topic(topic, &kept.remove(&topic).unwrap_or_default()).await {
             Ok(bytes) => {
                 _ = pruned
                     .0
                     .lock()
                     .entry(topic)
-                    .and_modify(|known| (known.keepers, known.bytes) = (keepers, bytes))
+                    .and_modify(|known| (known.retaining, known.bytes) = (retaining, bytes))
             }
             Err(error) if error.is_lost_object() => outcome = Err(error),
             Err(error) => return Err(error),

@@ -3,11 +3,12 @@
 //! A backup may be the last copy of records, so both need the permission to delete their topics.
 
 use super::contents::ClusterBackup;
-use super::error::{BackupResult, patiently, refuse};
+use super::error::{BackupResult, refuse};
 use super::jobs::Job;
 use super::store_access::await_store;
 use super::{BackupContext, catalog};
 use crate::services::access::acls;
+use crate::services::steps::retry_during_failover;
 use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::BackupErasure;
 use common::types::{Offset, Uuid};
@@ -21,7 +22,7 @@ use transport::wire::backup::{BackupSummary, EraseOptions};
 /// Returns the store id.
 async fn prepare(cx: BackupContext<'_>, job: &Job) -> BackupResult<Uuid> {
     let metadata = &cx.services.broker.metadata;
-    patiently(|| catch_up(metadata)).await?;
+    retry_during_failover(|| catch_up(metadata)).await?;
     if !has_format_5(&metadata.image()) {
         return refuse(
             "this requires drave.version 7: once all nodes run this release, run `drave feature upgrade`",
@@ -73,9 +74,9 @@ pub(super) async fn delete(
     if is_dry_run {
         return Ok(());
     }
-    patiently(|| catalog::remove(cx, number)).await?;
+    retry_during_failover(|| catalog::remove(cx, number)).await?;
     tracing::warn!(user = ?job.user.principal, backup = number, "deleted a backup");
-    patiently(|| catalog::release(cx)).await?;
+    retry_during_failover(|| catalog::release(cx)).await?;
     if cx.catalog().stage(number).is_some() {
         job.warn("its records remain until its restore has ended, or for an hour after a partial one".into());
     }
@@ -119,7 +120,7 @@ pub(super) async fn erase(cx: BackupContext<'_>, job: &Job, options: &EraseOptio
         let (through, end) = (cx.catalog().last_number, before.unwrap_or(Offset::MAX));
         let erasures =
             Vec::from_iter(topics.keys().map(|&topic| BackupErasure { topic, through, before: end }));
-        patiently(|| catalog::erase(cx, erasures.clone())).await?;
+        retry_during_failover(|| catalog::erase(cx, erasures.clone())).await?;
         tracing::warn!(user = ?job.user.principal, topic = %name, ?before, "erased records from all backups");
     }
     job.report.lock().backups.extend(topics.into_values().flatten());

@@ -1,24 +1,16 @@
 //! Errors of backups and restores.
 
+use crate::services::steps::{MayPass, StepError};
 use common::types::ErrorCode;
 use metadata::controller::ApiError;
-use peer::LeaderCallError;
-use std::time::Duration;
 use tiered::TierError;
-use tokio::time::{Instant, sleep};
-
-/// Covers an election, and the time in which a coordinator loads its state.
-pub(super) const FAILOVER_TIME: Duration = Duration::from_secs(15);
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum BackupError {
     #[error(transparent)]
     Store(#[from] TierError),
     #[error(transparent)]
-    Call(#[from] LeaderCallError),
-    #[error("{0}")]
-    Cluster(ErrorCode),
+    Step(#[from] StepError),
     #[error("{0}")]
     Refused(String),
 }
@@ -31,12 +23,7 @@ pub(super) fn refuse<T>(why: impl Into<String>) -> BackupResult<T> {
 
 impl From<ErrorCode> for BackupError {
     fn from(code: ErrorCode) -> BackupError {
-        match code {
-            ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => {
-                BackupError::Refused("it has members: stop them, and run the command again".into())
-            }
-            code => BackupError::Cluster(code),
-        }
+        BackupError::Step(code.into())
     }
 }
 
@@ -49,16 +36,18 @@ impl From<ApiError> for BackupError {
     }
 }
 
-/// Retries an idempotent operation for the duration of a failover.
-pub async fn patiently<T, E: Into<BackupError>, F: Future<Output = Result<T, E>>>(
-    attempt: impl Fn() -> F,
-) -> BackupResult<T> {
-    let deadline = Instant::now() + FAILOVER_TIME;
-    loop {
-        match attempt().await.map_err(Into::into) {
-            Err(error) if !matches!(error, BackupError::Refused(_)) && Instant::now() < deadline => {}
-            outcome => return outcome,
+impl MayPass for BackupError {
+    fn may_pass(&self) -> bool {
+        match self {
+            BackupError::Store(error) => error.may_pass(),
+            BackupError::Step(error) => error.may_pass(),
+            BackupError::Refused(_) => false,
         }
-        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+impl MayPass for TierError {
+    fn may_pass(&self) -> bool {
+        true
     }
 }

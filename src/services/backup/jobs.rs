@@ -2,9 +2,10 @@
 
 use super::contents::ClusterBackup;
 use super::create::BackupCause;
-use super::error::{BackupResult, RETRY_INTERVAL};
+use super::error::BackupResult;
 use super::store_access::{await_store, take_over};
 use super::{BackupContext, create, erasure, restore, verify};
+use crate::services::steps::RETRY_INTERVAL;
 use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};

@@ -9,20 +9,20 @@ mod contents;
 mod create;
 mod deleted_topics;
 mod erasure;
-pub(super) mod error;
+mod error;
 mod jobs;
 pub mod overview;
 mod restore;
-pub mod steps;
 mod store_access;
 mod verify;
 
-pub(super) use common::problems::abridged;
+use common::problems::abridged;
 pub(super) use deleted_topics::prune_deleted_topics;
 pub use jobs::BackupJobs;
 
-use super::Services;
-use super::tiering::backup_broker;
+use super::LocalBroker;
+use super::steps::Steps;
+use super::tiering::{Tiering, backup_broker};
 use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid, Wall};
@@ -45,7 +45,7 @@ pub struct Backups {
     pub jobs: BackupJobs,
     /// Empty unless this broker is responsible for the backups.
     pub health: Mutex<BackupHealth>,
-    /// Of expiry and erasure.
+    /// The last failure of an expiry or an erasure.
     pub cleanup_failure: TierFailure,
     deleted_topics: PrunedTopics,
     intact: Mutex<IntactManifests>,
@@ -68,8 +68,16 @@ pub struct BackupHealth {
 
 /// The parts of the broker with which backups and restores work.
 #[derive(Clone, Copy)]
+pub struct BackupServices<'a> {
+    pub(super) broker: &'a LocalBroker,
+    pub(super) backups: &'a Backups,
+    pub(super) tiering: &'a Tiering,
+    pub(super) steps: &'a Steps,
+}
+
+#[derive(Clone, Copy)]
 struct BackupContext<'a> {
-    services: &'a Services,
+    services: BackupServices<'a>,
     store: &'a Arc<RemoteStore>,
 }
 
@@ -93,7 +101,7 @@ impl BackupContext<'_> {
         }
     }
 
-    /// Includes those that this cluster has decided, but not stored yet.
+    /// Includes the erasures that this cluster has decided, but not stored yet.
     async fn erasures_of(&self, store_id: Uuid) -> Result<Vec<BackupErasure>, TierError> {
         let mut erasures = self.store.of_cluster(store_id).erasures().await?;
         let image = self.services.broker.metadata.image();
@@ -108,7 +116,7 @@ impl BackupContext<'_> {
     }
 }
 
-pub(super) async fn run(services: &Services, store: &Arc<RemoteStore>) {
+pub(super) async fn run(services: BackupServices<'_>, store: &Arc<RemoteStore>) {
     let cx = BackupContext { services, store };
     join4(
         services.backups.jobs.run(cx),
@@ -120,7 +128,7 @@ pub(super) async fn run(services: &Services, store: &Arc<RemoteStore>) {
 }
 
 async fn back_up_periodically(cx: BackupContext<'_>) {
-    let (Services { broker, backups, .. }, settings) = (cx.services, &cx.store.settings);
+    let (BackupServices { broker, backups, .. }, settings) = (cx.services, &cx.store.settings);
     let mut due = None;
     loop {
         sleep_until(broker.clock.next_tick(CHECK_INTERVAL)).await;

@@ -1,8 +1,7 @@
 //! The state of the backups for `drave status` and the metrics. It needs no request to the object store.
 
-use super::BackupHealth;
 use super::contents::ClusterBackup;
-use crate::services::Services;
+use super::{BackupHealth, BackupServices};
 use crate::services::tiering::backup_broker;
 use common::types::Wall;
 use config::{has_internal_name, is_uploaded};
@@ -18,7 +17,7 @@ impl BackupHealth {
     }
 }
 
-impl Services {
+impl BackupServices<'_> {
     pub fn takes_backups(&self) -> bool {
         self.tiering.store.is_some() && backup_broker(&self.broker.metadata.image()) == Some(self.broker.id)
     }

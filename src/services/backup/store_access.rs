@@ -1,8 +1,9 @@
 //! The waits of jobs for the object store, and `drave backup take-over`.
 
 use super::BackupContext;
-use super::error::{BackupError, BackupResult, FAILOVER_TIME, RETRY_INTERVAL, patiently};
+use super::error::{BackupError, BackupResult};
 use super::jobs::Job;
+use crate::services::steps::{FAILOVER_TIME, RETRY_INTERVAL, retry_during_failover};
 use common::types::Uuid;
 use metadata::features::{has_format_4, has_format_5};
 use std::future::ready;
@@ -21,7 +22,7 @@ pub(super) async fn await_store_id(cx: BackupContext<'_>) -> BackupResult<Uuid> 
             "backups require drave.version 6: once all nodes run this release, run `drave feature upgrade`";
         return Err(BackupError::Refused(why.into()));
     }
-    patiently(|| ready(metadata.image().store_id().ok_or(TierError::Unchecked))).await
+    Ok(retry_during_failover(|| ready(metadata.image().store_id().ok_or(TierError::Unchecked))).await?)
 }
 
 /// Waits until this broker may write. Returns the store id.
@@ -56,7 +57,8 @@ pub(super) async fn take_over(cx: BackupContext<'_>, job: &Job) -> BackupResult<
         job.warn("this cluster holds the lease already; nothing was changed".into());
         return Ok(());
     }
-    patiently(|| cx.store.take_over(cx.services)).await?;
+    let metadata = cx.services.tiering.lease_metadata(cx.services.broker);
+    retry_during_failover(|| cx.store.take_over(&metadata)).await?;
     tracing::warn!(user = ?job.user.principal, "took over the object store; other clusters with this store id can only read it");
     if lease.is_lost {
         let warning = "another cluster has written to the store since this copy was made: stop it if it still runs. \

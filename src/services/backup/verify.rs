@@ -1,9 +1,10 @@
 //! `drave backup verify`. It only reads the store, and records the outcome for this cluster's backups in the catalog.
 
 use super::contents::{ClusterBackup, TopicBackup, UNKNOWN_START};
-use super::error::{BackupResult, patiently, refuse};
+use super::error::{BackupResult, refuse};
 use super::jobs::Job;
 use super::{BackupContext, PARALLEL_PARTITIONS, describe_losses};
+use crate::services::steps::retry_during_failover;
 use common::backup_catalog::{BackupErasure, BackupEvent, BackupStage, MAX_CORRUPT};
 use common::seam::Clock;
 use common::seam::bucket::BucketError;
@@ -237,8 +238,8 @@ impl Verification<'_> {
         self.report(number, outcome);
         if self.is_recorded {
             for event in verdict.into_iter().chain([self.check.to_event()]) {
-                let recorded = patiently(|| self.cx.record(event.clone())).await;
-                self.job.check("recording the verification", recorded);
+                let recorded = retry_during_failover(|| self.cx.record(event.clone())).await;
+                self.job.check("recording the verification", recorded.map_err(Into::into));
             }
         }
     }

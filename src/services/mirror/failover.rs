@@ -1,7 +1,7 @@
 //! Makes mirrored topics writable without the source. No difference prevents it: the plan lists those that are known.
 
 use super::compare::{Differences, chosen_topics};
-use super::logs::{NO_LEADER_HERE, compare_ends, known_here};
+use super::logs::{compare_ends, known_here};
 use super::requests::UNDONE_RETURN;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult};
@@ -28,7 +28,7 @@ impl Mirror {
             self.plan_failover(&chosen, report).await;
             return Ok(());
         }
-        let _switchover = self.services.mirrors.switchover.lock().await;
+        let _switchover = self.services.state.switchover.lock().await;
         let outcome = async {
             self.stop_appending(report).await?;
             self.plan_failover(&chosen, report).await;
@@ -107,8 +107,7 @@ impl Mirror {
 
 /// Whether the present state of the partitions replaces this difference of an earlier comparison.
 fn is_known_anew(difference: &MirrorDifference) -> bool {
-    matches!(difference.kind, DifferenceKind::Records | DifferenceKind::Transaction)
-        && (difference.is_lag || difference.detail == NO_LEADER_HERE)
+    matches!(difference.kind, DifferenceKind::Records | DifferenceKind::Transaction) && difference.is_lag
 }
 
 /// A connection takes about three round trips, and a comparison 40 or more.
@@ -134,10 +133,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_past_election_is_no_loss_but_missed_tombstones_remain_one() {
-        let missed = PartitionMirror { may_lack_tombstones: true, ..Default::default() };
-        assert!(is_known_anew(&known_here("t-0", None, &missed)[0]));
-        assert!(!is_known_anew(&known_here("t-0", Some(&MirrorPosition::default()), &missed)[0]));
+    fn a_failover_replaces_only_the_lag_of_partitions() {
+        use DifferenceKind::{Acl, Offset, Records, Transaction};
+        for (kind, is_lag, expected) in [
+            (Records, true, true),
+            (Transaction, true, true),
+            (Records, false, false),
+            (Offset, true, false),
+            (Acl, false, false),
+        ] {
+            let difference =
+                MirrorDifference::new(DifferenceEffect::LosesRecords, kind, "", "").lag_if(is_lag);
+            assert_eq!(is_known_anew(&difference), expected, "{difference:?}");
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ impl Mirror {
     pub(super) async fn fence_transactions(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
         let (image, deadline) = (self.image(), Instant::now() + TIMEOUT);
         let names = topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).collect();
-        while let Err(code) = topic_transactions::abort(&self.services, &names).await {
+        while let Err(code) = topic_transactions::abort(&self.services.transaction_calls, &names).await {
             if Instant::now() >= deadline {
                 let why = format!("the open transactions of this cluster cannot be aborted ({code})");
                 return Err(format!("{why}: see drave status, and repeat the command").into());

@@ -17,7 +17,7 @@ use super::report::gather;
 use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, item_error};
-use crate::services::backup::error::BackupError;
+use crate::services::steps::StepError;
 use arrival::Checkpoint;
 use client::{ClusterClient, SourceGroup};
 use common::mirror::{MirrorState, MirroredTopic};
@@ -73,7 +73,7 @@ impl Mirror {
         arrival::note_stopped(&copies, &progress, findings);
         let plan = Plan::new(&progress, &progress.positions, &local, &logs);
         if plan.changes.is_empty() {
-            self.services.mirrors.progress.lock().await.waiting.remove(&self.name);
+            self.services.state.progress.lock().await.waiting.remove(&self.name);
             note_kept(plan.kept, findings);
             return Ok(());
         }
@@ -136,7 +136,7 @@ impl Mirror {
         state: MirrorState,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let mut memory = self.services.mirrors.progress.lock().await;
+        let mut memory = self.services.state.progress.lock().await;
         // The states are read under the lock, so that an older pass cannot undo that of a promotion.
         let logs = followed_logs(&self.copies().await, topics, state);
         let local = memory.complete(self.stored_positions().await?);
@@ -144,14 +144,12 @@ impl Mirror {
         self.check_removals(&mut changes)?;
         for (group, error) in self.write_changes(&changes, &mut memory).await {
             match error {
-                BackupError::Refused(_)
-                    if state == MirrorState::Promoting && copies_any(&changes, &group) =>
-                {
+                StepError::HasMembers if state == MirrorState::Promoting && copies_any(&changes, &group) => {
                     let why =
                         "it is in use here, so its final offsets cannot be stored; stop its members here";
                     findings.group_failed(&group, why.into());
                 }
-                BackupError::Refused(_) => _ = kept.insert(group),
+                StepError::HasMembers => _ = kept.insert(group),
                 error => findings.group_failed(&group, format!("its offsets cannot be stored: {error}")),
             }
         }
@@ -187,7 +185,7 @@ impl Mirror {
         resets_shares: bool,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let mut memory = self.services.mirrors.progress.lock().await;
+        let mut memory = self.services.state.progress.lock().await;
         let changes = plan::clamped(memory.complete(self.stored_positions().await?), ranges, resets_shares);
         for (group, error) in self.write_changes(&changes, &mut memory).await {
             findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));
@@ -204,7 +202,7 @@ impl Mirror {
 
     /// Lets the source's progress replace the present one in these topics.
     pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
-        let mut memory = self.services.mirrors.progress.lock().await;
+        let mut memory = self.services.state.progress.lock().await;
         let (image, names) = (self.image(), self.definition()?.options.groups.compile()?);
         let mut changes = PositionChanges::new();
         for (key, local) in memory.complete(self.stored_positions().await?) {

@@ -75,7 +75,7 @@ impl Mirror {
     }
 
     fn note_brokers(&self, definition: &MirrorDefinition, source: &ClusterClient) {
-        let mut all = self.services.mirrors.seen_brokers.lock();
+        let mut all = self.services.state.seen_brokers.lock();
         let seen = all.get(&self.name).filter(|seen| seen.belong_to(definition));
         if let Some(addresses) = updated(seen.map_or(&[], |seen| &seen.addresses), listed_brokers(source)) {
             let (bootstrap, cluster) =
@@ -93,7 +93,7 @@ impl Mirror {
         if image.mirrors.get(&self.name).is_some_and(|present| is_same_source(present)) {
             known = stored_brokers(&image, &self.name);
         }
-        let all = self.services.mirrors.seen_brokers.lock();
+        let all = self.services.state.seen_brokers.lock();
         let seen = all.get(&self.name).filter(|seen| seen.belong_to(definition));
         extend_distinct(&mut known, seen.into_iter().flat_map(|seen| seen.addresses.clone()));
         known

@@ -16,8 +16,6 @@ use config::{TopicConfig, TopicPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(super) const NO_LEADER_HERE: &str = "it has no leader here";
-
 #[derive(Default)]
 pub(super) struct LogState {
     pub topics: BTreeMap<String, TopicLog>,
@@ -221,6 +219,16 @@ impl LogState {
         }
     }
 
+    /// The labels of the partitions without a leader.
+    pub fn leaderless(&self) -> BTreeSet<String> {
+        let mut found = BTreeSet::new();
+        for (name, topic) in &self.topics {
+            let offline = topic.partitions.iter().enumerate().filter(|(_, log)| log.is_none());
+            found.extend(offline.map(|(index, _)| format!("{name}-{index}")));
+        }
+        found
+    }
+
     /// The partitions of the source that are not at rest, with the reason.
     pub fn moving_partitions(&self, earlier: &LogState) -> Vec<(String, &'static str)> {
         let mut found = vec![];
@@ -247,7 +255,7 @@ fn records(effect: DifferenceEffect, label: &str, detail: impl Into<String>) -> 
 
 /// The differences that this cluster knows without the source.
 pub(super) fn known_here(label: &str, log: Option<&MirrorPosition>, stored: &PartitionMirror) -> Differences {
-    let Some(log) = log else { return vec![records(LosesRecords, label, NO_LEADER_HERE)] };
+    let Some(log) = log else { return vec![records(LosesRecords, label, "it has no leader here")] };
     let mut found = Vec::from_iter(
         log.stopped_by.iter().map(|why| records(LosesRecords, label, format!("it has stopped: {why}"))),
     );

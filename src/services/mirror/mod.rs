@@ -44,10 +44,12 @@ pub use requests::serve;
 
 use link::check_cluster;
 
-use super::Services;
+use super::LocalBroker;
 use super::access::acls::{RecentDenials, log_refusal, refusal};
-use super::backup::error::BackupError;
+use super::schemas::SchemaRegistry;
+use super::steps::{StepError, Steps};
 use super::tiering::lowest_broker;
+use super::transactions::transaction_calls::TransactionCalls;
 use client::ClientError;
 use common::mirror::MirrorSource;
 use common::types::{ErrorCode, TopicPartition};
@@ -66,21 +68,30 @@ use tokio::time::Instant;
 /// Keeps the entries of the metadata log small.
 const EDITS_PER_COMMAND: usize = 100;
 
+/// The parts of the broker with which mirrors work, and the state of all mirrors.
+pub struct MirrorServices {
+    broker: LocalBroker,
+    steps: Arc<Steps>,
+    transaction_calls: Arc<TransactionCalls>,
+    schemas: Arc<SchemaRegistry>,
+    state: MirrorsState,
+}
+
 #[derive(Default)]
-pub struct Mirrors {
+struct MirrorsState {
     roles: watch::Sender<()>,
     /// The partitions that this broker copies.
     partitions: Mutex<BTreeMap<TopicPartition, Arc<status::CopiedPartition>>>,
-    /// By mirror, on the broker that supervises them.
+    /// The outcome of the last pass of each mirror, on the broker that supervises the mirrors.
     findings: Mutex<BTreeMap<String, supervisor::SyncFindings>>,
     /// Held while offsets are compared and written, so that an older pass cannot undo that of a promotion.
     progress: tokio::sync::Mutex<groups::ProgressMemory>,
     settings: settings::SettingsPasses,
     /// Held during a transition.
     switchover: tokio::sync::Mutex<()>,
-    /// By mirror.
+    /// The brokers of the source of each mirror.
     seen_brokers: Mutex<BTreeMap<String, link::SeenBrokers>>,
-    /// By mirror, if its source has a `_schemas` that is not mirrored.
+    /// The registry of the source of each mirror, if its `_schemas` is not mirrored.
     registries: Mutex<BTreeMap<String, schemas::SourceRegistry>>,
     denials: Mutex<RecentDenials>,
 }
@@ -90,7 +101,7 @@ enum MirrorError {
     #[error("the source cluster: {}", .0.to_string().replace("--command-config", "--from-config"))]
     Source(#[from] ClientError),
     #[error("this cluster: {0}")]
-    Local(#[from] BackupError),
+    Local(#[from] StepError),
     #[error("{0}")]
     Refused(String),
 }
@@ -100,13 +111,13 @@ type MirrorResult<T> = Result<T, MirrorError>;
 /// One mirror, as seen from this broker.
 #[derive(Clone)]
 struct Mirror {
-    services: Arc<Services>,
+    services: Arc<MirrorServices>,
     name: String,
 }
 
 impl From<ErrorCode> for MirrorError {
     fn from(code: ErrorCode) -> MirrorError {
-        BackupError::Cluster(code).into()
+        StepError::Cluster(code).into()
     }
 }
 
@@ -116,14 +127,23 @@ impl From<String> for MirrorError {
     }
 }
 
-impl Mirrors {
+impl MirrorServices {
+    pub fn new(
+        steps: Arc<Steps>,
+        transaction_calls: Arc<TransactionCalls>,
+        schemas: Arc<SchemaRegistry>,
+    ) -> MirrorServices {
+        let broker = steps.broker.clone();
+        MirrorServices { broker, steps, transaction_calls, schemas, state: MirrorsState::default() }
+    }
+
     pub fn roles_changed(&self) {
-        self.roles.send_replace(());
+        self.state.roles.send_replace(());
     }
 }
 
-/// Without mirrors, it wakes only for new metadata.
-pub async fn run(services: Arc<Services>) {
+/// Runs the tasks of all mirrors. Without mirrors, it wakes only for new metadata.
+pub async fn run(services: Arc<MirrorServices>) {
     let mut images = services.broker.metadata.watch();
     let mut running = BTreeMap::<String, ((MirrorSource, bool), JoinSet<()>)>::new();
     loop {
@@ -131,10 +151,10 @@ pub async fn run(services: Arc<Services>) {
         let supervises = lowest_broker(&image) == Some(services.broker.id);
         let basis = |definition: &Arc<MirrorDefinition>| (definition.source.clone(), supervises);
         running.retain(|name, (known, _)| image.mirrors.get(name).map(basis).as_ref() == Some(known));
-        services.mirrors.findings.lock().retain(|name, _| running.contains_key(name));
-        services.mirrors.registries.lock().retain(|name, _| running.contains_key(name));
-        services.mirrors.partitions.lock().retain(|_, copied| image.mirrors.contains_key(&copied.mirror));
-        services.mirrors.seen_brokers.lock().retain(|name, _| image.mirrors.contains_key(name));
+        services.state.findings.lock().retain(|name, _| running.contains_key(name));
+        services.state.registries.lock().retain(|name, _| running.contains_key(name));
+        services.state.partitions.lock().retain(|_, copied| image.mirrors.contains_key(&copied.mirror));
+        services.state.seen_brokers.lock().retain(|name, _| image.mirrors.contains_key(name));
         for (name, definition) in &image.mirrors {
             running.entry(name.clone()).or_insert_with(|| {
                 let (mirror, mut tasks) =
@@ -196,7 +216,7 @@ impl Mirror {
         .await
     }
 
-    /// The error is a message.
+    /// Checks that `user` may perform the operations, and may alter the cluster.
     fn authorize(
         &self,
         user: &ConfigRequester,
@@ -213,7 +233,7 @@ impl Mirror {
                     "{principal} lacks the {operation:?} permission on {kind:?}:{name} in this cluster"
                 );
                 let request = format!("Mirror {}", self.name);
-                if self.services.mirrors.denials.lock().is_new(format!("{request}: {why}"), Instant::now()) {
+                if self.services.state.denials.lock().is_new(format!("{request}: {why}"), Instant::now()) {
                     log_refusal(requester, kind, name, &request, verdict);
                 }
                 return Err(why);

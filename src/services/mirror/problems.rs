@@ -3,11 +3,11 @@
 use super::observe;
 use super::status::GRACE_TIME;
 use super::supervisor::SyncFindings;
-use crate::services::Services;
-use crate::services::backup::abridged;
+use crate::services::mirror::MirrorServices;
 use crate::services::tiering::lowest_broker;
 use common::mirror::{MirrorState, TopicMirror};
 use common::problems::Problem;
+use common::problems::abridged;
 use metadata::MetadataImage;
 use std::collections::BTreeMap;
 
@@ -16,13 +16,13 @@ const LAG_NOTICE_MS: u64 = 300_000;
 /// `drave mirror show` lists older losses too.
 const LOSS_NOTICE_MS: i64 = 7 * 86_400_000;
 
-pub fn problems(services: &Services) -> Vec<Problem> {
+pub fn problems(services: &MirrorServices) -> Vec<Problem> {
     let (image, mut found) = (services.broker.metadata.image(), partition_problems(services));
     if lowest_broker(&image) != Some(services.broker.id) {
         return found;
     }
     let (now, is_busy) =
-        (services.broker.clock.now().wall.unix_ms(), services.mirrors.switchover.try_lock().is_err());
+        (services.broker.clock.now().wall.unix_ms(), services.state.switchover.try_lock().is_err());
     for topic in image.topics.iter().filter(|topic| topic.is_read_only()) {
         let Some(link) = &topic.mirror else { continue };
         found.extend(stranded(&image, &topic.name, link).filter(|_| !is_busy));
@@ -36,7 +36,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
         }));
     }
     for (name, definition) in &image.mirrors {
-        let findings = services.mirrors.findings.lock().get(name).cloned().unwrap_or_default();
+        let findings = services.state.findings.lock().get(name).cloned().unwrap_or_default();
         found.extend(late_records(&image, name, &findings));
         found.extend(late_topics(&image, name, &findings));
         match (definition.has_ended, definition.is_paused) {
@@ -56,7 +56,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
     found
 }
 
-fn partition_problems(services: &Services) -> Vec<Problem> {
+fn partition_problems(services: &MirrorServices) -> Vec<Problem> {
     let mut affected = BTreeMap::<_, Vec<_>>::new();
     for it in observe(services)
         .into_iter()

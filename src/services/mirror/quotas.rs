@@ -2,9 +2,9 @@
 
 use super::compare::{Differences, unless_outage};
 use super::{Mirror, MirrorResult, item_error};
-use crate::services::backup::abridged;
 use client::{AclOperation, ClusterClient, OwnerName, QuotaOwner};
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference};
+use common::problems::abridged;
 use common::quota::{EntityName, QuotaEntity};
 use std::collections::BTreeSet;
 

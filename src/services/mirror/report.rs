@@ -2,7 +2,7 @@
 
 use super::status::describe_log;
 use super::{Mirror, MirrorResult};
-use crate::services::Services;
+use crate::services::mirror::MirrorServices;
 use crate::services::private_call;
 use common::mirror::{MirrorPosition, MirroredTopic};
 use common::types::{BrokerId, TopicPartition, Uuid};
@@ -37,8 +37,8 @@ pub struct ObservedMirror {
     pub position: MirrorPosition,
 }
 
-pub fn observe(services: &Services) -> Vec<ObservedMirror> {
-    let (all, image) = (services.mirrors.partitions.lock().clone(), services.broker.metadata.image());
+pub fn observe(services: &MirrorServices) -> Vec<ObservedMirror> {
+    let (all, image) = (services.state.partitions.lock().clone(), services.broker.metadata.image());
     let observed = all.into_iter().map(|(at, copied)| {
         let log =
             MirrorPosition { end: copied.replica.published_offsets().high_watermark, ..Default::default() };
@@ -49,7 +49,7 @@ pub fn observe(services: &Services) -> Vec<ObservedMirror> {
 }
 
 /// For the partitions that this broker leads.
-pub fn local_positions(services: &Services, topics: &BTreeSet<Uuid>) -> LedPositions {
+pub fn local_positions(services: &MirrorServices, topics: &BTreeSet<Uuid>) -> LedPositions {
     let (image, replicas) = (services.broker.metadata.image(), services.broker.replicas.all());
     let led = replicas.iter().filter(|it| topics.contains(&it.id().topic) && it.published_offsets().leads);
     led.map(|it| (it.id(), with_status(services, &image, it.id(), describe_log(services, &image, it))))
@@ -57,7 +57,7 @@ pub fn local_positions(services: &Services, topics: &BTreeSet<Uuid>) -> LedPosit
 }
 
 fn with_status(
-    services: &Services,
+    services: &MirrorServices,
     image: &MetadataImage,
     at: TopicPartition,
     log: MirrorPosition,
@@ -67,7 +67,7 @@ fn with_status(
         .by_id(at.topic)
         .filter(|topic| topic.is_read_only())
         .and_then(|topic| topic.mirror.as_ref());
-    let Some((link, copied)) = link.zip(services.mirrors.partitions.lock().get(&at).cloned()) else {
+    let Some((link, copied)) = link.zip(services.state.partitions.lock().get(&at).cloned()) else {
         return log;
     };
     let (status, is_paused) =
@@ -84,9 +84,13 @@ fn with_status(
 }
 
 /// Omits the partitions whose current leaders do not respond.
-pub(super) async fn positions(services: &Services, topics: &BTreeSet<Uuid>) -> MirrorPositions {
+pub(super) async fn positions(services: &MirrorServices, topics: &BTreeSet<Uuid>) -> MirrorPositions {
     let ask = |id: BrokerId| async move {
-        match services.leaders.route(|image: &MetadataImage| image.brokers.is_alive(id).then_some(id))? {
+        match services
+            .steps
+            .leaders
+            .route(|image: &MetadataImage| image.brokers.is_alive(id).then_some(id))?
+        {
             LeaderRoute::Local => Some(local_positions(services, topics)),
             LeaderRoute::Remote(broker) => {
                 private_call::send(&broker, &PositionsRequest(topics.clone()), TIMEOUT).await.ok()?.ok()
@@ -121,7 +125,7 @@ pub(super) fn linked_topics(image: &MetadataImage, mirror: Option<&str>) -> Vec<
     topics.collect()
 }
 
-pub(super) async fn gather(services: &Services, mirror: Option<&str>) -> Vec<MirroredTopic> {
+pub(super) async fn gather(services: &MirrorServices, mirror: Option<&str>) -> Vec<MirroredTopic> {
     let mut topics = linked_topics(&services.broker.metadata.image(), mirror);
     let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.id));
     let mut found = positions(services, &ids).await;

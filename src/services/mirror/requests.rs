@@ -4,9 +4,9 @@ use super::acls::read_acls;
 use super::problems::{late_records, late_topics};
 use super::report::{gather, linked_topics};
 use super::{Mirror, MirrorResult};
-use crate::services::Services;
-use crate::services::backup::abridged;
+use crate::services::mirror::MirrorServices;
 use common::mirror::*;
+use common::problems::abridged;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_4;
 use metadata::image::TopicImage;
@@ -17,7 +17,11 @@ const MIN_THROTTLE: u64 = 1024;
 
 pub(super) const UNDONE_RETURN: &str = "an interrupted failback or rejoin is undone, so its topics are writable with this cluster's own records; offsets, settings and ACLs that it has replaced are not restored";
 
-pub async fn serve(services: &Arc<Services>, request: MirrorRequest, user: ConfigRequester) -> MirrorReport {
+pub async fn serve(
+    services: &Arc<MirrorServices>,
+    request: MirrorRequest,
+    user: ConfigRequester,
+) -> MirrorReport {
     let (image, mut report) = (services.broker.metadata.image(), MirrorReport::default());
     report.mirrors.extend(image.mirrors.iter().map(|(name, it)| MirrorSummary {
         name: name.clone(),
@@ -87,7 +91,7 @@ impl Mirror {
     }
 
     async fn resume(&self, report: &mut MirrorReport) -> MirrorResult<()> {
-        let _switchover = self.services.mirrors.switchover.lock().await;
+        let _switchover = self.services.state.switchover.lock().await;
         let (follows_again, is_writable_again) =
             (self.undo_promotions(|_| true).await?, self.undo_returns(|_| true).await?);
         if is_writable_again {

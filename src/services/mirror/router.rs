@@ -40,7 +40,7 @@ type Led = Vec<(Arc<CopiedPartition>, Arc<TopicMirror>)>;
 type Routes = BTreeMap<i32, Vec<SourceRoute>>;
 
 pub(super) async fn run(mirror: Mirror) {
-    let mut roles = mirror.services.mirrors.roles.subscribe();
+    let mut roles = mirror.services.state.roles.subscribe();
     let router = Arc::new(MirrorRouter { mirror, throttle: Throttle::default(), outdated: Notify::new() });
     let (mut source, mut fetchers) = (None, BTreeMap::<i32, (watch::Sender<_>, JoinSet<()>)>::new());
     loop {
@@ -77,7 +77,7 @@ pub(super) async fn run(mirror: Mirror) {
 impl MirrorRouter {
     fn led(&self) -> Led {
         let (Mirror { services, name }, image, mut led) = (&self.mirror, self.mirror.image(), vec![]);
-        let mut all = services.mirrors.partitions.lock();
+        let mut all = services.state.partitions.lock();
         let mut known = BTreeMap::from_iter(all.extract_if(.., |_, copied| copied.mirror == *name));
         for (topic, link) in
             image.topics.mirrored_by(name).into_iter().filter(|(topic, _)| topic.is_read_only())

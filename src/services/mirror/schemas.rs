@@ -141,7 +141,7 @@ async fn read_ids(
     let (leader, epoch) = topic.leaders.first().copied().flatten().ok_or("it is offline")?;
     let mut log = SourceLog { source, leader, place: (SCHEMAS_TOPIC.into(), 0) };
     let (offsets, begun) = (log.stable_offsets().await.map_err(message)?, Instant::now());
-    let (registries, identity) = (&mirror.services.mirrors.registries, (topic.id, leader, epoch));
+    let (registries, identity) = (&mirror.services.state.registries, (topic.id, leader, epoch));
     let known = registries.lock().remove(&mirror.name).filter(|it| {
         it.log == identity && it.begun.elapsed() < MAX_AGE && (offsets.start..=offsets.end).contains(&it.end)
     });

@@ -32,7 +32,7 @@ impl Mirror {
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
         let pass = {
-            let (image, mut passes) = (self.image(), self.services.mirrors.settings.lock());
+            let (image, mut passes) = (self.image(), self.services.state.settings.lock());
             passes.retain(|name, _| image.mirrors.contains_key(name));
             passes.entry(self.name.clone()).or_default().clone()
         };

@@ -1,6 +1,6 @@
 //! The lag of a partition, and the reason why it is not being copied.
 
-use crate::services::Services;
+use crate::services::mirror::MirrorServices;
 use client::NamedPartition;
 use common::mirror::MirrorPosition;
 use common::types::{Offset, Wall};
@@ -38,7 +38,11 @@ pub(super) struct CopyStatus {
 }
 
 /// The part of a position that the leader's log determines.
-pub(super) fn describe_log(services: &Services, image: &MetadataImage, replica: &Replica) -> MirrorPosition {
+pub(super) fn describe_log(
+    services: &MirrorServices,
+    image: &MetadataImage,
+    replica: &Replica,
+) -> MirrorPosition {
     let (log, clock, at) = (replica.describe_for_mirror(), services.broker.clock, replica.id());
     let link = image.topics.by_id(at.topic).and_then(|topic| topic.mirror.as_deref());
     // After an earlier promotion, this replica has forgotten markers that others may have recovered.

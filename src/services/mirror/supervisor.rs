@@ -2,23 +2,23 @@
 
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, check_cluster};
-use crate::services::backup::abridged;
 use client::{ClusterClient, OffsetAt};
 use common::mirror::{MirrorComparison, MirrorRequest, MirrorState};
+use common::problems::abridged;
 use common::types::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Between these limits, a source with many topics is asked for a fifth of the time.
+/// The supervisor sleeps four times as long as its last pass took, within these bounds.
 const MIN_PAUSE: Duration = Duration::from_secs(3);
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 
-/// Between comparisons, unless the source's topics or the errors change.
+/// The least time between two comparisons, unless the source's topics or the errors change.
 const MIN_COMPARISON_PAUSE: Duration = Duration::from_secs(15);
 
-/// The outcome of a pass. Names are listed by the text that applies to them.
+/// The outcome of a pass. Each map has the names of topics or groups by their message.
 #[derive(Clone, Default)]
 pub(super) struct SyncFindings {
     pub topics: BTreeMap<String, Vec<String>>,
@@ -90,7 +90,7 @@ pub(super) async fn run(mirror: Mirror) {
         compared: Default::default(),
     };
     // A failback defines its mirror before it links the topics, which would meanwhile look like another cluster's.
-    drop(mirror.services.mirrors.switchover.lock().await);
+    drop(mirror.services.state.switchover.lock().await);
     loop {
         let (SyncFindings { late_records, late_topics, comparison, failing_since, .. }, begun) =
             (mirror.findings(), Instant::now());
@@ -99,7 +99,7 @@ pub(super) async fn run(mirror: Mirror) {
         findings.ended(outcome);
         findings.failing_since = failing_since.or(Some(begun)).filter(|_| !findings.errors().is_empty());
         let pause = if findings.failure.is_none() { 4 * begun.elapsed() } else { MIN_PAUSE };
-        mirror.services.mirrors.findings.lock().insert(mirror.name.clone(), findings);
+        mirror.services.state.findings.lock().insert(mirror.name.clone(), findings);
         sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
 }
@@ -131,7 +131,7 @@ impl MirrorSupervisor {
 impl Mirror {
     /// The outcome of the supervisor's last pass.
     pub(super) fn findings(&self) -> SyncFindings {
-        self.services.mirrors.findings.lock().get(&self.name).cloned().unwrap_or_default()
+        self.services.state.findings.lock().get(&self.name).cloned().unwrap_or_default()
     }
 
     /// Copies protection before topics, and the progress in the topics of this `state` last.

@@ -11,6 +11,7 @@ use common::mirror::DifferenceEffect::{LosesRecords, Warning};
 use common::mirror::*;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_5;
+use std::collections::BTreeSet;
 
 /// An unchanged comparison is stored again after this time, which bounds its apparent age after a restart.
 const STORE_INTERVAL_MS: i64 = 600_000;
@@ -79,7 +80,9 @@ impl Mirror {
         source: &mut ClusterClient,
     ) -> MirrorResult<MirrorComparison> {
         let at = self.now_ms();
-        let differences = self.compare_explained(source, &chosen_topics(&[])?).await?.differences;
+        let ClusterComparison { differences, local, .. } =
+            self.compare_explained(source, &chosen_topics(&[])?).await?;
+        let differences = without_elections(differences, &local.logs.leaderless());
         let mut lasting = Vec::from_iter(differences.iter().filter(|it| !it.is_lag).cloned());
         if lasting.len() > MAX_STORED {
             let omitted = lasting.split_off(MAX_STORED).len();
@@ -101,8 +104,22 @@ impl Mirror {
     }
 
     fn stored_comparison(&self) -> Option<MirrorComparison> {
-        self.image().mirror_memory(&self.name)?.comparison.clone()
+        self.image().mirror_memory(&self.name)?.comparison.clone().map(without_stored_elections)
     }
+}
+
+/// A partition that has no leader here during a comparison will have one again. A failover checks that anew.
+fn without_elections(mut found: Differences, leaderless: &BTreeSet<String>) -> Differences {
+    found.retain(|it| it.kind != DifferenceKind::Records || !leaderless.contains(&it.subject));
+    found
+}
+
+/// Release 0.5.0 has stored elections too, and nothing but its sentence identifies them.
+fn without_stored_elections(mut stored: MirrorComparison) -> MirrorComparison {
+    stored
+        .differences
+        .retain(|it| it.kind != DifferenceKind::Records || it.detail != "it has no leader here");
+    stored
 }
 
 /// Adds the supervisor's lasting failures. A difference that they keep from following is no longer lag.
@@ -137,6 +154,23 @@ fn explain(found: &mut Differences, findings: &SyncFindings) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::services::mirror::logs::known_here;
+
+    #[test]
+    fn a_past_election_is_no_loss_but_missed_tombstones_remain_one() {
+        let missed = PartitionMirror { may_lack_tombstones: true, ..Default::default() };
+        let [electing, led] = [("t-0", None), ("t-1", Some(&MirrorPosition::default()))]
+            .map(|(label, log)| known_here(label, log, &missed));
+        assert_eq!(without_elections([electing, led.clone()].concat(), &["t-0".into()].into()), led);
+    }
+
+    #[test]
+    fn an_election_that_release_0_5_has_stored_is_no_loss() {
+        let [election, stop] = ["it has no leader here", "it has stopped: the source is gone"]
+            .map(|detail| MirrorDifference::new(LosesRecords, DifferenceKind::Records, "t-0", detail));
+        let stored = MirrorComparison { at: 0, differences: vec![election, stop.clone()] };
+        assert_eq!(without_stored_elections(stored).differences, [stop]);
+    }
 
     #[test]
     fn a_topic_that_cannot_follow_fails_the_verification() {

@@ -1,15 +1,12 @@
 //! The offsets and the lag of share groups, collected from the share coordinators and the partition leaders.
 
 use crate::services::Services;
-use crate::services::backup::steps::{BackupStep, MirrorStep};
 use crate::services::lag::group_lag::{GroupLag, PartitionLag};
 use crate::services::lag::partition_ends::{EndsRequest, PartitionEnds, find_ends};
 use common::types::{ErrorCode, Offset, ShareOutcomes, SharePartitionKey, ShareStateSummary, TopicPartition};
 use coordinator::group::command::{ListGroups, ListedGroup};
 use coordinator::group::share::states::ShareGroupStates;
-use coordinator::share::counts::ShareCounts;
 use futures_util::stream::{self, StreamExt};
-use metadata::features::has_format_5;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
@@ -57,24 +54,6 @@ async fn summary(
         (summary.start_offset, summary.delivery_complete_count) = (Some(log_start), 0);
     }
     Ok(Some(summary))
-}
-
-/// Omits the partitions whose leader or share coordinator does not respond, and all below `drave.version` 7.
-pub async fn counts(
-    services: &Services,
-    group: &str,
-    partitions: Vec<TopicPartition>,
-) -> BTreeMap<TopicPartition, ShareCounts> {
-    if !has_format_5(&services.broker.metadata.image()) {
-        return BTreeMap::new();
-    }
-    let found = stream::iter(partitions).map(async |partition| {
-        let key = SharePartitionKey { group: group.to_owned(), partition };
-        let (log_start, _) = services.share_state.bounds(key.clone(), None).await.ok()?;
-        let step = BackupStep::Mirror(MirrorStep::CountShareRecords { key: key.clone(), log_start });
-        Some((partition, step.ask_share_coordinator::<ShareCounts>(services, &key).await.ok()?))
-    });
-    found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
 }
 
 /// Omits the partitions without stored outcomes, and those whose summary or outcomes cannot be read.

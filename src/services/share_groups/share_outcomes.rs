@@ -1,5 +1,5 @@
-//! The accounts that the share coordinator of this broker stores, for metrics and `drave status`. Unlike the statistics
-//! of a partition's leader, they outlast restarts and the last member.
+//! Persistent counts of record outcomes per share partition, for metrics and `drave status`. This broker's share
+//! coordinator stores them, so they outlast restarts and the last member, unlike a partition leader's statistics.
 
 use crate::services::Services;
 use chrono::{DateTime, SecondsFormat};

@@ -1,5 +1,6 @@
 //! Obtains this broker's right to write to the object store: by its token, and from `drave.version` 7 by the lease.
 
+use super::Tiering;
 use super::{CHECK_INTERVAL, alive_brokers, lowest_broker};
 use crate::services::{LocalBroker, Services};
 use common::store_lease::{LeaseEvent, StoreLease};
@@ -22,7 +23,18 @@ const SAMPLED_PARTITIONS: usize = 10;
 /// The longest delay of a shutdown.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl LeaseMetadata for Services {
+struct BrokerLease<'a> {
+    broker: &'a LocalBroker,
+    tiering: &'a Tiering,
+}
+
+impl Tiering {
+    pub fn lease_metadata<'a>(&'a self, broker: &'a LocalBroker) -> impl LeaseMetadata + 'a {
+        BrokerLease { broker, tiering: self }
+    }
+}
+
+impl LeaseMetadata for BrokerLease<'_> {
     fn identity(&self) -> (BrokerId, Uuid) {
         (self.broker.id, self.tiering.incarnation.get().copied().unwrap_or_default())
     }
@@ -53,7 +65,7 @@ pub async fn release_lease(services: &Services) {
     let is_sole = has_format_5(&image) && image.brokers.iter().count() == 1;
     let Some(store) = services.tiering.store.as_ref().filter(|_| is_sole) else { return };
     if !matches!(
-        timeout(RELEASE_TIMEOUT, store.release(services)).await,
+        timeout(RELEASE_TIMEOUT, store.release(&services.tiering.lease_metadata(&services.broker))).await,
         Ok(Ok(()) | Err(TierError::Unchecked))
     ) {
         tracing::info!(
@@ -100,14 +112,14 @@ async fn connect(services: &Services, store: &RemoteStore) -> Result<(), TierErr
     }
     let id = broker.metadata.image().store_id().ok_or(TierError::Unchecked)?;
     // Even without the lease, reads must recognise this cluster's heads.
-    store.set_takeovers(&services.lease().takeovers);
+    store.set_takeovers(&broker.metadata.image().store_lease.takeovers);
     store.set_id(id);
     let mut replicas = broker.tiered_replicas();
     replicas.retain(|replica| replica.local_log_start() > replica.published_offsets().log_start);
     let sample: Vec<_> = replicas.iter().take(SAMPLED_PARTITIONS).map(|replica| replica.id()).collect();
     store.check_has_any(&sample).await?;
     // The tokens also decide which cluster gets the first lease.
-    if services.lease().stamps.is_empty() {
+    if broker.metadata.image().store_lease.stamps.is_empty() {
         renew_token(broker, store).await?;
     }
     let store_id = kafka_uuid::encode(id);
@@ -147,7 +159,8 @@ async fn keep_token(
 }
 
 async fn keep_lease(services: &Services, store: &RemoteStore) -> Result<(), TierError> {
-    let (tiering, mut keeper) = (&services.tiering, LeaseKeeper::new(store, services));
+    let metadata = services.tiering.lease_metadata(&services.broker);
+    let (tiering, mut keeper) = (&services.tiering, LeaseKeeper::new(store, &metadata));
     loop {
         let outcome = keeper.step().await;
         let pause = match outcome {
@@ -185,15 +198,16 @@ async fn share_access(services: &Services, store: &Arc<RemoteStore>) {
 }
 
 async fn report_access(services: &Services, store: &RemoteStore) -> Result<(), TierError> {
-    let (image, (broker, me)) = (services.broker.metadata.image(), services.identity());
+    let metadata = services.tiering.lease_metadata(&services.broker);
+    let (image, (broker, me)) = (services.broker.metadata.image(), metadata.identity());
     let StoreLease { members, with_access, .. } = &*image.store_lease;
     let has_newcomer = image.brokers.iter().any(|other| !members.contains(&other.incarnation));
     if has_newcomer && members.contains(&me) {
-        services.record(LeaseEvent::Admitted { by: me }).await?;
+        metadata.record(LeaseEvent::Admitted { by: me }).await?;
     }
     let has_access = store.check_writable().is_ok() && services.tiering.store_failure().is_none();
     if has_access != with_access.contains(&broker) {
-        services.record(LeaseEvent::Access { broker, has_access }).await?;
+        metadata.record(LeaseEvent::Access { broker, has_access }).await?;
     }
     Ok(())
 }

@@ -117,15 +117,18 @@ async fn sync(services: &Services, at: TopicPartition, partition: &PartitionImag
     let leader = partition.leader.ok_or(ErrorCode::LeaderNotAvailable)?;
     let leads =
         |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.leader == Some(leader));
-    let (end, isr): (Offset, Vec<BrokerId>) =
-        match TransactionCall::CommittedEnd(at, partition.leader_epoch).send(services, leader, leads).await {
-            Err(ErrorCode::UnsupportedVersion) => return Ok(()),
-            committed => committed?,
-        };
+    let (end, isr): (Offset, Vec<BrokerId>) = match services
+        .transaction_calls
+        .send(TransactionCall::CommittedEnd(at, partition.leader_epoch), leader, leads)
+        .await
+    {
+        Err(ErrorCode::UnsupportedVersion) => return Ok(()),
+        committed => committed?,
+    };
     let syncs = isr.into_iter().map(|member| async move {
         let is_in_sync =
             |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.isr.contains(&member));
-        match TransactionCall::Sync(at, end).send(services, member, is_in_sync).await {
+        match services.transaction_calls.send(TransactionCall::Sync(at, end), member, is_in_sync).await {
             Err(ErrorCode::UnsupportedVersion) => Ok(()),
             synced => synced,
         }

@@ -10,6 +10,7 @@ use super::transaction_client::coordinator_of;
 use crate::services::Services;
 use crate::services::topics::metadata_wait::catch_up;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch, TopicPartition};
+use coordinator::transaction::coordinator::TransactionCoordinator;
 use coordinator::transaction::record::{NamedPartition, TransactionStatus};
 use metadata::MetadataImage;
 use metadata::controller::TRANSACTIONS_TOPIC;
@@ -78,7 +79,7 @@ async fn check(services: &Services) -> Result<(), ErrorCode> {
     let mut known = BTreeMap::<i64, CoordinatedProducer>::new();
     for (broker, partitions) in asked.clone() {
         let call = TransactionCall::FindProducers { partitions, producers: producers.clone() };
-        known.append(&mut call.send(services, broker, |_| true).await?);
+        known.append(&mut services.transaction_calls.send(call, broker, |_| true).await?);
     }
     // A transaction that was open before and after the response cannot have completed in between.
     open.retain(|(.., (replica, found))| {
@@ -129,14 +130,14 @@ pub(super) fn coordinators(image: &MetadataImage) -> Result<Coordinators, ErrorC
 
 /// Fails unless this broker has loaded each of the `__transaction_state` partitions in the given leader epoch.
 pub async fn find_here(
-    services: &Services,
+    coordinator: &TransactionCoordinator,
     partitions: &[(i32, LeaderEpoch)],
     producers: &BTreeSet<i64>,
 ) -> Result<BTreeMap<i64, CoordinatedProducer>, ErrorCode> {
     let mut found = BTreeMap::new();
     for (partition, leader_epoch) in partitions {
         for (transactional_id, record) in
-            services.transactions.find_producers(*partition, *leader_epoch, producers).await?
+            coordinator.find_producers(*partition, *leader_epoch, producers).await?
         {
             let ProducerIdAndEpoch { id, epoch } = record.producer;
             let has_committed = record.status == TransactionStatus::CompleteCommit && record.bumps_epoch;
@@ -159,7 +160,10 @@ async fn resolve(
         let id = known.transactional_id.clone();
         let broker =
             coordinator_of(&services.broker.metadata.image(), &id).ok_or(ErrorCode::NotCoordinator)?;
-        TransactionCall::Fence { id, producer_id, epoch }.send::<()>(services, broker, |_| true).await?;
+        services
+            .transaction_calls
+            .send::<()>(TransactionCall::Fence { id, producer_id, epoch }, broker, |_| true)
+            .await?;
     }
     end(services, replica, hanging, known.is_some_and(|known| known.committed_epoch == Some(epoch))).await
 }

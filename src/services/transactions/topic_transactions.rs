@@ -1,23 +1,23 @@
 //! Aborts the open transactions of topics whose records are about to be replaced.
 
 use super::hanging_transactions::coordinators;
-use super::transaction_calls::TransactionCall;
-use crate::services::Services;
+use super::transaction_calls::{TransactionCall, TransactionCalls};
 use common::types::{ErrorCode, LeaderEpoch};
 use coordinator::transaction::command::ListTransactions;
+use coordinator::transaction::coordinator::TransactionCoordinator;
 use coordinator::transaction::record::TransactionStatus;
 use metadata::controller::TRANSACTIONS_TOPIC;
 use std::collections::BTreeSet;
 
 /// Returns once the coordinators have stored the aborts, so that no commit can succeed. The markers follow.
-pub async fn abort(services: &Services, topics: &BTreeSet<String>) -> Result<(), ErrorCode> {
-    let image = services.broker.metadata.image();
+pub async fn abort(calls: &TransactionCalls, topics: &BTreeSet<String>) -> Result<(), ErrorCode> {
+    let image = calls.broker.metadata.image();
     if image.topics.by_name(TRANSACTIONS_TOPIC).is_none() {
         return Ok(());
     }
     for (broker, partitions) in coordinators(&image)? {
         let call = TransactionCall::AbortInTopics { partitions, topics: topics.clone() };
-        match call.send::<()>(services, broker, |_| true).await {
+        match calls.send::<()>(call, broker, |_| true).await {
             Err(ErrorCode::UnsupportedVersion) => {
                 tracing::warn!(%broker, "a broker of an earlier release cannot abort transactions; stop their producers")
             }
@@ -29,11 +29,10 @@ pub async fn abort(services: &Services, topics: &BTreeSet<String>) -> Result<(),
 
 /// Fails unless this broker has loaded each of the `__transaction_state` partitions in the given leader epoch.
 pub(super) async fn abort_here(
-    services: &Services,
+    transactions: &TransactionCoordinator,
     partitions: &[(i32, LeaderEpoch)],
     topics: &BTreeSet<String>,
 ) -> Result<(), ErrorCode> {
-    let transactions = &services.transactions;
     if !partitions.iter().all(|(partition, epoch)| transactions.coordinates(*partition, *epoch)) {
         return Err(ErrorCode::NotCoordinator);
     }

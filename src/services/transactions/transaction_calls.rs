@@ -1,21 +1,24 @@
 //! Private requests between brokers that keep transactions atomic across power failures and lost state.
 
 use super::{hanging_transactions, topic_transactions};
-use crate::services::Services;
+use crate::services::LocalBroker;
 use crate::services::private_call::{self, to_json};
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerIdAndEpoch, TopicPartition};
+use coordinator::transaction::coordinator::TransactionCoordinator;
 use metadata::MetadataImage;
-use peer::LeaderRoute;
+use peer::{LeaderClient, LeaderRoute};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serving one makes no further call. Responses arrive in order, so two brokers could otherwise wait for each other.
+/// A broker that serves a call makes no further one. Responses arrive in order, so two brokers could otherwise
+/// wait for each other.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum TransactionCall {
     /// Asks a leader for its log end offset, once that is committed, and for its ISR. Fails in any other leader epoch.
@@ -30,41 +33,51 @@ pub enum TransactionCall {
     AbortInTopics { partitions: Vec<(i32, LeaderEpoch)>, topics: BTreeSet<String> },
 }
 
-impl TransactionCall {
+/// Serves the calls on this broker, and sends them to others.
+pub struct TransactionCalls {
+    pub(in crate::services) broker: LocalBroker,
+    pub(in crate::services) coordinator: Arc<TransactionCoordinator>,
+    /// Connections for these calls alone, because responses on the shared ones wait for them.
+    pub(in crate::services) peers: LeaderClient,
+}
+
+impl TransactionCalls {
     /// Sends the request to `broker`, and waits while `is_wanted` holds. Fails with `UnsupportedVersion` if the broker
     /// runs an earlier release.
     pub async fn send<T: DeserializeOwned>(
-        self,
-        services: &Services,
+        &self,
+        call: TransactionCall,
         broker: BrokerId,
         is_wanted: impl Fn(&MetadataImage) -> bool,
     ) -> Result<T, ErrorCode> {
-        let response = match services.transaction_peers.route(|image| is_wanted(image).then_some(broker)) {
+        let response = match self.peers.route(|image| is_wanted(image).then_some(broker)) {
             None => Err(ErrorCode::NotLeaderOrFollower),
-            Some(LeaderRoute::Local) => self.serve(services).await,
+            Some(LeaderRoute::Local) => self.serve(call).await,
             Some(LeaderRoute::Remote(remote)) => {
-                let response = private_call::send(&remote, &self, TIMEOUT).await;
+                let response = private_call::send(&remote, &call, TIMEOUT).await;
                 response.unwrap_or(Err(ErrorCode::RequestTimedOut)).map(|response| response.0)
             }
         };
         serde_json::from_slice(&response?).map_err(|_| ErrorCode::InvalidRequest)
     }
 
-    pub async fn serve(self, services: &Services) -> Result<Bytes, ErrorCode> {
-        let replicas = &services.broker.replicas;
+    pub async fn serve(&self, call: TransactionCall) -> Result<Bytes, ErrorCode> {
+        let (replicas, coordinator) = (&self.broker.replicas, &*self.coordinator);
         let response = async {
-            match self {
-                Self::CommittedEnd(at, epoch) => replicas.get(at)?.committed_end(epoch).await.map(to_json),
-                Self::Sync(at, end) => replicas.get(at)?.sync_up_to(end).await.map(to_json),
-                Self::FindProducers { partitions, producers } => {
-                    hanging_transactions::find_here(services, &partitions, &producers).await.map(to_json)
+            match call {
+                TransactionCall::CommittedEnd(at, epoch) => {
+                    replicas.get(at)?.committed_end(epoch).await.map(to_json)
                 }
-                Self::Fence { id, producer_id, epoch } => {
+                TransactionCall::Sync(at, end) => replicas.get(at)?.sync_up_to(end).await.map(to_json),
+                TransactionCall::FindProducers { partitions, producers } => {
+                    hanging_transactions::find_here(coordinator, &partitions, &producers).await.map(to_json)
+                }
+                TransactionCall::Fence { id, producer_id, epoch } => {
                     let producer = ProducerIdAndEpoch { id: producer_id, epoch };
-                    services.transactions.fence(id, producer).await.map(to_json)
+                    coordinator.fence(id, producer).await.map(to_json)
                 }
-                Self::AbortInTopics { partitions, topics } => {
-                    topic_transactions::abort_here(services, &partitions, &topics).await.map(to_json)
+                TransactionCall::AbortInTopics { partitions, topics } => {
+                    topic_transactions::abort_here(coordinator, &partitions, &topics).await.map(to_json)
                 }
             }
         };

@@ -34,6 +34,9 @@ const _: fn(&drave::api::ControllerContext) = |node| {
         let _ = replica.append_group(vec![Ok(records)], None, Acks::All, now);
         (replica.is_full_queue(), replica.is_full_schedule(), replica.tier_usage(), replica.relax())
     };
+    let _ = |broker: &drave::api::BrokerContext| {
+        (broker.services.takes_backups(), broker.services.backup_overview())
+    };
     let _ = storage::log::LogWriter::trusted_compacted_end;
     let _ = net::BoundListener::protected_by;
     let _ = (BbrRestarts::new, BbrRestarts::before_send, transport::tls::OwnedOutput::socket);

@@ -89,7 +89,7 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     start_interval: Duration,
     /// When the leader was last told that partitions wait for the disk.
     disk_reported_at: Option<Instant>,
-    /// They outlast a change of the leader epoch.
+    /// Running truncations, kept across leader epochs.
     truncations: BTreeMap<TopicPartition, RunningTruncation>,
 }
 

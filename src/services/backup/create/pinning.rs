@@ -1,10 +1,12 @@
 //! The steps that make a backup own its records, from `drave.version` 7.
 
+use super::gaps::{GapReason, PinnedPartition};
 use super::{BackupCause, NewBackup};
 use crate::services::backup::catalog;
 use crate::services::backup::contents::{BackupExtension, PartitionBackup, SavedManifest};
-use crate::services::backup::error::{BackupResult, RETRY_INTERVAL, patiently};
-use crate::services::backup::steps::{BackupStep, ask_leaders};
+use crate::services::backup::error::BackupResult;
+use crate::services::steps::BackupStep;
+use crate::services::steps::{RETRY_INTERVAL, retry_during_failover};
 use common::backup_catalog::{BackupEvent, BackupRecord, RunningBackup};
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, Wall};
@@ -30,7 +32,7 @@ impl NewBackup<'_> {
         };
         let mut pending = self.covered(&services.broker.metadata.image());
         loop {
-            let outcomes = ask_leaders::<Offset>(services, pending.clone(), step).await;
+            let outcomes = services.steps.ask_leaders::<Offset>(pending.clone(), step).await;
             self.reserved.extend(outcomes.into_iter().filter_map(|(at, start)| Some((at, start.ok()?))));
             pending.retain(|at| !self.reserved.contains_key(at));
             if pending.is_empty() || Instant::now() >= deadline {
@@ -53,18 +55,14 @@ impl NewBackup<'_> {
         let mut manifests = self.inherited_manifests(image);
         for (at, pinned) in self.pinned.clone() {
             manifests.insert(at, SavedManifest { manifest: pinned.manifest, pinned_for: running.number });
-            // An unpinned backup does not promise to outlast deletions.
-            let is_cut = running.is_pinned
-                && pinned.manifest.start > self.start_before(at, image)
-                && !pinned.starts_by_retention;
-            let gap = if lost.contains(&at) {
-                Some("the object store has lost records that the leader cannot upload again")
-            } else {
-                is_cut.then_some("records were deleted before the backup could include them")
+            let found = PinnedPartition {
+                has_later_start: pinned.manifest.start > self.start_before(at, image),
+                starts_by_retention: pinned.starts_by_retention,
+                is_lost: lost.contains(&at),
             };
-            self.complete(at, pinned.manifest.end, gap);
+            self.complete(at, pinned.manifest.end, found.gap(running.is_pinned));
         }
-        self.describe_gaps();
+        self.backup.gaps = self.gaps.describe();
         let (services, is_complete) = (self.cx.services, self.gaps.is_empty());
         let record = BackupRecord {
             time: self.backup.time,
@@ -118,10 +116,7 @@ impl NewBackup<'_> {
                 .is_some_and(|topic| schedule_target(&topic.configs).is_some())
             {
                 // Its new manifest may show deliveries that the target's manifest lacks.
-                self.add_gap(
-                    *at,
-                    "the object store had lost objects; the next backup includes their replacements".into(),
-                );
+                self.add_gap(*at, GapReason::ReplacedObjects);
             }
         }
         self.upload(Vec::from_iter(lost), true).await?;
@@ -140,7 +135,7 @@ impl NewBackup<'_> {
         if found.faults.is_empty() {
             return Ok(());
         }
-        patiently(|| self.cx.record(BackupEvent::Damaged(number))).await
+        Ok(retry_during_failover(|| self.cx.record(BackupEvent::Damaged(number))).await?)
     }
 
     async fn find_lost(&self) -> BackupResult<BTreeSet<TopicPartition>> {
@@ -185,13 +180,13 @@ impl NewBackup<'_> {
         self.reserved.get(&at).copied().max(earlier).max(restored).unwrap_or(0)
     }
 
-    fn complete(&mut self, at: TopicPartition, end: Offset, gap: Option<&str>) {
+    fn complete(&mut self, at: TopicPartition, end: Offset, gap: Option<GapReason>) {
         let Some(topic) = self.backup.topics.get_mut(&at.topic) else { return };
         let saved = &mut topic.partitions[at.partition as usize];
         let time = if is_uploaded(&topic.configs) { Some(self.backup.time) } else { saved.complete_until };
         *saved = PartitionBackup { complete_until: time.filter(|_| gap.is_none()), end, head: None };
         if let Some(why) = gap {
-            self.add_gap(at, why.into());
+            self.add_gap(at, why);
         }
     }
 }

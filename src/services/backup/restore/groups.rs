@@ -2,8 +2,9 @@
 
 use super::{Restore, refuse};
 use crate::services::backup::abridged;
-use crate::services::backup::error::{BackupResult, patiently};
-use crate::services::backup::steps::BackupStep;
+use crate::services::backup::error::BackupResult;
+use crate::services::steps::BackupStep;
+use crate::services::steps::retry_during_failover;
 use common::types::{
     ErrorCode, GivenUpRange, LoadedShareState, Offset, RedriveSource, SharePartitionKey, ShareState,
     ShareStateChange, TopicPartition, Uuid,
@@ -12,7 +13,6 @@ use coordinator::group::backup::SavedOffset;
 use futures_util::future::join_all;
 use metadata::controller::OFFSETS_TOPIC;
 use metadata::image::{ConfigResource, ResourceKind};
-use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tiered::PartitionRestore;
@@ -45,7 +45,7 @@ impl Restore<'_> {
             consumers.map(|(group, _)| group).chain(shared.map(|(key, _)| &key.group)).collect();
         let mut active = vec![];
         for group in groups {
-            if self.ask_coordinator(group, BackupStep::HasMembers { group: group.clone() }).await? {
+            if self.cx.services.steps.has_members(group).await? {
                 active.push(group.clone());
             }
         }
@@ -178,15 +178,17 @@ impl Restore<'_> {
     async fn restore_group(&self, group: &str, progress: &Progress) -> BackupResult<()> {
         for some in progress.offsets.chunks(OFFSETS_PER_COMMIT) {
             let step = BackupStep::RestoreOffsets { group: group.into(), offsets: some.to_vec() };
-            for (saved, own) in
-                some.iter().zip(self.ask_coordinator::<Vec<Option<Offset>>>(group, step).await?)
+            for (saved, own) in some
+                .iter()
+                .zip(self.cx.services.steps.ask_coordinator::<Vec<Option<Offset>>>(group, step).await?)
             {
                 self.report_kept(group, saved.at, own.unwrap_or(saved.offset), saved.offset);
             }
         }
         let (key, mut missing) = (|partition| SharePartitionKey { group: group.into(), partition }, vec![]);
         for (at, change) in &progress.share_states {
-            let summary = patiently(|| self.cx.services.share_state.summary(key(*at))).await?;
+            let summary =
+                retry_during_failover(|| self.cx.services.steps.share_state.summary(key(*at))).await?;
             // A state that no leader has read is left from an interrupted restore.
             if summary.is_none_or(|found| {
                 found.leader_epoch.known().is_none() && found.start_offset == change.state.start_offset
@@ -200,17 +202,16 @@ impl Restore<'_> {
         }
         if !missing.is_empty() {
             let starts = missing.iter().map(|(at, change)| (*at, change.state.start_offset)).collect();
-            self.ask_coordinator::<()>(group, BackupStep::CreateShareStates { group: group.into(), starts })
+            self.cx
+                .services
+                .steps
+                .ask_coordinator::<()>(group, BackupStep::CreateShareStates { group: group.into(), starts })
                 .await?;
         }
         for (at, change) in missing {
-            patiently(|| self.write_share_state(key(at), change.clone())).await?;
+            retry_during_failover(|| self.write_share_state(key(at), change.clone())).await?;
         }
         Ok(())
-    }
-
-    async fn ask_coordinator<T: DeserializeOwned>(&self, group: &str, step: BackupStep) -> BackupResult<T> {
-        step.ask_coordinator(self.cx.services, group).await
     }
 
     /// Writes in place of the partition's leader, which has no members to serve yet.
@@ -219,7 +220,7 @@ impl Restore<'_> {
         key: SharePartitionKey,
         mut change: ShareStateChange,
     ) -> Result<(), ErrorCode> {
-        let states = &self.cx.services.share_state;
+        let states = &self.cx.services.steps.share_state;
         let leader_epoch = self
             .metadata()
             .image()

@@ -16,10 +16,11 @@ pub(super) use copy::expire_copies;
 
 use super::contents::{ClusterBackup, SavedCredentials, TopicBackup};
 use super::create::{BackupCause, create};
-use super::error::{BackupResult, patiently, refuse};
+use super::error::{BackupResult, refuse};
 use super::jobs::Job;
 use super::store_access::{await_store, await_store_id};
 use super::{BackupContext, PARALLEL_PARTITIONS, abridged};
+use crate::services::steps::retry_during_failover;
 use crate::services::topics::metadata_wait::catch_up;
 use choice::{ChosenBackup, choose_backup};
 use common::types::Uuid;
@@ -59,7 +60,7 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     let metadata = &cx.services.broker.metadata;
     // A plan needs only read access.
     let own = if options.is_dry_run { await_store_id(cx).await? } else { await_store(cx, job).await? };
-    patiently(|| catch_up(metadata)).await?;
+    retry_during_failover(|| catch_up(metadata)).await?;
     let ChosenBackup { store_id: id, backup, is_earlier } = choose_backup(cx, own, options).await?;
     if is_earlier {
         job.warn(format!("the topic was deleted; backup {} is the last one that contains it", backup.number));
@@ -239,7 +240,7 @@ impl Restore<'_> {
     }
 
     async fn submit<C: Command>(&self, command: C) -> BackupResult<C::Answer> {
-        patiently(|| self.metadata().submit(command.clone())).await
+        Ok(retry_during_failover(|| self.metadata().submit(command.clone())).await?)
     }
 
     fn name_of<'s>(&'s self, saved: &'s TopicBackup) -> &'s str {

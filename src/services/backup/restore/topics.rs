@@ -18,7 +18,7 @@ use metadata::principals;
 use std::collections::BTreeSet;
 use storage::kafka_uuid;
 use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreExtent, RestoreLoss};
-use transport::wire::backup::RestoredPartition;
+use transport::wire::backup::{RestoreOptions, RestoredPartition};
 
 impl Restore<'_> {
     pub(super) async fn restore_topic(
@@ -62,7 +62,8 @@ impl Restore<'_> {
         if let Some(losses) = self.cx.store.restore_losses(origin.topic).await? {
             return refuse(format!("it was restored without some backed-up records ({losses}); {REMEDY}"));
         }
-        let (erasures, extent) = (self.cx.erasures_of(self.source_id).await?, self.extent(saved));
+        let (erasures, extent) =
+            (self.cx.erasures_of(self.source_id).await?, extent(self.options, &saved.configs));
         let has_offsets = (0..saved.partitions.len() as i32).all(|partition| {
             let at = TopicPartition { topic: origin.source, partition };
             let point = self.backup.restore_point(at, &erasures, extent);
@@ -106,24 +107,11 @@ impl Restore<'_> {
         check: &ObjectCheck,
     ) -> BackupResult<(PartitionRestore, FoundRecords)> {
         let log = self.cx.remote_log(&self.source, &topic.name, at);
-        let point = self.backup.restore_point(at, erasures, self.extent(topic));
+        let point = self.backup.restore_point(at, erasures, extent(self.options, &topic.configs));
         let found =
             if is_tiered(&topic.configs) { point.find(&log, check).await? } else { FoundRecords::default() };
         let plan = PartitionRestore::plan(log, &found.head, &found.lost).await?;
         Ok((plan, found))
-    }
-
-    fn extent(&self, topic: &TopicBackup) -> RestoreExtent {
-        if self.options.backup.is_some() || self.options.at.is_some() {
-            RestoreExtent::Exact
-        } else if is_queue(&topic.configs) || schedule_target(&topic.configs).is_some() {
-            // A later head may lack records whose copies are not uploaded.
-            RestoreExtent::Saved
-        } else if self.options.is_live {
-            RestoreExtent::Live
-        } else {
-            RestoreExtent::Continued
-        }
     }
 
     /// Even an accepted loss is a failure, so that no script takes the result for the whole backup. Returns a
@@ -244,6 +232,40 @@ impl Restore<'_> {
         let limit = Clock::wall().unix_ms().saturating_sub_unsigned(retention_ms);
         if plans.iter().filter_map(PartitionRestore::times).any(|(first, _)| first < limit) {
             self.job.warn(format!("topic {name} contains records that retention deletes at once, unless you use --config retention.ms=-1"));
+        }
+    }
+}
+
+/// How far beyond its backup a topic with these settings is restored.
+fn extent(options: &RestoreOptions, configs: &Overrides) -> RestoreExtent {
+    if options.backup.is_some() || options.at.is_some() {
+        RestoreExtent::Exact
+    } else if is_queue(configs) || schedule_target(configs).is_some() {
+        // A later head may lack records whose copies are not uploaded.
+        RestoreExtent::Saved
+    } else if options.is_live {
+        RestoreExtent::Live
+    } else {
+        RestoreExtent::Continued
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use RestoreExtent::*;
+
+    #[test]
+    fn queues_and_schedules_never_continue_beyond_their_backup() {
+        let plain = RestoreOptions::default;
+        for (options, expected) in [
+            (plain(), [Continued, Saved, Saved]),
+            (RestoreOptions { is_live: true, ..plain() }, [Live, Saved, Saved]),
+            (RestoreOptions { backup: Some(1), ..plain() }, [Exact; 3]),
+            (RestoreOptions { at: Some(1), ..plain() }, [Exact; 3]),
+        ] {
+            let with = |key: &str| extent(&options, &Overrides::from([(key.into(), "x".into())]));
+            assert_eq!(["retention.ms", "drave.queue.groups", SCHEDULE_TARGET].map(with), expected);
         }
     }
 }

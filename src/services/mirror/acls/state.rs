@@ -3,7 +3,6 @@
 use super::scope::{AclScope, NameSet, covers};
 use super::{Acls, binding, is_denial, last_copy, merge_acl};
 use crate::services::access::acls::describe;
-use crate::services::backup::abridged;
 use crate::services::mirror::compare::{ComparisonScope, Differences, unless_outage};
 use crate::services::mirror::merge::MergeStep;
 use crate::services::mirror::topics::awaits_failback;
@@ -11,6 +10,7 @@ use crate::services::mirror::{Mirror, MirrorResult, item_error};
 use client::{AclOperation, ClusterClient};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference};
+use common::problems::abridged;
 use common::types::ErrorCode;
 use metadata::change::AclBinding;
 use std::collections::BTreeMap;

@@ -1,7 +1,8 @@
 //! Reads the batches of this cluster at their leader.
 
+use crate::services::LocalBroker;
+use crate::services::mirror::MirrorServices;
 use crate::services::private_call::{self, WithBatches};
-use crate::services::{LocalBroker, Services};
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, Offset, TopicPartition};
@@ -43,7 +44,7 @@ impl RecordsRequest {
 
 /// Begins at the log start offset if that is above `from`.
 pub(super) async fn read(
-    services: &Services,
+    services: &MirrorServices,
     at: TopicPartition,
     from: Offset,
 ) -> Result<LocalChunk, ErrorCode> {
@@ -66,12 +67,12 @@ pub(super) async fn read(
 }
 
 async fn read_at_leader(
-    services: &Services,
+    services: &MirrorServices,
     at: TopicPartition,
     from: Offset,
 ) -> Result<LocalChunk, ErrorCode> {
     let leader = |image: &MetadataImage| image.topics.partition(at)?.leader;
-    match services.leaders.route(leader).ok_or(ErrorCode::NotLeaderOrFollower)? {
+    match services.steps.leaders.route(leader).ok_or(ErrorCode::NotLeaderOrFollower)? {
         LeaderRoute::Local => RecordsRequest(at, from).serve(&services.broker).await,
         LeaderRoute::Remote(broker) => {
             let response = private_call::send(&broker, &RecordsRequest(at, from), TIMEOUT).await;

@@ -115,7 +115,7 @@ impl Mirror {
         known: &SourceTopics,
         findings: &mut SyncFindings,
     ) -> SafeOffsets {
-        let (memory, state) = (&self.services.mirrors.progress, MirrorState::Following);
+        let (memory, state) = (&self.services.state.progress, MirrorState::Following);
         let mut copies = Copies::new();
         for pause in PAUSES_MS {
             sleep(Duration::from_millis(pause)).await;

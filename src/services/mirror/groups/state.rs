@@ -4,7 +4,6 @@ use super::plan::{LocalPosition, PositionKey};
 use crate::services::mirror::compare::ComparisonScope;
 use crate::services::mirror::report::positions;
 use crate::services::mirror::{Mirror, MirrorResult, item_error};
-use crate::services::share_groups::share_offsets::counts;
 use client::{ClientError, ClusterClient, NamedPartition, ShareBacklog, SourceGroup};
 use common::types::{ErrorCode, Offset, TopicPartition};
 use metadata::controller::OFFSETS_TOPIC;
@@ -140,7 +139,7 @@ impl ProgressState {
             if image.topics.by_id(at.topic).is_some_and(|topic| !topic.is_read_only()) {
                 position.last_copy = Some(position.superseded(mirror.promoted_at(&image, at)));
                 if is_share && state.logs.get(&place).is_some_and(|log| position.offset < log.start) {
-                    let found = counts(&mirror.services, &group, vec![at]).await;
+                    let found = mirror.services.steps.share_counts(&group, vec![at]).await;
                     *state.redriven.entry(group.clone()).or_default() +=
                         found.get(&at).map_or(0, |it| it.redriven);
                 }

@@ -4,9 +4,8 @@ use super::ProgressMemory;
 use super::plan::{
     GroupPosition, LocalPosition, LocalPositions, PositionChange, PositionChanges, PositionKey,
 };
-use crate::services::backup::error::{BackupError, BackupResult, patiently};
-use crate::services::backup::steps::{BackupStep, MirrorStep};
 use crate::services::mirror::Mirror;
+use crate::services::steps::{BackupStep, MirrorStep, StepError, StepResult, retry_during_failover};
 use common::types::{LoadedShareState, SharePartitionKey, TopicPartition};
 use coordinator::group::backup::SavedOffset;
 use coordinator::mirrored::{LastCopy, StoredPosition};
@@ -61,7 +60,7 @@ impl Mirror {
     /// Hands the last copies over to the coordinators once they can store them. The next pass retries after an error.
     pub(super) async fn store_last_copies(&self) {
         if has_format_5(&self.image()) {
-            let mut memory = self.services.mirrors.progress.lock().await;
+            let mut memory = self.services.state.progress.lock().await;
             let copies =
                 memory.last_copies.iter().map(|(key, it)| (key.clone(), PositionChange::Remember(Some(*it))));
             let changes = PositionChanges::from_iter(copies);
@@ -69,12 +68,12 @@ impl Mirror {
         }
     }
 
-    pub(super) async fn local_positions(&self) -> BackupResult<LocalPositions> {
+    pub(super) async fn local_positions(&self) -> StepResult<LocalPositions> {
         let stored = self.stored_positions().await?;
-        Ok(self.services.mirrors.progress.lock().await.complete(stored))
+        Ok(self.services.state.progress.lock().await.complete(stored))
     }
 
-    pub(super) async fn stored_positions(&self) -> BackupResult<LocalPositions> {
+    pub(super) async fn stored_positions(&self) -> StepResult<LocalPositions> {
         let (offsets, starts) = if has_format_5(&self.image()) {
             let offsets = |partition| BackupStep::Mirror(MirrorStep::ReadOffsets { partition });
             let starts = |partition| BackupStep::Mirror(MirrorStep::ReadShareStarts { partition });
@@ -94,7 +93,7 @@ impl Mirror {
     }
 
     /// The committed offsets and the start offsets, by the steps that release 0.4.0 knows.
-    async fn positions_without_copies(&self) -> BackupResult<(Vec<StoredPosition>, Vec<StoredPosition>)> {
+    async fn positions_without_copies(&self) -> StepResult<(Vec<StoredPosition>, Vec<StoredPosition>)> {
         let (mut offsets, mut starts) = (vec![], vec![]);
         let position = |group, at, offset, metadata| StoredPosition {
             group,
@@ -122,24 +121,17 @@ impl Mirror {
         &self,
         topic: &str,
         step: fn(i32) -> BackupStep,
-    ) -> BackupResult<Vec<T>> {
-        let count = self.image().topics.by_name(topic).map_or(0, |found| found.partition_count());
-        let reads = (0..count).map(|index| {
-            patiently(move || {
-                step(index).send::<Vec<T>>(&self.services, move |image| {
-                    image.topics.by_name(topic)?.partition(index)?.leader
-                })
-            })
-        });
-        Ok(try_join_all(reads).await?.into_iter().flatten().collect())
+    ) -> StepResult<Vec<T>> {
+        let read = self.services.steps.ask_all_coordinators::<Vec<T>>(topic, step).await;
+        Ok(read.into_iter().collect::<StepResult<Vec<_>>>()?.into_iter().flatten().collect())
     }
 
-    /// Returns the errors by group. A group with members is `Refused`.
+    /// Returns the errors by group.
     pub(super) async fn write_changes(
         &self,
         changes: &PositionChanges,
         memory: &mut ProgressMemory,
-    ) -> BTreeMap<String, BackupError> {
+    ) -> BTreeMap<String, StepError> {
         let (mut groups, mut failed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
         let is_durable = has_format_5(&self.image());
         for (key, change) in changes {
@@ -168,12 +160,12 @@ impl Mirror {
         is_share: bool,
         changes: &GroupChanges<'_>,
         is_durable: bool,
-    ) -> BackupResult<()> {
+    ) -> StepResult<()> {
         for some in changes.chunks(OFFSETS_PER_COMMIT) {
             let steps =
                 if is_share { share_steps(group, some) } else { offset_steps(group, some, is_durable) };
             for step in steps {
-                step.ask_coordinator::<()>(&self.services, group).await?;
+                self.services.steps.ask_coordinator::<()>(group, step).await?;
             }
             if is_share && is_durable {
                 self.remember_share_starts(group, some).await?;
@@ -183,7 +175,7 @@ impl Mirror {
     }
 
     /// After a crash before this step, the start offset still follows forwards, and the next pass repairs the copy.
-    async fn remember_share_starts(&self, group: &str, changes: &GroupChanges<'_>) -> BackupResult<()> {
+    async fn remember_share_starts(&self, group: &str, changes: &GroupChanges<'_>) -> StepResult<()> {
         let mut writes = vec![];
         for (at, change) in changes {
             if matches!(change, PositionChange::Copy(_) | PositionChange::Remember(_)) {
@@ -198,9 +190,9 @@ impl Mirror {
         &self,
         key: SharePartitionKey,
         last_copy: Option<LastCopy>,
-    ) -> BackupResult<()> {
-        let step = BackupStep::Mirror(MirrorStep::RememberShareStart { key: key.clone(), last_copy });
-        patiently(|| step.clone().ask_share_coordinator(&self.services, &key)).await
+    ) -> StepResult<()> {
+        let step = MirrorStep::RememberShareStart { key: key.clone(), last_copy };
+        retry_during_failover(|| self.services.steps.ask_share_coordinator(&key, step.clone())).await
     }
 }
 
@@ -241,4 +233,38 @@ fn offset_steps(group: &str, changes: &GroupChanges<'_>, is_durable: bool) -> Ve
     ];
     let plain = (!moved.is_empty()).then(|| BackupStep::SetOffsets { group: group(), offsets: moved });
     steps.into_iter().flatten().map(BackupStep::Mirror).chain(plain).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use PositionChange::*;
+
+    fn step_name(step: &BackupStep) -> &'static str {
+        match step {
+            BackupStep::Mirror(MirrorStep::RememberOffsets { .. }) => "remember",
+            BackupStep::Mirror(MirrorStep::CopyOffsets { .. }) => "copy",
+            BackupStep::Mirror(MirrorStep::RemoveOffsets { .. }) => "remove",
+            BackupStep::SetOffsets { .. } => "set",
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn coordinators_of_release_0_4_get_no_last_copies() {
+        let position = || GroupPosition { offset: 7, metadata: String::new() };
+        let at = TopicPartition { topic: Default::default(), partition: 0 };
+        for (changes, is_durable, expected) in [
+            (
+                vec![Move(position()), Remove, Copy(position()), Remember(None)],
+                true,
+                "remember copy remove set",
+            ),
+            (vec![Copy(position()), Remember(None)], false, "set"),
+            (vec![Remember(None)], false, ""),
+        ] {
+            let steps = offset_steps("g", &Vec::from_iter(changes.iter().map(|it| (at, it))), is_durable);
+            assert_eq!(Vec::from_iter(steps.iter().map(step_name)).join(" "), expected);
+        }
+    }
 }

@@ -1,7 +1,6 @@
 //! Lets the settings of groups follow the source. Those of share groups decide what happens to records.
 
 use super::source::ReportedSettings;
-use crate::services::backup::steps::BackupStep;
 use crate::services::mirror::merge::{MergeStep, merge};
 use crate::services::mirror::supervisor::SyncFindings;
 use crate::services::mirror::topics::is_following;
@@ -195,8 +194,7 @@ impl Mirror {
         if !changes || self.image().topics.by_name(OFFSETS_TOPIC).is_none() {
             return Ok(());
         }
-        let step = BackupStep::HasMembers { group: group.into() };
-        match step.ask_coordinator::<bool>(&self.services, group).await {
+        match self.services.steps.has_members(group).await {
             Ok(false) => Ok(()),
             Ok(true) => Err(format!("{SHARE_ORDER} cannot follow while it has members here; stop them")),
             Err(error) => {

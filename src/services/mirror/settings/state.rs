@@ -2,7 +2,6 @@
 
 use super::groups::{LOCAL_GROUP, UNLISTED, is_local_group};
 use super::source::ReportedSettings;
-use crate::services::backup::abridged;
 use crate::services::mirror::compare::{ComparisonScope, Differences};
 use crate::services::mirror::merge::{MergeStep, merge};
 use crate::services::mirror::topics::{SourceTopics, awaits_failback};
@@ -11,6 +10,7 @@ use crate::services::topics::configs::{effective, overrides};
 use client::{ClusterClient, ConfigOwner};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorOptions, TopicSettingRule};
+use common::problems::abridged;
 use config::{Overrides, SHARE_FILTER};
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, ResourceKind};

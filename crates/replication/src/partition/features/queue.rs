@@ -113,6 +113,16 @@ impl<'a> ReplicaQueue<'a> {
             .is_some_and(|queue| queue.is_reached_by(self.usage(queue)))
     }
 
+    /// Whether the queue has reached `drave.queue.max.bytes`.
+    pub fn lacks_bytes(&self) -> bool {
+        self.replica
+            .settings
+            .load()
+            .queue
+            .as_ref()
+            .is_some_and(|queue| self.usage(queue).1 >= queue.max_bytes)
+    }
+
     pub fn is_half_full(&self) -> bool {
         self.replica
             .settings
