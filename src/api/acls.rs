@@ -5,6 +5,7 @@ use super::authorizer::Resource;
 use super::context::Context;
 use super::reply::message;
 use super::{Api, ApiReply, Handled};
+use common::btree::IntoBTree;
 use common::types::{ACTIVATED_ACL_TAG, ErrorCode};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
@@ -73,7 +74,7 @@ impl Api for DescribeAclsRequest {
         let mut resources: BTreeMap<AclPattern, Vec<AclDescription>> = BTreeMap::new();
         for acl in image.acls.iter().filter(|acl| filter.selects(acl)) {
             let tag = image.acls.is_activated(&acl).then(|| (ACTIVATED_ACL_TAG, bytes::Bytes::new()));
-            let described = description(acl.rule).with_unknown_tagged_fields(tag.into_iter().collect());
+            let described = description(acl.rule).with_unknown_tagged_fields(tag.into_iter().into_btree());
             resources.entry(acl.pattern).or_default().push(described);
         }
         let resources = resources.into_iter().map(|(pattern, rules)| {

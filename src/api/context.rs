@@ -7,6 +7,7 @@ use crate::services::Services;
 use crate::services::access::node_security::NodeSecurity;
 use crate::services::topics::metadata_wait::MetadataWait;
 use crate::services::transactions::producer_ids::ProducerIdBlock;
+use common::btree::IntoBTree;
 use common::metrics::RequestTimer;
 use common::problems::ProblemRegistry;
 use common::quota::ClientQuotas;
@@ -201,7 +202,7 @@ impl ControllerContext {
         let members = status.voters.keys().chain(status.learners.keys());
         let controllers = members.filter_map(address).filter(|address| address.is_controller);
         let leader = status.leader.as_ref().and_then(address).map_or(BrokerId::NONE, |leader| leader.node);
-        (controllers.map(|address| (address.node, address)).collect(), leader)
+        (controllers.map(|address| (address.node, address)).into_btree(), leader)
     }
 }
 

@@ -5,6 +5,7 @@
 //! partitions. While all links work, nothing is sent.
 
 use super::Services;
+use common::btree::IntoBTree;
 use common::problems::Problem;
 use common::types::{BrokerEpoch, BrokerId};
 use futures_util::future::join_all;
@@ -56,7 +57,7 @@ async fn probe(services: &Services, suspects: &mut BTreeSet<BrokerId>) -> Failed
     let image = services.broker.metadata.image();
     let probe = async |id: BrokerId| Some((id, services.brokers.probe(id, PROBE_TIMEOUT).await?));
     let alive = Vec::from_iter(suspects.iter().copied().filter(|id| image.brokers.is_alive(*id)));
-    let failed: FailedLinks = join_all(alive.into_iter().map(probe)).await.into_iter().flatten().collect();
+    let failed: FailedLinks = join_all(alive.into_iter().map(probe)).await.into_iter().flatten().into_btree();
     suspects
         .retain(|id| failed.contains_key(id) || image.brokers.get(*id).is_some_and(|broker| broker.fenced));
     failed

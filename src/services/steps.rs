@@ -6,6 +6,7 @@ use crate::services::private_call::{self, to_json};
 use crate::services::share_groups::share_state::LocalShareCoordinator;
 use crate::services::topics::auto_create;
 use bytes::Bytes;
+use common::btree::IntoBTree;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::backup::SavedOffset;
 use coordinator::group::command::CommitReply;
@@ -326,8 +327,10 @@ impl Steps {
                 if starts.iter().any(|(at, _)| image.topics.partition(*at).is_none()) {
                     return Err(ErrorCode::UnknownTopicId);
                 }
-                let alter =
-                    AlterShareOffsets { group: group.clone(), start_offsets: starts.into_iter().collect() };
+                let alter = AlterShareOffsets {
+                    group: group.clone(),
+                    start_offsets: starts.into_iter().into_btree(),
+                };
                 groups
                     .execute(&group, |machine, ticket, now| machine.alter_share_offsets(alter, ticket, now))
                     .await?

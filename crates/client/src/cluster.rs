@@ -3,6 +3,7 @@
 use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
+use common::btree::IntoBTree;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, FetchOrder, PartitionTurn, Wall};
 use config::{ClientConfig, HostPort};
@@ -149,7 +150,7 @@ impl ClusterClient {
 
     pub(super) fn update(&mut self, metadata: &MetadataResponse) {
         self.brokers =
-            metadata.brokers.iter().map(ClusterBroker::of).map(|broker| (broker.id, broker)).collect();
+            metadata.brokers.iter().map(ClusterBroker::of).map(|broker| (broker.id, broker)).into_btree();
         self.controller = metadata.controller_id.0;
         self.cluster_id = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
     }
@@ -372,10 +373,10 @@ impl ClusterClient {
         &mut self,
         partitions: &[(NamedPartition, i32)],
     ) -> Result<Vec<(NamedPartition, i32)>, ClientError> {
-        let names: BTreeSet<&String> = partitions.iter().map(|((topic, _), _)| topic).collect();
+        let names: BTreeSet<&String> = partitions.iter().map(|((topic, _), _)| topic).into_btree();
         let topics = self.topics(&names.into_iter().cloned().collect::<Vec<_>>()).await?;
         let leaders: BTreeMap<NamedPartition, i32> =
-            topics.iter().flat_map(ClusterTopic::known_leaders).collect();
+            topics.iter().flat_map(ClusterTopic::known_leaders).into_btree();
         let current = |(place, _): &(NamedPartition, i32)| {
             let leader = leaders.get(place).ok_or_else(|| no_leader(place))?;
             Ok((place.clone(), *leader))

@@ -3,6 +3,7 @@
 use super::error::{ClientError, CloseCause};
 use super::link::{Connector, Link, OpenLink};
 use bytes::{Bytes, BytesMut};
+use common::btree::IntoBTree;
 use common::types::Wall;
 use config::HostPort;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
@@ -101,7 +102,7 @@ impl ClientConnection {
         let range = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
             (api.api_key, (api.min_version, api.max_version))
         };
-        self.versions = response.api_keys.iter().map(range).collect();
+        self.versions = response.api_keys.iter().map(range).into_btree();
         Ok(())
     }
 

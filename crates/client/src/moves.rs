@@ -4,6 +4,7 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use clap::ValueEnum;
+use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
@@ -197,7 +198,7 @@ impl ClusterClient {
                 (place, ErrorCode::from_code(partition.error_code))
             })
         });
-        Ok(results.collect())
+        Ok(results.into_btree())
     }
 
     /// Elects leaders of these partitions, or of all. Returns the error for each, or `None` if it has a new leader.
@@ -222,7 +223,7 @@ impl ClusterClient {
                 (place, ErrorCode::from_code(partition.error_code))
             })
         });
-        Ok(results.collect())
+        Ok(results.into_btree())
     }
 
     /// Makes the preferred replicas of these partitions leaders, or of all. Fails for those that are out of sync.

@@ -4,6 +4,7 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
+use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use kafka_protocol::protocol::StrBytes;
@@ -77,7 +78,7 @@ impl ClusterClient {
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
         let found = self.list_offsets(partitions, at, |_| BTreeMap::new()).await?;
         let existing = found.into_iter().filter(|(_, partition)| partition.offset != NONE);
-        Ok(existing.map(|(place, partition)| (place, partition.offset)).collect())
+        Ok(existing.map(|(place, partition)| (place, partition.offset)).into_btree())
     }
 
     /// Like [`ClusterClient::existing_offsets`]. A log start offset comes with its reason, if the leader knows it.
@@ -92,7 +93,7 @@ impl ClusterClient {
             let reason = partition.unknown_tagged_fields.get(&tagged::START_REASON);
             (place, (partition.offset, reason.map(|name| String::from_utf8_lossy(name).into_owned())))
         };
-        Ok(found.into_iter().filter(|(_, partition)| partition.offset != NONE).map(with_reason).collect())
+        Ok(found.into_iter().filter(|(_, partition)| partition.offset != NONE).map(with_reason).into_btree())
     }
 
     /// The times of the records at these offsets in milliseconds since the epoch. Brokers of Kafka do not tell them.
@@ -109,7 +110,7 @@ impl ClusterClient {
             let times = partition.unknown_tagged_fields.get(&tagged::RECORD_TIMES)?;
             Some((place, tagged::decode_numbers(times).next().filter(|time| *time >= 0)?))
         };
-        Ok(found.into_iter().filter_map(time).collect())
+        Ok(found.into_iter().filter_map(time).into_btree())
     }
 
     /// The number of records that a share group has in flight. Lacks the partitions that none of its members reads, and
@@ -126,7 +127,7 @@ impl ClusterClient {
             let count = partition.unknown_tagged_fields.get(&tagged::IN_FLIGHT)?;
             Some((place, tagged::decode_numbers(count).next()?))
         };
-        Ok(found.into_iter().filter_map(count).collect())
+        Ok(found.into_iter().filter_map(count).into_btree())
     }
 
     /// Whether the partition belongs to a schedule topic. Every producer and consumer of the topic may ask this.
@@ -170,7 +171,7 @@ impl ClusterClient {
         let found = self.send_to_leaders(partitions, at, &no_fields).await?.into_iter();
         Ok(found
             .map(|(place, it)| (place, ErrorCode::from_code(it.error_code).map_or(Ok(it.offset), Err)))
-            .collect())
+            .into_btree())
     }
 
     async fn ask_leaders(
@@ -227,7 +228,7 @@ impl ClusterClient {
         &mut self,
         before: &BTreeMap<NamedPartition, i64>,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
-        let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).collect();
+        let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).into_btree();
         let topics = self.topics(&names.into_iter().collect::<Vec<_>>()).await?;
         let mut leaders = vec![];
         for topic in &topics {

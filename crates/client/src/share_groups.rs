@@ -5,6 +5,7 @@ use super::error::ClientError;
 use super::groups::{DEAD, GroupConsumer, id, subject};
 use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, NamedPartition, ShareOutcomes};
 use std::collections::BTreeMap;
 use transport::messages::alter_share_group_offsets_request::{
@@ -184,7 +185,7 @@ impl ClusterClient {
                 let checked = ClientError::check(&subject, topic.error_code, topic.error_message.as_deref());
                 checked.err().map(|error| (name, error))
             };
-            Ok(response.responses.iter().filter_map(failure).collect())
+            Ok(response.responses.iter().filter_map(failure).into_btree())
         })
         .await
     }

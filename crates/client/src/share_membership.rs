@@ -11,6 +11,7 @@ use super::cluster::{ATTEMPT_INTERVAL, ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{id, subject};
 use super::shared_records::SharedRecords;
+use common::btree::IntoBTree;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, TopicPartition, Uuid};
 use kafka_protocol::protocol::StrBytes;
@@ -125,7 +126,7 @@ impl ShareMembership {
                     .iter()
                     .map(move |partition| TopicPartition { topic, partition: *partition })
             });
-            self.assigned = partitions.collect();
+            self.assigned = partitions.into_btree();
         }
     }
 

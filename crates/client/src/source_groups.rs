@@ -3,6 +3,7 @@
 use super::cluster::{ClusterClient, Destination};
 use super::groups::{CoordinatedGroup, DEAD, OFFSET_FETCH, id, subject};
 use super::{ClientError, OffsetAt};
+use common::btree::{IntoBTree, btree_set};
 use common::mirror::NameMatcher;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, Offset};
@@ -152,7 +153,7 @@ impl ClusterClient {
     /// to any earlier end offset.
     async fn start_offsets(&mut self, group: &str) -> Offsets {
         let (places, mut found) = (self.read_shared_offsets(group).await?, BTreeMap::new());
-        let names = BTreeSet::from_iter(places.into_keys().map(|(topic, _)| topic));
+        let names = btree_set(places.into_keys().map(|(topic, _)| topic));
         let topics = self.source_topics(Some(Vec::from_iter(names))).await?;
         let ends = self.source_offsets(&topics, OffsetAt::End).await?;
         for (place, offsets) in self.read_shared_offsets(group).await? {
@@ -190,6 +191,9 @@ impl ClusterClient {
             return Ok(BTreeSet::new());
         }
         let assigned = members.iter().flat_map(|member| &member.partitions);
-        Ok(assigned.chain(offsets.iter().flat_map(BTreeMap::keys)).map(|(topic, _)| topic.clone()).collect())
+        Ok(assigned
+            .chain(offsets.iter().flat_map(BTreeMap::keys))
+            .map(|(topic, _)| topic.clone())
+            .into_btree())
     }
 }

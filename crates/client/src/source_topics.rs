@@ -3,6 +3,7 @@
 use super::cluster::{ClusterClient, Destination, METADATA};
 use super::{AclOperation, ClientError, ConfigOwner, DescribedConfig, OffsetAt};
 use bytes::Bytes;
+use common::btree::IntoBTree;
 use common::mirror::TopicSettingRule;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Uuid};
@@ -73,7 +74,7 @@ impl ClusterClient {
             .topics
             .into_iter()
             .filter_map(|it| Some((it.name.as_ref()?.to_string(), SourceTopic::of(it))))
-            .collect())
+            .into_btree())
     }
 
     /// Omits the partitions that are offline or respond with an error.
@@ -95,7 +96,7 @@ impl ClusterClient {
             .await?
             .into_iter()
             .filter_map(|(place, it)| Some((place, it.ok()?)))
-            .collect())
+            .into_btree())
     }
 
     /// Reads uncommitted records, and returns a result for each of `wanted`. A diverging log is OFFSET_OUT_OF_RANGE.

@@ -3,6 +3,7 @@
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{ConsumerGroup, DEAD, GroupConsumer, id, subject};
+use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,14 +86,14 @@ impl DescribedStreamsGroup {
         let subtopologies: &[Subtopology] =
             topology.and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default();
         let sources = subtopologies.iter().flat_map(|subtopology| &subtopology.source_topics);
-        let source_topics: BTreeSet<String> = sources.map(|topic| topic.to_string()).collect();
+        let source_topics: BTreeSet<String> = sources.map(|topic| topic.to_string()).into_btree();
         let internal = subtopologies.iter().flat_map(|subtopology| {
             subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics)
         });
         // A table can be its own changelog.
         let internal =
             internal.map(|topic| topic.name.to_string()).filter(|name| !source_topics.contains(name));
-        let internal_topics = internal.collect();
+        let internal_topics = internal.into_btree();
         DescribedStreamsGroup {
             state: found.group_state.to_string(),
             coordinator,
@@ -141,7 +142,7 @@ impl ThreadTasks {
         let by_subtopology = |tasks: &[TaskIds]| {
             let tasks =
                 tasks.iter().map(|tasks| (tasks.subtopology_id.to_string(), tasks.partitions.clone()));
-            tasks.collect()
+            tasks.into_btree()
         };
         ThreadTasks {
             active: by_subtopology(&assignment.active_tasks),

@@ -3,6 +3,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub mod backup_catalog;
+pub mod btree;
 pub mod metrics;
 pub mod mirror;
 pub mod problems;

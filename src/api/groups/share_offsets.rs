@@ -13,6 +13,7 @@ use crate::api::request_merge::{first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
 use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, outcomes, summaries};
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, Offset, ShareOutcomes, ShareStateSummary, TopicPartition, Uuid};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::share::command::*;
@@ -277,7 +278,7 @@ impl Api for DeleteShareGroupOffsetsRequest {
             })
             .collect();
         let existing = topics.iter().filter_map(|(_, found)| found.ok());
-        let delete = DeleteShareOffsets { group: self.group_id.to_string(), topics: existing.collect() };
+        let delete = DeleteShareOffsets { group: self.group_id.to_string(), topics: existing.into_btree() };
         let response = |reply| delete_response(topics, reply);
         Ok(call(&cx, right, |groups| execute_delete(groups, delete), response).await)
     }

@@ -7,6 +7,7 @@ use crate::api::request_merge::{MergedTopics, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled, auto_create, metadata_lag};
 use crate::services::transactions::durable_transactions;
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::connection_order::REPLACED_CONNECTION;
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
@@ -209,7 +210,7 @@ fn names(requested: &MergedTopics<TopicName, ()>) -> BTreeSet<NamedPartition> {
     let named = requested.iter().flat_map(|(topic, partitions)| {
         partitions.keys().map(move |partition| (topic.to_string(), *partition))
     });
-    named.collect()
+    named.into_btree()
 }
 
 /// The requested partitions, each with an error if it does not exist or the client may not write to it.

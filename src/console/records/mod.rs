@@ -10,6 +10,7 @@ use super::error::ConsoleError;
 use super::schemas::ConsoleSchemas;
 use cli::{ConsoleClient, RecordFilter};
 use client::{BatchTransaction, ClusterTopic, NamedPartition, OffsetAt};
+use common::btree::IntoBTree;
 use common::types::Offset;
 use hyper::StatusCode;
 use hyper::body::Bytes;
@@ -145,7 +146,7 @@ impl RecordStart {
             }
             RecordStart::Offset(offset) => {
                 let offset = parse(offset)?;
-                found = ends.keys().map(|place| (place.clone(), offset)).collect();
+                found = ends.keys().map(|place| (place.clone(), offset)).into_btree();
             }
             RecordStart::Below(offsets) | RecordStart::From(offsets) => {
                 for (partition, offset) in offsets {
@@ -164,7 +165,7 @@ impl RecordStart {
             let begun = (*begun).clamp(start, end.max(start));
             Some((index, PartitionScan { place, leader, start, end, begun, position: begun }))
         };
-        Ok(partitions.into_iter().filter_map(log).collect())
+        Ok(partitions.into_iter().filter_map(log).into_btree())
     }
 }
 

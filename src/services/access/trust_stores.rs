@@ -1,10 +1,10 @@
 //! Notices changed trust store files, so that running nodes accept one that restarts with a certificate of a new CA.
 
 use super::node_security::NodeSecurity;
+use common::btree::btree_set;
 use common::seam::{self, Clock};
 use config::SecurityConfig;
 use config::security::{ClientAuth, StoreSource};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep_until;
 
@@ -25,11 +25,10 @@ impl TrustStoreFiles {
             .filter(|tls| tls.client_auth != ClientAuth::None)
             .chain(&security.to_brokers.tls)
             .chain(&security.to_controllers.tls);
-        let paths =
-            BTreeSet::from_iter(verifying.filter_map(|tls| match &tls.trust_store.as_ref()?.source {
-                StoreSource::File(path) => Some(path),
-                StoreSource::Text { .. } => None,
-            }));
+        let paths = btree_set(verifying.filter_map(|tls| match &tls.trust_store.as_ref()?.source {
+            StoreSource::File(path) => Some(path),
+            StoreSource::Text { .. } => None,
+        }));
         let contents = paths.into_iter().map(|path| std::fs::read(path).ok()).collect();
         TrustStoreFiles { security: security.clone(), contents }
     }

@@ -3,6 +3,7 @@
 
 use super::{ActivityHistory, MINUTE_MS};
 use crate::services::{Services, mirror};
+use common::btree::IntoBTree;
 use coordinator::group::command::{ListGroups, ListedGroup};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -265,7 +266,7 @@ impl ActivityReport {
                 };
                 Some((name.clone(), lag))
             });
-            let topics = topics.collect();
+            let topics = topics.into_btree();
             let members =
                 sampled.binary_search_by(|lag| lag.group.cmp(&group)).ok().map(|at| sampled[at].members);
             self.groups

@@ -7,6 +7,7 @@ use super::access::SavedAccess;
 use crate::services::topics::configs;
 use bytes::Bytes;
 use common::backup_catalog::{BackupErasure, BackupRecord};
+use common::btree::{IntoBTree, btree_set};
 use common::problems::coverage_warning;
 use common::types::{LeaderEpoch, LoadedShareState, Offset, SharePartitionKey, TopicPartition, Uuid};
 use config::{
@@ -118,7 +119,7 @@ impl BackupExtension {
 pub(super) fn saved_defaults(layers: &Layers) -> Overrides {
     let inherited = keys::of(Scope::Topic).chain(keys::of(Scope::Group)).filter_map(|key| key.broker);
     let names = inherited.chain([OFFSETS_RETENTION]);
-    names.filter_map(|name| Some((name.to_owned(), layers.family_value(name)?.to_string()))).collect()
+    names.filter_map(|name| Some((name.to_owned(), layers.family_value(name)?.to_string()))).into_btree()
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -212,7 +213,7 @@ impl ClusterBackup {
             BackupErasure::end(erasures.iter().copied(), at.topic, saved.pinned_for) > saved.manifest.start
         });
         let names = erased.filter_map(|(at, _)| Some(self.topics.get(&at.topic)?.name.clone()));
-        BTreeSet::from_iter(names).into_iter().collect()
+        btree_set(names).into_iter().collect()
     }
 
     /// The partitions are as in the `previous` backup.
@@ -228,7 +229,7 @@ impl ClusterBackup {
             match resource.kind {
                 ResourceKind::Topic => {}
                 ResourceKind::Broker if resource.name.is_empty() => {
-                    credentials.passwords = values.extract_if(.., |key, _| is_sensitive(key)).collect();
+                    credentials.passwords = values.extract_if(.., |key, _| is_sensitive(key)).into_btree();
                     self.configs.push((resource.clone(), values));
                 }
                 ResourceKind::Broker => {
@@ -264,7 +265,7 @@ impl ClusterBackup {
     pub fn summary(&self, store_id: Uuid, image: &MetadataImage) -> BackupSummary {
         let consumers = self.offsets.iter().flatten().map(|(group, _)| group);
         let groups: BTreeSet<_> =
-            consumers.chain(self.share_states.iter().flatten().map(|(key, _)| &key.group)).collect();
+            consumers.chain(self.share_states.iter().flatten().map(|(key, _)| &key.group)).into_btree();
         let (is_own, extension) = (image.store_id() == Some(store_id), self.extension.as_ref());
         let known = image.backups.backups.get(&self.number).filter(|_| is_own);
         let record = known.map_or_else(|| self.record(), |(_, record)| record.clone());

@@ -4,6 +4,7 @@ use super::contents::ClusterBackup;
 use super::{BackupContext, BackupServices, catalog};
 use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::{BackupCatalog, BackupStage};
+use common::btree::{IntoBTree, btree_set};
 use common::types::{Offset, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,7 +56,7 @@ fn retaining_backups(catalog: &BackupCatalog, topic: Uuid, last_number: u64) -> 
         catalog.backups.iter().filter(|(_, (_, record))| record.is_pinned).map(|(number, _)| *number);
     let running = catalog.running.filter(|running| running.is_pinned).map(|running| running.number);
     let all = pinned.chain(running).map(|number| (number, catalog.erased_end(topic, number)));
-    all.filter(|(number, from)| *number <= last_number && *from < Offset::MAX).collect()
+    all.filter(|(number, from)| *number <= last_number && *from < Offset::MAX).into_btree()
 }
 
 pub(in crate::services) async fn prune_deleted_topics(
@@ -73,7 +74,7 @@ pub(in crate::services) async fn prune_deleted_topics(
     let catalog = image.known_backups().ok_or(TierError::Unchecked)?;
     marked.retain(|topic| !image.topics.is_kept(*topic));
     let mut due = pruned.due(&marked, &catalog);
-    let numbers = BTreeSet::from_iter(due.values().flat_map(|retaining| retaining.keys().copied()));
+    let numbers = btree_set(due.values().flat_map(|retaining| retaining.keys().copied()));
     let (mut kept, mut outcome) = (BTreeMap::<Uuid, BTreeSet<KeptManifest>>::new(), Ok(()));
     for number in numbers {
         match ClusterBackup::load(store, number).await {

@@ -3,10 +3,10 @@
 use super::contents::ClusterBackup;
 use super::{BackupHealth, BackupServices};
 use crate::services::tiering::backup_broker;
+use common::btree::btree_set;
 use common::types::Wall;
 use config::{has_internal_name, is_uploaded};
 use metadata::image::ConfigResource;
-use std::collections::BTreeSet;
 use transport::wire::backup::BackupOverview;
 
 impl BackupHealth {
@@ -38,7 +38,7 @@ impl BackupServices<'_> {
     pub fn backup_overview(&self) -> Option<BackupOverview> {
         self.tiering.store.as_ref()?;
         let (image, health) = (self.broker.metadata.image(), self.backups.health.lock().clone());
-        let mut uncovered = BTreeSet::from_iter(health.uncovered_topics);
+        let mut uncovered = btree_set(health.uncovered_topics);
         uncovered.retain(|name| image.topics.by_name(name).is_some());
         for topic in image.topics.iter().filter(|topic| !has_internal_name(&topic.name)) {
             if !image.configs.of(&ConfigResource::topic(&topic.name)).is_some_and(|own| is_uploaded(own)) {

@@ -2,6 +2,7 @@
 
 use crate::services::Services;
 use crate::services::private_call;
+use common::btree::IntoBTree;
 use common::types::{BrokerId, Offset, TopicPartition, Uuid};
 use futures_util::future::join_all;
 use metadata::MetadataImage;
@@ -107,7 +108,7 @@ impl ClusterLoad {
         };
         let brokers =
             Vec::from_iter(services.broker.metadata.image().brokers.alive().map(|broker| broker.id));
-        ClusterLoad(join_all(brokers.into_iter().map(ask)).await.into_iter().flatten().collect())
+        ClusterLoad(join_all(brokers.into_iter().map(ask)).await.into_iter().flatten().into_btree())
     }
 
     pub fn directories(&self, broker: BrokerId) -> &[DirectoryLoad] {

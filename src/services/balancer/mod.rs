@@ -19,6 +19,7 @@ use super::Services;
 use super::tiering::lowest_broker;
 use super::topics::configs;
 use availability::Absences;
+use common::btree::IntoBTree;
 use common::problems::{Problem, id_list};
 use common::types::BrokerId;
 use config::BalancerSettings;
@@ -156,7 +157,7 @@ fn restorable(image: &MetadataImage) -> BTreeSet<(String, BTreeSet<i32>)> {
         for partition in deleted.topic.partitions() {
             let nodes =
                 partition.isr.iter().chain(&partition.elr).filter(|id| image.brokers.get(**id).is_some());
-            found.insert((deleted.topic.name.clone(), nodes.map(|id| id.0).collect()));
+            found.insert((deleted.topic.name.clone(), nodes.map(|id| id.0).into_btree()));
         }
     }
     found

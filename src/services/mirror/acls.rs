@@ -8,6 +8,7 @@ pub(super) use state::AccessState;
 use super::merge::{MergeStep, merge};
 use super::{Mirror, MirrorResult, item_error};
 use client::{Acl, ClusterClient};
+use common::btree::IntoBTree;
 use metadata::MetadataImage;
 use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
@@ -141,7 +142,7 @@ impl Mirror {
 pub(super) async fn read_acls(source: &mut ClusterClient) -> MirrorResult<BTreeSet<AclBinding>> {
     let acls =
         source.acls().await.map_err(|error| format!("ACLs: {}", item_error(&error, "cluster's Describe")))?;
-    Ok(acls.into_iter().filter_map(binding).collect())
+    Ok(acls.into_iter().filter_map(binding).into_btree())
 }
 
 /// `None` for a resource or an operation that does not exist here.

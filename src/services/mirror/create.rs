@@ -9,6 +9,7 @@ use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, read_settings};
 use super::{Mirror, MirrorResult, item_error, source_error};
 use client::{ClusterClient, OffsetAt};
+use common::btree::IntoBTree;
 use common::mirror::*;
 use common::types::{BrokerId, ErrorCode};
 use metadata::change::MirrorDefinition;
@@ -146,7 +147,7 @@ impl Mirror {
         report: &mut MirrorReport,
     ) -> MirrorResult<ComparisonScope> {
         let shared = forked.iter().filter_map(|it| topics.remove_entry(&it.local.name));
-        let mut scope = ComparisonScope::new(options, shared.collect())?;
+        let mut scope = ComparisonScope::new(options, shared.into_btree())?;
         report.differences = self.principal_warnings(source, &topics, options).await?;
         if !forked.is_empty() {
             let plan;

@@ -12,11 +12,12 @@ use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult};
 use crate::services::topics::configs;
 use client::ClusterClient;
+use common::btree::btree_set;
 use common::mirror::*;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::may_have_remote_segments;
 use metadata::image::{ConfigResource, TopicImage};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -79,8 +80,7 @@ impl Mirror {
         forked: &[ForkedTopic],
         confirmed: i64,
     ) -> MirrorResult<DiscardPlan> {
-        let (ids, mut findings) =
-            (BTreeSet::from_iter(forked.iter().map(|it| it.local.id)), SyncFindings::default());
+        let (ids, mut findings) = (btree_set(forked.iter().map(|it| it.local.id)), SyncFindings::default());
         self.settled(&ids).await?;
         let local = LogState::of_local(self, scope).await;
         let logs = LogState::of_source(self, source, scope, &local).await?;

@@ -7,6 +7,7 @@ use super::topics::{SourceTopics, TOPIC_OPERATIONS};
 use super::{Mirror, MirrorResult};
 use crate::services::topics::configs;
 use client::ClusterClient;
+use common::btree::IntoBTree;
 use common::mirror::*;
 use common::types::Uuid;
 use config::Overrides;
@@ -23,7 +24,7 @@ pub(super) type SourceCopies = BTreeMap<Uuid, MirroredTopic>;
 pub(super) async fn read_copies(source: &mut ClusterClient, is_failback: bool) -> MirrorResult<SourceCopies> {
     let described = source.mirror(&MirrorRequest::Describe).await;
     let copies = if is_failback { described? } else { described.unwrap_or_default() }.topics;
-    Ok(copies.into_iter().map(|copy| (copy.link.source_topic, copy)).collect())
+    Ok(copies.into_iter().map(|copy| (copy.link.source_topic, copy)).into_btree())
 }
 
 impl Mirror {

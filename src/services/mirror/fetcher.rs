@@ -5,6 +5,7 @@ use super::cursor::{CopyFailure, MirrorCursor};
 use super::router::{MirrorRouter, SourceRoute};
 use super::status::GRACE_TIME;
 use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches};
+use common::btree::btree_map;
 use common::mirror::MirrorEvent;
 use common::quota::disk_turn;
 use common::types::{ErrorCode, FetchOrder, Offset};
@@ -69,8 +70,7 @@ pub(super) async fn run(
 impl Fetcher {
     /// Keeps the turns of the known partitions.
     fn assign(&mut self, routes: Vec<SourceRoute>) {
-        let mut new =
-            BTreeMap::from_iter(routes.into_iter().map(|route| (route.partition.place.clone(), route)));
+        let mut new = btree_map(routes.into_iter().map(|route| (route.partition.place.clone(), route)));
         self.cursors.retain(|cursor| {
             let SourceRoute { partition, leader_epoch, .. } = &cursor.route;
             let is_same =

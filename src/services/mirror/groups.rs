@@ -20,6 +20,7 @@ use super::{Mirror, MirrorResult, item_error};
 use crate::services::steps::StepError;
 use arrival::Checkpoint;
 use client::{ClusterClient, SourceGroup};
+use common::btree::{IntoBTree, btree_set};
 use common::mirror::{MirrorState, MirroredTopic};
 use common::types::{Offset, TopicPartition, Uuid};
 use coordinator::mirrored::LastCopy;
@@ -88,7 +89,11 @@ impl Mirror {
     }
 
     async fn copies(&self) -> Copies {
-        gather(&self.services, Some(&self.name)).await.into_iter().map(|it| (it.name.clone(), it)).collect()
+        gather(&self.services, Some(&self.name))
+            .await
+            .into_iter()
+            .map(|it| (it.name.clone(), it))
+            .into_btree()
     }
 
     fn source_progress(
@@ -240,12 +245,12 @@ fn followed_logs(copies: &Copies, topics: &SourceTopics, state: MirrorState) -> 
 
 /// The groups with a last copy that are not among `listed`, each with whether it is a share group.
 fn unlisted(listed: &[SourceGroup], local: &LocalPositions, logs: &LogRanges) -> BTreeSet<(String, bool)> {
-    let listed = BTreeSet::from_iter(listed.iter().map(|it| (&it.listed.group, it.listed.is_share())));
+    let listed = btree_set(listed.iter().map(|it| (&it.listed.group, it.listed.is_share())));
     let copied = local.iter().filter(|(key, it)| it.last_copy.is_some() && logs.contains_key(&key.at));
     copied
         .filter(|(key, _)| !listed.contains(&(&key.group, key.is_share)))
         .map(|(key, _)| (key.group.clone(), key.is_share))
-        .collect()
+        .into_btree()
 }
 
 fn copies_any(changes: &PositionChanges, group: &str) -> bool {

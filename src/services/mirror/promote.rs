@@ -10,6 +10,7 @@ use super::report::gather;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorError, MirrorResult};
 use client::ClusterClient;
+use common::btree::IntoBTree;
 use common::mirror::*;
 use common::types::{Uuid, whole_match};
 use config::{is_schedule_paused, schedule_target};
@@ -250,7 +251,7 @@ fn blocks(difference: &MirrorDifference, state: MirrorState) -> bool {
 }
 
 fn ids(topics: &[MirroredTopic]) -> BTreeSet<Uuid> {
-    topics.iter().map(|topic| topic.id).collect()
+    topics.iter().map(|topic| topic.id).into_btree()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::status::describe_log;
 use super::{Mirror, MirrorResult};
 use crate::services::mirror::MirrorServices;
 use crate::services::private_call;
+use common::btree::{IntoBTree, btree_set};
 use common::mirror::{MirrorPosition, MirroredTopic};
 use common::types::{BrokerId, TopicPartition, Uuid};
 use futures_util::future::join_all;
@@ -98,7 +99,7 @@ pub(super) async fn positions(services: &MirrorServices, topics: &BTreeSet<Uuid>
         }
     };
     let image = services.broker.metadata.image();
-    let leaders = BTreeSet::from_iter(
+    let leaders = btree_set(
         topics
             .iter()
             .flat_map(|id| image.topics.by_id(*id))
@@ -110,7 +111,7 @@ pub(super) async fn positions(services: &MirrorServices, topics: &BTreeSet<Uuid>
         .filter(|(at, found)| {
             image.topics.partition(*at).is_some_and(|it| it.leader_epoch <= found.leader_epoch)
         })
-        .collect()
+        .into_btree()
 }
 
 /// The topics of one mirror or of all, without positions.

@@ -3,6 +3,7 @@
 use super::status::{CopiedPartition, CopyStatus, GRACE_TIME};
 use super::{Mirror, MirrorResult, check_cluster, fetcher, source_error};
 use client::{ClusterClient, SourceTopic};
+use common::btree::btree_map;
 use common::mirror::{MirrorState, TopicMirror};
 use common::quota::Throttle;
 use common::seam;
@@ -78,7 +79,7 @@ impl MirrorRouter {
     fn led(&self) -> Led {
         let (Mirror { services, name }, image, mut led) = (&self.mirror, self.mirror.image(), vec![]);
         let mut all = services.state.partitions.lock();
-        let mut known = BTreeMap::from_iter(all.extract_if(.., |_, copied| copied.mirror == *name));
+        let mut known = btree_map(all.extract_if(.., |_, copied| copied.mirror == *name));
         for (topic, link) in
             image.topics.mirrored_by(name).into_iter().filter(|(topic, _)| topic.is_read_only())
         {

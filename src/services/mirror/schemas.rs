@@ -6,6 +6,7 @@ use super::compare::{ComparisonScope, Differences};
 use super::source_log::SourceLog;
 use super::{Mirror, MirrorResult, item_error, source_error};
 use client::{ClusterClient, SourceTopic};
+use common::btree::IntoBTree;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorState};
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Uuid};
@@ -161,7 +162,7 @@ async fn read_ids(
     } else if registry.end < offsets.end {
         Err("it is still being loaded".into())
     } else {
-        Ok(registry.state.ids().collect())
+        Ok(registry.state.ids().into_btree())
     };
     registries.lock().insert(mirror.name.clone(), registry);
     ids

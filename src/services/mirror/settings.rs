@@ -11,6 +11,7 @@ use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult};
 use client::ClusterClient;
+use common::btree::IntoBTree;
 use common::types::Uuid;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_5;
@@ -38,7 +39,7 @@ impl Mirror {
         };
         let mut followed_at = pass.lock().await;
         let (mut topics, now) = (self.followed_topics(all, findings)?, self.services.broker.clock.now());
-        let acls = self.follow_acls(source, topics.keys().cloned().collect()).await;
+        let acls = self.follow_acls(source, topics.keys().cloned().into_btree()).await;
         if acls.is_ok() {
             *followed_at = Some(now.wall.unix_ms());
             self.remember_acls_followed_at(None).await?;
@@ -56,8 +57,10 @@ impl Mirror {
     /// Makes the local ACLs and group settings the last copy, so that the source's replace them.
     pub(super) async fn adopt_settings(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
         let image = self.image();
-        self.adopt_acls(topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).collect())
-            .await?;
+        self.adopt_acls(
+            topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).into_btree(),
+        )
+        .await?;
         let selected = self.definition()?.options.groups.compile()?;
         let groups =
             image.configs.groups().filter(|(name, _)| has_format_5(&image) && selected.matches(name));

@@ -3,10 +3,11 @@
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, check_cluster};
 use client::{ClusterClient, OffsetAt};
+use common::btree::btree_set;
 use common::mirror::{MirrorComparison, MirrorRequest, MirrorState};
 use common::problems::abridged;
 use common::types::Uuid;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -187,7 +188,7 @@ impl Mirror {
         if !late.is_empty() {
             // After a failback, the source grows by the records of this cluster.
             let links = source.mirror(&MirrorRequest::Describe).await.unwrap_or_default().topics;
-            let followed = BTreeSet::from_iter(links.iter().map(|topic| topic.link.source_topic));
+            let followed = btree_set(links.iter().map(|topic| topic.link.source_topic));
             late.retain(|name, _| promoted.get(name).is_some_and(|(id, _)| !followed.contains(id)));
         }
         findings.late_records = late;

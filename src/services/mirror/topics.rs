@@ -5,6 +5,7 @@ use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult, item_error, source_error};
 use crate::services::topics::configs::overrides;
 use client::{ClusterClient, ConfigOwner, SourceTopic};
+use common::btree::IntoBTree;
 use common::mirror::{MirrorState, NameMatcher, TopicMirror};
 use common::types::ErrorCode;
 use config::{Overrides, has_internal_name};
@@ -40,7 +41,7 @@ pub(super) async fn read_settings(
     topics: &SourceTopics,
     findings: &mut SyncFindings,
 ) -> MirrorResult<BTreeMap<String, Overrides>> {
-    Ok(describe(source, topics, findings).await?.into_iter().map(|(name, it)| (name, it.values)).collect())
+    Ok(describe(source, topics, findings).await?.into_iter().map(|(name, it)| (name, it.values)).into_btree())
 }
 
 async fn describe(

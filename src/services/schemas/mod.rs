@@ -19,6 +19,7 @@ pub use problems::RegistryStatus;
 use super::LocalBroker;
 use super::access::acls;
 use super::topics::metadata_wait::MetadataWait;
+use common::btree::IntoBTree;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use metadata::MetadataImage;
@@ -104,7 +105,7 @@ impl SchemaRegistry {
     /// The GUID of each schema id.
     pub async fn ids(&self) -> Result<BTreeMap<i32, Uuid>, ErrorCode> {
         self.catch_up().await?;
-        Ok(self.replayed.read().await.state.ids().collect())
+        Ok(self.replayed.read().await.state.ids().into_btree())
     }
 
     pub async fn serve(self: &Arc<Self>, request: UserRequest) -> RegistryResponse {

@@ -3,6 +3,7 @@
 use super::walk::{LogWalk, WalkedLog};
 use super::{check_checkpoints, identity};
 use crate::services::LocalBroker;
+use common::btree::IntoBTree;
 use common::problems::id_list;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{BrokerConfig, METADATA_DIR};
@@ -147,7 +148,7 @@ impl CheckJob {
         let mut unrepaired = self.await_repairs(&hosted, status).await;
         // Replicas that were created or deleted meanwhile are not part of the check.
         let checked = self.hosted().into_iter().filter(|(id, _)| hosted.contains_key(id));
-        for (name, id) in checked.map(|(id, name)| (name, id)).collect::<BTreeMap<_, _>>() {
+        for (name, id) in checked.map(|(id, name)| (name, id)).into_btree::<BTreeMap<_, _>>() {
             let path = self.online(id).map(|replica| replica.dir().path().join(name.to_string()));
             let found = match (path, outcomes.remove(&id), unrepaired.remove(&id)) {
                 (Some(path), Some(Ok(findings)), Some(damage)) => damage_rows(&path, &findings, &damage),

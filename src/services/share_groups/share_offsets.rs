@@ -3,6 +3,7 @@
 use crate::services::Services;
 use crate::services::lag::group_lag::{GroupLag, PartitionLag};
 use crate::services::lag::partition_ends::{EndsRequest, PartitionEnds, find_ends};
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, Offset, ShareOutcomes, SharePartitionKey, ShareStateSummary, TopicPartition};
 use coordinator::group::command::{ListGroups, ListedGroup};
 use coordinator::group::share::states::ShareGroupStates;
@@ -80,9 +81,9 @@ pub async fn ends(services: &Arc<Services>, summaries: &Summaries) -> BTreeMap<T
     };
     let started = summaries.iter().filter(|(_, summary)| is_started(summary));
     let names: BTreeMap<_, _> = started.filter_map(|(at, _)| Some((name(at)?, *at))).collect();
-    let request: EndsRequest = names.keys().map(|name| (name.clone(), BTreeSet::new())).collect();
+    let request: EndsRequest = names.keys().map(|name| (name.clone(), BTreeSet::new())).into_btree();
     let found = find_ends(services, request, &PartitionEnds::new()).await;
-    found.into_iter().filter_map(|(name, found)| Some((*names.get(&name)?, found.end))).collect()
+    found.into_iter().filter_map(|(name, found)| Some((*names.get(&name)?, found.end))).into_btree()
 }
 
 /// The lag of the share groups that this broker coordinates. `None` while a shard is loading.
@@ -110,7 +111,7 @@ async fn partition_lags(services: &Arc<Services>, group: &str) -> Option<Vec<Par
         summaries.into_iter().filter_map(|(at, found)| Some((name(at)?, found.ok()))).collect();
     let starts =
         named.iter().filter_map(|(name, found)| Some((name.clone(), [found.as_ref()?.start_offset?].into())));
-    let request: EndsRequest = starts.collect();
+    let request: EndsRequest = starts.into_btree();
     let ends = find_ends(services, request, &PartitionEnds::new()).await;
     let lags = named.into_iter().map(|(name, summary)| {
         let found = ends.get(&name);

@@ -7,6 +7,7 @@ use crate::terminal::output::{Table, bytes};
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedLogDir, OffsetAt};
+use common::btree::IntoBTree;
 use common::seam::Clock;
 use config::TopicPolicy;
 use serde_json::{Value, json};
@@ -160,7 +161,7 @@ async fn oldest_records(
 
 /// The age at which records are deleted, in all tiers. `None` if age deletes none.
 fn retention(settings: impl Iterator<Item = (String, Option<String>)>) -> Option<u64> {
-    TopicPolicy::of_values(&settings.filter_map(|(key, value)| Some((key, value?))).collect()).retention.ms
+    TopicPolicy::of_values(&settings.filter_map(|(key, value)| Some((key, value?))).into_btree()).retention.ms
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, OffsetAt};
+use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use plan::QueuePlan;
 use std::time::Duration;
@@ -104,7 +105,7 @@ fn review(plan: &QueuePlan, screen: &mut Screen, options: &QueueOptions) -> Resu
         screen.show(plan.table())?;
     }
     let conversion = plan.converts_topic.then(|| format!("the conversion of the existing topic {topic}"));
-    screen.bind_consent(conversion.into_iter().collect())?;
+    screen.bind_consent(conversion.into_iter().into_btree())?;
     if !plan.converts_topic {
         return screen.announce("Create this queue?");
     }

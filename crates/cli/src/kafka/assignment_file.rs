@@ -3,6 +3,7 @@
 use super::{check_unique, check_version, json_version};
 use crate::terminal::error::CommandError;
 use client::{NamedPartition, OngoingMove, PartitionMove};
+use common::btree::IntoBTree;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +61,7 @@ impl AssignmentFile {
         let mut places = BTreeSet::new();
         let why = self.partitions.iter().find_map(|assignment| {
             let name = format!("{}-{}", assignment.topic, assignment.partition);
-            let brokers: BTreeSet<&i32> = assignment.replicas.iter().collect();
+            let brokers: BTreeSet<&i32> = assignment.replicas.iter().into_btree();
             if assignment.replicas.is_empty() {
                 Some("Partition replica list cannot be empty".into())
             } else if !places.insert(assignment.place()) {
@@ -95,11 +96,12 @@ impl AssignmentFile {
             let replicas = assignment.replicas.iter().map(|broker| (assignment.place(), *broker));
             replicas.zip(assignment.log_dirs.iter().cloned())
         });
-        dirs.filter(|(_, dir)| dir != ANY_DIR).collect()
+        dirs.filter(|(_, dir)| dir != ANY_DIR).into_btree()
     }
 
     pub fn topics(&self) -> Vec<String> {
-        let topics: BTreeSet<&String> = self.partitions.iter().map(|assignment| &assignment.topic).collect();
+        let topics: BTreeSet<&String> =
+            self.partitions.iter().map(|assignment| &assignment.topic).into_btree();
         topics.into_iter().cloned().collect()
     }
 

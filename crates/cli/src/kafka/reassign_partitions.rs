@@ -9,6 +9,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};
 use client::{ClusterClient, ConfigOwner, NamedPartition, OngoingMove};
+use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use placement::PlanScope;
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,12 +112,12 @@ impl ReassignOptions {
             let broker = cluster.brokers.get(id)?;
             Some((*id, broker.rack.clone().filter(|_| !self.disable_rack_aware)))
         };
-        let racks = self.broker_list.iter().filter_map(rack).collect();
+        let racks = self.broker_list.iter().filter_map(rack).into_btree();
         let partitions = current
             .partitions
             .iter()
             .map(|assignment| (assignment.place(), assignment.replicas.clone()))
-            .collect();
+            .into_btree();
         let survey = ClusterSurvey::new(partitions, &racks);
         let (moves, _) = survey.moves(&survey.plan(PlanScope::All)?);
         let mut proposed = current.clone();
@@ -184,7 +185,7 @@ impl ReassignOptions {
                 cluster.set_configs(ConfigOwner::Topic, topic, &values, &[]).await?;
             }
             let broker = |replica: &String| replica.split_once(':').map(|(_, id)| id.to_owned());
-            let brokers: BTreeSet<_> = throttled.values().flatten().flatten().filter_map(broker).collect();
+            let brokers: BTreeSet<_> = throttled.values().flatten().flatten().filter_map(broker).into_btree();
             let values = REPLICATION_RATES.map(|key| (key.to_owned(), rate.to_string()));
             for id in brokers {
                 cluster.set_configs(ConfigOwner::Node, &id, &values, &[]).await?;
@@ -192,7 +193,7 @@ impl ReassignOptions {
             writeln!(stdout(), "The inter-broker throttle limit was set to {rate} B/s")?;
         }
         if let Some(rate) = self.replica_alter_log_dirs_throttle {
-            let brokers: BTreeSet<i32> = file.dirs().into_keys().map(|(_, broker)| broker).collect();
+            let brokers: BTreeSet<i32> = file.dirs().into_keys().map(|(_, broker)| broker).into_btree();
             let values = [(LOG_DIR_RATE.to_owned(), rate.to_string())];
             for id in brokers {
                 cluster.set_configs(ConfigOwner::Node, &id.to_string(), &values, &[]).await?;
@@ -210,7 +211,7 @@ impl ReassignOptions {
     ) -> Result<(), CommandError> {
         let end = Instant::now() + Duration::from_millis(self.timeout);
         while !dirs.is_empty() {
-            for broker in dirs.keys().map(|(_, broker)| *broker).collect::<BTreeSet<_>>() {
+            for broker in dirs.keys().map(|(_, broker)| *broker).into_btree::<BTreeSet<_>>() {
                 let own = dirs.iter().filter(|((_, id), _)| *id == broker);
                 let own = own.map(|((place, _), dir)| (place.clone(), dir.clone())).collect();
                 for (place, error) in cluster.move_to_dirs(broker, &own).await? {
@@ -329,7 +330,7 @@ fn check_brokers(cluster: &ClusterClient, ids: &[i32]) -> Result<(), CommandErro
 
 fn warn_of_fewer_replicas(current: &AssignmentFile, wanted: &AssignmentFile) -> Result<(), CommandError> {
     let factors: BTreeMap<_, _> =
-        current.partitions.iter().map(|old| (old.place(), old.replicas.len())).collect();
+        current.partitions.iter().map(|old| (old.place(), old.replicas.len())).into_btree();
     for new in wanted.partitions.iter().filter(|new| factors.get(&new.place()) > Some(&new.replicas.len())) {
         let (name, factor) = (names([&new.place()]), new.replicas.len());
         writeln!(stderr(), "Warning: this lowers the replication factor of {name} to {factor}.")?;

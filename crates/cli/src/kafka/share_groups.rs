@@ -10,6 +10,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{stderr, stdout, warn};
 use clap::{ArgGroup, Parser};
 use client::{ClientError, ClusterClient, DescribedShareGroup, NamedPartition, SharedOffsets};
+use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -266,7 +267,7 @@ async fn delete_offsets(
     group: &str,
     chosen: &[PartitionChoice],
 ) -> Result<(), CommandError> {
-    let topics: BTreeSet<String> = chosen.iter().map(|choice| choice.topic.clone()).collect();
+    let topics: BTreeSet<String> = chosen.iter().map(|choice| choice.topic.clone()).into_btree();
     let topics: Vec<String> = topics.into_iter().collect();
     let deleted = cluster.delete_shared_offsets(group, &topics).await;
     let reason = |error: &ClientError| match error.code() {

@@ -7,6 +7,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::Parser;
 use client::{ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig, ItemOutcomes};
+use common::btree::IntoBTree;
 use common::types::Uuid;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
@@ -200,7 +201,7 @@ impl TopicsOptions {
     ) -> Result<(), CommandError> {
         let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
         let described: BTreeMap<String, Vec<DescribedConfig>> =
-            cluster.configs(ConfigOwner::Topic, &names).await?.into_iter().collect();
+            cluster.configs(ConfigOwner::Topic, &names).await?.into_iter().into_btree();
         let filters_partitions = self.under_replicated_partitions
             || self.under_min_isr_partitions
             || self.at_min_isr_partitions

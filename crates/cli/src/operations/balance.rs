@@ -5,6 +5,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, bytes, node_list};
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, DescribedLogDir, NamedPartition, PartitionMove};
+use common::btree::{IntoBTree, btree_set};
 use placement::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,10 +37,8 @@ impl ClusterSurvey {
             condition: if racks.contains_key(id) { NodeCondition::Active } else { NodeCondition::Draining },
             directories: vec![],
         };
-        let nodes = BTreeSet::from_iter(partitions.values().flatten().chain(racks.keys()))
-            .into_iter()
-            .map(node)
-            .collect();
+        let nodes =
+            btree_set(partitions.values().flatten().chain(racks.keys())).into_iter().map(node).collect();
         let (places, replicas): (Vec<_>, Vec<_>) = partitions.into_iter().unzip();
         let topics =
             places.chunk_by(|a, b| a.0 == b.0).zip(0..).flat_map(|(same, topic)| vec![topic; same.len()]);
@@ -64,8 +63,10 @@ impl ClusterSurvey {
             .brokers
             .values()
             .filter(|it| !without.contains(&it.id) && !report.draining.contains(&it.id));
-        let mut survey =
-            ClusterSurvey::new(partitions, &staying.map(|broker| (broker.id, broker.rack.clone())).collect());
+        let mut survey = ClusterSurvey::new(
+            partitions,
+            &staying.map(|broker| (broker.id, broker.rack.clone())).into_btree(),
+        );
         survey.has_balancer = report.phase != report::BalancerPhase::Disabled;
         survey.model.max_disk_percent = report.max_disk_percent;
         let excluded = BTreeSet::from_iter(report.excluded_topics);

@@ -12,6 +12,7 @@ use client::{
     ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
     DescribedLogDir, DescribedQuorum, Destination, QuorumMember,
 };
+use common::btree::IntoBTree;
 use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, ProblemSubject};
 use common::seam::Clock;
 use common::types::{BrokerId, ErrorCode, Wall};
@@ -228,7 +229,7 @@ fn replaced_voters(quorum: &DescribedQuorum) -> BTreeSet<i32> {
         quorum.voters.iter().any(is_twin)
             || quorum.observers.iter().any(|other| is_twin(other) && is_ahead(other))
     });
-    replaced.map(|voter| voter.node).collect()
+    replaced.map(|voter| voter.node).into_btree()
 }
 
 /// `None` also if the quorum cannot be described for another reason, such as a missing permission.
@@ -285,7 +286,7 @@ async fn missing_controllers(
 fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Option<StatusRow> {
     let offline: Vec<_> = select(topics, |_, partition| partition.leader.is_none());
     let replicas = offline.iter().flat_map(|(_, partition)| &partition.replicas);
-    let missing: BTreeSet<&i32> = replicas.filter(|node| !serving.contains(*node)).collect();
+    let missing: BTreeSet<&i32> = replicas.filter(|node| !serving.contains(*node)).into_btree();
     let missing: Vec<String> = missing.iter().map(|node| format!("node {node}")).collect();
     let remedy = if missing.is_empty() {
         "check the node logs for failed disks and missing directories".into()

@@ -2,6 +2,7 @@
 
 use super::topic_settings::DescribedSettings;
 use client::{ClientError, ClusterClient};
+use common::btree::IntoBTree;
 use common::seam::Clock;
 use config::{TopicFeature, TopicPolicy};
 use std::collections::BTreeMap;
@@ -94,7 +95,7 @@ impl TopicLimits {
         let conflicts = demands
             .into_iter()
             .filter(|(key, demand, _)| self.limit(key).is_some_and(|limit| *demand > limit));
-        conflicts.map(|(key, _, value)| (key, value.to_string())).collect()
+        conflicts.map(|(key, _, value)| (key, value.to_string())).into_btree()
     }
 
     /// Warns if the records will lose their timestamps.

@@ -9,6 +9,7 @@ use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
+use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use config::StreamsMemberSettings;
 use coordinator::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
@@ -131,7 +132,7 @@ fn command(cx: &Context, request: &StreamsGroupHeartbeatRequest) -> Result<Strea
         owned: owned(request),
         process: request.process_id.as_ref().map(string),
         endpoint: endpoint.map(|at| UserEndpoint { host: string(&at.host), port: at.port }),
-        tags: tags.map(|tags| tags.iter().map(|tag| (string(&tag.key), string(&tag.value))).collect()),
+        tags: tags.map(|tags| tags.iter().map(|tag| (string(&tag.key), string(&tag.value))).into_btree()),
         shuts_down: request.shutdown_application,
     })
 }

@@ -2,6 +2,7 @@
 
 use super::Refused;
 use crate::api::groups::{name_of, string};
+use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use config::is_coordinator_topic;
 use coordinator::group::streams::topology::{self as model, StreamsTopology};
@@ -104,7 +105,7 @@ fn converted(subtopology: &Subtopology) -> model::Subtopology {
         source_regexes: vec![],
         repartition_sources: sorted(&group.repartition_source_topics),
     });
-    let groups: BTreeSet<model::CopartitionGroup> = groups.collect();
+    let groups: BTreeSet<model::CopartitionGroup> = groups.into_btree();
     model::Subtopology {
         id: subtopology.subtopology_id.as_str().into(),
         sources: names(&subtopology.source_topics),

@@ -8,6 +8,7 @@ use crate::services::backup::error::BackupResult;
 use crate::services::steps::BackupStep;
 use crate::services::steps::{RETRY_INTERVAL, retry_during_failover};
 use common::backup_catalog::{BackupEvent, BackupRecord, RunningBackup};
+use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, Wall};
 use config::{is_tiered, is_uploaded, schedule_target};
@@ -73,7 +74,7 @@ impl NewBackup<'_> {
                 .values()
                 .map(|saved| saved.pinned_for)
                 .filter(|of| *of != running.number)
-                .collect(),
+                .into_btree(),
             verified_at: (verifies && is_complete).then(|| Clock::wall().unix_ms()),
         };
         let of_live_topics: u64 = self.pinned.values().map(|pinned| pinned.backup_only_bytes).sum();
@@ -160,7 +161,7 @@ impl NewBackup<'_> {
                 "the object store has lost objects; check the bucket's lifecycle rules"
             );
         }
-        Ok(found.faults.into_keys().chain(found.headless).collect())
+        Ok(found.faults.into_keys().chain(found.headless).into_btree())
     }
 
     /// The manifests of the previous backup that can stand in for unavailable partitions.
@@ -169,7 +170,7 @@ impl NewBackup<'_> {
         let included =
             self.covered(image).into_iter().filter(|at| self.backup.topics.contains_key(&at.topic));
         let earlier = included.filter_map(|at| Some((at, self.previous.manifest(at)?)));
-        earlier.filter(|(_, saved)| catalog.is_used(saved.pinned_for, saved.pinned_for)).collect()
+        earlier.filter(|(_, saved)| catalog.is_used(saved.pinned_for, saved.pinned_for)).into_btree()
     }
 
     /// An offset below which the records were deleted before the progress of groups was read.

@@ -3,6 +3,7 @@
 use crate::services::backup::abridged;
 use crate::services::backup::contents::{ClusterBackup, OFFSETS_RETENTION};
 use crate::services::topics::configs;
+use common::btree::IntoBTree;
 use common::mirror::TopicSettingRule;
 use config::{
     BrokerConfig, CLEANUP_POLICY, Layers, Overrides, Scope, TopicConfig, TopicPolicy, Value, is_tiered, keys,
@@ -67,7 +68,7 @@ impl RestoreDefaults {
     pub fn for_topic(&self, own: &Overrides) -> Overrides {
         let keys = TopicSettingRule::ESSENTIAL.iter().copied().chain([MAX_COMPACTION_LAG]);
         keys.filter_map(|key| Some((key.to_owned(), self.needed(Scope::Topic, key, own)?.to_string())))
-            .collect()
+            .into_btree()
     }
 
     /// A lower limit would give up on records that have attempts left.

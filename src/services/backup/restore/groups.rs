@@ -5,6 +5,7 @@ use crate::services::backup::abridged;
 use crate::services::backup::error::BackupResult;
 use crate::services::steps::BackupStep;
 use crate::services::steps::retry_during_failover;
+use common::btree::IntoBTree;
 use common::types::{
     ErrorCode, GivenUpRange, LoadedShareState, Offset, RedriveSource, SharePartitionKey, ShareState,
     ShareStateChange, TopicPartition, Uuid,
@@ -42,7 +43,7 @@ impl Restore<'_> {
             .filter(|(_, offsets)| offsets.iter().any(|saved| is_new(saved.at)));
         let shared = self.backup.share_states.iter().flatten().filter(|(key, _)| is_new(key.partition));
         let groups: BTreeSet<_> =
-            consumers.map(|(group, _)| group).chain(shared.map(|(key, _)| &key.group)).collect();
+            consumers.map(|(group, _)| group).chain(shared.map(|(key, _)| &key.group)).into_btree();
         let mut active = vec![];
         for group in groups {
             if self.cx.services.steps.has_members(group).await? {

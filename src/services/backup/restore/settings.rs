@@ -3,6 +3,7 @@
 use super::{Restore, refuse};
 use crate::services::backup::contents::SavedCredentials;
 use crate::services::backup::error::BackupResult;
+use common::btree::IntoBTree;
 use config::Overrides;
 use metadata::change::ClientQuota;
 use metadata::controller::{
@@ -51,7 +52,7 @@ impl Restore<'_> {
             (principals::without_principals(stored), Vec::from_iter(principals::stored(stored)));
         let ttl = requesters.get(1).and_then(|_| values.remove_entry(principals::TTL));
         self.set(resource, values, requesters.first().cloned()).await?;
-        self.set(resource, ttl.into_iter().collect(), requesters.get(1).cloned()).await
+        self.set(resource, ttl.into_iter().into_btree(), requesters.get(1).cloned()).await
     }
 
     async fn set(

@@ -2,6 +2,7 @@
 
 use super::{Acls, is_denial};
 use crate::services::mirror::{Mirror, MirrorResult};
+use common::btree::IntoBTree;
 use common::mirror::{MirrorOptions, NameMatcher};
 use config::has_internal_name;
 use metadata::change::{AclBinding, AclPattern, AclPatternType, AclResourceType, Operation};
@@ -61,8 +62,11 @@ impl AclScope {
         let promoted = definition.iter().flat_map(|it| it.promoted_topics.difference(&following));
         let own = image.topics.iter().map(|topic| &topic.name);
         let own = own.filter(|name| !following.contains(*name) && !has_internal_name(name));
-        let topics =
-            TopicRoles { promoted: promoted.cloned().collect(), own: own.cloned().collect(), following };
+        let topics = TopicRoles {
+            promoted: promoted.cloned().into_btree(),
+            own: own.cloned().into_btree(),
+            following,
+        };
         let mut scope = AclScope::new(options, topics, local)?;
         scope.owners.extend(definition.map(|it| it.owner.principal.clone()));
         Ok(scope)

@@ -8,6 +8,7 @@ use crate::services::mirror::merge::MergeStep;
 use crate::services::mirror::topics::awaits_failback;
 use crate::services::mirror::{Mirror, MirrorResult, item_error};
 use client::{AclOperation, ClusterClient};
+use common::btree::IntoBTree;
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference};
 use common::problems::abridged;
@@ -37,7 +38,7 @@ impl AccessState {
             return Ok(AccessState { acls: Err("the source hides them".into()), users: None, copy: None });
         }
         let acls = match unless_outage(source.acls().await)? {
-            Ok(acls) => Ok(Some(acls.into_iter().filter_map(binding).collect())),
+            Ok(acls) => Ok(Some(acls.into_iter().filter_map(binding).into_btree())),
             Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
             Err(error) => Err(item_error(&error, "cluster's Describe")),
         };
@@ -47,7 +48,7 @@ impl AccessState {
         };
         Ok(AccessState {
             acls,
-            users: users.map(|all| all.into_iter().map(|it| it.name).collect()),
+            users: users.map(|all| all.into_iter().map(|it| it.name).into_btree()),
             copy: None,
         })
     }
@@ -56,7 +57,7 @@ impl AccessState {
         let image = mirror.image();
         let (acls, mut copy) = (Acls::from_iter(image.acls.iter()), None);
         if scope.options.copies_acls {
-            let own = AclScope::of(mirror, &scope.options, scope.topics.keys().cloned().collect(), &acls)?;
+            let own = AclScope::of(mirror, &scope.options, scope.topics.keys().cloned().into_btree(), &acls)?;
             let mut last = last_copy(&image, &mirror.name);
             if scope.topics.keys().any(|name| awaits_failback(&image, &mirror.name, name)) {
                 last.retain(|acl| acls.contains(acl));
@@ -65,11 +66,11 @@ impl AccessState {
             copy = Some((own, last));
         }
         let acls = Ok(mirror.services.broker.config.security.authorizer.as_ref().map(|_| acls));
-        Ok(AccessState { acls, users: Some(image.users.names().cloned().collect()), copy })
+        Ok(AccessState { acls, users: Some(image.users.names().cloned().into_btree()), copy })
     }
 
     pub fn compare(source: &Self, local: &Self, scope: &ComparisonScope, found: &mut Differences) {
-        found.extend(AccessState::differences(source, local, &scope.topics.keys().cloned().collect()));
+        found.extend(AccessState::differences(source, local, &scope.topics.keys().cloned().into_btree()));
     }
 
     pub(super) fn differences(source: &Self, local: &Self, topics: &NameSet) -> Differences {

@@ -6,11 +6,12 @@ use super::within;
 use crate::services::mirror::compare::{ComparisonScope, Differences};
 use crate::services::mirror::merge::MergeStep;
 use client::{NamedPartition, ShareBacklog};
+use common::btree::btree_set;
 use common::mirror::DifferenceEffect::{self, ChangesBehaviour, RepeatsRecords, SkipsRecords, Warning};
 use common::mirror::{DifferenceKind, MirrorDifference};
 use common::problems::abridged;
 use common::types::Offset;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A way in which a group's position in a partition differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -140,7 +141,7 @@ fn deviations<'a>(source: &'a ProgressState, local: &'a ProgressState) -> Deviat
         return found;
     }
     let both = source.groups.iter().chain(&local.groups);
-    let places = BTreeSet::from_iter(both.flat_map(|(key, all)| all.keys().map(move |place| (key, place))));
+    let places = btree_set(both.flat_map(|(key, all)| all.keys().map(move |place| (key, place))));
     for (key, place) in places {
         let [theirs, own] = [source, local].map(|state| state.groups.get(key)?.get(place));
         if theirs.is_none() && (source.incomplete.is_some() || source.unknown.contains_key(&key.0)) {

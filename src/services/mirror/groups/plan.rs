@@ -2,6 +2,7 @@
 
 use super::within;
 use crate::services::mirror::merge::{MergeStep, merge};
+use common::btree::{IntoBTree, btree_set};
 use common::types::{Offset, TopicPartition};
 use coordinator::mirrored::LastCopy;
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,8 +121,7 @@ impl Plan {
         }
         let followed = || local.iter().filter(|(key, _)| logs.contains_key(&key.at));
         // A group that has moved here also needs the offsets of its idle partitions.
-        let moved =
-            BTreeSet::from_iter(followed().filter(|(_, own)| !own.is_copy()).map(|(key, _)| &key.group));
+        let moved = btree_set(followed().filter(|(_, own)| !own.is_copy()).map(|(key, _)| &key.group));
         for (key, own) in followed().filter(|(_, own)| own.last_copy.is_some()) {
             if !source.positions.contains_key(key)
                 && source.complete.contains(&(key.group.clone(), key.is_share))
@@ -189,7 +189,7 @@ pub(super) fn clamped(local: LocalPositions, ranges: &LogRanges, resets_shares: 
         (offset != own.offset || is_reset)
             .then_some((key, PositionChange::Move(GroupPosition { offset, metadata: own.metadata })))
     };
-    local.into_iter().filter_map(change).collect()
+    local.into_iter().filter_map(change).into_btree()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::plan::{
 };
 use crate::services::mirror::Mirror;
 use crate::services::steps::{BackupStep, MirrorStep, StepError, StepResult, retry_during_failover};
+use common::btree::IntoBTree;
 use common::types::{LoadedShareState, SharePartitionKey, TopicPartition};
 use coordinator::group::backup::SavedOffset;
 use coordinator::mirrored::{LastCopy, StoredPosition};
@@ -89,7 +90,7 @@ impl Mirror {
                 )
             }
         };
-        Ok(offsets.into_iter().map(keyed(false)).chain(starts.into_iter().map(keyed(true))).collect())
+        Ok(offsets.into_iter().map(keyed(false)).chain(starts.into_iter().map(keyed(true))).into_btree())
     }
 
     /// The committed offsets and the start offsets, by the steps that release 0.4.0 knows.

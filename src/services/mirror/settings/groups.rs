@@ -7,6 +7,7 @@ use crate::services::mirror::topics::is_following;
 use crate::services::mirror::{Mirror, MirrorResult, item_error};
 use crate::services::topics::configs::overrides;
 use client::{ClusterClient, ConfigOwner, SourceGroup};
+use common::btree::btree_set;
 use common::mirror::NameMatcher;
 use config::{ORDER_BY_KEY, Overrides, QUEUE_GROUPS, SHARE_ORDER};
 use metadata::change::{AclResourceType, Operation};
@@ -73,7 +74,7 @@ impl Mirror {
                 found.optional.remove(&listed.group);
                 continue;
             };
-            let read = BTreeSet::from_iter(offsets.into_keys().map(|(topic, _)| topic));
+            let read = btree_set(offsets.into_keys().map(|(topic, _)| topic));
             if read.iter().any(|topic| topics.contains_key(topic)) {
                 found.required.extend((!listed.is_of_consumers()).then_some(listed.group));
             } else if !read.is_empty() {

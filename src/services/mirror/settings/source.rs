@@ -3,6 +3,7 @@
 use crate::services::access::acls::refusal;
 use crate::services::mirror::{Mirror, MirrorResult};
 use client::{ClientError, ClusterClient, ConfigOwner, MirroredSettings, SourceConfigs};
+use common::btree::IntoBTree;
 use common::mirror::{MirrorOptions, TopicSettingRule};
 use config::{Overrides, Scope, validate};
 use metadata::change::{AclResourceType, Operation};
@@ -32,7 +33,9 @@ impl ReportedSettings {
     ) -> MirrorResult<BTreeMap<String, Result<ReportedSettings, ClientError>>> {
         let names = Vec::from_iter(names.into_iter().cloned());
         let described = source.source_configs(owner, &names).await?.into_iter();
-        Ok(described.map(|(name, found)| (name, found.map(|it| ReportedSettings::of(owner, it)))).collect())
+        Ok(described
+            .map(|(name, found)| (name, found.map(|it| ReportedSettings::of(owner, it))))
+            .into_btree())
     }
 
     fn of(owner: ConfigOwner, SourceConfigs { configs, principals }: SourceConfigs) -> ReportedSettings {
@@ -46,7 +49,7 @@ impl ReportedSettings {
             let is_copied = |(key, value): &(String, String)| {
                 omitted.contains_key(key) && validate(Scope::Group, key, value).is_ok()
             };
-            reported.filter(is_copied).collect()
+            reported.filter(is_copied).into_btree()
         };
         omitted.retain(|key, _| !values.contains_key(key));
         ReportedSettings { values, omitted, principals: principals.as_ref().map(only_principals) }

@@ -8,6 +8,7 @@ use crate::services::mirror::topics::{SourceTopics, awaits_failback};
 use crate::services::mirror::{Mirror, MirrorError, MirrorResult, item_error};
 use crate::services::topics::configs::{effective, overrides};
 use client::{ClusterClient, ConfigOwner};
+use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorOptions, TopicSettingRule};
 use common::problems::abridged;
@@ -142,7 +143,7 @@ impl SettingsState {
             if resource.kind == ResourceKind::Topic {
                 let described = broker.describe_topic(&own.values).into_iter();
                 let essential = described.filter(|it| TopicSettingRule::ESSENTIAL.contains(&&*it.name));
-                own.defaults = essential.filter_map(|it| Some((it.name, it.value?))).collect();
+                own.defaults = essential.filter_map(|it| Some((it.name, it.value?))).into_btree();
                 (own.omitted, own.values) = own
                     .values
                     .into_iter()
@@ -152,7 +153,7 @@ impl SettingsState {
         }
         let others =
             image.topics.iter().filter(|it| it.is_read_only() && !scope.topics.contains_key(&it.name));
-        state.read_only = others.map(|topic| topic.name.clone()).collect();
+        state.read_only = others.map(|topic| topic.name.clone()).into_btree();
         Ok(state)
     }
 
@@ -201,7 +202,7 @@ impl Settings {
     fn compare_values(&self, source: &Settings, mut add: impl FnMut(DifferenceEffect, String, bool)) {
         let Settings { values, omitted, last, defaults, is_optional: _, principal_warning: _ } = self;
         let keys = [&source.values, &source.omitted, values, omitted].into_iter().flat_map(Overrides::keys);
-        for key in BTreeSet::from_iter(keys.filter(|key| !is_principal_key(key))) {
+        for key in btree_set(keys.filter(|key| !is_principal_key(key))) {
             let theirs = source.omitted.get(key).or(source.values.get(key));
             let own = values.get(key).or(omitted.get(key)).or(defaults.get(key));
             if items(theirs).map(canonical).eq(items(own).map(canonical)) {
@@ -231,7 +232,7 @@ impl Settings {
             return self.principal_warning.map(|_| (Warning, warning, false));
         }
         copy_target(&source.values).and(copy_target(&self.values))?;
-        let names = |values| BTreeSet::from_iter(principals::stored(values).map(|it| it.principal));
+        let names = |values| btree_set(principals::stored(values).map(|it| it.principal));
         let [theirs, own, last] = [&source.values, &self.values, &self.last].map(only_principals);
         let is_lag = merge(Some(&theirs), Some(&own), Some(&last)) == MergeStep::Follow;
         let detail = "its schedule or dead letters have another principal here than at the source";

@@ -4,6 +4,7 @@
 //! prefix, so that a producer cannot set them.
 
 use bytes::Bytes;
+use common::btree::IntoBTree;
 use common::types::{LeaderEpoch, Offset, SharePartitionKey};
 use std::collections::BTreeMap;
 use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, Record};
@@ -35,7 +36,7 @@ pub fn restore(
     epoch: LeaderEpoch,
     wanted: &[(Offset, Offset)],
 ) -> Option<Vec<Bytes>> {
-    let originals: BTreeMap<_, _> = wanted.iter().map(|(offset, letter)| (*letter, *offset)).collect();
+    let originals: BTreeMap<_, _> = wanted.iter().map(|(offset, letter)| (*letter, *offset)).into_btree();
     let (mut restored, mut bytes) = (BTreeMap::new(), 0);
     let first = wanted.first()?.1;
     for entry in BatchCursor::new(letters, 0) {

@@ -12,6 +12,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, stderr};
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination, NamedPartition, OffsetAt, RedriveOutcome};
+use common::btree::IntoBTree;
 use common::problems::shell_word;
 use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
 use config::QUEUE_GROUPS;
@@ -307,7 +308,7 @@ async fn return_records(
 ) -> Result<(), CommandError> {
     let topic = topic_id(cluster, place).await?;
     let offsets = |exists| -> BTreeSet<i64> {
-        letters.iter().filter(|letter| letter.is_of(topic) == exists).map(|letter| letter.offset).collect()
+        letters.iter().filter(|letter| letter.is_of(topic) == exists).map(|letter| letter.offset).into_btree()
     };
     counts.deleted += offsets(false).len() as i64;
     for part in Vec::from_iter(offsets(true)).chunks(RECORDS_AT_ONCE) {

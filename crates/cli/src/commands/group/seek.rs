@@ -11,6 +11,7 @@ use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use clap::ValueEnum;
 use client::{ClusterClient, ConfigOwner, NamedPartition};
+use common::btree::IntoBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefixes of the settings that only share groups use.
@@ -43,15 +44,15 @@ struct StoppedGroup {
 async fn stopped_group(cluster: &mut ClusterClient, name: &str) -> Result<StoppedGroup, CommandError> {
     let Some(group) = cluster.share_group(name).await? else {
         let group = inactive_group(cluster, name).await?;
-        let partitions = group.committed.keys().cloned().collect();
+        let partitions = group.committed.keys().cloned().into_btree();
         let exists = !group.state.is_empty();
         return Ok(StoppedGroup { partitions, committed: group.committed, exists, is_shared: false });
     };
     refuse_members(name, &group.members)?;
     let offsets = cluster.complete_shared_offsets(name).await?;
-    let partitions = offsets.keys().cloned().collect();
+    let partitions = offsets.keys().cloned().into_btree();
     let started = offsets.into_iter().filter_map(|(place, offsets)| Some((place, offsets.start?)));
-    Ok(StoppedGroup { partitions, committed: started.collect(), exists: true, is_shared: true })
+    Ok(StoppedGroup { partitions, committed: started.into_btree(), exists: true, is_shared: true })
 }
 
 /// Says that a group does not exist, and names a similar one.

@@ -3,6 +3,7 @@
 use super::partition_files::PartitionFiles;
 use crate::operations::topic_limits::{RecordExtent, TopicLimits};
 use client::{ClientError, ClusterClient, ConfigOwner};
+use common::btree::IntoBTree;
 use std::collections::BTreeMap;
 
 /// A new topic keeps everything until its owner decides otherwise, whatever the defaults of the cluster.
@@ -25,7 +26,7 @@ pub async fn describe(
     if !topics.is_empty() {
         for (topic, configs) in cluster.configs(ConfigOwner::Topic, topics).await? {
             let values = configs.into_iter().filter_map(|config| Some((config.name, config.value?)));
-            described.insert(topic, values.collect());
+            described.insert(topic, values.into_btree());
         }
     }
     Ok(described)

@@ -9,6 +9,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::output::warn;
 use client::{ClientError, ClusterClient, ConsumedRecord, GroupMembership, NamedPartition, OffsetAt};
+use common::btree::IntoBTree;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -223,7 +224,7 @@ impl Consumption<'_> {
         let mut partitions = partitions(self.cluster, self.selection).await?;
         self.partition_count = partitions.len();
         if self.initial.is_empty() {
-            self.initial = partitions.iter().map(|(place, _)| place.clone()).collect();
+            self.initial = partitions.iter().map(|(place, _)| place.clone()).into_btree();
         }
         let mut committed = BTreeMap::new();
         if let Some(member) = &mut self.member {
@@ -301,7 +302,7 @@ impl Consumption<'_> {
 
     /// A partition that was added while the group was stopped has no committed offset, so `--from` applies to it.
     fn report_uncommitted(&self, committed: &BTreeMap<NamedPartition, i64>) {
-        let topics: BTreeSet<_> = committed.keys().map(|(topic, _)| topic).collect();
+        let topics: BTreeSet<_> = committed.keys().map(|(topic, _)| topic).into_btree();
         for (place @ (topic, index), position) in &self.positions {
             let skips = *position > 0 && self.selection.from == Position::End;
             if skips && topics.contains(topic) && !committed.contains_key(place) {
