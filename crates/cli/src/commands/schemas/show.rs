@@ -6,13 +6,17 @@ use crate::terminal::output::{OutputFormat, Table, stdout, visible};
 use crate::terminal::screen::Screen;
 use schema::{SchemaType, SubjectVersion};
 use serde_json::{Value, json};
-use similar::TextDiff;
+use similar::algorithms::{Capture, Compact, Replace, myers};
+use similar::{DiffOp, DiffTag, group_diff_ops};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::ops::Range;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// After this time, the difference is still correct, but no longer minimal.
 const DIFF_TIME: Duration = Duration::from_secs(1);
+const CONTEXT_LINES: usize = 3;
 
 pub async fn subjects(registry: &mut RegistryClient<'_>) -> Result<Table, CommandError> {
     let names: BTreeSet<String> = registry.get("/subjects".into()).await?;
@@ -128,8 +132,37 @@ pub async fn difference(
     let (old_name, new_name) =
         (name(&pair[0]).unwrap_or("first".into()), name(&pair[1]).unwrap_or("second".into()));
     let (old, new) = (comparable(&pair[0])?, comparable(&pair[1])?);
-    let diff = TextDiff::configure().timeout(DIFF_TIME).diff_lines(&old, &new);
-    print(&diff.unified_diff().header(&old_name, &new_name).to_string(), screen)
+    match hunks(&old, &new) {
+        hunks if hunks.is_empty() => Ok(()),
+        hunks => print(&format!("--- {old_name}\n+++ {new_name}\n{hunks}"), screen),
+    }
+}
+
+/// The differences in the format of `diff -u`. The library's own formatter needs its feature `text`, which compiles
+/// all of its algorithms for every kind of text.
+fn hunks(old: &str, new: &str) -> String {
+    let [old, new] = [old, new].map(|text| Vec::from_iter(text.split_inclusive('\n')));
+    let mut edits = Compact::new(Replace::new(Capture::new()), &old, &new);
+    let deadline = Some(Instant::now().into_std() + DIFF_TIME);
+    let Ok(()) = myers::diff_deadline(&mut edits, &old, 0..old.len(), &new, 0..new.len(), deadline);
+    let mut text = String::new();
+    for hunk in group_diff_ops(edits.into_inner().into_inner().into_ops(), CONTEXT_LINES) {
+        let span = |side: fn(&DiffOp) -> Range<usize>| match (
+            side(&hunk[0]).start,
+            hunk.iter().map(|edit| side(edit).len()).sum(),
+        ) {
+            (before, 0) => format!("{before},0"),
+            (before, 1) => format!("{}", before + 1),
+            (before, lines) => format!("{},{lines}", before + 1),
+        };
+        text += &format!("@@ -{} +{} @@\n", span(DiffOp::old_range), span(DiffOp::new_range));
+        for (tag, removed, added) in hunk.iter().map(DiffOp::as_tag_tuple) {
+            let (sign, added) = if tag == DiffTag::Equal { (" ", 0..0) } else { ("-", added) };
+            text.extend(old[removed].iter().flat_map(|line| [sign, line]));
+            text.extend(new[added].iter().flat_map(|line| ["+", line]));
+        }
+    }
+    text
 }
 
 /// Versions can differ in more than their text.
@@ -146,4 +179,23 @@ fn print(text: &str, screen: &mut Screen) -> Result<(), CommandError> {
         Screen::Terminal(_) => writeln!(stdout(), "{}", visible(&line.replace('\t', "  "))),
         Screen::Page(_) => screen.tell(line.into()),
     })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn differences_have_the_format_of_diff_u() {
+        let lines = |letters: &str| String::from_iter(letters.chars().flat_map(|letter| [letter, '\n']));
+        for (old, new, expected) in [
+            ("abc", "abc", ""),
+            ("a", "b", "@@ -1 +1 @@|-a|+b|"),
+            ("", "ab", "@@ -0,0 +1,2 @@|+a|+b|"),
+            ("abcdefgh", "abcdXefgh", "@@ -2,6 +2,7 @@| b| c| d|+X| e| f| g|"),
+            ("abcdefghi", "bcdefghX", "@@ -1,4 +1,3 @@|-a| b| c| d|@@ -6,4 +5,4 @@| f| g| h|-i|+X|"),
+        ] {
+            assert_eq!(hunks(&lines(old), &lines(new)).replace('\n', "|"), expected, "{old} to {new}");
+        }
+    }
 }
