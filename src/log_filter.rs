@@ -15,6 +15,9 @@ const MOVED: &[(&str, &str)] = &[
     ("drave::services::share_state", "drave::services::share_groups::share_state"),
     ("drave::services::share_work", "drave::services::share_groups::share_work"),
     ("drave_replication::partition::reconcile::set_aside", "drave_replication::partition::reconcile::stray"),
+    ("drave_transport::sasl::kerberos::initiator", "drave_credentials::sasl::kerberos::initiator"),
+    ("drave_transport::tls::authority", "drave_credentials::authority"),
+    ("drave_transport::tls::key_store", "drave_credentials::key_store"),
 ];
 
 pub fn from_env() -> EnvFilter {

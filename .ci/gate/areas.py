@@ -11,7 +11,8 @@ UNIT_TESTS = {
     "queues": r"drave-(share|schedule)\b|drave(-coordinator)? (\w+::)?(share\w*|queues|schedules|dead_letters)::",
     "transactions": r"drave(-coordinator)? (\w+::)?(\w*transaction\w*|markers)::",
     "groups": r"drave-coordinator |drave \w+::(group\w*|lag)::",
-    "security": r"drave(-\w+)? (\w+::)?(access|acls?|authorizer|sasl|scram\w*|tls|tokens|trust_stores)::",
+    "security": r"drave-credentials |"
+    r"drave(-\w+)? (\w+::)?(access|acls?|authorizer|sasl|scram\w*|tls|tokens|trust_stores)::",
     "console": r"drave (console|http|monitoring)::",
     "cli": r"drave-(cli|client) ",
     "quorum": r"drave-(raft|metadata|peer|placement)\b|base2histogram |drave \w+::balancer::",

@@ -11,6 +11,7 @@ pub const PACKAGES: &[&str] = &[
     "crates/common",
     "crates/config",
     "crates/coordinator",
+    "crates/credentials",
     "crates/metadata",
     "crates/net",
     "crates/peer",

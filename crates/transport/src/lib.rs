@@ -8,7 +8,8 @@ pub mod dialer;
 pub mod http;
 pub mod messages;
 mod resolver;
-pub mod sasl;
 pub mod tls;
 pub mod wire;
 pub mod wrong_addresses;
+
+pub use credentials::sasl;

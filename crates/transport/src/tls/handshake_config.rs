@@ -1,13 +1,13 @@
 //! The TLS configurations of listeners and of connections to other nodes.
 
-use super::certificate::{distinguished_name, valid_until};
-use super::key_store::{StoreError, name_of, read_key, read_trusted};
 use super::stream::Stream;
 use super::tls_stream::{HandshakeError, TlsStream};
-use super::verifier::CertificateVerifier;
 use common::seam::net::TcpStream;
 use common::types::Wall;
 use config::security::{ClientAuth, NameChanges, PrincipalRules, StoreSettings, TlsSettings, TlsVersion};
+use credentials::certificate::{distinguished_name, valid_until};
+use credentials::key_store::{StoreError, name_of, read_key, read_trusted};
+use credentials::verifier::CertificateVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

@@ -4,29 +4,22 @@
 //!   TlsSettings ─► key_store ─► ServerTls, ClientTls ─► handshake ─► Stream ─► StreamInput, Output
 //!                                    └ verifier: chains, host names
 //! ```
-//! `key_source` reads the keys by which OAUTHBEARER verifies tokens. Encryption takes place in user space, so that a
-//! stream with TLS does not support sendfile.
+//! `key_store` and `verifier` are in the package `credentials`. `key_source` reads the keys by which OAUTHBEARER
+//! verifies tokens. Encryption takes place in user space, so that a stream with TLS does not support sendfile.
 
-mod authority;
-mod certificate;
 mod handshake_config;
-mod jks;
 mod key_source;
-mod key_store;
-mod pem;
-mod private_key;
 mod server_security;
 mod stream;
 #[cfg(test)]
 mod tests;
 mod tls_stream;
 mod unverified;
-mod verifier;
 
-pub use authority::report_own_certificates;
-pub use certificate::distinguished_name;
+pub use credentials::authority::report_own_certificates;
+pub use credentials::certificate::distinguished_name;
+pub use credentials::key_store::{export_key, export_trusted};
 pub use handshake_config::{ClientTls, ServerTls, TlsError};
-pub use key_store::{export_key, export_trusted};
 pub use server_security::{InvalidSecurity, ReloadError, ServerSecurity};
 pub use stream::{Output, OwnedInput, OwnedOutput, Stream, StreamInput};
 pub use tls_stream::{HandshakeError, is_alert};

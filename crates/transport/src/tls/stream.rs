@@ -1,9 +1,9 @@
 //! A connection with or without TLS, and its two directions.
 
-use super::certificate::valid_until;
 use super::tls_stream::TlsStream;
 use common::seam::net::{self, TcpStream};
 use common::types::Wall;
+use credentials::certificate::valid_until;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::pin::Pin;

@@ -7,7 +7,7 @@ mod provider;
 use super::handshake_config::{ClientTls, ServerTls, TlsError};
 use super::server_security::{ReloadError, ServerSecurity};
 use super::tls_stream::HandshakeError;
-use super::{OwnedInput, OwnedOutput, Stream, certificate::distinguished_name};
+use super::{OwnedInput, OwnedOutput, Stream, distinguished_name};
 use base64::Engine;
 use common::seam::net::{connect, listen};
 use config::Secret;

@@ -1,9 +1,9 @@
 //! Which certificates may sign others, for clients and for servers.
 
 use super::{handshake, settings};
-use crate::tls::key_store::read_trusted;
 use config::Secret;
 use config::security::{ClientAuth, StoreSettings, StoreSource};
+use credentials::key_store::read_trusted;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     NameConstraints, SanType,

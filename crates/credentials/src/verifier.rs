@@ -4,8 +4,8 @@
 //! trusted ones that have signed themselves. This module verifies both itself. It also checks which of the trusted
 //! certificates may sign others: rustls takes each of them for an authority.
 
-use super::authority::{NoAuthority, check_authority, is_authority, is_unlimited};
-use super::certificate::distinguished_name;
+use crate::authority::{NoAuthority, check_authority, is_authority, is_unlimited};
+use crate::certificate::distinguished_name;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{
@@ -27,7 +27,7 @@ use x509_parser::prelude::*;
 
 /// Verifies the certificates of clients and of other nodes.
 #[derive(Debug)]
-pub(super) struct CertificateVerifier {
+pub struct CertificateVerifier {
     trusted: Vec<CertificateDer<'static>>,
     /// The trusted certificates that may sign others.
     roots: Arc<RootCertStore>,

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 
 /// A section of PEM text.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PemSection {
+pub(crate) struct PemSection {
     /// For example `CERTIFICATE`.
     pub label: String,
     pub der: Vec<u8>,
@@ -15,7 +15,7 @@ pub(super) struct PemSection {
 
 /// The encryption of a private key in the format that OpenSSL had before PKCS#8 (RFC 1421).
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PemEncryption {
+pub(crate) struct PemEncryption {
     /// For example `AES-256-CBC`.
     pub cipher: String,
     pub iv: Vec<u8>,
@@ -25,7 +25,7 @@ pub(super) struct PemEncryption {
 const ENCRYPTED: &str = "Proc-Type:4,ENCRYPTEDDEK-Info:";
 
 /// The sections in order. `None` if one is malformed.
-pub(super) fn sections(text: &str) -> Option<Vec<PemSection>> {
+pub(crate) fn sections(text: &str) -> Option<Vec<PemSection>> {
     const DASHES: &str = "-----";
     let mut sections = vec![];
     for part in text.split("-----BEGIN ").skip(1) {

@@ -1,8 +1,8 @@
 //! Key stores and trust stores: JKS, PKCS#12 and PEM, whatever the extension of the file.
 
-use super::jks::{self, JksEntry, JksError};
-use super::pem::{self, PemSection};
-use super::private_key::{KeyError, private_key};
+use crate::jks::{self, JksEntry, JksError};
+use crate::pem::{self, PemSection};
+use crate::private_key::{KeyError, private_key};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use common::types::decode_text;
 use config::Secret;
@@ -55,7 +55,7 @@ pub enum StoreError {
 
 /// A private key and its certificate chain, that of the key first.
 #[derive(Debug)]
-pub(super) struct KeyAndChain {
+pub struct KeyAndChain {
     pub key: PrivateKeyDer<'static>,
     pub chain: Vec<CertificateDer<'static>>,
 }
@@ -67,14 +67,14 @@ enum Content {
 }
 
 /// The name of a store in error messages.
-pub(super) fn name_of(store: &StoreSettings) -> String {
+pub fn name_of(store: &StoreSettings) -> String {
     match &store.source {
         StoreSource::File(path) => path.display().to_string(),
         StoreSource::Text { .. } => "the PEM text in the configuration".into(),
     }
 }
 
-pub(super) fn read_key(store: &StoreSettings) -> Result<KeyAndChain, StoreError> {
+pub fn read_key(store: &StoreSettings) -> Result<KeyAndChain, StoreError> {
     let name = name_of(store);
     match content(store)? {
         Content::Jks(bytes) => jks_key(&bytes, store),
@@ -125,7 +125,7 @@ fn open_jks<'a>(bytes: &'a [u8], store: &StoreSettings) -> Result<Vec<JksEntry<'
     })
 }
 
-pub(super) fn read_trusted(store: &StoreSettings) -> Result<Vec<CertificateDer<'static>>, StoreError> {
+pub fn read_trusted(store: &StoreSettings) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let name = name_of(store);
     let trusted = match content(store)? {
         Content::Jks(bytes) => {

@@ -16,7 +16,7 @@ mod library;
 mod tickets;
 
 pub(super) use acceptor::{KerberosAcceptor, KerberosExchange};
-pub(crate) use initiator::KerberosClient;
+pub use initiator::KerberosClient;
 pub use initiator::read_keytab;
 
 use common::seam;

@@ -41,7 +41,7 @@ static LOCAL_TURNS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semapho
 static CLIENTS: LazyLock<Mutex<Vec<Weak<KerberosClient>>>> = LazyLock::new(Mutex::default);
 
 #[derive(Debug)]
-pub(crate) struct KerberosClient {
+pub struct KerberosClient {
     settings: KerberosLogin,
     /// The path of the keytab. `None` with a ticket cache.
     keytab: Option<String>,
@@ -66,7 +66,7 @@ struct State {
 
 /// One login in progress.
 #[derive(Debug)]
-pub(crate) struct KerberosAttempt {
+pub struct KerberosAttempt {
     context: GssContext,
     credential: GssCredential,
     service: GssService,

@@ -7,11 +7,11 @@
 //!   key          EncryptedPrivateKeyInfo with a salt, the ciphertext, and SHA-1 of the password and the plaintext
 //! ```
 
-use super::private_key::encrypted_parts;
+use crate::private_key::encrypted_parts;
 use rustls::pki_types::CertificateDer;
 use sha1::{Digest, Sha1};
 
-pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+pub(crate) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const KEY_ENTRY: u32 = 1;
 const CERTIFICATE_ENTRY: u32 = 2;
 const DIGEST_LEN: usize = 20;
@@ -21,14 +21,14 @@ const WHITENER: &[u8] = b"Mighty Aphrodite";
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum JksError {
+pub(crate) enum JksError {
     Malformed,
     /// A digest differs: the password is wrong, or bytes have changed.
     Locked,
 }
 
 #[derive(Debug)]
-pub(super) struct JksEntry<'a> {
+pub(crate) struct JksEntry<'a> {
     pub alias: String,
     /// Encrypted. `None` for a trusted certificate.
     pub key: Option<&'a [u8]>,
@@ -38,7 +38,7 @@ pub(super) struct JksEntry<'a> {
 struct Input<'a>(&'a [u8]);
 
 /// The entries in the order of their aliases. Without a password, the digest is not verified, as in Java.
-pub(super) fn entries<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Vec<JksEntry<'a>>, JksError> {
+pub(crate) fn entries<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Vec<JksEntry<'a>>, JksError> {
     let mut input = Input(bytes);
     let mut entries = input.store().ok_or(JksError::Malformed)?;
     let signed = &bytes[..bytes.len() - input.0.len()];
@@ -51,7 +51,7 @@ pub(super) fn entries<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Vec
 }
 
 /// Returns the key in PKCS#8.
-pub(super) fn decrypt_key(key: &[u8], password: &str) -> Result<Vec<u8>, JksError> {
+pub(crate) fn decrypt_key(key: &[u8], password: &str) -> Result<Vec<u8>, JksError> {
     let parts = encrypted_parts(key).ok().filter(|(algorithm, _)| algorithm.oid.to_string() == KEY_PROTECTOR);
     let (_, data) = parts.ok_or(JksError::Malformed)?;
     let (salt, rest) = data.split_first_chunk::<DIGEST_LEN>().ok_or(JksError::Malformed)?;
@@ -122,7 +122,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::Index;
 
-    const STORE: &[u8] = include_bytes!("../../../../tests/data/certificates/old.jks");
+    const STORE: &[u8] = include_bytes!("../../../tests/data/certificates/old.jks");
 
     fn key(store: &[u8]) -> Option<Vec<u8>> {
         decrypt_key(entries(store, None).ok()?.iter().find_map(|entry| entry.key)?, "secret").ok()

@@ -7,7 +7,7 @@
 //! | | `PBE-MD5-DES`, `PBE-SHA1-DES` | PBKDF1 |
 //! | `RSA PRIVATE KEY`, `EC PRIVATE KEY` | with the header `DEK-Info` | MD5 |
 
-use super::pem::{PemEncryption, PemSection};
+use crate::pem::{PemEncryption, PemSection};
 use aes::{Aes128, Aes192, Aes256};
 use cbc::Decryptor;
 use cbc::cipher::block_padding::Pkcs7;
@@ -29,7 +29,7 @@ const MAX_ITERATIONS: i32 = 10_000_000;
 
 /// A private key that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum KeyError {
+pub(crate) enum KeyError {
     /// The password is wrong or missing.
     Locked,
     /// The name or object identifier of an unsupported encryption.
@@ -39,7 +39,7 @@ pub(super) enum KeyError {
 type Decrypted = Result<Vec<u8>, KeyError>;
 
 /// `None` if the section is no private key.
-pub(super) fn private_key(
+pub(crate) fn private_key(
     section: &PemSection,
     password: Option<&Secret>,
 ) -> Option<Result<PrivateKeyDer<'static>, KeyError>> {
@@ -62,7 +62,7 @@ pub(super) fn private_key(
 }
 
 /// The algorithm and the data of an `EncryptedPrivateKeyInfo`.
-pub(super) fn encrypted_parts(der: &[u8]) -> pkcs8::der::Result<(AlgorithmIdentifierRef<'_>, &[u8])> {
+pub(crate) fn encrypted_parts(der: &[u8]) -> pkcs8::der::Result<(AlgorithmIdentifierRef<'_>, &[u8])> {
     SliceReader::new(der)?.sequence(|reader| {
         Ok((AlgorithmIdentifierRef::decode(reader)?, <&OctetStringRef>::decode(reader)?.as_bytes()))
     })
@@ -144,12 +144,12 @@ fn decrypt<C: KeyInit + BlockCipherDecrypt>(key: &[u8], iv: &[u8], data: &[u8]) 
 
 #[cfg(test)]
 mod tests {
-    use super::super::pem;
     use super::*;
+    use crate::pem;
     use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 
-    const LOCKED: &str = include_str!("../../../../tests/data/certificates/locked-keys.txt");
-    const PLAIN: &str = include_str!("../../../../tests/data/certificates/plain.pem");
+    const LOCKED: &str = include_str!("../../../tests/data/certificates/locked-keys.txt");
+    const PLAIN: &str = include_str!("../../../tests/data/certificates/plain.pem");
 
     fn keys(text: &str, password: &str) -> Vec<Result<Vec<u8>, KeyError>> {
         let public = |key: PrivateKeyDer<'_>| {

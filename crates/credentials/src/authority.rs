@@ -3,8 +3,8 @@
 //! As in Java, a certificate of version 3 is an authority only if its extensions say so. Otherwise it stands for itself
 //! alone, even if it is trusted: its owner could sign a certificate for any name. Older versions have no extensions.
 
-use super::certificate::distinguished_name;
-use super::key_store::{name_of, read_trusted};
+use crate::certificate::distinguished_name;
+use crate::key_store::{name_of, read_trusted};
 use config::security::SecurityConfig;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::*;
@@ -20,7 +20,7 @@ pub enum NoAuthority {
     Malformed,
 }
 
-pub(super) fn check_authority(certificate: &X509Certificate<'_>) -> Result<(), NoAuthority> {
+pub(crate) fn check_authority(certificate: &X509Certificate<'_>) -> Result<(), NoAuthority> {
     if certificate.version().0 < X509Version::V3.0 {
         return Ok(());
     }
@@ -37,12 +37,12 @@ pub(super) fn check_authority(certificate: &X509Certificate<'_>) -> Result<(), N
 }
 
 /// Whether the certificate may sign others, and for any name.
-pub(super) fn is_unlimited(certificate: &X509Certificate<'_>) -> bool {
+pub(crate) fn is_unlimited(certificate: &X509Certificate<'_>) -> bool {
     check_authority(certificate).is_ok() && matches!(certificate.name_constraints(), Ok(None))
 }
 
 /// Whether the encoded certificate may sign others.
-pub(super) fn is_authority(der: &CertificateDer<'_>) -> bool {
+pub(crate) fn is_authority(der: &CertificateDer<'_>) -> bool {
     X509Certificate::from_der(der).is_ok_and(|(_, parsed)| check_authority(&parsed).is_ok())
 }
 

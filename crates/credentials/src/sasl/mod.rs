@@ -15,8 +15,7 @@ pub mod scram;
 mod token;
 
 pub use client::{ClientExchange, nonce};
-pub(crate) use kerberos::KerberosClient;
-pub use kerberos::{KerberosError, read_keytab};
+pub use kerberos::{KerberosClient, KerberosError, read_keytab};
 pub use login::{Login, LoginStep, MechanismChoice, SaslServer, ScramAccount, ScramLogin, TokenOwner};
 pub use oauth::{KeySetError, MIN_REFRESH, TokenError, TokenKeys};
 pub use scram::{ScramCredential, ScramHash};

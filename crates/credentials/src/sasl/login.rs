@@ -171,7 +171,7 @@ impl SaslServer {
     }
 
     /// Fails if GSSAPI is enabled, and its library or its key is missing.
-    pub(crate) fn check_kerberos(&self) -> Result<(), KerberosError> {
+    pub fn check_kerberos(&self) -> Result<(), KerberosError> {
         self.kerberos.iter().try_for_each(KerberosAcceptor::check)
     }
 
