@@ -12,6 +12,7 @@
 use std::str::Utf8Error;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes};
 use thiserror::Error;
 
@@ -45,9 +46,11 @@ pub struct EncodeError {
 
 /// Decodes a request body. Ignores bytes after the message, as Kafka does.
 pub fn decode<R: Request + 'static>(body: Bytes, version: i16) -> Result<R, BadRequest> {
+    // The tagged fields of DescribeCluster carry the private calls, which have their own size limits.
+    let has_bytes = const { has_bytes(R::KEY) || R::KEY == ApiKey::DescribeCluster as i16 };
     let mut reading = Reading::default();
     loop {
-        let mut bounded = BoundedBody::new(body.clone(), const { has_bytes(R::KEY) }, reading);
+        let mut bounded = BoundedBody::new(body.clone(), has_bytes, reading);
         match R::decode(&mut bounded, version) {
             Ok(_) if bounded.replaced => reading.is_checked = true,
             Ok(mut request) => {

@@ -138,3 +138,10 @@ fn records_of_a_decoded_produce_are_slices_of_its_frame() {
         assert!(body.as_ptr_range().contains(&slice.as_ptr()), "version {version}");
     }
 }
+
+#[test]
+fn a_private_call_can_be_as_long_as_its_request() {
+    let request =
+        DescribeClusterRequest::default().with_unknown_tagged_field(10_000, vec![b' '; 3 << 20].into());
+    assert!(decode::<DescribeClusterRequest>(encoded(&request, 0), 0).unwrap() == request);
+}
