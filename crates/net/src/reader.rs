@@ -222,8 +222,10 @@ impl FrameReader {
                 Some(prefix) if self.is_large(prefix.len) => {
                     return self.receive_large(socket, prefix.budget(budgets), prefix.len).await;
                 }
-                _ => self.fill_buffer(socket, budgets).await?,
+                Some(prefix) => socket.expect(4 + prefix.len - self.buffer.len()),
+                None => socket.expect(usize::from(!self.buffer.is_empty())),
             }
+            self.fill_buffer(socket, budgets).await?;
         }
     }
 
@@ -372,6 +374,7 @@ fn extra_limit(room: usize) -> Duration {
 }
 
 async fn fill_up(socket: &mut StreamInput<'_>, buf: &mut BytesMut, full: usize) -> Result<(), ReceiveError> {
+    socket.expect(full - buf.len());
     while buf.len() < full {
         receive(socket, buf, full).await?;
     }

@@ -4,5 +4,6 @@ mod closing;
 mod descriptors;
 mod flow;
 mod limits;
+mod partial_frames;
 pub(super) mod service;
 mod stream;

@@ -9,6 +9,7 @@
 
 mod handshake_config;
 mod key_source;
+mod partial_frame;
 mod server_security;
 mod stream;
 #[cfg(test)]

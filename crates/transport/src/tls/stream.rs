@@ -145,6 +145,14 @@ impl OwnedOutput {
 }
 
 impl StreamInput<'_> {
+    /// Promises that the peer sends at least so many further bytes without waiting for a response. Has no effect
+    /// without TLS, where clients write a frame in one call.
+    pub fn expect(&self, bytes: usize) {
+        if let StreamInput::Tls(stream) = self {
+            stream.expect(bytes);
+        }
+    }
+
     /// Ready once a read may return data.
     pub fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {

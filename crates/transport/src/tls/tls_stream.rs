@@ -1,10 +1,12 @@
 //! A TLS session over a TCP connection. One task may read while another one writes.
 
+use super::partial_frame::PartialFrame;
 use super::unverified::HEALTH_CHECK;
-use bytes::{Buf, BytesMut};
+use bytes::{Bytes, BytesMut};
 use common::seam::net::{self, TcpStream};
 use rustls::Connection;
 use rustls::pki_types::CertificateDer;
+use std::cell::Cell;
 use std::fmt;
 use std::future::poll_fn;
 use std::io::{self, BufRead, IoSlice, Write};
@@ -12,10 +14,17 @@ use std::task::{Context, Poll, ready};
 use storage::sync::Mutex;
 use tokio::io::ReadBuf;
 
-/// The most bytes of one read from the socket: two TLS records of the largest size.
-const MAX_RECEIVE: usize = 36 << 10;
+/// The largest TLS record, in bytes.
+const MAX_RECORD: usize = 18 << 10;
+/// The most plaintext bytes for which one read from the socket asks; about the size of its receive buffer.
+const MAX_RECEIVE: usize = 128 << 10;
 /// The type of a TLS record with an alert.
 const ALERT: u8 = 21;
+
+thread_local! {
+    /// The memory of the last read on this thread, which is still in the processor's cache.
+    static RECENT: Cell<BytesMut> = Cell::new(BytesMut::new());
+}
 
 pub struct TlsStream {
     socket: TcpStream,
@@ -24,8 +33,9 @@ pub struct TlsStream {
 
 struct Session {
     tls: Connection,
-    /// Received bytes that the TLS session has not taken yet.
-    received: BytesMut,
+    /// Received bytes that the TLS session has not taken yet. An idle session has no buffer.
+    received: Bytes,
+    frame: PartialFrame,
 }
 
 /// The connection is closed.
@@ -46,7 +56,7 @@ pub enum HandshakeError {
 
 /// The outcome of a read from the session.
 enum Progress {
-    /// Data was copied, or the session has ended.
+    /// The reader's buffer is full, or the session has ended.
     Done,
     /// More bytes from the socket are needed.
     Starved,
@@ -66,7 +76,7 @@ impl fmt::Debug for TlsStream {
 impl TlsStream {
     /// Completes the handshake of `tls`.
     pub async fn handshake(socket: TcpStream, tls: Connection) -> Result<TlsStream, HandshakeError> {
-        let session = Mutex::new(Session { tls, received: BytesMut::new() });
+        let session = Mutex::new(Session { tls, received: Bytes::new(), frame: PartialFrame::default() });
         let stream = TlsStream { socket, session };
         poll_fn(|cx| stream.poll_handshake(cx)).await?;
         Ok(stream)
@@ -86,9 +96,10 @@ impl TlsStream {
                 return Poll::Ready(Ok(()));
             }
             if session.received.is_empty() {
-                match session.receive(&self.socket) {
+                let mut received = BytesMut::new();
+                match net::receive_arrived(&self.socket, &mut received, MAX_RECORD) {
                     Ok(0) => return Poll::Ready(Err(HandshakeError::Closed)),
-                    Ok(_) => {}
+                    Ok(_) => session.received = received.freeze(),
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                         drop(session);
                         ready!(self.socket.poll_read_ready(cx))?;
@@ -98,7 +109,7 @@ impl TlsStream {
                 }
             }
             let is_health_check = session.received == HEALTH_CHECK;
-            if let Err(error) = session.process() {
+            if let Err(error) = session.process_kept() {
                 // The alert tells the peer the reason, if the socket has room for it.
                 let _ = session.flush(&self.socket);
                 return Poll::Ready(Err(match error {
@@ -115,36 +126,25 @@ impl TlsStream {
         }
     }
 
+    /// Promises that the peer sends at least so many further bytes without waiting for a response.
+    pub fn expect(&self, bytes: usize) {
+        self.session.lock().frame.expect(bytes);
+    }
+
     /// Ready once [`TlsStream::poll_read`] may return data.
     pub fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.session.lock().has_buffered() {
-            return Poll::Ready(Ok(()));
-        }
-        self.socket.poll_read_ready(cx)
+        let mut session = self.session.lock();
+        if session.has_buffered() { Poll::Ready(Ok(())) } else { session.poll_socket(cx, &self.socket) }
     }
 
     pub fn poll_read(&self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        loop {
-            let mut session = self.session.lock();
-            let progress = session.read(buf);
-            if session.tls.wants_write() {
-                // An alert or a new key. The next write or flush sends the rest.
-                let _ = session.flush(&self.socket);
-            }
-            if let Progress::Done = progress? {
-                return Poll::Ready(Ok(()));
-            }
-            match session.receive(&self.socket) {
-                // Clients may close without an alert: frames have a length, so that nothing is cut off unnoticed.
-                Ok(0) => return Poll::Ready(Ok(())),
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    drop(session);
-                    ready!(self.socket.poll_read_ready(cx))?;
-                }
-                Err(error) => return Poll::Ready(Err(error)),
-            }
+        let mut session = self.session.lock();
+        let read = session.poll_read(cx, &self.socket, buf);
+        if session.tls.wants_write() {
+            // An alert or a new key. The next write or flush sends the rest.
+            let _ = session.flush(&self.socket);
         }
+        read
     }
 
     /// Encrypts and sends some of the data. Returns the number of bytes taken, or `WouldBlock` while earlier data
@@ -203,49 +203,97 @@ impl Session {
             || !matches!(self.tls.reader().fill_buf(), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    /// Copies decrypted data to `buf`, as long as there is room and no more bytes from the socket are needed.
-    fn read(&mut self, buf: &mut ReadBuf<'_>) -> io::Result<Progress> {
-        let before = buf.filled().len();
+    fn poll_socket(&mut self, cx: &mut Context<'_>, socket: &TcpStream) -> Poll<io::Result<()>> {
+        if socket.poll_read_ready(cx)?.is_pending() {
+            self.frame.begin_wait(net::whole(socket));
+            return Poll::Pending;
+        }
+        Poll::Ready(self.frame.end_wait(net::whole(socket)))
+    }
+
+    /// Fills `buf` with what has arrived, and waits only if that is nothing.
+    fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        socket: &TcpStream,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let room = buf.remaining();
+        let mut progress = self.decrypt_kept(buf)?;
+        while let Progress::Starved = progress {
+            if buf.remaining() == room {
+                ready!(self.poll_socket(cx, socket))?;
+            }
+            let mut received = RECENT.take();
+            let max_len = buf.remaining().clamp(MAX_RECORD, MAX_RECEIVE) + MAX_RECORD;
+            let read = net::receive_arrived(socket, &mut received, max_len);
+            let mut rest = &received[..];
+            progress = self.decrypt(&mut rest, buf)?;
+            self.received = Bytes::copy_from_slice(rest);
+            received.clear();
+            RECENT.set(received);
+            match read {
+                // Clients may close without an alert: frames have a length, so that nothing is cut off unnoticed.
+                Ok(0) => break,
+                Ok(_) => {}
+                // The bytes so far may be complete requests. The next read finds the connection closed.
+                Err(_) if buf.remaining() < room => break,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Poll::Ready(Err(error)),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Decrypts the bytes for which earlier reads had no room.
+    fn decrypt_kept(&mut self, buf: &mut ReadBuf<'_>) -> io::Result<Progress> {
+        let kept = std::mem::take(&mut self.received);
+        let mut rest = &kept[..];
+        let progress = self.decrypt(&mut rest, buf);
+        self.received = kept.slice_ref(rest);
+        progress
+    }
+
+    /// Copies decrypted data to `buf`, as long as there is room and `ciphertext` lasts.
+    fn decrypt(&mut self, ciphertext: &mut &[u8], buf: &mut ReadBuf<'_>) -> io::Result<Progress> {
         while buf.remaining() > 0 {
             let mut reader = self.tls.reader();
             match reader.fill_buf() {
-                Ok([]) => return Ok(Progress::Done),
+                Ok([]) => break,
                 Ok(data) => {
                     let len = data.len().min(buf.remaining());
                     buf.put_slice(&data[..len]);
                     reader.consume(len);
+                    self.frame.note_plaintext(len);
                 }
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
-                Err(_) if self.received.is_empty() => break,
-                Err(_) => {
-                    self.process().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?
-                }
+                Err(_) if ciphertext.is_empty() => return Ok(Progress::Starved),
+                Err(_) => self
+                    .process(ciphertext)
+                    .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?,
             }
         }
-        Ok(if buf.filled().len() > before { Progress::Done } else { Progress::Starved })
+        Ok(Progress::Done)
     }
 
-    /// Passes received bytes to the TLS session.
-    fn process(&mut self) -> Result<(), rustls::Error> {
-        let mut unread = &self.received[..];
-        let taken =
-            self.tls.read_tls(&mut unread).map_err(|error| rustls::Error::General(error.to_string()))?;
-        match taken {
+    /// Passes the front of `ciphertext` to the TLS session, and removes it.
+    fn process(&mut self, ciphertext: &mut &[u8]) -> Result<(), rustls::Error> {
+        let all = *ciphertext;
+        match self.tls.read_tls(ciphertext).map_err(|error| rustls::Error::General(error.to_string()))? {
             // Bytes after the end of the session.
-            0 => self.received.clear(),
-            taken => self.received.advance(taken),
+            0 => *ciphertext = &[],
+            taken => self.frame.note_ciphertext(&all[..taken]),
         }
         self.tls.process_new_packets().map(drop)
     }
 
-    /// Reads from the socket. An idle session has no buffer.
-    fn receive(&mut self, socket: &TcpStream) -> io::Result<usize> {
-        self.received.reserve(MAX_RECEIVE);
-        let received = socket.try_read_buf(&mut self.received);
-        if self.received.is_empty() {
-            self.received = BytesMut::new();
-        }
-        received
+    /// Passes the front of the kept bytes to the handshake.
+    fn process_kept(&mut self) -> Result<(), rustls::Error> {
+        let kept = std::mem::take(&mut self.received);
+        let mut rest = &kept[..];
+        let processed = self.process(&mut rest);
+        self.received = kept.slice_ref(rest);
+        processed
     }
 
     fn flush(&mut self, socket: &TcpStream) -> io::Result<()> {

@@ -132,6 +132,36 @@ pub fn receive_blocking(input: &OwnedReadHalf, buffer: &mut BytesMut) -> io::Res
     }
 }
 
+pub fn receive_arrived(socket: &TcpStream, buffer: &mut BytesMut, max_len: usize) -> io::Result<usize> {
+    match socket {
+        TcpStream::Kernel(socket) => kernel::receive_arrived(socket, buffer, max_len),
+        TcpStream::Simulated(_) => {
+            buffer.reserve(max_len);
+            socket.try_read_buf(buffer)
+        }
+    }
+}
+
+pub fn acknowledge_now(socket: Output<'_>) -> io::Result<()> {
+    set_option(socket, kernel::acknowledge_now)
+}
+
+pub fn raise_low_water_mark(socket: Output<'_>, bytes: usize) -> io::Result<()> {
+    set_option(socket, |socket| kernel::raise_low_water_mark(socket, bytes))
+}
+
+pub fn reset_low_water_mark(socket: Output<'_>) -> io::Result<()> {
+    set_option(socket, kernel::reset_low_water_mark)
+}
+
+/// A simulated connection has no options.
+fn set_option(socket: Output<'_>, set: impl FnOnce(kernel::Output<'_>) -> io::Result<()>) -> io::Result<()> {
+    match socket {
+        Output::Kernel(socket) => set(socket),
+        Output::Simulated(_) => Ok(()),
+    }
+}
+
 /// Not supported in simulations, whose files have no descriptors.
 pub fn send_file(socket: Output<'_>, file: BorrowedFd<'_>, at: u64, len: usize) -> io::Result<usize> {
     match socket {
@@ -148,18 +178,12 @@ pub fn send_memory(socket: Output<'_>, pieces: &[IoSlice<'_>], more: bool) -> io
 }
 
 pub fn set_corked(socket: Output<'_>, is_corked: bool) -> io::Result<()> {
-    match socket {
-        Output::Kernel(socket) => kernel::set_corked(socket, is_corked),
-        Output::Simulated(_) => Ok(()),
-    }
+    set_option(socket, |socket| kernel::set_corked(socket, is_corked))
 }
 
 /// A simulated connection still delivers its data, as one through a proxy may.
 pub fn reset_on_close(socket: Output<'_>) -> io::Result<()> {
-    match socket {
-        Output::Kernel(socket) => kernel::reset_on_close(socket),
-        Output::Simulated(_) => Ok(()),
-    }
+    set_option(socket, kernel::reset_on_close)
 }
 
 pub fn has_hung_up(socket: Output<'_>) -> bool {

@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -97,6 +97,49 @@ pub fn receive_blocking(input: &OwnedReadHalf, buffer: &mut BytesMut) -> io::Res
     // SAFETY: the kernel has written these bytes.
     unsafe { buffer.advance_mut(len) };
     Ok(len)
+}
+
+/// Appends up to `max_len` bytes that have arrived. After a short read, the socket counts as empty, which saves the
+/// call that would find it so.
+pub fn receive_arrived(socket: &TcpStream, buffer: &mut BytesMut, max_len: usize) -> io::Result<usize> {
+    buffer.reserve(max_len);
+    let mut len = 0;
+    let read = socket.try_io(Interest::READABLE, || {
+        let ((received, _), _) =
+            recv(socket, &mut buffer.spare_capacity_mut()[..max_len], RecvFlags::empty())?;
+        len = received.len();
+        if (1..max_len).contains(&len) { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+    });
+    // SAFETY: the kernel has written these bytes.
+    unsafe { buffer.advance_mut(len) };
+    if len > 0 { Ok(len) } else { read.map(|()| 0) }
+}
+
+/// Acknowledges the received bytes without the kernel's usual delay.
+pub fn acknowledge_now(socket: Output<'_>) -> io::Result<()> {
+    Ok(sockopt::set_tcp_quickack(socket, true)?)
+}
+
+/// The socket becomes readable only with so many bytes, or when the connection ends. Fails unless they fit well into
+/// the socket's buffer, in which small packets take a multiple of their size.
+pub fn raise_low_water_mark(socket: Output<'_>, bytes: usize) -> io::Result<()> {
+    if bytes > sockopt::socket_recv_buffer_size(socket)? / 4 {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    set_low_water_mark(socket, bytes as libc::c_int)
+}
+
+pub fn reset_low_water_mark(socket: Output<'_>) -> io::Result<()> {
+    set_low_water_mark(socket, 1)
+}
+
+fn set_low_water_mark(socket: Output<'_>, bytes: libc::c_int) -> io::Result<()> {
+    let (value, len) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
+    // SAFETY: the kernel reads `len` bytes at `value`.
+    match unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, len) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
 }
 
 /// Sends a range of a file without copying it. Returns the number of bytes sent, 0 at the end of the file.
