@@ -7,7 +7,7 @@
 use bytes::Buf;
 use kafka_protocol::messages::ApiKey;
 
-use super::header::{read_client_id, read_varint, skip_tagged_fields, take};
+use super::header::{read_client_id, read_varint, skip_tagged_fields, take_compact};
 
 /// The most requests in a group. Their bytes are limited by the buffer that receives them.
 pub const MAX_GROUP: usize = 32;
@@ -16,9 +16,9 @@ const VERSION_END: usize = 4;
 /// The end of the correlation id.
 const CORRELATION_ID_END: usize = 8;
 /// First version with compact lengths and tagged fields.
-const FLEXIBLE_SINCE: i16 = 9;
+pub(super) const FLEXIBLE_SINCE: i16 = 9;
 /// First version that names topics by id.
-const TOPIC_ID_SINCE: i16 = 13;
+pub(super) const TOPIC_ID_SINCE: i16 = 13;
 
 /// Whether `next` belongs to the group that begins with `first`. Both are frames without their length.
 pub fn is_same_group(first: &[u8], next: &[u8]) -> bool {
@@ -42,32 +42,28 @@ fn partition_end(frame: &[u8]) -> Option<usize> {
     if is_flexible {
         skip_tagged_fields(&mut rest).ok()?;
     }
-    skip_text(&mut rest, is_flexible)?;
+    take_text(&mut rest, is_flexible)?;
     let _acks = rest.try_get_i16().ok()?;
     let _timeout = rest.try_get_i32().ok()?;
     skip_length_of_one(&mut rest, is_flexible)?;
     if version >= TOPIC_ID_SINCE {
         let _id = rest.try_get_u128().ok()?;
     } else {
-        skip_text(&mut rest, is_flexible)?;
+        take_text(&mut rest, is_flexible)?;
     }
     skip_length_of_one(&mut rest, is_flexible)?;
     let _index = rest.try_get_i32().ok()?;
     Some(frame.len() - rest.len())
 }
 
-/// Skips a string or null.
-fn skip_text(rest: &mut &[u8], is_flexible: bool) -> Option<()> {
-    let len = if is_flexible {
-        read_varint(rest).ok()?.saturating_sub(1) as usize
-    } else {
-        rest.try_get_i16().ok()?.max(0) as usize
-    };
-    take(rest, len).ok().map(drop)
+/// Takes a string or null.
+pub(super) fn take_text<'a>(rest: &mut &'a [u8], is_flexible: bool) -> Option<Option<&'a [u8]>> {
+    // A client id has the form of a string without a compact length.
+    if is_flexible { take_compact(rest).ok() } else { read_client_id(rest).ok() }
 }
 
 /// Skips the length of an array, which must be 1.
-fn skip_length_of_one(rest: &mut &[u8], is_flexible: bool) -> Option<()> {
+pub(super) fn skip_length_of_one(rest: &mut &[u8], is_flexible: bool) -> Option<()> {
     let is_one = if is_flexible { read_varint(rest).ok()? == 2 } else { rest.try_get_i32().ok()? == 1 };
     is_one.then_some(())
 }

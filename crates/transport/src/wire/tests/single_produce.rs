@@ -11,7 +11,7 @@ use crate::wire::encode_response;
 use crate::wire::single_produce::{AppendedOffsets, SingleProduce};
 
 const ID: Uuid = Uuid::from_u128(7 << 100);
-const FLEXIBLE_SINCE: i16 = 9;
+const OLDEST: i16 = 5;
 const TOPIC_ID_SINCE: i16 = 13;
 const NEWEST: i16 = 13;
 
@@ -43,7 +43,7 @@ fn body_of(version: i16, request: &ProduceRequest) -> Bytes {
 fn a_request_and_its_response_equal_the_generated_ones() {
     // Their lengths take one byte or more.
     for (name, records) in [("a", vec![7; 3]), (&*"b".repeat(200), vec![8; 70_000])] {
-        for version in FLEXIBLE_SINCE..=NEWEST {
+        for version in OLDEST..=NEWEST {
             let (_, body) = encoded(version, vec![topic(version, name, &[3], Some(&records))]);
             let read = SingleProduce::read(&body, version).unwrap();
             assert_eq!((read.acks, read.timeout_ms, read.partition), (-1, 900, 3));
@@ -70,11 +70,12 @@ fn a_request_and_its_response_equal_the_generated_ones() {
 
 #[test]
 fn requests_of_another_form_are_left_to_the_general_codec() {
-    for version in FLEXIBLE_SINCE..=NEWEST {
+    for version in OLDEST..=NEWEST {
         let of = |partitions: &[i32]| topic(version, "a", partitions, Some(b"records"));
         let (single, body) = encoded(version, vec![of(&[3])]);
         assert!(SingleProduce::read(&body, version).is_some());
         assert!((0..body.len()).all(|len| SingleProduce::read(&body.slice(..len), version).is_none()));
+        assert_eq!(SingleProduce::read(&[&body[..], &[0]].concat().into(), version), None);
         let others = [
             encoded(version, vec![]),
             encoded(version, vec![of(&[])]),
@@ -88,7 +89,7 @@ fn requests_of_another_form_are_left_to_the_general_codec() {
         let id = TransactionalId(StrBytes::from_static_str("shop"));
         let transactional = body_of(version, &single.with_transactional_id(Some(id)));
         assert_eq!(SingleProduce::read(&transactional, version), None);
-        assert_eq!(SingleProduce::read(&body, FLEXIBLE_SINCE - 1), None);
+        assert_eq!(SingleProduce::read(&body, OLDEST - 1), None);
         assert_eq!(SingleProduce::read(&body, NEWEST + 1), None);
     }
 }
