@@ -14,9 +14,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// The time without a round after which a disk is idle.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// An idle disk receives only urgent rounds for this time. With more, a load just below its bandwidth uses up the
-/// budget for bursts, and saturates it.
-const START_DELAY: Duration = Duration::from_secs(1);
+/// An idle disk receives only urgent rounds for this time.
+const START_DELAY: Duration = Duration::from_secs(4);
 /// How often a busy disk is checked for a full window.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// The time for admitted writers to use their room, before it is given to others.
@@ -69,9 +68,12 @@ struct Scheduler {
 impl Scheduler {
     async fn run(mut self, disk: Weak<WriteBack>, reserve: Weak<Reserve>) {
         while let Some(disk) = self.wait_for_work(&disk).await {
-            self.absorb_burst(&disk).await;
             let flushes = flush_periodically(&disk, &reserve, self.clock);
-            select(pin!(self.write_until_idle(&disk)), pin!(flushes)).await;
+            let rounds = async {
+                self.absorb_burst(&disk).await;
+                self.write_until_idle(&disk).await;
+            };
+            select(pin!(rounds), pin!(flushes)).await;
         }
     }
 

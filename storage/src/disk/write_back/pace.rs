@@ -30,6 +30,9 @@ pub(super) const SYNC_WINDOWS: u64 = STEADY_WINDOWS + REPLICA_WINDOWS + 1;
 pub(super) const START_CHUNKS: u64 = 256;
 /// The largest burst, in seconds of the disk's bandwidth.
 const BURST_SECONDS: u64 = 4;
+/// The start of a burst may leave so many seconds of the disk's bandwidth unwritten. With more, a load just below the
+/// bandwidth would use up the budget, and saturate the disk.
+const POSTPONED_SECONDS: u64 = BURST_SECONDS / 2;
 /// Covers the draining of a burst, at half of the bandwidth.
 pub(super) const DRAIN_TIME: Duration = Duration::from_secs(3 * BURST_SECONDS);
 /// A disk is busy if its rounds take more than half of such a period.
@@ -138,7 +141,8 @@ impl WritePace {
 
     /// Whether write-back must not be delayed: the bandwidth has to be measured, or the budget is running out.
     pub fn is_urgent(&self, backlog: u64) -> bool {
-        self.is_due(backlog) && (self.bandwidth().is_none() || backlog >= self.budget() / 4 * 3)
+        let most = self.bandwidth().map_or(0, |rate| rate.saturating_mul(POSTPONED_SECONDS));
+        self.is_due(backlog) && backlog >= most.min(self.budget() / 4 * 3)
     }
 
     pub fn is_saturated(&self) -> bool {

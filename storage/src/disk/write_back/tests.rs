@@ -68,6 +68,16 @@ fn a_disk_is_busy_if_it_writes_for_most_of_the_time() {
 }
 
 #[test]
+fn write_back_is_postponed_by_half_a_burst_and_within_the_memory() {
+    for (bandwidth, first_urgent) in [(BANDWIDTH, 2 * BANDWIDTH), (20 * BANDWIDTH, MEMORY / 4 * 3)] {
+        let mut pace = WritePace::new(MEMORY);
+        assert!(pace.is_urgent(64 * MIB), "the bandwidth is unknown");
+        pace.measure(bandwidth / 2, Duration::from_millis(500));
+        assert!(!pace.is_urgent(first_urgent - 1) && pace.is_urgent(first_urgent), "{bandwidth}");
+    }
+}
+
+#[test]
 fn a_slight_overload_is_noticed_long_before_the_budget_is_used() {
     let outcome = Model::new(&[Writers { rate: 63 * MB, ..MEDIUM }]).run(15);
     assert!(outcome.was_saturated && outcome.max_backlog < MEMORY / 4, "{outcome:?}");
