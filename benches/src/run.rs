@@ -37,7 +37,13 @@ pub fn run(options: &Options) -> Result<()> {
     let mut beds: Vec<&Bed> = BEDS.iter().collect();
     // Beds that can share a warm Kafka follow each other.
     beds.sort_by_key(|bed| {
-        (!bed.works.iter().any(is_shared), bed.has_zones, bed.has_tls, bed.has_share_groups, bed.nodes)
+        (
+            !bed.works.iter().any(is_shared),
+            bed.has_zones,
+            (bed.has_tls, bed.has_sasl_ssl),
+            bed.has_share_groups,
+            bed.nodes,
+        )
     });
     for bed in beds {
         let works: Vec<&Work> = bed.works.iter().filter(|work| is_wanted(work, options)).collect();

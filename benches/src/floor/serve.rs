@@ -15,11 +15,11 @@ use tokio::sync::mpsc;
 
 pub const PRODUCE: i16 = 0;
 pub const FETCH: i16 = 1;
-const READ_SIZE: usize = 128 << 10;
+pub const READ_SIZE: usize = 128 << 10;
 /// Size of the response to any other request.
 const OTHER_RESPONSE: usize = 128;
 /// The empty tags of the partition, the topic and the response, which end a response to a Fetch.
-const TAGS: [u8; 3] = [0; 3];
+pub const TAGS: [u8; 3] = [0; 3];
 
 /// A response that waits until all followers have `log` up to `end`.
 struct Waiting {
@@ -127,7 +127,7 @@ fn large_frame(bytes: &[u8]) -> Option<usize> {
 }
 
 /// Appends the single batch of a Produce v9. Returns the response and the end of the batch in the log.
-fn produce(frame: &[u8], logs: &Logs) -> Result<(Vec<u8>, Arc<Log>, u64)> {
+pub fn produce(frame: &[u8], logs: &Logs) -> Result<(Vec<u8>, Arc<Log>, u64)> {
     const NAME: usize = 2 + 2 + 4 + 2 + 1 + 1 + 2 + 4 + 1;
     let name_end = NAME + frame[NAME] as usize;
     let partition = name_end + 1..name_end + 5;
@@ -159,8 +159,16 @@ pub fn topic_id(name: &str) -> Uuid {
     Uuid::from_bytes(id)
 }
 
-/// Sends whole batches from the offset requested by a Fetch v18.
-async fn fetch(frame: &[u8], logs: &Logs, socket: &TcpStream) -> Result<()> {
+/// A response to a Fetch: `head`, `len` bytes of the log, and [`TAGS`].
+pub struct Fetched {
+    pub head: Vec<u8>,
+    pub log: Arc<Log>,
+    pub from: u64,
+    pub len: u64,
+}
+
+/// Finds whole batches from the offset requested by a Fetch v18.
+pub fn locate(frame: &[u8], logs: &Logs) -> Result<Fetched> {
     const TOPIC: usize = 2 + 2 + 4 + 2 + 1 + 4 + 4 + 4 + 1 + 4 + 4 + 1;
     const PARTITION: usize = TOPIC + 16 + 1;
     let topic = &frame[TOPIC..TOPIC + 16];
@@ -177,6 +185,11 @@ async fn fetch(frame: &[u8], logs: &Logs, socket: &TcpStream) -> Result<()> {
     let mut head = framed(frame, &[&body[..], &varint(len as u32 + 1)].concat());
     let total = (head.len() - 4 + TAGS.len()) as u32 + len as u32;
     head[..4].copy_from_slice(&total.to_be_bytes());
+    Ok(Fetched { head, log, from, len })
+}
+
+async fn fetch(frame: &[u8], logs: &Logs, socket: &TcpStream) -> Result<()> {
+    let Fetched { head, log, from, len } = locate(frame, logs)?;
     // Corked, so that the bytes around those of the file take no packets of their own.
     set_tcp_cork(socket, true)?;
     send_bytes(socket, &head).await?;

@@ -11,6 +11,7 @@ pub mod many;
 pub mod members;
 pub mod open;
 pub mod retrying;
+pub mod sasl;
 pub mod share;
 pub mod spread;
 pub mod tls;

@@ -1,7 +1,7 @@
 //! TLS connections, and the certificate that the measured brokers get.
 
 use anyhow::Result;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -13,6 +13,8 @@ pub const SCHEME: &str = "tls://";
 struct Identity {
     /// The private key and the certificate of the brokers.
     pem: String,
+    /// The certificate of their CA.
+    authority: String,
     client: Arc<ClientConfig>,
 }
 
@@ -22,10 +24,12 @@ static IDENTITY: LazyLock<Identity> =
 fn identity() -> Result<Identity> {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    // OpenSSL takes a certificate with its issuer's name for a self-signed one.
+    authority.distinguished_name.push(DnType::CommonName, "authority");
     let key = KeyPair::generate()?;
     let broker_key = KeyPair::generate()?;
     let trusted = authority.self_signed(&key)?;
-    let broker = CertificateParams::new(vec!["localhost".to_owned()])?;
+    let broker = CertificateParams::new(vec!["localhost".to_owned(), "127.0.0.1".to_owned()])?;
     let broker = broker.signed_by(&broker_key, &Issuer::new(authority, key))?;
     let mut roots = RootCertStore::empty();
     roots.add(trusted.der().clone())?;
@@ -33,12 +37,17 @@ fn identity() -> Result<Identity> {
     let client =
         client.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
     let pem = format!("{}{}", broker_key.serialize_pem(), broker.pem());
-    Ok(Identity { pem, client: Arc::new(client) })
+    Ok(Identity { pem, authority: trusted.pem(), client: Arc::new(client) })
 }
 
 /// The key store of the brokers, in PEM.
 pub fn key_store() -> &'static str {
     &IDENTITY.pem
+}
+
+/// The trust store of their clients, in PEM.
+pub fn trust_store() -> &'static str {
+    &IDENTITY.authority
 }
 
 pub fn client() -> Result<ClientConnection> {

@@ -1,7 +1,7 @@
 //! The floor, which is this program with another subcommand.
 
-use super::Setup;
 use super::process::Process;
+use super::{Setup, TLS_DISTANCE, key_store, other_listener};
 use crate::floor::FORGET;
 use crate::load::wire::Wire;
 use anyhow::Result;
@@ -14,7 +14,7 @@ const PORT: u16 = 29900;
 pub fn start(dir: &Path, setup: &Setup) -> Result<(Vec<String>, Vec<Process>)> {
     let addresses: Vec<String> =
         (0..setup.nodes as u16).map(|nth| format!("127.0.0.1:{}", PORT + nth)).collect();
-    let mut processes = vec![];
+    let (mut processes, key_store) = (vec![], key_store(dir));
     for (nth, address) in addresses.iter().enumerate() {
         let dir = dir.join(format!("floor{nth}"));
         std::fs::create_dir_all(&dir)?;
@@ -24,6 +24,11 @@ pub fn start(dir: &Path, setup: &Setup) -> Result<(Vec<String>, Vec<Process>)> {
         followers.iter().for_each(|follower| {
             command.args(["--follower", follower]);
         });
+        if setup.has_tls {
+            command
+                .args(["--listen-tls", &other_listener(address, TLS_DISTANCE), "--key-store"])
+                .arg(&key_store);
+        }
         if setup.syncs {
             command.arg("--sync");
         }

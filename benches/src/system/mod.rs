@@ -19,7 +19,7 @@ pub use process::{Process, on_path, said_by};
 pub use volume::Volume;
 
 use crate::load::wire::Wire;
-use crate::load::{tls, topics};
+use crate::load::{sasl, tls, topics};
 use crate::measure;
 use anyhow::{Context, Result};
 use common::types::Uuid;
@@ -31,6 +31,8 @@ use tempfile::TempDir;
 
 /// Between the ports of a node's listeners for clients, without and with TLS.
 const TLS_DISTANCE: u16 = 50;
+/// Likewise for SASL_SSL.
+const SASL_SSL_DISTANCE: u16 = 40;
 /// From the first port of a system to its listeners for replication between zones, and to those for HTTP.
 const REPLICATION_DISTANCE: u16 = 60;
 const HTTP_DISTANCE: u16 = 70;
@@ -103,6 +105,8 @@ pub struct Setup {
     pub syncs: bool,
     /// Whether brokers have another listener, with TLS.
     pub has_tls: bool,
+    /// Whether brokers have another listener, with SASL_SSL, through which they also replicate.
+    pub has_sasl_ssl: bool,
     /// Whether the nodes reach each other through the delay of [`Zones`].
     pub has_zones: bool,
     /// Whether each node has a [`Volume`].
@@ -137,6 +141,10 @@ impl System {
             programs: programs.clone(),
             dir: Some(dir),
         };
+        if setup.has_tls || setup.has_sasl_ssl {
+            std::fs::write(key_store(system.dir()), tls::key_store())?;
+            std::fs::write(sasl::trust_store(system.dir()), tls::trust_store())?;
+        }
         if setup.has_slow_volumes {
             let mount = |node| Volume::mount(&system.dir().join(format!("node{node}/data")));
             system.volumes = (1..=setup.nodes).map(mount).collect::<Result<_>>()?;
@@ -209,9 +217,12 @@ impl System {
         if !self.setup.has_tls {
             return plaintext.to_owned();
         }
-        let (host, port) = plaintext.rsplit_once(':').expect("a host and a port");
-        let port: u16 = port.parse().expect("a port is a number");
-        format!("{}{host}:{}", tls::SCHEME, port + TLS_DISTANCE)
+        format!("{}{}", tls::SCHEME, other_listener(plaintext, TLS_DISTANCE))
+    }
+
+    /// Bootstrap address with SASL_SSL.
+    pub fn sasl_ssl_address(&self) -> String {
+        other_listener(self.address(), SASL_SSL_DISTANCE)
     }
 
     pub fn nodes(&self) -> usize {
@@ -343,6 +354,11 @@ impl Drop for System {
     }
 }
 
+fn other_listener(plaintext: &str, distance: u16) -> String {
+    let (host, port) = plaintext.rsplit_once(':').expect("a host and a port");
+    format!("{host}:{}", port.parse::<u16>().expect("a port is a number") + distance)
+}
+
 /// Configuration of one node, in the form that both brokers read.
 fn properties(dir: &Path, setup: &Setup, node: usize, port: u16) -> String {
     let controller = |node: usize| port + 100 + node as u16;
@@ -367,13 +383,21 @@ fn properties(dir: &Path, setup: &Setup, node: usize, port: u16) -> String {
         // Data that is read again must not expire.
         "log.retention.ms=-1".into(),
     ];
-    if setup.has_tls {
-        let listener = format!(",TLS://127.0.0.1:{}", client + TLS_DISTANCE);
+    if setup.has_tls || setup.has_sasl_ssl {
+        let (name, protocol, distance) = if setup.has_tls {
+            ("TLS", "SSL", TLS_DISTANCE)
+        } else {
+            ("SASL_SSL", "SASL_SSL", SASL_SSL_DISTANCE)
+        };
+        let listener = format!(",{name}://127.0.0.1:{}", client + distance);
         lines[3] += &listener;
         lines[4] += &listener;
-        lines[6] += ",TLS:SSL";
+        lines[6] += &format!(",{name}:{protocol}");
         lines.push("ssl.keystore.type=PEM".into());
-        lines.push(format!("ssl.keystore.location={}", key_store_of(dir, node).display()));
+        lines.push(format!("ssl.keystore.location={}", key_store(dir).display()));
+    }
+    if setup.has_sasl_ssl {
+        lines.extend(sasl::broker_settings(dir));
     }
     if setup.has_zones {
         let replication = port + REPLICATION_DISTANCE + node as u16;
@@ -394,15 +418,13 @@ fn write_properties(dir: &Path, setup: &Setup, port: u16) -> Result<Vec<String>>
     for node in 1..=setup.nodes {
         std::fs::create_dir_all(dir.join(format!("node{node}")))?;
         std::fs::write(properties_of(dir, node), properties(dir, setup, node, port))?;
-        if setup.has_tls {
-            std::fs::write(key_store_of(dir, node), tls::key_store())?;
-        }
     }
     Ok((0..setup.nodes as u16).map(|nth| format!("127.0.0.1:{}", port + nth)).collect())
 }
 
-fn key_store_of(dir: &Path, node: usize) -> PathBuf {
-    dir.join(format!("node{node}/tls.pem"))
+/// All nodes have the same key.
+fn key_store(dir: &Path) -> PathBuf {
+    dir.join("tls.pem")
 }
 
 fn properties_of(dir: &Path, node: usize) -> PathBuf {

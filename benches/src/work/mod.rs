@@ -14,6 +14,7 @@ pub mod published;
 mod queue;
 mod read;
 mod repair;
+mod sasl_ssl;
 mod saturated;
 mod scale;
 mod schedule;
@@ -179,6 +180,7 @@ pub struct Bed {
     /// Whether the floor syncs before it responds.
     pub syncs: bool,
     pub has_tls: bool,
+    pub has_sasl_ssl: bool,
     /// Whether the traffic between the nodes is delayed.
     pub has_zones: bool,
     /// Whether members of share groups take part. Kafka does not adapt the replication factor of their topic.
@@ -199,6 +201,7 @@ impl Bed {
         nodes: 1,
         syncs: false,
         has_tls: false,
+        has_sasl_ssl: false,
         has_zones: false,
         has_share_groups: false,
         floor: true,
@@ -230,6 +233,7 @@ impl Bed {
             overrides,
             syncs: self.syncs,
             has_tls: self.has_tls,
+            has_sasl_ssl: self.has_sasl_ssl,
             has_zones: self.has_zones,
             has_slow_volumes: false,
         }
@@ -271,7 +275,9 @@ pub const BEDS: &[Bed] = &[
         works: flush::WORKS,
         ..Bed::ONE_NODE
     },
-    Bed { title: "TLS", has_tls: true, floor: false, others: false, works: tls::WORKS, ..Bed::ONE_NODE },
+    Bed { title: "TLS", has_tls: true, others: false, works: tls::WORKS, ..Bed::ONE_NODE },
+    sasl_ssl::ONE_NODE,
+    sasl_ssl::THREE_NODES,
     Bed {
         title: "Transactions on one node",
         floor: false,
@@ -344,13 +350,24 @@ pub const BEDS: &[Bed] = &[
 const THROUGHPUT: &[&str] = &["MB/s", "CPU s/GB", "p50 µs", "p99 µs"];
 const REQUESTS: &[&str] = &["requests/s", "CPU µs/request", "p50 µs", "p99 µs", "p99.9 µs"];
 
+/// Waking up takes most of the time of these requests, so that the floor itself is not far ahead of Kafka.
+const OPEN_LOOP_GOALS: &[Goal] = &[
+    at_most("p99 µs", 1.25, FLOOR),
+    at_most("p99.9 µs", 1.25, FLOOR),
+    at_most("CPU µs/request", 1.25, FLOOR),
+];
+
 const ONE_NODE: &[Work] = &[
     Work {
         id: "produce-16k",
         row: 1,
         title: "produce 16 KiB batches, acks=1, 1 connection, 5 in flight",
         columns: THROUGHPUT,
-        goals: &[at_most("CPU s/GB", 0.25, KAFKA), at_most("CPU s/GB", 1.5, FLOOR)],
+        goals: &[
+            at_most("CPU s/GB", 0.25, KAFKA),
+            at_most("CPU s/GB", 1.5, FLOOR),
+            at_least("MB/s", 0.85, FLOOR),
+        ],
         run: Run::Shared(|system, scale, round| produce::pipelined(system, scale, round, 16 << 10, 1, 1)),
     },
     Work {
@@ -374,7 +391,7 @@ const ONE_NODE: &[Work] = &[
         row: 3,
         title: "fetch from the page cache, 4 consumers",
         columns: &["MB/s", "CPU s/GB"],
-        goals: &[at_most("CPU s/GB", 1.4, FLOOR)],
+        goals: &[at_most("CPU s/GB", 1.25, FLOOR), at_least("MB/s", 0.85, FLOOR)],
         run: Run::Shared(|system, scale, round| read::cached(system, scale, round, 4)),
     },
     Work {
@@ -398,11 +415,7 @@ const ONE_NODE: &[Work] = &[
         row: 7,
         title: "produce 1 KiB requests at 2,000/s, open loop, 8 connections, acks=1",
         columns: REQUESTS,
-        goals: &[
-            at_most("p99 µs", 0.25, KAFKA),
-            at_most("p99.9 µs", 0.25, KAFKA),
-            at_most("CPU µs/request", 0.25, KAFKA),
-        ],
+        goals: OPEN_LOOP_GOALS,
         run: Run::Shared(|system, scale, round| latency::open_loop(system, scale, round, 1)),
     },
     Work {
@@ -410,7 +423,7 @@ const ONE_NODE: &[Work] = &[
         row: 14,
         title: "Metadata requests for 1 topic, 8 connections",
         columns: REQUESTS,
-        goals: &[at_most("CPU µs/request", 0.25, KAFKA)],
+        goals: &[at_most("CPU µs/request", 0.25, KAFKA), at_most("CPU µs/request", 1.5, FLOOR)],
         run: Run::Shared(latency::metadata),
     },
     memory::LOADED,
@@ -446,11 +459,7 @@ const THREE_NODES: &[Work] = &[
         row: 7,
         title: "produce 1 KiB requests at 2,000/s, open loop, 8 connections, 3 replicas, acks=all",
         columns: REQUESTS,
-        goals: &[
-            at_most("p99 µs", 0.25, KAFKA),
-            at_most("p99.9 µs", 0.25, KAFKA),
-            at_most("CPU µs/request", 0.25, KAFKA),
-        ],
+        goals: OPEN_LOOP_GOALS,
         run: Run::Shared(|system, scale, round| latency::open_loop(system, scale, round, -1)),
     },
 ];

@@ -1,6 +1,6 @@
 //! Producers that write faster than the volumes of three nodes, and a failover in that state.
 
-use super::{Bound, Goal, Run, Scale, Work, absolute, settle};
+use super::{Bound, Goal, KAFKA, Run, Scale, Work, absolute, at_most, settle};
 use crate::load::cluster::{self, Watch};
 use crate::load::retrying::{Client, Request};
 use crate::load::wire::Wire;
@@ -34,6 +34,7 @@ pub const WORK: Work = Work {
     goals: &[
         Goal { figure: "steady ÷ volume", bound: Bound::AtLeast(0.9), of: None },
         absolute("small producer max ms", 1000.0),
+        at_most("heavy producer max ms", 1.0, KAFKA),
         absolute("leader changes", 0.0),
         absolute("ISR shrinks", 0.0),
         absolute("failover ms", 1500.0),

@@ -1,6 +1,7 @@
 //! Produce and fetch over TLS 1.3, beside the same without TLS.
 
-use super::{Bound, Goal, KAFKA, Run, Scale, Work, costs, with_topic};
+use super::produce::prepare_free_pages;
+use super::{FLOOR, KAFKA, Run, Scale, Work, at_most, costs, with_topic};
 use crate::load::closed::{self, Produce};
 use crate::load::{batch, consume};
 use crate::measure::spent;
@@ -12,17 +13,13 @@ const BATCH: usize = 16 << 10;
 const DEPTH: usize = 5;
 const COLUMNS: &[&str] = &["MB/s", "CPU s/GB", "plaintext CPU s/GB"];
 
-const fn at_most(times: f64) -> Goal {
-    Goal { figure: "CPU s/GB", bound: Bound::AtMost(times), of: Some(KAFKA) }
-}
-
 pub const WORKS: &[Work] = &[
     Work {
         id: "tls-produce-16k",
         row: 17,
         title: "produce 16 KiB batches over TLS 1.3, acks=1, 5 in flight",
         columns: COLUMNS,
-        goals: &[at_most(1.0 / 3.0)],
+        goals: &[at_most("CPU s/GB", 1.0 / 3.0, KAFKA), at_most("CPU s/GB", 1.25, FLOOR)],
         run: Run::Shared(produce),
     },
     Work {
@@ -30,7 +27,7 @@ pub const WORKS: &[Work] = &[
         row: 17,
         title: "fetch from the page cache over TLS 1.3",
         columns: COLUMNS,
-        goals: &[at_most(0.5)],
+        goals: &[at_most("CPU s/GB", 0.5, KAFKA), at_most("CPU s/GB", 1.25, FLOOR)],
         run: Run::Shared(fetch),
     },
 ];
@@ -47,6 +44,7 @@ fn produce_to(system: &System, scale: &Scale, address: &str, topic: &str) -> Res
     let requests = scale.bytes / batch.len();
     with_topic(system, topic, 1, |_| {
         let work = Produce { topic, partition: 0, acks: 1, batch: &batch, requests, depth: DEPTH };
+        prepare_free_pages(system, scale.bytes)?;
         let (_, spent) = spent(&system.pids(), || closed::produce(address, &work))?;
         Ok(costs(&spent, requests * batch.len(), requests))
     })

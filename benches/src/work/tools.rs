@@ -180,7 +180,7 @@ fn with_records(
 }
 
 /// Checks the log end offset, because a producer may report success wrongly.
-fn has_all(leader: &str, topic: &str, records: usize) -> Result<()> {
+pub(super) fn has_all(leader: &str, topic: &str, records: usize) -> Result<()> {
     let end = topics::end(leader, topic)?;
     ensure!(end == records as i64, "{topic} has {end} records of {records}");
     Ok(())
@@ -199,7 +199,7 @@ fn lines(count: usize) -> Result<File> {
     Ok(file)
 }
 
-fn throughput(spent: &Spent, bytes: usize, bytes_per_second: f64) -> Found {
+pub(super) fn throughput(spent: &Spent, bytes: usize, bytes_per_second: f64) -> Found {
     let found = Found::default().with("MB/s", bytes_per_second / 1e6);
     with_cpu(found, spent, "broker CPU s/GB", 1e9 / bytes as f64)
 }
