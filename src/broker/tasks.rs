@@ -125,6 +125,7 @@ pub fn spawn(
         seam::spawn(services.schemas.clone().follow()),
         // Queues and share groups.
         seam::spawn(queues::delete_finished_records(services.clone())),
+        seam::spawn(queues::start_listed_groups(services.clone())),
         seam::spawn(queues::expire_records(services.clone())),
         seam::spawn(share_state::prune_share_state(services.clone())),
         // Data for metrics and the console.
@@ -133,6 +134,7 @@ pub fn spawn(
         seam::spawn(group_lag::run(services.clone())),
         seam::spawn(share_stats::run(services.clone())),
         seam::spawn(share_outcomes::run(services.clone())),
+        seam::spawn(queues::count_dead_letters(services.clone())),
     ];
     let graceful = vec![
         // Makes the partitions on disk match the metadata.

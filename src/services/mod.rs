@@ -126,18 +126,17 @@ impl Services {
             leaders: leaders(Arc::new(connector())),
             schemas: schemas.clone(),
         };
-        let images = metadata.clone();
+        let (images, brokers) = (metadata.clone(), Arc::new(connector()));
         let image = move || images.image();
-        let brokers = Arc::new(connector());
         let groups = Arc::new(GroupCoordinator::new(GroupConfig::from(&*config), clock, image.clone()));
         let share_coordinator = Arc::new(share_coordinator(broker.clone(), groups.clone()));
         let share_state =
             Arc::new(ShareStateClient::new(id, metadata.clone(), brokers.clone(), share_coordinator.clone()));
         let letters = Arc::new(DeadLetterProducer::new(producer(), share_state.clone()));
         let share_leader =
-            ShareLeader::new(clock, share_state.clone(), letters, config.share_groups.clone(), image.clone())
-                .with_session_memory(session_bytes)
-                .with_peers(ShareTurnsClient { me: id, brokers: connector() });
+            ShareLeader::new(clock, share_state.clone(), letters, config.share_groups.clone(), image.clone());
+        let turns = ShareTurnsClient { me: id, brokers: connector() };
+        let share_leader = Arc::new(share_leader.with_session_memory(session_bytes).with_peers(turns));
         let transactions =
             TransactionCoordinator::new(TransactionConfig::from(&*config), clock, Arc::new(image));
         let transactions = Arc::new(transactions);
@@ -150,6 +149,7 @@ impl Services {
             groups: groups.clone(),
             share_coordinator: share_coordinator.clone(),
             share_state: share_state.clone(),
+            share_leader: share_leader.clone(),
             transactions: transactions.clone(),
         });
         let mirrors =
@@ -161,7 +161,7 @@ impl Services {
             steps,
             share_coordinator,
             share_state,
-            share_leader: Arc::new(share_leader),
+            share_leader,
             scheduler: Scheduler::new(producer()),
             queues: Queues::default(),
             scrubber: Scrubber::default(),

@@ -6,18 +6,26 @@
 //! Aborted records and markers do not fill a queue, but they too stay until the groups have passed them: a consumer
 //! whose position is deleted applies `auto.offset.reset`, and would skip the records behind them.
 
+mod dead_letters;
+mod due_headers;
 mod expiry;
+mod mistakes;
+mod offsets;
 
 use super::Services;
 use common::problems::{Problem, shell_word};
 use common::seam;
 use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateSummary};
 use config::is_queue;
+pub use dead_letters::{count_dead_letters, letters_start};
 pub use expiry::expire_records;
 use futures_util::future::join_all;
 use metadata::controller::SHARE_STATE_TOPIC;
+use mistakes::QueueMistakes;
+pub use offsets::{start_in_queue, start_listed_groups};
 use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{BatchSelection, Isolation, QueueBacklog, Replica};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -53,15 +61,24 @@ pub struct ObservedQueue {
 
 /// The partitions of queues that this broker leads.
 #[derive(Default)]
-pub struct Queues(Mutex<Vec<ObservedQueue>>);
+pub struct Queues {
+    observed: Mutex<Vec<ObservedQueue>>,
+    mistakes: Mutex<Vec<Problem>>,
+    /// Of the queues whose share partitions this broker coordinates, wherever they are led.
+    dead_letters: Mutex<Vec<Problem>>,
+    /// The groups that a request has started since the last look at the listed groups. They may be deleted by the next.
+    started: Mutex<BTreeSet<String>>,
+}
 
 impl Queues {
     pub fn observe(&self) -> Vec<ObservedQueue> {
-        self.0.lock().clone()
+        self.observed.lock().clone()
     }
 
     pub fn problems(&self) -> Vec<Problem> {
-        self.0.lock().iter().flat_map(|queue| [queue.fullness(), queue.retention()]).flatten().collect()
+        let observed = self.observed.lock();
+        let problems = observed.iter().flat_map(|queue| [queue.fullness(), queue.retention()]).flatten();
+        problems.chain(self.mistakes.lock().clone()).chain(self.dead_letters.lock().clone()).collect()
     }
 }
 
@@ -102,6 +119,7 @@ impl ObservedQueue {
 
 /// Deletes the finished records of queues until the broker stops.
 pub async fn delete_finished_records(services: Arc<Services>) {
+    let mut mistakes = BTreeMap::new();
     loop {
         let tick = services.broker.clock.next_tick(INTERVAL);
         let mut limited = led_queues(&services);
@@ -109,13 +127,35 @@ pub async fn delete_finished_records(services: Arc<Services>) {
         let _ = timeout_at(tick, join_all(limited.into_iter().map(|replica| make_room(&services, replica))))
             .await;
         sleep_until(tick).await;
-        let mut observed = vec![];
+        let (mut observed, mut earlier) = (vec![], std::mem::take(&mut mistakes));
+        let place = |replica: &Replica| (replica.topic().clone(), replica.id().partition);
         for replicas in led_queues(&services).chunks(CONCURRENT_PARTITIONS) {
-            let deletions = replicas.iter().cloned().map(|replica| delete_finished_in(&services, replica));
-            observed.extend(join_all(deletions).await.into_iter().flatten());
+            let looks = replicas.iter().map(|replica| {
+                look_at(&services, replica, earlier.remove(&place(replica)).unwrap_or_default())
+            });
+            for (replica, (queue, found)) in replicas.iter().zip(join_all(Vec::from_iter(looks)).await) {
+                observed.extend(queue);
+                mistakes.insert(place(replica), found);
+            }
         }
-        *services.queues.0.lock() = observed;
+        *services.queues.observed.lock() = observed;
+        *services.queues.mistakes.lock() = mistakes::warnings(&mistakes, services.broker.clock.mono());
     }
+}
+
+async fn look_at(
+    services: &Services,
+    replica: &Arc<Replica>,
+    mut mistakes: QueueMistakes,
+) -> (Option<ObservedQueue>, QueueMistakes) {
+    let now = services.broker.clock.mono();
+    let unseen = std::mem::replace(&mut mistakes.sampled, replica.published_offsets().high_watermark);
+    if due_headers::has_any(replica, unseen).await {
+        mistakes.due_header_at = Some(now);
+    }
+    let (queue, absent) = delete_finished_in(services, replica.clone()).await.unzip();
+    mistakes.set_absent(absent.unwrap_or_default(), now);
+    (queue, mistakes)
 }
 
 /// Follows the groups closely while producers need room, or the queue would pass only one limit per interval. Never
@@ -138,12 +178,17 @@ fn led_queues(services: &Services) -> Vec<Arc<Replica>> {
     replicas.filter(|replica| replica.published_offsets().leads && !replica.is_read_only()).collect()
 }
 
-/// `None` if the topic is no queue any more, or has changed meanwhile.
-async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Option<ObservedQueue> {
+/// Also returns the groups without an offset. `None` if the topic is no queue any more, or has changed meanwhile.
+async fn delete_finished_in(
+    services: &Services,
+    replica: Arc<Replica>,
+) -> Option<(ObservedQueue, Vec<String>)> {
     let (epoch, groups) = (replica.published_offsets().leader_epoch, replica.queue().groups());
-    let mut progress = vec![];
+    let (mut progress, mut absent) = (vec![], vec![]);
     for group in &groups {
-        let known = progress_of(services, group, &replica).await;
+        let answer = progress_of(services, group, &replica).await;
+        absent.extend((answer == Some(None)).then(|| group.clone()));
+        let known = answer.flatten();
         progress.push((known, completed_count(services, group, &replica, known).await, group));
     }
     let offsets = replica.published_offsets();
@@ -182,7 +227,7 @@ async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Optio
         bytes_from,
         position,
     });
-    Some(ObservedQueue {
+    let queue = ObservedQueue {
         topic: replica.topic().clone(),
         partition: replica.id().partition,
         slowest: if replica.queue().lacks_bytes() { furthest_back } else { busiest }.clone(),
@@ -191,14 +236,15 @@ async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Optio
         raised_limits: replica.queue().raised_limits(),
         awaits_transaction: (offsets.last_stable..offsets.high_watermark).contains(&records_from),
         retained,
-    })
+    };
+    Some((queue, absent))
 }
 
-/// `None` if the group has none, or if it is unknown.
-async fn progress_of(services: &Services, group: &str, replica: &Replica) -> Option<QueueProgress> {
+/// `None` if the partition is empty, or if the coordinators do not respond. `Some(None)` if the group has no progress.
+async fn progress_of(services: &Services, group: &str, replica: &Replica) -> Option<Option<QueueProgress>> {
     let offsets = Some(replica.published_offsets()).filter(|offsets| offsets.log_start < offsets.log_end)?;
     let key = SharePartitionKey { group: group.to_owned(), partition: replica.id() };
-    timeout(RESPONSE_TIMEOUT, services.share_state.progress(key, offsets.log_start)).await.ok()?.ok()?
+    timeout(RESPONSE_TIMEOUT, services.share_state.progress(key, offsets.log_start)).await.ok()?.ok()
 }
 
 /// `None` for a consumer group, and if it is unknown.

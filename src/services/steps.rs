@@ -1,5 +1,5 @@
 //! The steps of backups, restores and mirrors that run on coordinators and partition leaders: reading and writing the
-//! progress of groups, and uploading logs. They travel as JSON.
+//! progress of groups, and uploading logs. A group coordinator also has leaders release records. They travel as JSON.
 
 use crate::services::LocalBroker;
 use crate::services::private_call::{self, to_json};
@@ -7,7 +7,9 @@ use crate::services::share_groups::share_state::LocalShareCoordinator;
 use crate::services::topics::auto_create;
 use bytes::Bytes;
 use common::btree::IntoBTree;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
+use common::types::{
+    BrokerId, ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition,
+};
 use coordinator::group::backup::SavedOffset;
 use coordinator::group::command::CommitReply;
 use coordinator::group::groups::GroupCoordinator;
@@ -20,11 +22,12 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use metadata::features::has_format_5;
+use metadata::features::{has_format_5, has_format_6};
 use peer::{LeaderCallError, LeaderClient, LeaderRoute, ShareStateClient};
 use replication::partition::replica::{PinRequest, Replica};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use share::leader::{SessionMember, ShareLeader};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::ops::Range;
@@ -47,6 +50,7 @@ pub struct Steps {
     pub(super) share_coordinator: Arc<LocalShareCoordinator>,
     /// The share coordinators of all brokers.
     pub(super) share_state: Arc<ShareStateClient>,
+    pub(super) share_leader: Arc<ShareLeader>,
     pub(super) transactions: Arc<TransactionCoordinator>,
 }
 
@@ -113,6 +117,11 @@ pub enum BackupStep {
     },
     /// From `drave.version` 7.
     Mirror(MirrorStep),
+    /// From `drave.version` 8. For a broker that leads partitions of the group.
+    ReleaseRecords {
+        group: String,
+        members: Vec<String>,
+    },
 }
 
 /// The steps for the progress of groups in mirrored topics.
@@ -126,6 +135,8 @@ pub enum MirrorStep {
     RememberOffsets { group: String, copies: Vec<(TopicPartition, Option<LastCopy>)> },
     RememberShareStart { key: SharePartitionKey, last_copy: Option<LastCopy> },
     CountShareRecords { key: SharePartitionKey, log_start: Offset },
+    // From `drave.version` 8.
+    ReadGivenUp { key: SharePartitionKey },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -228,6 +239,29 @@ impl Steps {
             Some((partition, self.ask_share_coordinator::<ShareCounts>(&key, step).await.ok()?))
         });
         found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
+    }
+
+    /// The records that a share group has given up. Omits the partitions for which they are not recorded.
+    pub async fn given_up(
+        &self,
+        group: &str,
+        partitions: Vec<TopicPartition>,
+    ) -> BTreeMap<TopicPartition, StepResult<Vec<GivenUpRange>>> {
+        if !has_format_6(&self.broker.metadata.image()) {
+            return BTreeMap::new();
+        }
+        let found = stream::iter(partitions).map(async |partition| {
+            let key = SharePartitionKey { group: group.to_owned(), partition };
+            let step = MirrorStep::ReadGivenUp { key: key.clone() };
+            Some((partition, self.ask_share_coordinator::<Option<_>>(&key, step).await.transpose()?))
+        });
+        found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
+    }
+
+    /// Has one broker release the records of these members of a share group.
+    pub async fn release_records(&self, leader: BrokerId, group: &str, members: &[String]) -> StepResult<()> {
+        let step = BackupStep::ReleaseRecords { group: group.into(), members: members.to_vec() };
+        retry_during_failover(|| self.send(step.clone(), |_| Some(leader))).await
     }
 
     /// Asks the leader of each partition of a coordinator's topic. Returns the results by partition.
@@ -336,6 +370,13 @@ impl Steps {
                     .await?
                     .map(to_json)
             }
+            BackupStep::ReleaseRecords { group, members } => {
+                let release = |member: &String| {
+                    self.share_leader.release_member(SessionMember { group: &group, member })
+                };
+                members.iter().for_each(release);
+                Ok(to_json(()))
+            }
             BackupStep::Mirror(step) => self.perform_for_mirror(step).await,
         }
     }
@@ -367,6 +408,7 @@ impl Steps {
             MirrorStep::CountShareRecords { key, log_start } => {
                 shares.counts(key, log_start).await.map(to_json)
             }
+            MirrorStep::ReadGivenUp { key } => shares.given_up(key).await.map(to_json),
         }
     }
 }

@@ -58,7 +58,7 @@ pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
 pub use reopen::RedriveOutcome;
-pub use share_backlog::{ShareBacklog, ShareHistoryCounts};
+pub use share_backlog::{ShareBacklog, ShareHistoryCounts, SourceFailures};
 pub use share_groups::{DescribedShareGroup, SharedOffsets};
 pub use share_membership::ShareMembership;
 pub use shared_records::{AcknowledgeType, SharedRecords};

@@ -1,15 +1,16 @@
-//! The state of a source's share groups beyond their start offsets, which a mirror does not carry.
+//! The state of a source's share groups beyond their start offsets.
 
 use super::cluster::ClusterClient;
 use super::groups::{id, subject};
 use super::{ClientError, OffsetAt, SourceTopic};
 use bytes::Bytes;
 use common::types::{ErrorCode, NamedPartition, Offset};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use transport::messages::DescribeShareGroupOffsetsRequest;
 use transport::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use transport::wire::tagged::{SHARE_COUNTS, decode_numbers};
+use transport::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition as DescribedPartition;
+use transport::wire::tagged::{SHARE_COUNTS, SHARE_GIVEN_UP, decode_numbers};
 
 /// Numbers of records in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,15 @@ pub struct ShareHistoryCounts {
     pub attempted: i64,
     /// Dead-lettered records that a redrive would return.
     pub given_up: i64,
+}
+
+/// The records that a share group has given up in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceFailures {
+    /// The value of `SHARE_GIVEN_UP`.
+    Listed(Bytes),
+    /// There are dead-lettered records, but a source below `drave.version` 8 does not say which.
+    Unlisted,
 }
 
 impl ShareBacklog {
@@ -55,33 +65,63 @@ impl ClusterClient {
     ) -> Result<BTreeMap<NamedPartition, ShareBacklog>, ClientError> {
         // The starts precede the lag and the ends follow it, so that a busy queue seems to have no redriven records.
         let starts = self.source_offsets(topics, OffsetAt::Start).await?;
-        let asked = DescribeShareGroupOffsetsRequestGroup::default()
-            .with_group_id(id(group))
-            .with_topics(None)
-            .with_unknown_tagged_field(SHARE_COUNTS, Bytes::new());
-        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
-        let coordinator = self.coordinator(group).await?;
-        let response = self.call(coordinator, i16::MAX, &request).await?;
+        let partitions =
+            self.shared_partitions(group, &[SHARE_COUNTS], |topic| topics.contains_key(topic)).await?;
         let (ends, mut found) = (self.source_offsets(topics, OffsetAt::End).await?, BTreeMap::new());
-        for answer in &response.groups {
+        for (place, it) in partitions {
+            let (start, end) = starts.get(&place).zip(ends.get(&place)).ok_or_else(|| offline(&place))?;
+            found.insert(place, ShareBacklog::of(it.start_offset, it.lag, *start..*end, &counts(&it)));
+        }
+        Ok(found)
+    }
+
+    /// Omits the partitions for which the source reports none. Fails if a partition of these topics is unavailable.
+    pub async fn share_failures(
+        &mut self,
+        group: &str,
+        topics: &BTreeSet<&str>,
+    ) -> Result<BTreeMap<NamedPartition, SourceFailures>, ClientError> {
+        let mut found = BTreeMap::new();
+        let tags = [SHARE_COUNTS, SHARE_GIVEN_UP];
+        for (place, it) in self.shared_partitions(group, &tags, |topic| topics.contains(topic)).await? {
+            let listed = it.unknown_tagged_fields.get(&SHARE_GIVEN_UP).cloned().map(SourceFailures::Listed);
+            let unlisted =
+                counts(&it).get(2).is_some_and(|given_up| *given_up > 0).then_some(SourceFailures::Unlisted);
+            found.extend(listed.or(unlisted).map(|failures| (place, failures)));
+        }
+        Ok(found)
+    }
+
+    /// The partitions that the group has begun, with these tagged fields.
+    async fn shared_partitions(
+        &mut self,
+        group: &str,
+        tags: &[i32],
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<(NamedPartition, DescribedPartition)>, ClientError> {
+        let mut asked =
+            DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id(group)).with_topics(None);
+        asked.unknown_tagged_fields.extend(tags.iter().map(|tag| (*tag, Bytes::new())));
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
+        let (coordinator, mut found) = (self.coordinator(group).await?, vec![]);
+        for answer in self.call(coordinator, i16::MAX, &request).await?.groups {
             ClientError::check(&subject(group), answer.error_code, None)?;
-            for topic in answer.topics.iter().filter(|it| topics.contains_key(it.topic_name.as_str())) {
-                for it in &topic.partitions {
+            for topic in answer.topics.into_iter().filter(|it| is_wanted(&it.topic_name)) {
+                for it in topic.partitions {
                     ClientError::check(&subject(group), it.error_code, None)?;
-                    if it.start_offset < 0 {
-                        continue;
+                    if it.start_offset >= 0 {
+                        found.push(((topic.topic_name.to_string(), it.partition_index), it));
                     }
-                    let place = (topic.topic_name.to_string(), it.partition_index);
-                    let (start, end) =
-                        starts.get(&place).zip(ends.get(&place)).ok_or_else(|| offline(&place))?;
-                    let field = it.unknown_tagged_fields.get(&SHARE_COUNTS);
-                    let counts = Vec::from_iter(field.into_iter().flat_map(|bytes| decode_numbers(bytes)));
-                    found.insert(place, ShareBacklog::of(it.start_offset, it.lag, *start..*end, &counts));
                 }
             }
         }
         Ok(found)
     }
+}
+
+fn counts(partition: &DescribedPartition) -> Vec<i64> {
+    let field = partition.unknown_tagged_fields.get(&SHARE_COUNTS);
+    field.into_iter().flat_map(|bytes| decode_numbers(bytes)).collect()
 }
 
 fn offline((topic, index): &NamedPartition) -> ClientError {

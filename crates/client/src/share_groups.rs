@@ -163,6 +163,20 @@ impl ClusterClient {
         .await
     }
 
+    /// Has the coordinator start a share group in the partitions of its queue in which it has no offset. A coordinator
+    /// that does not know the queue yet, or that runs release 0.5.0 or earlier, changes nothing.
+    pub async fn start_in_queue(&mut self, group: &str, queue: &str) -> Result<(), ClientError> {
+        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(queue)));
+        let request =
+            AlterShareGroupOffsetsRequest::default().with_group_id(id(group)).with_topics(vec![topic]);
+        self.retry(async |client| {
+            let coordinator = client.coordinator(group).await?;
+            let response = client.call(coordinator, i16::MAX, &request).await?;
+            ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())
+        })
+        .await
+    }
+
     /// Deletes the offsets of a share group without members, topic by topic. Returns the errors of single topics.
     pub async fn delete_shared_offsets(
         &mut self,

@@ -99,6 +99,10 @@ impl ShareMembership {
         !self.assigned.is_empty()
     }
 
+    pub fn heartbeat_interval(&self) -> Duration {
+        self.heartbeat_interval
+    }
+
     fn is_heartbeat_due(&self) -> bool {
         let interval = if self.has_partitions() { self.heartbeat_interval } else { JOIN_INTERVAL };
         self.last_heartbeat.is_none_or(|last| last.elapsed() >= interval)
@@ -242,6 +246,15 @@ impl ClusterClient {
         }
         sleep(ATTEMPT_INTERVAL).await;
         Ok(SharedRecords::default())
+    }
+
+    /// Keeps a member in its group while it works, because the group releases the records of one that misses its
+    /// session timeout. The next [`ClusterClient::receive`] reports a lasting error.
+    pub async fn keep_membership(&mut self, member: &mut ShareMembership) {
+        if self.send_heartbeat(member).await.is_ok() {
+            // The leaders of a new assignment are still unknown.
+            member.last_heartbeat = None;
+        }
     }
 
     async fn send_heartbeat(&mut self, member: &mut ShareMembership) -> Result<(), ClientError> {

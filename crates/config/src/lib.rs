@@ -67,10 +67,10 @@ pub use settings::{
     AddressRanges, BalancerSettings, ClassicGroupSettings, CleanerSettings, CompactionConfig,
     CompressionConfig, ConsoleAccess, ConsumerGroupSettings, GroupCoordinatorSettings, GroupDeadLetters,
     GroupMigration, LogMaintenanceSettings, MonitoringSettings, ORDER_BY_KEY, OffsetSettings,
-    RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings, SHARE_ORDER,
-    STREAMS_ASSIGNOR, SchemaRegistrySettings, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings,
-    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, Temporality, TieringConfig,
-    TopicConfig,
+    RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings, RetryPolicy,
+    SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, STREAMS_ASSIGNOR, SchemaRegistrySettings, ShareGroupDefaults,
+    ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings,
+    StreamsMemberSettings, Temporality, TieringConfig, TopicConfig,
 };
 pub use share_filter::ShareFilter;
 pub use sources::kerberos_file;

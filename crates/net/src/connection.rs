@@ -358,6 +358,10 @@ impl Connection {
             }
         }
         ready!(self.idle.poll(cx));
+        if !self.replies.is_blocked() && self.peer.is_in_use() {
+            self.idle.last_active = Instant::now();
+            ready!(self.idle.poll(cx));
+        }
         Poll::Ready(Err(if self.replies.is_blocked() { CloseReason::Stalled } else { CloseReason::Idle }))
     }
 

@@ -2,7 +2,7 @@
 
 use super::content::RecordContent;
 use super::record::DueRecord;
-use common::timing::{DELIVER_AT, is_due_header, max_encoded_size, max_header_size};
+use common::timing::{DELIVER_AT, acceptable_due, is_due_header, max_encoded_size, max_header_size};
 use storage::batch::{BatchHeader, Header, Record};
 use storage::compress::Codec;
 
@@ -81,7 +81,7 @@ impl PendingRecord {
     /// The record for a schedule topic. `due` is in milliseconds since the epoch.
     #[must_use]
     pub fn due_at(mut self, due: i64) -> PendingRecord {
-        self.headers.push((DELIVER_AT.to_vec(), Some(due.max(0).to_string().into_bytes())));
+        self.headers.push((DELIVER_AT.to_vec(), Some(acceptable_due(due).to_string().into_bytes())));
         self
     }
 

@@ -4,6 +4,9 @@ use crate::limits::ShareLimits;
 use crate::lock_holders::MemberNumber;
 use common::types::{Mono, StoredDeliveryState};
 
+/// Above the delivery count of every record that has an attempt left.
+pub const NO_RETRY: i16 = i16::MAX;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeliveryState {
     /// Includes records that a previous leader delivered for the first time, as locks are not saved.
@@ -64,7 +67,12 @@ impl Delivery {
         Delivery { saved: Saved::InNextWrite, ..Delivery::saved(state, self.count) }
     }
 
-    /// The same, with the back-off of a record that is released now.
+    /// The end of a lock that was no delivery attempt.
+    pub fn uncounted(self) -> Delivery {
+        Delivery { count: self.count - 1, ..self }.ended(DeliveryState::Available)
+    }
+
+    /// Adds the back-off of a record that is released now.
     pub fn backing_off(self, limits: ShareLimits, now: Mono) -> Delivery {
         match self.state {
             DeliveryState::Available => Delivery { until: limits.backoff_end(self.count, now), ..self },
@@ -90,6 +98,11 @@ impl Delivery {
 
     fn is_backing_off(self) -> bool {
         self.member.is_none() && self.until > Mono::MIN && self.state == DeliveryState::Available
+    }
+
+    /// A member has had the record, and none has it now.
+    pub fn is_released(self) -> bool {
+        self.member.is_none() && self.state == DeliveryState::Available && self.count > 0
     }
 
     /// Also while the change is not yet written.
@@ -129,10 +142,13 @@ impl Delivery {
 
     pub fn summary(self) -> DeliverySummary {
         let waits = self.state == DeliveryState::Acquired || self.is_backing_off();
+        let has_acquirable = self.is_acquirable();
         DeliverySummary {
             wait_end: if waits { self.until } else { Mono::MAX },
             members: self.member.map_or(0, MemberNumber::bit),
-            has_acquirable: self.is_acquirable(),
+            has_acquirable,
+            has_untried: has_acquirable && self.count == 0,
+            fewest_attempts: if has_acquirable && self.count > 0 { self.count } else { NO_RETRY },
             has_change: self.saved == Saved::InNextWrite,
             has_write: self.saved == Saved::InFlight,
             has_dead_letter: self.saved == Saved::Yes && matches!(self.state, DeliveryState::Archiving(_)),
@@ -148,6 +164,10 @@ pub struct DeliverySummary {
     /// The bits of the members with locks. Members may share a bit.
     pub members: u64,
     pub has_acquirable: bool,
+    /// An acquirable record that has used no delivery attempt.
+    pub has_untried: bool,
+    /// The lowest delivery count of the other acquirable records, `NO_RETRY` if there are none.
+    pub fewest_attempts: i16,
     /// A change for the next write.
     pub has_change: bool,
     /// A change in the write in flight.
@@ -161,6 +181,8 @@ impl DeliverySummary {
         wait_end: Mono::MAX,
         members: 0,
         has_acquirable: false,
+        has_untried: false,
+        fewest_attempts: NO_RETRY,
         has_change: false,
         has_write: false,
         has_dead_letter: false,
@@ -171,6 +193,8 @@ impl DeliverySummary {
             wait_end: self.wait_end.min(other.wait_end),
             members: self.members | other.members,
             has_acquirable: self.has_acquirable | other.has_acquirable,
+            has_untried: self.has_untried | other.has_untried,
+            fewest_attempts: self.fewest_attempts.min(other.fewest_attempts),
             has_change: self.has_change | other.has_change,
             has_write: self.has_write | other.has_write,
             has_dead_letter: self.has_dead_letter | other.has_dead_letter,

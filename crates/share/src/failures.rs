@@ -19,6 +19,8 @@ pub struct Failures {
     log_start: Offset,
     /// The partition of the last dead letters, and its log start offset.
     letters_start: Option<(TopicPartition, Offset)>,
+    /// Records with a copy that a redrive has not found in the log, although it has older ones.
+    lost: GivenUpIndex,
 }
 
 impl Failures {
@@ -48,9 +50,30 @@ impl Failures {
         known.into_iter().for_each(|range| self.index.apply(range));
     }
 
+    /// Notes that the log has no records at these offsets, and forgets those without a copy.
+    pub fn missing(&mut self, offsets: OffsetRange) {
+        for range in Vec::from_iter(self.within(offsets)) {
+            if range.is_copied() {
+                self.lost.apply(range);
+            } else {
+                self.set(GivenUpRange { source: None, ..range });
+            }
+        }
+    }
+
+    pub fn lost(&self) -> impl Iterator<Item = OffsetRange> {
+        self.lost.within(0, Offset::MAX).map(OffsetRange::from)
+    }
+
+    /// The first record from `first` on that only its copy has preserved from a loss or from compaction.
+    pub fn next_lost(&self, first: Offset) -> Option<Offset> {
+        Some(self.lost.within(first, Offset::MAX).next()?.first)
+    }
+
     /// Removes records whose acceptance is written.
     pub fn accepted(&mut self, offsets: OffsetRange) {
         self.index.apply(offsets.with_source(None));
+        self.lost.apply(offsets.with_source(None));
     }
 
     pub fn log_start_moved(&mut self, log_start: Offset) {

@@ -44,8 +44,9 @@ pub struct KeyIndex {
     queues: OffsetsByKey,
     /// The keyed records that a member holds. After a redrive, they need not be heads.
     locked: OffsetsByKey,
-    /// The heads that can be acquired.
-    available: BTreeSet<Offset>,
+    /// The heads that can be acquired: for their first attempt, and for a later one.
+    untried: BTreeSet<Offset>,
+    retries: BTreeSet<Offset>,
     /// The records behind a head.
     blocked: usize,
     memory: Reservation,
@@ -60,7 +61,8 @@ impl KeyIndex {
             keys: BTreeMap::new(),
             queues: BTreeSet::new(),
             locked: BTreeSet::new(),
-            available: BTreeSet::new(),
+            untried: BTreeSet::new(),
+            retries: BTreeSet::new(),
             blocked: 0,
             memory: Reservation::new(budget),
         }
@@ -76,7 +78,7 @@ impl KeyIndex {
     }
 
     pub fn available(&self) -> usize {
-        self.available.len()
+        self.untried.len() + self.retries.len()
     }
 
     /// Whether no scanned record is incomplete. No bound stops the scanner then.
@@ -95,13 +97,29 @@ impl KeyIndex {
     }
 
     /// The records that may be acquired, in ascending order.
-    pub fn heads(&self) -> impl Iterator<Item = Offset> {
-        self.available.range(..self.deliverable_end()).copied()
+    pub fn heads_from(&self, first: Offset, with_retries: bool) -> impl Iterator<Item = Offset> {
+        let end = self.deliverable_end().max(first);
+        let mut untried = self.untried.range(first..end).copied().peekable();
+        let mut retries =
+            self.retries.range(first..if with_retries { end } else { first }).copied().peekable();
+        std::iter::from_fn(move || {
+            let next_untried = untried.peek().copied().unwrap_or(Offset::MAX);
+            retries.next_if(|retry| *retry < next_untried).or_else(|| untried.next())
+        })
+    }
+
+    pub fn has_untried(&self) -> bool {
+        self.untried.first().is_some_and(|head| *head < self.deliverable_end())
+    }
+
+    pub fn has_retries(&self) -> bool {
+        self.retries.first().is_some_and(|head| *head < self.deliverable_end())
     }
 
     pub fn are_heads(&self, offsets: OffsetRange) -> bool {
+        let count = |heads: &BTreeSet<Offset>| heads.range(offsets.first..=offsets.last).count() as i64;
         offsets.last < self.deliverable_end()
-            && self.available.range(offsets.first..=offsets.last).count() as i64 == offsets.count()
+            && count(&self.untried) + count(&self.retries) == offsets.count()
     }
 
     /// A barrier is delivered alone, after all earlier records.
@@ -134,7 +152,7 @@ impl KeyIndex {
         if key != HashedKey::NULL {
             if let Some(head) = first_of(&self.queues, key) {
                 self.blocked += 1;
-                self.available.remove(&head);
+                self.set_available(head, None);
             }
             self.queues.insert((key, offset));
         }
@@ -190,7 +208,7 @@ impl KeyIndex {
     fn remove(&mut self, offset: Offset, ranges: &RangeTree) {
         let Some(key) = self.keys.remove(&offset) else { return };
         self.memory.resize(self.keys.len() * RECORD_BYTES);
-        self.available.remove(&offset);
+        self.set_available(offset, None);
         self.locked.remove(&(key, offset));
         if self.queues.remove(&(key, offset)) && first_of(&self.queues, key).is_some() {
             self.blocked -= 1;
@@ -200,7 +218,7 @@ impl KeyIndex {
 
     fn update(&mut self, offset: Offset, key: HashedKey, delivery: Delivery, ranges: &RangeTree) {
         if key == HashedKey::NULL {
-            return include(&mut self.available, offset, delivery.is_acquirable());
+            return self.set_available(offset, Some(delivery));
         }
         include(&mut self.locked, (key, offset), delivery.member.is_some());
         self.update_head(key, ranges);
@@ -208,8 +226,15 @@ impl KeyIndex {
 
     fn update_head(&mut self, key: HashedKey, ranges: &RangeTree) {
         let Some(head) = first_of(&self.queues, key) else { return };
-        let is_free = first_of(&self.locked, key).is_none() && ranges.get(head).delivery.is_acquirable();
-        include(&mut self.available, head, is_free);
+        let is_free = first_of(&self.locked, key).is_none();
+        self.set_available(head, is_free.then(|| ranges.get(head).delivery));
+    }
+
+    /// `delivery` is `None` if the record waits for another one, or leaves the index.
+    fn set_available(&mut self, offset: Offset, delivery: Option<Delivery>) {
+        let count = delivery.filter(|delivery| delivery.is_acquirable()).map(|delivery| delivery.count);
+        include(&mut self.untried, offset, count == Some(0));
+        include(&mut self.retries, offset, count > Some(0));
     }
 }
 

@@ -4,6 +4,11 @@ use crate::delivery::{DeadLetterReason, DeliveryState};
 use common::types::Mono;
 use std::time::Duration;
 
+/// The highest `share.delivery.count.limit` that a broker can allow. Only `drave.share.retry.ms` leads to more.
+const MAX_COUNTED_LIMIT: i16 = 25;
+/// With more attempts than that, records are isolated after so many, as they are with the default of five.
+const ATTEMPTS_TOGETHER: i16 = 3;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareLimits {
     /// `share.record.lock.duration.ms`
@@ -17,7 +22,7 @@ pub struct ShareLimits {
     /// `drave.share.breaker.ms`: the first pause after nearly all records have failed. Zero: there is none.
     pub breaker_pause: Duration,
     /// `share.partition.max.record.locks`: the span of offsets from the first unfinished record to the last acquired
-    /// one. With a filter or a back-off, only unfinished records count; with order by key, only locked ones.
+    /// one. With a filter, only unfinished records count; with a back-off or order by key, only locked ones.
     pub record_locks: u32,
     /// Whether the group has a topic for dead letters: `errors.deadletterqueue.topic.name`.
     pub has_dead_letter_topic: bool,
@@ -37,10 +42,22 @@ impl ShareLimits {
 
     /// The time from which on a record that is released now may be delivered again. `Mono::MIN`: at once.
     pub fn backoff_end(self, delivery_count: i16, now: Mono) -> Mono {
-        if self.backoff.is_zero() {
+        if !self.backs_off() {
             return Mono::MIN;
         }
-        now.plus(self.growing(self.backoff, delivery_count))
+        let end = now.plus(self.growing(self.backoff, delivery_count));
+        // Neighbours that fail one by one stay a single range if their back-offs end on the same second.
+        let is_rounded = self.retries_long() && end.since(now) >= Duration::from_secs(8);
+        let rest = if is_rounded { (1000 - end.ms() % 1000) % 1000 } else { 0 };
+        end.plus(Duration::from_millis(rest))
+    }
+
+    pub(crate) fn backs_off(self) -> bool {
+        !self.backoff.is_zero()
+    }
+
+    fn retries_long(self) -> bool {
+        self.delivery_count > MAX_COUNTED_LIMIT
     }
 
     /// The end of the nth pause in a row in which nothing is delivered.
@@ -63,6 +80,7 @@ impl ShareLimits {
     /// of them may crash its consumers, and must not use up the attempts of the others (KAFKA-17541). `None`: all.
     pub fn isolated_part(self, delivery_count: i16, together: impl FnOnce() -> i64) -> Option<i64> {
         let half = (self.delivery_count / 2 + self.delivery_count % 2).max(2);
+        let half = if self.retries_long() { ATTEMPTS_TOGETHER } else { half };
         if delivery_count > 0 && delivery_count >= self.delivery_count - 1 {
             return Some(1);
         }
@@ -111,5 +129,6 @@ mod tests {
         assert_eq!(parts(3), [100, 100, 1]);
         assert_eq!(parts(5), [100, 100, 100, 50, 1]);
         assert_eq!(parts(10), [100, 100, 100, 100, 100, 50, 25, 12, 6, 1]);
+        assert_eq!(parts(366)[..10], [100, 100, 100, 50, 25, 12, 6, 3, 1, 1]);
     }
 }

@@ -12,13 +12,18 @@ use crate::api::metadata::topic_name;
 use crate::api::request_merge::{first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
+use crate::services::queues::start_in_queue;
 use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, outcomes, summaries};
+use crate::services::steps::StepResult;
 use common::btree::IntoBTree;
-use common::types::{ErrorCode, Offset, ShareOutcomes, ShareStateSummary, TopicPartition, Uuid};
+use common::types::{
+    ErrorCode, GivenUpRange, Offset, ShareOutcomes, ShareStateSummary, TopicPartition, Uuid,
+};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::share::command::*;
 use coordinator::group::share::states::ShareGroupStates;
 use coordinator::share::counts::ShareCounts;
+use coordinator::share::history;
 use futures_util::future::join_all;
 use indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
@@ -39,7 +44,7 @@ use transport::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic,
 };
 use transport::messages::*;
-use transport::wire::tagged::{SHARE_COUNTS, SHARE_OUTCOMES, encode_numbers};
+use transport::wire::tagged::{SHARE_COUNTS, SHARE_GIVEN_UP, SHARE_OUTCOMES, encode_numbers};
 
 impl Api for DescribeShareGroupOffsetsRequest {
     async fn handle(self, cx: Context) -> Handled<DescribeShareGroupOffsetsResponse> {
@@ -117,7 +122,13 @@ async fn describe(
     let wants_outcomes = group.unknown_tagged_fields.contains_key(&SHARE_OUTCOMES);
     let outcomes =
         if wants_outcomes { outcomes(&cx.node.services, &id, &summaries).await } else { BTreeMap::new() };
-    let topics = topics.into_iter().map(|topic| topic_response(topic, &summaries, &ends, &counts, &outcomes));
+    let indexed =
+        summaries.keys().copied().filter(|_| group.unknown_tagged_fields.contains_key(&SHARE_GIVEN_UP));
+    let indexed = Vec::from_iter(indexed);
+    let given_up = cx.node.services.steps.given_up(&id, indexed).await;
+    let topics = topics
+        .into_iter()
+        .map(|topic| topic_response(topic, &summaries, &ends, &counts, &outcomes, &given_up));
     DescribeShareGroupOffsetsResponseGroup::default().with_group_id(id).with_topics(topics.collect())
 }
 
@@ -161,6 +172,7 @@ fn topic_response(
     ends: &BTreeMap<TopicPartition, Offset>,
     counts: &BTreeMap<TopicPartition, ShareCounts>,
     outcomes: &BTreeMap<TopicPartition, ShareOutcomes>,
+    given_up: &BTreeMap<TopicPartition, StepResult<Vec<GivenUpRange>>>,
 ) -> DescribeShareGroupOffsetsResponseTopic {
     let partition = |partition: i32| {
         let at = TopicPartition { topic: topic.id, partition };
@@ -174,6 +186,16 @@ fn topic_response(
         }
         if let Some(outcomes) = outcomes.get(&at) {
             response.unknown_tagged_fields.insert(SHARE_OUTCOMES, encode_numbers(outcomes.numbers()));
+        }
+        match given_up.get(&at) {
+            Some(Ok(ranges)) => {
+                response
+                    .unknown_tagged_fields
+                    .insert(SHARE_GIVEN_UP, history::encode(None, ranges.iter().copied()));
+            }
+            // Without the field, a mirror would take the partition for one without failed records.
+            Some(Err(_)) => return response.with_error_code(ErrorCode::CoordinatorNotAvailable.code()),
+            None => {}
         }
         match topic.error.map(Err).or_else(|| summaries.get(&at).copied()) {
             None => response,
@@ -210,6 +232,18 @@ impl Api for AlterShareGroupOffsetsRequest {
     async fn handle(self, cx: Context) -> Handled<AlterShareGroupOffsetsResponse> {
         let right = authorize_change(&cx, Operation::Read, &self.group_id)?;
         let image = cx.image();
+        if let [topic] = &self.topics[..]
+            && topic.partitions.is_empty()
+            && image.configs.is_queue_of(&topic.topic_name, &self.group_id)
+        {
+            // `drave queue create` asks for the offsets that the group lacks in its queue.
+            let queue = cx.topic(&image, &by_name(&topic.topic_name), Operation::Read)?.clone();
+            let services = cx.node.services.clone();
+            let start = async move |_| start_in_queue(&services, &self.group_id, &queue).await;
+            let response =
+                |reply: AlterShareOffsetsReply| reply.map_or_else(Self::refuse, |()| Default::default());
+            return Ok(call(&cx, right, start, response).await);
+        }
         let offsets = |topic: AlterShareGroupOffsetsRequestTopic| {
             let partitions = topic.partitions.into_iter();
             (

@@ -6,7 +6,8 @@ use super::{
 use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::{Api, ApiReply, Handled};
-use common::types::{ErrorCode, GivenUpRange, Offset, RedriveSource, SharePartitionKey, TopicPartition};
+use crate::services::queues::letters_start;
+use common::types::{ErrorCode, GivenUpRange, Offset, RedriveSource, TopicPartition};
 use coordinator::group::consumer::records::by_topic;
 use share::RedriveReply;
 use share::leader::FINAL_EPOCH;
@@ -28,7 +29,7 @@ impl Api for ShareAcknowledgeRequest {
         let session = leader.continue_session(member, self.share_session_epoch)?;
         let staged = StagedAcknowledgements::stage(&cx, &session, acknowledgements, self.is_renew_ack);
         if self.share_session_epoch == FINAL_EPOCH {
-            leader.end_session(&session);
+            leader.close_session(&session);
         }
         let lock_duration = leader.lock_duration(&session.group);
         let cx = cx.parked();
@@ -36,7 +37,7 @@ impl Api for ShareAcknowledgeRequest {
             let mut outcomes = staged.outcomes().await;
             for (_, outcome) in &mut outcomes {
                 if let Ok(Some(RedriveReply::Listed { log_start, given_up, .. })) = outcome {
-                    remove_deleted(&cx, &session.group, *log_start, given_up).await;
+                    remove_deleted(&cx, *log_start, given_up).await;
                 }
             }
             response(&cx, outcomes, lock_duration)
@@ -50,16 +51,12 @@ impl Api for ShareAcknowledgeRequest {
 }
 
 /// Removes the records below `log_start` whose dead letters are known to be deleted too.
-async fn remove_deleted(cx: &Context, group: &str, log_start: Offset, given_up: &mut Vec<GivenUpRange>) {
+async fn remove_deleted(cx: &Context, log_start: Offset, given_up: &mut Vec<GivenUpRange>) {
     let mut starts = BTreeMap::new();
     for range in given_up.iter_mut().filter(|range| range.first < log_start) {
         let Some(RedriveSource::Copy { at, shift, .. }) = range.source else { continue };
         if let Entry::Vacant(unknown) = starts.entry(at) {
-            let key = SharePartitionKey { group: group.to_owned(), partition: at };
-            let assumed = if cx.image().topics.is_kept(at.topic) { 0 } else { Offset::MAX };
-            unknown.insert(
-                cx.node.services.share_state.bounds(key, None).await.map_or(assumed, |(start, _)| start),
-            );
+            unknown.insert(letters_start(&cx.node.services, at).await);
         }
         range.first = starts[&at].saturating_sub(shift).clamp(range.first, log_start);
     }

@@ -53,7 +53,7 @@ impl Api for ShareFetchRequest {
         let quota = cx.limits().and_then(|limits| limits.consumed_bytes.clone());
         let room = room(&cx, &self, mode, quota.as_ref());
         let mut fetch = if self.share_session_epoch == FINAL_EPOCH {
-            cx.node.services.share_leader.end_session(&session);
+            cx.node.services.share_leader.close_session(&session);
             let turn = session.without_turn();
             ShareFetch::new(session, &turn, vec![], vec![], room)
         } else {
@@ -101,6 +101,8 @@ fn session(
             return Err(ErrorCode::InvalidRequest);
         }
         let sessions = cx.peer.state::<ConnectionSessions>().ok_or(ErrorCode::UnknownServerError)?;
+        // A worker sends nothing to the leader while it runs its jobs.
+        cx.peer.keep_open_while(|peer| peer.state().is_some_and(ConnectionSessions::has_locks));
         leader.open_session(member, cx.peer.id, sessions)?
     } else {
         leader.continue_session(member, request.share_session_epoch)?

@@ -45,11 +45,16 @@ fn readable_topic(cx: &Context, image: &MetadataImage, id: Uuid) -> Result<Local
     Ok(LocalTopic::new(cx, cx.topic(image, &TopicKey::Id(id), Operation::Read)?))
 }
 
-/// The replica of a partition that this broker leads.
+/// The replica of a partition that this broker leads. An offline replica does not lead: the share consumer of Kafka 4.4
+/// keeps its leader after KAFKA_STORAGE_ERROR, whatever the metadata says (KAFKA-20736).
 fn led_replica(cx: &Context, topic: &LocalTopic, partition: i32) -> Result<Arc<Replica>, ErrorCode> {
-    let replica = topic.replica(cx, partition)?;
-    replica.check_leader(LeaderEpoch::NONE)?;
-    Ok(replica)
+    let led = topic.replica(cx, partition).and_then(|replica| {
+        replica.check_leader(LeaderEpoch::NONE)?;
+        Ok(replica)
+    });
+    led.map_err(
+        |code| if code == ErrorCode::KafkaStorageError { ErrorCode::NotLeaderOrFollower } else { code },
+    )
 }
 
 /// The leader of a partition, for a response with this error. -1: unknown.

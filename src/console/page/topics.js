@@ -84,13 +84,15 @@ function queueCreation() {
     field("Name", "name", { required: true }),
     field("Share group of the workers", "group", { required: true }),
     field("Partitions", "partitions", { type: "number", min: 1, placeholder: "default" }),
-    field("Delivery attempts", "attempts", { type: "number", min: 2, placeholder: "default" }),
+    field("Retry a failing job for", "retry-for", { defaultValue: "6h", placeholder: "about 15s" }),
+    field("Or a number of delivery attempts", "attempts", { type: "number", min: 2, placeholder: "default" }),
+    field("Time that a worker has for one poll", "lock", { placeholder: "30m" }),
     field("Time to live, such as 1h", "ttl", { placeholder: "no limit" }),
     field("Maximum jobs per partition", "max-records", { type: "number", min: 1, placeholder: "no limit" }),
     choice("Order", "order", { "": "default", key: "by key" }),
   ];
   const build = ({ name, ...options }) => ({
-    words: command(["queue", "create"], given(options), name),
+    words: command(["queue", "create"], given(options.attempts ? { ...options, "retry-for": "" } : options), name),
     done: () => link("", "topics", name).click(),
   });
   return changeForm("Create a queue", fields, build);

@@ -107,7 +107,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         MetricName::Plain("drave_sharegroup_breaker_open"),
         "1 while the circuit breaker is open: nearly all deliveries failed, so the group receives one \
-         record at a time from the partition.",
+         record, or with a backoff one retry, at a time from the partition.",
         |at, out| each(at, |shared, labels| out.gauge(labels, u8::from(shared.stats.is_breaker_open))),
     )
     .by(PARTITION),

@@ -1,4 +1,4 @@
-//! Lets committed offsets and the start offsets of share groups follow the source.
+//! Lets committed offsets, and the start offsets and failed records of share groups, follow the source.
 //!
 //! ```text
 //!   read the offsets ─► read the source's ends ─► wait for these records ─► merge with the local offsets ─► write
@@ -7,6 +7,7 @@
 
 mod arrival;
 mod compare;
+mod failures;
 mod plan;
 mod state;
 mod store;
@@ -24,6 +25,7 @@ use common::btree::{IntoBTree, btree_set};
 use common::mirror::{MirrorState, MirroredTopic};
 use common::types::{Offset, TopicPartition, Uuid};
 use coordinator::mirrored::LastCopy;
+use failures::FailuresByGroup;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::features::has_format_5;
@@ -72,11 +74,12 @@ impl Mirror {
         }
         let progress = self.source_progress(&groups, &copies, &logs, findings)?;
         arrival::note_stopped(&copies, &progress, findings);
+        let failures = failures::read(source, &progress, &copies, state, findings).await?;
         let plan = Plan::new(&progress, &progress.positions, &local, &logs);
         if plan.changes.is_empty() {
             self.services.state.progress.lock().await.waiting.remove(&self.name);
             note_kept(plan.kept, findings);
-            return Ok(());
+            return self.follow_failures(&failures, all, state).await;
         }
         // A topic can be new since `all`, or deleted with its offsets.
         let listed = source.source_topics(None).await?;
@@ -85,7 +88,23 @@ impl Mirror {
             MirrorState::Promoting => self.final_offsets(checkpoint, all, findings).await,
             _ => self.safe_offsets(checkpoint, all, findings).await,
         };
-        self.merge_progress(&progress, &safe, &listed, state, findings).await
+        self.merge_progress(&progress, &safe, &listed, state, findings).await?;
+        self.follow_failures(&failures, &listed, state).await
+    }
+
+    async fn follow_failures(
+        &self,
+        found: &FailuresByGroup,
+        topics: &SourceTopics,
+        state: MirrorState,
+    ) -> MirrorResult<()> {
+        if found.is_empty() {
+            return Ok(());
+        }
+        // As in `merge_progress`, the states are read under the lock.
+        let memory = self.services.state.progress.lock().await;
+        let logs = followed_logs(&self.copies().await, topics, state);
+        failures::store(self, found, &memory.complete(self.stored_positions().await?), &logs).await
     }
 
     async fn copies(&self) -> Copies {

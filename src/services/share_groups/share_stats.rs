@@ -99,6 +99,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
                 ),
             ),
             ShareProblem::Stalled(stall) => stalled(&subject, stall),
+            ShareProblem::ExpiredLocks(count) => expired_locks(&subject, &group, topic, count),
             ShareProblem::UnmatchedFilter(count) => unmatched_filter(&group, topic, count),
             ShareProblem::OpenBreaker => open_breaker(&subject, &group),
             ShareProblem::StuckMember(member) => Problem::new(
@@ -136,6 +137,19 @@ fn unmatched_filter(group: &str, topic: &str, count: i64) -> Problem {
     .warning()
 }
 
+fn expired_locks(subject: &str, group: &str, topic: &str, count: i64) -> Problem {
+    Problem::new(
+        format!("{subject}: record locks have expired in the last hour ({count} in total)"),
+        "a job that outlasts its lock is delivered again, and can run twice",
+        format!(
+            "fix the worker if it hangs; otherwise lower its max.poll.records, or lengthen the lock: `drave queue \
+             create {topic} --group {} --lock DURATION`",
+            shell_word(group)
+        ),
+    )
+    .warning()
+}
+
 fn stalled(subject: &str, stall: Stall) -> Problem {
     let problem = match stall {
         Stall::Window { oldest } => Problem::new(
@@ -144,6 +158,13 @@ fn stalled(subject: &str, stall: Stall) -> Problem {
             ),
             "later records are not delivered until earlier ones are complete",
             "fix the consumers or the records that they retry, or raise share.partition.max.record.locks",
+        ),
+        Stall::Retries { oldest } => Problem::new(
+            format!(
+                "{subject} has too many records that await a retry; the oldest one is at offset {oldest}"
+            ),
+            "later records are not delivered until some of these are complete",
+            "fix the cause of the failures, let the consumers reject these records, or add partitions",
         ),
         Stall::Key { head, behind } => Problem::new(
             format!("{subject} is blocked by the record at offset {head}, with {behind} records behind it"),
@@ -158,7 +179,7 @@ fn stalled(subject: &str, stall: Stall) -> Problem {
 fn open_breaker(subject: &str, group: &str) -> Problem {
     Problem::new(
         format!("{subject}: the circuit breaker is open"),
-        "the group receives one record at a time until one succeeds",
+        "until a record succeeds, the group receives one at a time; with a backoff, only retries wait",
         format!(
             "fix the consumers, or disable the circuit breaker: `drave config set group {} \
              drave.share.breaker.ms=0`",

@@ -2,8 +2,10 @@
 
 use super::node;
 use crate::fixtures::balancer::fill;
+use crate::fixtures::share::{Member, REJECT};
 use crate::fixtures::user::User;
 use crate::support::process::wait_until;
+use crate::support::wire::Wire;
 
 fn await_offset(user: &User, group: &str, topic: &str, offset: i64) {
     user.await_text(&format!("group show {group}"), &format!("{topic}\t0\t{offset}\t"));
@@ -69,11 +71,41 @@ fn a_promotion_waits_for_redriven_jobs() {
     wait_until("the queue deletes its jobs", || old.values("jobs").is_empty());
     old.drave("config set group workers --reset drave.share.ttl.ms").ok();
     new.follow(&old);
-    new.await_text("mirror verify m -o json", "3 dead-lettered records can be redriven only at the source");
     old.drave("group redrive workers").ok();
     new.refused("mirror promote m --yes", "workers: 3 redriven records wait at the source");
     assert_eq!(old.drave("consume jobs --share workers --exit").ok(), "0\n1\n2\n");
     new.drave("mirror promote m --yes").ok();
+}
+
+#[test]
+#[ignore = "slow"]
+fn failed_jobs_can_be_redriven_after_a_switch() {
+    for (copies, switch) in [(true, "promote"), (false, "promote"), (true, "failover"), (false, "failover")] {
+        let ((_source, old), (_destination, new)) = (node(), node());
+        old.drave(&format!("config set group workers errors.deadletterqueue.copy.record.enable={copies}"))
+            .ok();
+        let topic = Wire::connect(&old.address).create_topic("jobs", 1);
+        old.drave("queue create jobs --group workers --yes").ok();
+        old.write("jobs", 0..4);
+        let mut member = Member::connect(&old.address, "member", topic);
+        assert_eq!(member.receive(3), [0, 1, 2]);
+        member.acknowledge(REJECT, &[0, 1, 2]);
+        old.drave("consume jobs --share workers --count 1").ok();
+        old.await_text("group show workers -o table", "3 dead-lettered");
+        old.drave("group discard workers --record jobs:0:2 --yes").ok();
+        new.follow(&old);
+        await_offset(&new, "workers", "jobs", 4);
+        wait_until("the failures follow", || {
+            let verified = new.drave("mirror verify m -o json");
+            verified.status.success()
+                && !verified.out.contains("only at the source")
+                && !verified.out.contains("lag\":true")
+        });
+        new.drave(&format!("mirror {switch} m --yes")).ok();
+        new.await_text("status", "workers has 2 dead letters that await a redrive");
+        assert!(new.drave("group redrive workers").ok().starts_with("jobs\t0\t2\t"), "{switch}, {copies}");
+        assert_eq!(new.drave("consume jobs --share workers --exit").ok(), "0\n1\n");
+    }
 }
 
 #[test]

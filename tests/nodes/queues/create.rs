@@ -108,7 +108,12 @@ fn a_repetition_changes_only_what_its_options_specify() {
     let first = prints(&user, &format!("{CREATE} {options}"), &set);
     assert!(!first.err.contains("warning"), "{first}");
     let second = user.drave(CREATE);
-    assert_eq!((second.out, second.err), (first.out.replace("\tset\n", "\tkept\n"), String::new()));
+    assert_eq!(second.out, first.out.replace("\tset\n", "\tkept\n"));
+    assert!(
+        second.err.starts_with("Group workers retries a failing job for 3s (3 attempts;"),
+        "{}",
+        second.err
+    );
 
     user.drave("config set group workers drave.share.backoff.ms=5m --reset drave.share.backoff.max.ms").ok();
     user.drave("topic set dlq.jobs retention.ms=1d max.message.bytes=1000").ok();
@@ -126,6 +131,38 @@ fn a_repetition_changes_only_what_its_options_specify() {
 }
 
 #[test]
+fn only_a_new_group_gets_a_long_lock_and_reads_committed() {
+    let (_cluster, user) = start(&[]);
+    let new = [
+        "drave.share.lock.duration.ms 1800000 set",
+        "share.isolation.level read_committed set",
+        "worker 30m",
+    ];
+    prints(&user, CREATE, &new);
+    user.drave("config set group workers --reset drave.share.lock.duration.ms --reset share.isolation.level")
+        .ok();
+    let repeated = prints(&user, CREATE, &["for 15s (5 attempts", "worker 30s"]);
+    assert!(!repeated.out.contains("lock") && !repeated.out.contains("isolation"), "{repeated}");
+
+    user.drave("config set group workers share.record.lock.duration.ms=20s").ok();
+    let longer =
+        ["drave.share.lock.duration.ms 7200000 set", "record.lock.duration.ms - removed", "worker 2h"];
+    prints(&user, &format!("{CREATE} --lock 2h"), &longer);
+}
+
+#[test]
+fn an_ordered_queue_warns_until_its_retries_are_chosen() {
+    let (_cluster, user) = start(&[]);
+    prints(&user, &format!("{CREATE} --order key"), &["an outage of more than 15s breaks the order"]);
+    prints(&user, &format!("{CREATE} --attempts 3"), &["for 3s (3 attempts"]);
+    let hours = ["drave.share.breaker.ms 0 changed", "count.limit - removed", "for 6h (366 attempts"];
+    prints(&user, &format!("{CREATE} --retry-for 6h"), &hours);
+    let repeated = prints(&user, CREATE, &["drave.share.breaker.ms 0 kept", "for 6h"]);
+    assert!(!repeated.err.contains("warning"), "{repeated}");
+    prints(&user, &format!("{CREATE} --attempts 5"), &["retry.ms - removed", "for 15s"]);
+}
+
+#[test]
 fn a_group_keeps_its_dead_letter_topic_and_a_queue_keeps_its_groups() {
     let (cluster, user) = start(&[]);
     user.drave(CREATE).ok();
@@ -138,7 +175,10 @@ fn a_group_keeps_its_dead_letter_topic_and_a_queue_keeps_its_groups() {
     let second = ["topic.name dlq.jobs kept", "apply to every topic that it consumes"];
     prints(&user, "queue create mails --group workers --attempts 3", &second);
     let added = ["drave.queue.groups workers,audit changed", "topic set jobs drave.queue.groups=workers\n"];
-    prints(&user, "queue create jobs --group audit", &added);
+    let second_group = prints(&user, "queue create jobs --group audit", &added);
+    assert!(second_group.err.contains("dlq.jobs also keeps the dead letters of workers"), "{second_group}");
+    user.await_text("status", "share group workers has 1 dead letter that awaits a redrive, from jobs-0");
+    user.refused("topic empty dlq.jobs", "dead letters of group workers (1 not yet redriven)");
     assert_eq!(user.drave("topic list").ok(), "dlq.jobs\t1\t1\njobs\t1\t1\nmails\t1\t1\n");
     assert_eq!(user.drave("group redrive workers").ok(), "jobs\t0\t1\t0\n");
     user.refused("queue create dlq.jobs --group triage", "can no longer be redriven");
@@ -157,6 +197,8 @@ fn a_refused_command_changes_nothing() {
         ("jobs --group workers --dead-letter-topic jobs", "its own dead-letter topic"),
         ("jobs --group workers --dead-letter-topic dlq.table", "compact"),
         ("jobs --group workers --ttl 0s", "expire immediately"),
+        ("jobs --group workers --retry-for 1h --attempts 3", "cannot be used with"),
+        ("jobs --group workers --lock 0s", "at least 1s"),
         ("jobs --group a,b", "one group"),
         ("jobs --group readers", "is a consumer group"),
         ("events --group workers", "even if other groups have not consumed them"),
@@ -203,6 +245,12 @@ fn an_upgraded_cluster_gets_what_its_feature_level_allows() {
     user.await_success("feature upgrade drave.version=7 --yes");
     user.await_text("feature list", "drave.version\t7");
     prints(&user, CREATE, &["drave.share.record.limit.enable true set"]);
+    user.refused(&format!("{CREATE} --retry-for 6h"), "drave.version 8");
+    prints(
+        &user,
+        "queue create mails --group mailers",
+        &["read_committed set", "--lock 30m after drave feature"],
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod account;
 mod create;
 mod full_queue;
+mod listed_groups;
 mod ordered;
 mod ordered_clients;
 mod queues_page;
@@ -13,3 +14,4 @@ pub mod share_commands;
 mod share_dead_letters;
 pub mod share_groups;
 mod share_state;
+mod workers;

@@ -21,7 +21,7 @@ use crate::world::World;
 use clients::{GroupClient, NewJob, produce};
 use common::types::TopicPartition;
 use futures_util::future::try_join_all;
-use history::Nature::{Crashing, Expired, Good, Invalid, Malformed, Slow};
+use history::Nature::{Crashing, Expired, Failing, Good, Invalid, Malformed, Slow};
 use history::{JobHistory, Place, SharedHistory};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -76,6 +76,7 @@ pub fn run(seed: u64) -> Outcome {
     run.drain();
     run.check(has_faults);
     run.judge(|history| GROUPS.map(|group| history.undercounts(group)).concat());
+    run.keep_failing();
     run.block_hot_key();
     run.detect_deliberate_faults();
     run.outcome()
@@ -112,6 +113,7 @@ impl Run {
     fn configure(&mut self, options: &str) {
         let queue = format!("-c drave.queue.groups={}", GROUPS.join(","));
         let kind = choose(&mut self.rng, &["", queue.as_str()]);
+        self.history.lock().is_queue = !kind.is_empty();
         self.command(&format!("topic create {TOPIC} --partitions {} {kind} {options}", self.partitions));
         let enabled = "-c errors.deadletterqueue.group.enable=true";
         self.command(&format!("topic create {DEAD_LETTERS} --partitions 1 {enabled} {options}"));
@@ -219,6 +221,34 @@ impl Run {
                 |group| [history.wrong_deliveries(group), history.neglected(group, had_faults)].concat();
             [history.disorder(ORDERED), of_group(ORDERED), of_group(UNORDERED)].concat()
         });
+    }
+
+    /// More jobs than a group may lock fail again and again, faster than the workers retry them. Jobs that succeed,
+    /// between and behind them, must not wait for that.
+    fn keep_failing(&mut self) {
+        for group in GROUPS {
+            let breaker = choose(&mut self.rng, &[0, TIMEOUT]);
+            self.command(&format!(
+                "config set group {group} drave.share.retry.ms=1h drave.share.backoff.ms=20 \
+                 drave.share.backoff.max.ms={TIMEOUT} drave.share.breaker.ms={breaker} \
+                 --reset share.delivery.count.limit"
+            ));
+        }
+        let failing = [(None, Failing); WINDOW];
+        let mut places = self.produce(1, &[&failing[..], &[(Some(0), Good)], &failing].concat());
+        let is_tried = |history: &JobHistory| {
+            GROUPS.iter().all(|it| places.iter().all(|at| !history.attempts(it, *at).is_empty()))
+        };
+        assert!(self.wait_until(TIMEOUT / 4, is_tried), "failing jobs keep others from their first attempt");
+        places = vec![places[WINDOW]];
+        for _ in 0..3 {
+            places.extend(self.produce(1, &[(Some(0), Good), (None, Good)]));
+            for group in GROUPS {
+                let delayed = self.delayed(group, &places);
+                self.violations
+                    .extend(delayed.map(|job| format!("a good job waits for failing ones: {job}")));
+            }
+        }
     }
 
     /// A job of the hot key waits in a long back-off, followed by more jobs than a group may lock. Only these may wait

@@ -2,6 +2,7 @@
 
 mod plan;
 mod resource;
+mod retries;
 
 use crate::operations::completion::topic_names;
 use crate::operations::target::ClusterArgs;
@@ -11,7 +12,7 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClientError, ClusterClient, OffsetAt};
+use client::{ClientError, ClusterClient};
 use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use plan::QueuePlan;
@@ -60,16 +61,22 @@ struct QueueOptions {
     /// The backlog per partition at which producers must wait, such as 10GiB. Unlimited by default
     #[arg(long, value_name = "SIZE", value_parser = size)]
     max_bytes: Option<u64>,
+    /// How long a failing job is retried before it is dead-lettered, such as 6h. By default, about 15s
+    #[arg(long, value_name = "DURATION", value_parser = at_least_a_second, conflicts_with = "attempts")]
+    retry_for: Option<Duration>,
     /// The delivery attempts after which a job is dead-lettered. Brokers default to 5, and allow 2 to 10
     #[arg(long, value_name = "N")]
     attempts: Option<u16>,
+    /// How long a live worker may take for the jobs of one poll before they are redelivered. 30m for a new group
+    #[arg(long, value_name = "DURATION", value_parser = at_least_a_second)]
+    lock: Option<Duration>,
     /// With `key`, the jobs of each key are processed in order
     #[arg(long, value_parser = ["key", "none"])]
     order: Option<String>,
     /// Defaults to the group's current dead-letter topic, or else to dlq.<TOPIC>
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
-    /// Skips the confirmation prompt before an existing topic is converted to a queue
+    /// Skips the prompts, such as the one before an existing topic is converted to a queue
     #[arg(short, long)]
     yes: bool,
 }
@@ -82,15 +89,23 @@ impl QueueArgs {
     }
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
-        let QueueAction::Create(options) = self.action;
+        let QueueAction::Create(mut options) = self.action;
+        let mut may_offer = !options.yes;
         for _ in 0..MAX_PLANS {
             let plan = QueuePlan::prepare(cluster, &options).await?;
+            if let Some(question) = plan.retries.offer().filter(|_| std::mem::take(&mut may_offer))
+                && screen.offer(&question)?
+            {
+                options.retry_for = Some(retries::RECOMMENDED);
+                continue;
+            }
             review(&plan, screen, &options)?;
             screen.on_interrupt(RESUME);
             let applied = plan.apply(cluster, screen).await;
             if applied.map_err(|error| error.with_advice(RESUME.into()))? {
                 create_group(cluster, screen, &options).await?;
-                return Ok(screen.show(plan.table())?);
+                screen.show(plan.table())?;
+                return Ok(screen.tell(plan.retries.summary())?);
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -103,6 +118,7 @@ fn review(plan: &QueuePlan, screen: &mut Screen, options: &QueueOptions) -> Resu
     plan.warnings.iter().try_for_each(|warning| screen.warn(format!("warning: {warning}")))?;
     if screen.wants_plan() {
         screen.show(plan.table())?;
+        screen.tell(plan.retries.summary())?;
     }
     let conversion = plan.converts_topic.then(|| format!("the conversion of the existing topic {topic}"));
     screen.bind_consent(conversion.into_iter().into_btree())?;
@@ -116,42 +132,38 @@ fn review(plan: &QueuePlan, screen: &mut Screen, options: &QueueOptions) -> Resu
     screen.confirm(&question, *yes)
 }
 
-/// A group with offsets has a lag, and its jobs expire, even if no worker ever starts. The queue is safe without them,
+/// Waits until the broker has started the group, so that the next command finds it. The queue is safe without that,
 /// so a failure is only a warning.
 async fn create_group(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     QueueOptions { topic, group, .. }: &QueueOptions,
 ) -> Result<(), CommandError> {
-    let set = cluster.retry_for_new_topic(async |cluster| set_missing_offsets(cluster, topic, group).await);
-    let Err(error) = set.await else { return Ok(()) };
+    let Err(error) = cluster.retry_for_new_topic(async |cluster| start(cluster, topic, group).await).await
+    else {
+        return Ok(());
+    };
     let consequence = match error.code() {
-        Some(ErrorCode::NonEmptyGroup) => return Ok(()),
         Some(ErrorCode::TopicAuthorizationFailed) => {
             "Dead letters are written on behalf of the user who set the dead-letter topic: unless that user has \
              Read on the queue, the first failed job stops delivery"
         }
-        _ => "It shows no lag, and no job expires, until a worker starts or you run the command again",
+        _ => "It may show no lag, and no job may expire, until a worker starts or you run the command again",
     };
     Ok(screen.warn(format!("warning: group {group} has no offsets for {topic}: {error}. {consequence}"))?)
 }
 
-/// Starts the group at the first record of each partition that it has not read yet.
-async fn set_missing_offsets(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    group: &str,
-) -> Result<(), ClientError> {
-    let mut leaders = vec![];
-    for found in cluster.topics(&[topic.to_owned()]).await? {
-        leaders.extend(found.leaders()?);
+async fn start(cluster: &mut ClusterClient, topic: &str, group: &str) -> Result<(), ClientError> {
+    match cluster.start_in_queue(group, topic).await {
+        // The coordinator does not know the queue yet.
+        Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {}
+        started => started?,
     }
-    let mut starts = cluster.offsets(&leaders, OffsetAt::Start).await?;
-    if cluster.share_group(group).await?.is_some() {
-        let known = cluster.complete_shared_offsets(group).await?;
-        starts.retain(|place, _| known.get(place).is_none_or(|offsets| offsets.start.is_none()));
+    if cluster.shared_offsets(group).await?.keys().any(|(name, _)| name == topic) {
+        return Ok(());
     }
-    if starts.is_empty() { Ok(()) } else { cluster.set_shared_offsets(group, &starts).await }
+    let (code, why) = (ErrorCode::UnknownTopicOrPartition, "its coordinator has not started it".into());
+    Err(ClientError::Refused { subject: format!("group {group}"), code, why })
 }
 
 /// `drave.queue.groups` is a list with commas, whose items are trimmed.
@@ -164,6 +176,11 @@ fn group_name(text: &str) -> Result<String, &'static str> {
 fn time_to_live(text: &str) -> Result<Duration, String> {
     let ttl = Some(parse_duration(text)?).filter(|ttl| !ttl.is_zero());
     ttl.ok_or_else(|| "every job would expire immediately: omit --ttl for no limit".into())
+}
+
+fn at_least_a_second(text: &str) -> Result<Duration, String> {
+    let duration = Some(parse_duration(text)?).filter(|duration| duration.as_secs() > 0);
+    duration.ok_or_else(|| "expected a duration of at least 1s".into())
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {

@@ -6,8 +6,10 @@ mod waiting;
 
 use crate::operations::backups::deletion_note;
 use crate::operations::completion::topic_names;
-use crate::operations::groups::ordered_readers;
+use crate::operations::groups::given_up::awaiting_redrive;
+use crate::operations::groups::{dead_letter_writers, ordered_readers};
 use crate::operations::reassignment::rebalance::set_replication_factor;
+use crate::operations::schedules::may_have_records;
 use crate::operations::settings::SettingChanges;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topics::{
@@ -309,21 +311,42 @@ async fn plan_creation(
     screen.announce("Create this topic?")
 }
 
-/// More partitions move keys, and no group orders records across partitions.
+/// More partitions move keys. No group orders records across partitions, and no tombstone cancels them there.
 async fn confirm_moved_keys(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     topic: &str,
     yes: bool,
 ) -> Result<(), CommandError> {
-    let groups = ordered_readers(cluster, topic).await;
-    for group in &groups {
-        screen.warn(format!(
-            "warning: share group {group} is ordered by key, and new records of a key that moves can overtake \
-             its older ones: stop the producers and wait for a lag of 0 before you add partitions"
-        ))?;
+    let overtaken = |group| {
+        format!(
+            "share group {group} is ordered by key, and new records of a key that moves can overtake its older \
+             ones: stop the producers and wait for a lag of 0 before you add partitions"
+        )
+    };
+    let mut risks = Vec::from_iter(ordered_readers(cluster, topic).await.into_iter().map(overtaken));
+    if may_have_pending(cluster, topic).await.unwrap_or(false) {
+        risks.push(format!(
+            "schedule {topic} has pending records, and a tombstone that is partitioned by key can no longer cancel \
+             them: until they are due, send each cancellation to every partition, as drave produce does"
+        ));
     }
-    if groups.is_empty() { Ok(()) } else { screen.confirm_on_terminal("Add the partitions?", yes) }
+    screen.confirm_losses(&risks, "Add the partitions?", yes)
+}
+
+/// Whether the topic is a schedule whose log still has records.
+async fn may_have_pending(cluster: &mut ClusterClient, topic: &str) -> Result<bool, ClientError> {
+    let found = cluster.topics(&[topic.to_owned()]).await?;
+    let partitions = found.iter().map(ClusterTopic::leaders).collect::<Result<Vec<_>, _>>()?.concat();
+    let Some(first) = partitions.first() else { return Ok(false) };
+    if cluster.is_schedule(first).await? {
+        for partition in &partitions {
+            if may_have_records(cluster, partition).await? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Shows the effect of a new number of partitions, and ends the plan.
@@ -353,6 +376,16 @@ async fn plan(
 ) -> Result<(), CommandError> {
     for topic in topics {
         screen.tell(contents(cluster, topic).await)?;
+        for group in dead_letter_writers(cluster, &topic.name).await {
+            let count = awaiting_redrive(cluster, &group).await;
+            if count > 0 {
+                screen.warn(format!(
+                    "warning: {} holds the dead letters of group {group} ({count} not yet redriven), and may be the \
+                     only copy of these jobs",
+                    topic.name
+                ))?;
+            }
+        }
     }
     Ok(())
 }

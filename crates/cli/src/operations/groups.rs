@@ -1,9 +1,10 @@
 //! The lag of consumer groups, and the targets of offset resets.
 
-mod ordered;
+mod by_setting;
+pub mod given_up;
 mod overshoot;
 
-pub use ordered::{ordered_among, ordered_readers};
+pub use by_setting::{dead_letter_writers, ordered_among, ordered_readers};
 pub use overshoot::beyond_end;
 
 use super::position::Position;

@@ -113,6 +113,13 @@ impl Screen {
         }
     }
 
+    /// Offers an improvement to a person on a terminal. Anybody else declines.
+    pub fn offer(&mut self, question: &str) -> io::Result<bool> {
+        let is_person =
+            matches!(self, Screen::Terminal(_)) && io::stdin().is_terminal() && io::stderr().is_terminal();
+        Ok(is_person && ask(question)?)
+    }
+
     /// Refuses a confirmation if the change now has a consequence that its plan lacked. A page runs the command twice,
     /// and so computes a second plan that its user does not see.
     pub fn bind_consent(&mut self, consequences: BTreeSet<String>) -> Result<(), CommandError> {
@@ -194,21 +201,21 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
     if yes {
         return Ok(());
     }
-    let stdin = io::stdin();
-    let mut stderr = io::stderr();
-    if !stdin.is_terminal() {
+    if !io::stdin().is_terminal() {
         return Err(CommandError::Usage(format!(
             "nothing was changed: {question} To confirm, rerun the command with --yes"
         )));
     }
+    if ask(question)? { Ok(()) } else { Err(CommandError::Refused("nothing was changed".into())) }
+}
+
+fn ask(question: &str) -> io::Result<bool> {
+    let mut stderr = io::stderr();
     write!(stderr, "{question} [y/N] ")?;
     stderr.flush()?;
     let mut answer = String::new();
-    with_advice("nothing was changed", || stdin.lock().read_line(&mut answer))?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(CommandError::Refused("nothing was changed".into())),
-    }
+    with_advice("nothing was changed", || io::stdin().lock().read_line(&mut answer))?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 #[cfg(test)]

@@ -1,16 +1,21 @@
 //! Valid records of a schedule topic that are probably not delivered when their producer intends.
 
 use super::{DELAY, DELIVER_AT, is_due_header, text};
-use std::ops::Range;
+use std::ops::RangeInclusive;
 use storage::batch::Header;
 use thiserror::Error;
 
 /// The delay header of RabbitMQ, and likely misspellings of those of Drave.
 const FOREIGN_HEADERS: &[&str] = &["x-delay", "drave.delay", "drave.deliver.at.ms", "drave.deliver_at"];
-/// The years 2001 to 2286 in seconds. In milliseconds, they are days of 1970.
-const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+/// The years 2001 to 5138 in seconds. In milliseconds, they are the years 1970 to 1973.
+const SECONDS: RangeInclusive<i64> = 1_000_000_000..=100_000_000_000;
 /// The year 2001 in microseconds. In milliseconds, it is the year 33658.
 const MIN_MICROSECONDS: i64 = 1_000_000_000_000_000;
+
+/// A due time that a schedule topic accepts, and that is past whenever `due` is.
+pub fn acceptable_due(due: i64) -> i64 {
+    if SECONDS.contains(&due) { 0 } else { due.max(0) }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TimingMistake {
@@ -18,6 +23,7 @@ pub enum TimingMistake {
     ForeignHeader(&'static str),
     #[error("drave.delay.ms, but no timestamp at which the delay could begin")]
     NoTimestamp,
+    /// Produce refuses such a record.
     #[error("a drave.deliver.at in 1970, which is probably in seconds")]
     Seconds,
     #[error("a drave.deliver.at beyond the year 30000, which is probably in microseconds or nanoseconds")]

@@ -55,6 +55,11 @@ pub enum RecordFault {
          header, in whole milliseconds"
     )]
     NeedsUpgrade(String),
+    #[error(
+        "header drave.deliver.at is between 1970 and 1973, so it is probably in seconds: use Unix epoch \
+         milliseconds, or 0 for immediate delivery"
+    )]
+    Seconds,
     #[error("the record has no key, but the schedule's target topic is compacted")]
     NoKey,
     #[error("the record is {size} bytes, but the schedule's target topic has max.message.bytes={limit}")]
@@ -108,13 +113,13 @@ impl TimingRules {
             checked.adds_records = true;
             headers.clear();
             headers.extend(record.headers);
-            if self.is_schedule && checked.mistake.is_none() {
-                checked.mistake = TimingMistake::of(record.timestamp, &headers);
-            }
-            match self
-                .check_target(&record, &headers, codec)
-                .and_then(|()| self.rewrites(headers.iter().copied()))
-            {
+            let mistake = self.is_schedule.then(|| TimingMistake::of(record.timestamp, &headers)).flatten();
+            checked.mistake = checked.mistake.or(mistake);
+            let valid = match mistake {
+                Some(TimingMistake::Seconds) => Err(RecordFault::Seconds),
+                _ => self.check_target(&record, &headers, codec),
+            };
+            match valid.and_then(|()| self.rewrites(headers.iter().copied())) {
                 Ok(rewrites) => needs_rewrite |= !rewrites.is_empty(),
                 Err(_) if faults.len() == MAX_FAULTS => break,
                 Err(fault) => faults.push((index, fault)),

@@ -37,6 +37,18 @@ fn durations_have_many_forms() {
 }
 
 #[test]
+fn a_due_time_in_seconds_is_refused() {
+    let due = |value: &str| stored(&RULES, &[(DELIVER_AT, value)]).map(|(due, _)| due);
+    for seconds in [1_000_000_000, 1_900_000_000, 100_000_000_000] {
+        assert!(due(&seconds.to_string()).unwrap_err().contains("probably in seconds"));
+        assert_eq!(due(&acceptable_due(seconds).to_string()), Ok(0));
+    }
+    for ms in [0, 999_999_999, 100_000_000_001] {
+        assert_eq!(due(&ms.to_string()), Ok(ms));
+    }
+}
+
+#[test]
 fn instants_are_unambiguous() {
     for time in ["4102444800000", "4102444800000.0", "2100-01-01 02:00:00+02:00", "2099-12-31T23:59:59.9991Z"]
     {

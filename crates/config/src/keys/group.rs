@@ -28,11 +28,15 @@ pub(super) const KEYS: &[Key] = &[
     ),
     int("drave.share.breaker.ms").default("0").at_least(0).doc(
         "How long the circuit breaker pauses delivery from a partition in which nearly all records fail; 0 \
-         disables it. The pause doubles until a record succeeds.",
+         disables it. The pause doubles until a record succeeds. With a backoff, only retries pause.",
     ),
     list("drave.share.filter").default("").share_filter().doc(
         "Conditions on the record key and headers. The share group receives matching records and skips all \
          others.",
+    ),
+    int("drave.share.lock.duration.ms").at_least(1_000).doc(
+        "How long a record stays locked by the consumer that acquired it, regardless of the brokers' limits. \
+         A share.record.lock.duration.ms that is set on the group takes precedence.",
     ),
     text("drave.share.order").default("none").one_of(&["key", "none"]).doc(
         "With key, a record is delivered only after all earlier records with the same key in its partition \
@@ -49,6 +53,11 @@ pub(super) const KEYS: &[Key] = &[
     flag("drave.share.record.limit.enable").default("false").doc(
         "Whether a member acquires at most max.poll.records at a time, even in the middle of a batch. Every \
          member is then assigned every partition. Enable it for slow jobs.",
+    ),
+    long("drave.share.retry.ms").at_least(1_000).doc(
+        "How long a share group retries a failing record. It replaces the brokers' delivery limit with as many \
+         attempts as their backoffs need to fill this time. A share.delivery.count.limit that is set on the \
+         group takes precedence.",
     ),
     long("drave.share.ttl.ms").default("-1").at_least(-1).doc(
         "The time to live (TTL): the age at which a record expires and is no longer delivered to the \

@@ -36,8 +36,8 @@ pub use monitoring::{ConsoleAccess, MonitoringSettings, TelemetrySettings, Tempo
 pub use replication::{ReplicationSettings, ThrottledRates};
 pub use schema_registry::SchemaRegistrySettings;
 pub use share::{
-    DeadLetterTopicSettings, GroupDeadLetters, ORDER_BY_KEY, SHARE_ORDER, ShareGroupDefaults,
-    ShareGroupSettings, ShareStateSettings,
+    DeadLetterTopicSettings, GroupDeadLetters, ORDER_BY_KEY, RetryPolicy, SHARE_LOCK, SHARE_ORDER,
+    SHARE_RETRY, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings,
 };
 pub use streams::{STREAMS_ASSIGNOR, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings};
 pub use tiering::{RemoteStorageSettings, TieringConfig};

@@ -13,6 +13,13 @@ const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The group key for the order of deliveries, and its value for order by key.
 pub const SHARE_ORDER: &str = "drave.share.order";
 pub const ORDER_BY_KEY: &str = "key";
+/// Group keys that the brokers' limits do not apply to, each with the key of Kafka that takes precedence over it.
+pub const SHARE_LOCK: (&str, &str) = ("drave.share.lock.duration.ms", "share.record.lock.duration.ms");
+pub const SHARE_RETRY: (&str, &str) = ("drave.share.retry.ms", "share.delivery.count.limit");
+/// For `drave.share.retry.ms` without a backoff.
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+/// A delivery count has 15 bits.
+const MAX_EQUAL_BACKOFFS: u32 = 32_000;
 
 settings! {
     /// The share coordinator, and the topic in which it keeps the progress of share groups.
@@ -166,6 +173,45 @@ impl ShareGroupSettings {
     }
 }
 
+/// The attempts of a failing record, and the waits between them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetryPolicy {
+    pub attempts: i16,
+    /// The first wait. It doubles with each attempt, up to `max_backoff`.
+    pub backoff: Duration,
+    pub max_backoff: Duration,
+}
+
+impl RetryPolicy {
+    /// The policy of a group with its own values `group`, whose `share.delivery.count.limit` allows `attempts`.
+    pub fn of(group: Option<&Overrides>, attempts: i16) -> RetryPolicy {
+        let backoff = time_of(group, "drave.share.backoff.ms").unwrap_or_default();
+        let max_backoff = time_of(group, "drave.share.backoff.max.ms").unwrap_or_default();
+        let Some(duration) = unlimited_time(group, SHARE_RETRY) else {
+            return RetryPolicy { attempts, backoff, max_backoff };
+        };
+        let backoff = if backoff.is_zero() { FIRST_BACKOFF } else { backoff };
+        let shortest = Duration::from_millis((duration / MAX_EQUAL_BACKOFFS).as_millis() as u64 + 1);
+        let policy = RetryPolicy { attempts: i16::MAX, backoff, max_backoff: max_backoff.max(shortest) };
+        let mut left = duration;
+        let last = policy.waits().position(|wait| {
+            left = left.saturating_sub(wait);
+            left.is_zero()
+        });
+        RetryPolicy { attempts: last.map_or(i16::MAX, |index| index as i16 + 2), ..policy }
+    }
+
+    /// The least time between the first attempt and the last one.
+    pub fn duration(self) -> Duration {
+        self.waits().fold(Duration::ZERO, Duration::saturating_add)
+    }
+
+    fn waits(self) -> impl Iterator<Item = Duration> {
+        let growing = std::iter::successors(Some(self.backoff), |wait| Some(wait.saturating_mul(2)));
+        growing.map(move |wait| wait.min(self.max_backoff)).take(self.attempts.max(1) as usize - 1)
+    }
+}
+
 /// The dead letters of a share group that has a topic for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDeadLetters {
@@ -214,6 +260,14 @@ impl ShareGroupDefaults {
             self.min_record_lock_limit,
             self.max_record_lock_limit,
         );
+        // The limits of both keys are far below the largest values of these types.
+        let retries = RetryPolicy::of(group, delivery_count_limit as i16);
+        let limited_lock = time(
+            "share.record.lock.duration.ms",
+            self.record_lock_duration_ms,
+            self.min_record_lock_duration_ms,
+            self.max_record_lock_duration_ms,
+        );
         ShareGroupSettings {
             session_timeout: time(
                 "share.session.timeout.ms",
@@ -227,16 +281,10 @@ impl ShareGroupDefaults {
                 self.min_heartbeat_interval_ms,
                 self.max_heartbeat_interval_ms,
             ),
-            record_lock_duration: time(
-                "share.record.lock.duration.ms",
-                self.record_lock_duration_ms,
-                self.min_record_lock_duration_ms,
-                self.max_record_lock_duration_ms,
-            ),
-            // The limits of both keys are far below the largest values of these types.
-            delivery_count_limit: delivery_count_limit as i16,
-            backoff: time_of(group, "drave.share.backoff.ms").unwrap_or_default(),
-            max_backoff: time_of(group, "drave.share.backoff.max.ms").unwrap_or_default(),
+            record_lock_duration: unlimited_time(group, SHARE_LOCK).unwrap_or(limited_lock),
+            delivery_count_limit: retries.attempts,
+            backoff: retries.backoff,
+            max_backoff: retries.max_backoff,
             breaker_pause: time_of(group, "drave.share.breaker.ms").unwrap_or_default(),
             priorities: priorities(group),
             filter: filter(group),
@@ -271,6 +319,12 @@ fn filter(group: Option<&Overrides>) -> Option<Arc<ShareFilter>> {
     filter.filter(|filter| !filter.is_empty()).map(Arc::new)
 }
 
+/// The value of [`SHARE_LOCK`] or [`SHARE_RETRY`], if it applies.
+fn unlimited_time(group: Option<&Overrides>, (name, preceding): (&str, &str)) -> Option<Duration> {
+    group.filter(|own| own.contains_key(name) && !own.contains_key(preceding))?;
+    time_of(group, name)
+}
+
 /// A time that brokers have no limits for. `None` for -1.
 fn time_of(group: Option<&Overrides>, name: &str) -> Option<Duration> {
     text_of(group, name).parse().ok().map(Duration::from_millis)
@@ -283,4 +337,49 @@ fn text_of(group: Option<&Overrides>, name: &str) -> String {
         own.or_else(|| check(key, key.default?).ok())
     });
     value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::BrokerConfig;
+
+    fn own(settings: &str) -> Overrides {
+        let pairs = settings.split_whitespace().filter_map(|pair| pair.split_once('='));
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn a_record_is_retried_for_at_least_the_duration() {
+        let queue = "drave.share.backoff.ms=1000 drave.share.backoff.max.ms=60000";
+        for (settings, attempts, seconds) in [
+            (queue.to_owned(), 5, 15),
+            (format!("{queue} drave.share.retry.ms=15000"), 5, 15),
+            (format!("{queue} drave.share.retry.ms=21600000"), 366, 21_603),
+            (format!("{queue} drave.share.retry.ms=21600000 share.delivery.count.limit=5"), 5, 15),
+            ("drave.share.retry.ms=10000".to_owned(), 5, 15),
+        ] {
+            let policy = RetryPolicy::of(Some(&own(&settings)), 5);
+            assert_eq!((policy.attempts, policy.duration().as_secs()), (attempts, seconds), "{settings}");
+        }
+        for ms in [31_536_000_000, i64::MAX as u64] {
+            let policy = RetryPolicy::of(Some(&own(&format!("{queue} drave.share.retry.ms={ms}"))), 5);
+            assert!(
+                policy.attempts < i16::MAX && policy.duration() >= Duration::from_millis(ms),
+                "{policy:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_the_lock_of_drave_exceeds_the_limit_of_the_brokers() {
+        let lock =
+            |settings| BrokerConfig::default().share_groups.of(Some(&own(settings))).record_lock_duration;
+        assert_eq!(lock("share.record.lock.duration.ms=1800000").as_secs(), 60);
+        assert_eq!(lock("drave.share.lock.duration.ms=1800000").as_secs(), 1_800);
+        assert_eq!(
+            lock("drave.share.lock.duration.ms=1800000 share.record.lock.duration.ms=20000").as_secs(),
+            20
+        );
+    }
 }

@@ -10,8 +10,8 @@ use crate::mirrored::{LastCopy, StoredPosition};
 use crate::runtime::CoordinatorRuntime;
 use common::seam::Clock;
 use common::types::{
-    ErrorCode, LeaderEpoch, LoadedShareState, Now, Offset, QueueProgress, ShareOutcomes, SharePartitionKey,
-    ShareStateChange, ShareStateSummary, Wall,
+    ErrorCode, GivenUpRange, LeaderEpoch, LoadedShareState, Now, Offset, QueueProgress, ShareOutcomes,
+    SharePartitionKey, ShareStateChange, ShareStateSummary, TopicPartition, Wall,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -162,6 +162,19 @@ impl ShareCoordinator {
         last_copy: Option<LastCopy>,
     ) -> Result<(), ErrorCode> {
         self.run(key, |machine, key, now| machine.remember_copy(key, last_copy, now)).await
+    }
+
+    /// See [`ShareStateMachine::given_up`].
+    pub async fn given_up(&self, key: SharePartitionKey) -> Result<Option<Vec<GivenUpRange>>, ErrorCode> {
+        self.run(key, |machine, key, _| Ok((machine.given_up(&key), vec![]))).await
+    }
+
+    /// See [`ShareStateMachine::awaiting_redrive`]. Fails while a shard is loading.
+    pub async fn awaiting_redrive(
+        &self,
+        letters_start: impl Fn(TopicPartition) -> Offset,
+    ) -> Result<Vec<(SharePartitionKey, i64)>, ErrorCode> {
+        Ok(self.shards.query_all(|machine, _| machine.awaiting_redrive(&letters_start)).await?.concat())
     }
 
     /// For a partition whose log begins at `log_start`.

@@ -1,7 +1,9 @@
-//! The part of a share partition's state that its start offset does not convey to a mirror.
+//! The part of a share partition's state that its start offset does not convey.
 
 use super::record::ShareStateSnapshot;
-use common::types::{GivenUpRange, Offset, RedriveSource, ShareStateBatch, StoredDeliveryState};
+use common::types::{
+    GivenUpRange, Offset, RedriveSource, ShareState, ShareStateBatch, StoredDeliveryState, TopicPartition,
+};
 use serde::{Deserialize, Serialize};
 
 /// Numbers of records.
@@ -17,11 +19,8 @@ pub struct ShareCounts {
 
 impl ShareCounts {
     pub(super) fn of(snapshot: &ShareStateSnapshot, log_start: Offset) -> ShareCounts {
-        let (start, batches) = (snapshot.state.start_offset.unwrap_or(0), &snapshot.state.batches);
-        let waiting = |first: Offset, last: Offset| {
-            let first = first.max(start);
-            if first > last { 0 } else { last - first + 1 - ended(batches, first, last) }
-        };
+        let (batches, waiting) =
+            (&snapshot.state.batches, |first, last| waiting(&snapshot.state, first, last));
         let attempted = batches.iter().filter(|batch| batch.delivery_count > 0);
         let mut counts = ShareCounts {
             attempted: attempted.map(|batch| waiting(batch.first, batch.last)).sum(),
@@ -38,6 +37,34 @@ impl ShareCounts {
         }
         counts
     }
+}
+
+/// The dead-lettered records that have not returned. `letters_start` gives the log start offset of a partition of a
+/// dead-letter topic: the copies below it are deleted.
+pub(super) fn awaiting_redrive(
+    snapshot: &ShareStateSnapshot,
+    letters_start: impl Fn(TopicPartition) -> Offset,
+) -> i64 {
+    let count = |GivenUpRange { first, last, source }| {
+        let first = match source? {
+            RedriveSource::Log => return None,
+            RedriveSource::Copy { at, shift, .. } => first.max(letters_start(at).saturating_sub(shift)),
+            RedriveSource::Retained | RedriveSource::Merged => first,
+        };
+        (first <= last).then(|| last - first + 1 - waiting(&snapshot.state, first, last))
+    };
+    snapshot
+        .history
+        .iter()
+        .flat_map(|history| history.given_up.within(0, Offset::MAX))
+        .filter_map(count)
+        .sum()
+}
+
+/// The records from `first` to `last` that are yet to be delivered.
+fn waiting(state: &ShareState, first: Offset, last: Offset) -> i64 {
+    let first = first.max(state.start_offset.unwrap_or(0));
+    if first > last { 0 } else { last - first + 1 - ended(&state.batches, first, last) }
 }
 
 /// The records from `first` to `last` that are not delivered again.

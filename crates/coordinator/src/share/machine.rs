@@ -1,7 +1,7 @@
 //! The state machine of one `__share_group_state` partition.
 
 use super::config::ShareStateConfig;
-use super::counts::ShareCounts;
+use super::counts::{ShareCounts, awaiting_redrive};
 use super::record::{ShareStateEvent, ShareStateSnapshot, ShareStateUpdate, UNKNOWN_COUNT};
 use super::{batches, history};
 use crate::group::records::STRING_MAX_BYTES;
@@ -10,7 +10,7 @@ use crate::mirrored::{LastCopy, StoredPosition};
 use common::types::{
     ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LoadedShareState, Mono, Now, Offset, QueueProgress,
     ShareHistory, ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
-    StoredDeliveryState, Wall,
+    StoredDeliveryState, TopicPartition, Wall,
 };
 use std::collections::{BTreeMap, HashMap};
 
@@ -252,6 +252,25 @@ impl ShareStateMachine {
             .get(key)
             .map(|stored| ShareCounts::of(&stored.snapshot, log_start))
             .unwrap_or_default()
+    }
+
+    /// The records that the group has given up. `None` if they are not recorded.
+    pub fn given_up(&self, key: &SharePartitionKey) -> Option<Vec<GivenUpRange>> {
+        let history = self.partitions.get(key)?.snapshot.history.as_ref()?;
+        Some(history.given_up.within(0, Offset::MAX).collect())
+    }
+
+    /// The share partitions with dead letters that await a redrive, and their numbers. `letters_start` gives the log
+    /// start offset of a partition of a dead-letter topic.
+    pub fn awaiting_redrive(
+        &self,
+        letters_start: impl Fn(TopicPartition) -> Offset,
+    ) -> Vec<(SharePartitionKey, i64)> {
+        let counted = self.snapshots.values().filter_map(|key| {
+            let count = awaiting_redrive(&self.partitions.get(key)?.snapshot, &letters_start);
+            (count > 0).then(|| (key.clone(), count))
+        });
+        counted.collect()
     }
 
     pub fn outcomes(&self, key: &SharePartitionKey) -> Option<ShareOutcomes> {

@@ -11,7 +11,7 @@ mod batches;
 pub mod config;
 pub mod coordinator;
 pub mod counts;
-mod history;
+pub mod history;
 pub mod machine;
 pub mod record;
 

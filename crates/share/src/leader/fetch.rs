@@ -202,6 +202,7 @@ impl ShareFetch {
                 return;
             }
             Ok(FetchOutcome::Records(records)) => {
+                self.session.is_in_mid_poll.store(false, Ordering::Relaxed);
                 let left = i64::from(self.room.records) - records.count();
                 self.room.records = if records.is_isolated { 0 } else { left.max(0) as i32 };
                 self.room.joins_others = true;

@@ -53,6 +53,8 @@ pub struct ShareSession {
     pub(super) turns: Mutex<Turns>,
     /// A partition below MinBytes has lost its turn to a full response, and all responses have been full since.
     pub(super) ignores_min_bytes: AtomicBool,
+    /// The member has sent acknowledgements since it last received records.
+    pub(super) is_in_mid_poll: AtomicBool,
 }
 
 struct SessionInner {
@@ -130,6 +132,7 @@ impl ShareSession {
             inner: Mutex::new(inner),
             turns: Mutex::default(),
             ignores_min_bytes: AtomicBool::new(false),
+            is_in_mid_poll: AtomicBool::new(false),
         })
     }
 
@@ -254,6 +257,11 @@ impl ShareSession {
     /// The state of a partition in which the member may have locked records.
     pub fn led(&self, at: TopicPartition) -> Option<Arc<LedPartition>> {
         self.inner.lock().partitions.get(&at)?.led.clone()
+    }
+
+    /// The states of all partitions in which the member may have locked records.
+    pub(super) fn joined(&self) -> Vec<Arc<LedPartition>> {
+        self.inner.lock().partitions.values().filter_map(|partition| partition.led.clone()).collect()
     }
 
     /// The state of a partition that the member fetches. The session joins the one that `join` returns, unless it has

@@ -17,6 +17,7 @@ use metadata::{MetadataImage, features};
 use peer::{SessionTurns, ShareTurnsClient};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::Semaphore;
@@ -79,6 +80,14 @@ impl Drop for ConnectionSessions {
 }
 
 impl ConnectionSessions {
+    /// Whether closing the connection would take records from a member.
+    pub fn has_locks(&self) -> bool {
+        let sessions = self.0.lock().clone();
+        sessions
+            .iter()
+            .any(|(_, session)| session.joined().iter().any(|led| led.has_locks_of(&session.member)))
+    }
+
     fn add(&self, leader: Arc<ShareLeader>, session: Arc<ShareSession>) {
         let mut sessions = self.0.lock();
         sessions.retain(|(_, session)| session.check().is_ok());
@@ -176,6 +185,22 @@ impl ShareLeader {
         session.end();
     }
 
+    /// Ends a session at the request of its member. A member that has acknowledged none of its last records may have
+    /// failed at any of them, so they all use an attempt.
+    pub fn close_session(&self, session: &Arc<ShareSession>) {
+        if session.is_in_mid_poll.load(Ordering::Relaxed) {
+            session.joined().iter().for_each(|led| led.release_unstarted(&session.member));
+        }
+        self.end_session(session);
+    }
+
+    /// Releases the records of a member that the group coordinator has removed for a lack of heartbeats. Its session
+    /// stays, so that a member which was only paused can still acknowledge them.
+    pub fn release_member(&self, SessionMember { group, member }: SessionMember<'_>) {
+        let session = self.groups.lock().session(group, member);
+        session.iter().flat_map(|session| session.joined()).for_each(|led| led.release(member));
+    }
+
     /// A partition that a session fetches. The first ShareFetch of a group loads its state.
     pub fn open_partition(
         self: &Arc<Self>,
@@ -223,7 +248,7 @@ impl ShareLeader {
         Ok(led)
     }
 
-    /// `share.record.lock.duration.ms` of a group.
+    /// The lock duration of a group.
     pub fn lock_duration(&self, group: &str) -> Duration {
         self.settings_of(group).record_lock_duration
     }

@@ -5,6 +5,7 @@ use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
 use crate::limits::ShareLimits;
 use crate::lock_holders::MemberNumber;
 use crate::offsets::OffsetRange;
+use crate::ranges::DeliveryRange;
 use common::types::{ErrorCode, Mono, Offset};
 
 /// An acknowledgement type: the log has no record at this offset, or a control record.
@@ -46,21 +47,68 @@ impl SharePartition {
         if !acknowledgements.iter().all(|acknowledgement| self.is_acquired(acknowledgement.offsets, member)) {
             return Err(ErrorCode::InvalidRecordState);
         }
-        let (limits, lock_end) = (self.limits, now.plus(self.limits.lock_duration));
         let mut has_change = false;
         for (offsets, kind) in acknowledgements.iter().flat_map(|acknowledgement| acknowledgement.runs()) {
             if let Some(offsets) = offsets.starting_at(self.ranges.start()) {
-                self.update(offsets, |delivery| acknowledged(delivery, kind, limits, lock_end));
-                match kind {
-                    ACCEPT => self.breaker.succeeded(offsets.count()),
-                    REJECT => self.breaker.rejected(offsets.count(), limits, now),
-                    RELEASE => self.breaker.failed(offsets.count(), limits, now),
-                    _ => {}
-                }
+                self.apply(offsets, kind, now);
                 has_change |= kind != RENEW;
             }
         }
         Ok(has_change.then_some(self.writes.next))
+    }
+
+    /// For a queue: applies valid acknowledgements that [`SharePartition::acknowledge`] has refused, as far as no other
+    /// member has taken their records. Fails with INVALID_RECORD_STATE if some could not be applied.
+    pub(crate) fn acknowledge_late(
+        &mut self,
+        member: &str,
+        acknowledgements: &[Acknowledgement<'_>],
+        now: Mono,
+    ) -> Result<Option<WriteNumber>, ErrorCode> {
+        let mut is_complete = true;
+        for (offsets, kind) in acknowledgements.iter().flat_map(|acknowledgement| acknowledgement.runs()) {
+            let mut rest = offsets.starting_at(self.ranges.start());
+            while let Some(offsets) = rest {
+                let DeliveryRange { offsets: found, delivery } = self.ranges.get(offsets.first);
+                let part = OffsetRange { last: found.last.min(offsets.last), ..offsets };
+                let is_own = delivery.member.is_some() && delivery.member == self.holders.find(member);
+                if delivery.is_released() && kind != RELEASE {
+                    self.lock_again(member, part, now);
+                    self.apply(part, kind, now);
+                } else if is_own && delivery.state == DeliveryState::Acquired {
+                    self.apply(part, kind, now);
+                } else {
+                    // The member repeats an acknowledgement, or the record has no use for one.
+                    is_complete &=
+                        kind != RENEW && (is_own || delivery.is_released() || delivery.is_finished());
+                }
+                rest = part.last.checked_add(1).and_then(|next| offsets.starting_at(next));
+            }
+        }
+        // The write in flight may contain an earlier acknowledgement of these records.
+        self.writes.request();
+        if is_complete { Ok(Some(self.writes.next)) } else { Err(ErrorCode::InvalidRecordState) }
+    }
+
+    /// Returns released records to the member that has processed them, as the same attempt.
+    fn lock_again(&mut self, member: &str, offsets: OffsetRange, now: Mono) {
+        self.update(offsets, |delivery| Delivery { until: Mono::MIN, ..delivery });
+        let (member, until) = (self.holders.find_or_add(member), now.plus(self.limits.lock_duration));
+        self.update(offsets, |delivery| Delivery {
+            count: delivery.count,
+            ..delivery.acquired(member, until)
+        });
+    }
+
+    fn apply(&mut self, offsets: OffsetRange, kind: i8, now: Mono) {
+        let (limits, lock_end) = (self.limits, now.plus(self.limits.lock_duration));
+        self.update(offsets, |delivery| acknowledged(delivery, kind, limits, lock_end));
+        match kind {
+            ACCEPT => self.breaker.succeeded(offsets.count()),
+            REJECT => self.breaker.rejected(offsets.count(), limits, now),
+            RELEASE => self.breaker.failed(offsets.count(), limits, now),
+            _ => {}
+        }
     }
 
     /// Whether a member can acknowledge these records, as far as they are not below the start offset.

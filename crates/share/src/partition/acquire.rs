@@ -78,25 +78,43 @@ impl SharePartition {
         if !has_room || !self.delivers() || self.is_paused(acquisition.member, now) {
             return selection.ranges;
         }
-        let single = Acquisition { max_records: 1, mode: AcquireMode::RecordLimit, ..*acquisition };
-        let is_probe = self.breaker.is_open() || self.silent.is_stuck(acquisition.member);
-        let acquisition = if is_probe { &single } else { acquisition };
+        let acquisition = &self.restricted(acquisition);
+        // A record that only its dead letter contains is read separately. It is no gap.
+        let readable = OffsetRange { first: 0, last: self.next_lost(acquisition.read_from + 1) - 1 };
         let mut next = acquisition.read_from;
         for batch in acquisition.batches {
             // Compaction has removed the records before the batch. Without an end, they would stop the start offset
             // (KAFKA-17351).
-            self.end_available(OffsetRange { first: next, last: batch.first - 1 }, DeliveryState::Archived);
-            if batch.first > self.lockable().last {
+            let gap = OffsetRange { first: next, last: readable.last.min(batch.first - 1) };
+            self.end_available(gap, DeliveryState::Archived);
+            let Some(batch) = batch.overlap(readable).filter(|batch| batch.first <= self.lockable().last)
+            else {
                 break;
-            }
-            self.withhold(*batch, acquisition.skipped, acquisition.expired);
-            if !self.select(*batch, acquisition, &mut selection) {
+            };
+            self.withhold(batch, acquisition.skipped, acquisition.expired);
+            if !self.select(batch, acquisition, &mut selection) {
                 break;
             }
             next = batch.last + 1;
         }
         self.lock(acquisition.member, &selection.ranges, now);
         selection.ranges
+    }
+
+    /// The acquisition, with no more records than the partition allows.
+    fn restricted<'a>(&self, acquisition: &Acquisition<'a>) -> Acquisition<'a> {
+        let counts_locks = self.limits.backs_off() && !self.is_ordered();
+        // Acknowledgements can split the range of several records.
+        let is_single = self.is_probe(0)
+            || self.silent.is_stuck(acquisition.member)
+            || counts_locks && self.is_fragmented();
+        let (max_records, mode) = if is_single {
+            (1, AcquireMode::RecordLimit)
+        } else {
+            (acquisition.max_records, acquisition.mode)
+        };
+        let free = if counts_locks { self.free_locks() as i32 } else { i32::MAX };
+        Acquisition { max_records: max_records.min(free), mode, ..*acquisition }
     }
 
     /// Whether acquired records are a late attempt, which no others may join.
@@ -126,12 +144,17 @@ impl SharePartition {
             AcquireMode::BatchOptimized => batch,
             AcquireMode::RecordLimit => OffsetRange { last: batch.last.min(self.lockable().last), ..batch },
         };
-        // With the breaker open, records before this one may have been left out.
-        let first = if self.breaker.is_open() { acquisition.read_from } else { Offset::MIN };
+        // The breaker and the turns of a back-off may have left out records before this one.
+        let skips_some = self.breaker.is_open() || self.limits.backs_off();
+        let first = if skips_some { acquisition.read_from } else { Offset::MIN };
         let mut rest = limit.starting_at(first.max(self.ranges.start()));
         while let Some(offsets) = rest {
             let Some(found) = self.ranges.next(offsets.first, |range| range.has_acquirable) else { break };
             let Some(available) = found.offsets.overlap(offsets) else { break };
+            let is_probe = self.is_probe(found.delivery.count);
+            if max_records == 0 || is_probe && (selection.records > 0 || self.breaker.pause_end().is_some()) {
+                return false;
+            }
             let most = max_records.max(batch.count());
             let isolated_part = self
                 .limits
@@ -151,6 +174,7 @@ impl SharePartition {
                 return false;
             }
             let room = room.min(selection.isolated_part.map_or(i64::MAX, |part| part - selection.records));
+            let room = if is_probe { 1 } else { room };
             let acquired = available.limited_to(room);
             selection.add(AcquiredRange { offsets: acquired, ..next });
             if acquired.count() == room {
@@ -184,11 +208,10 @@ impl SharePartition {
     }
 
     fn lock(&mut self, member: &str, ranges: &[AcquiredRange], now: Mono) {
-        if ranges.is_empty() {
-            return;
-        }
+        let Some(first) = ranges.first() else { return };
+        self.has_retried = first.delivery_count > 1;
         // No worker sees the record of a stuck member, so it is no probe of the breaker.
-        if !self.silent.is_stuck(member) {
+        if self.is_probe(first.delivery_count - 1) && !self.silent.is_stuck(member) {
             self.breaker.delivered(self.limits, now);
         }
         let until = now.plus(self.limits.lock_duration);
@@ -220,7 +243,7 @@ impl SharePartition {
         self.change_available(offsets, |delivery| delivery.ended(state));
     }
 
-    fn change_available(&mut self, offsets: OffsetRange, change: impl Fn(Delivery) -> Delivery) {
+    pub(super) fn change_available(&mut self, offsets: OffsetRange, change: impl Fn(Delivery) -> Delivery) {
         let mut rest = offsets.starting_at(self.ranges.start());
         while let Some(offsets) = rest {
             let Some(found) = self.ranges.next(offsets.first, |range| range.has_acquirable) else { return };

@@ -1,7 +1,9 @@
-//! Redriven records that the log has deleted. They keep their offsets, and are delivered from their dead letters.
+//! Redriven records that the log has deleted or lost. They keep their offsets, and are delivered from their dead
+//! letters.
 
 use super::SharePartition;
 use crate::delivery::{Delivery, DeliveryState};
+use crate::failures::Failures;
 use crate::offsets::OffsetRange;
 use common::types::{GivenUpRange, LeaderEpoch, Mono, Offset, RedriveSource, TopicPartition};
 use std::iter::successors;
@@ -25,7 +27,7 @@ impl SharePartition {
     pub fn copies_of(&self, offsets: impl Iterator<Item = Offset>) -> Option<CopiedRecords> {
         let failures = self.failures.as_ref()?;
         let copy = |offset| match failures.within(OffsetRange::single(offset)).next()?.source? {
-            RedriveSource::Copy { at, shift, epoch } if offset < self.log_start => {
+            RedriveSource::Copy { at, shift, epoch } if self.is_absent(offset) => {
                 Some(((at, epoch), (offset, offset + shift)))
             }
             _ => None,
@@ -36,8 +38,18 @@ impl SharePartition {
         Some(CopiedRecords { at, epoch, offsets })
     }
 
-    /// The next records to deliver, if `next_read` begins at `first` below the log start offset. `None` if that record
-    /// has no copy: it is archived then.
+    /// Whether the record must be read from its dead letter, if it has one.
+    pub(crate) fn is_absent(&self, offset: Offset) -> bool {
+        offset < self.log_start || self.next_lost(offset) == offset
+    }
+
+    /// `Offset::MAX` if no record from `first` on is known to be lost.
+    pub(super) fn next_lost(&self, first: Offset) -> Offset {
+        self.failures.as_ref().and_then(|failures| failures.next_lost(first)).unwrap_or(Offset::MAX)
+    }
+
+    /// The next records to deliver, if `next_read` begins at `first`, which the log lacks. `None` if that record has no
+    /// copy: it is archived then.
     pub fn next_copies(&mut self, first: Offset, max_records: usize) -> Option<CopiedRecords> {
         if let Some(lost) = self.without_source(first) {
             self.end_available(lost, DeliveryState::Archived);
@@ -64,17 +76,16 @@ impl SharePartition {
     pub fn copies_unavailable(&mut self, now: Mono) {
         let (until, state) = (now.plus(RETRY_DELAY), DeliveryState::Available);
         let deleted = OffsetRange { first: 0, last: self.log_start - 1 };
-        if let Some(offsets) = deleted.starting_at(self.ranges.start()) {
-            self.update(
-                offsets,
-                |old| if old.is_acquirable() { Delivery { until, state, ..old } } else { old },
-            );
+        let lost = self.failures.iter().flat_map(Failures::lost);
+        for offsets in Vec::from_iter(lost.chain([deleted])) {
+            self.change_available(offsets, |old| Delivery { until, state, ..old });
         }
     }
 
     /// The records from `first` on that are neither in the log nor in a dead letter.
     pub(super) fn without_source(&self, first: Offset) -> Option<OffsetRange> {
-        let deleted = OffsetRange { first: 0, last: self.log_start - 1 }.starting_at(first)?;
+        let last = if self.next_lost(first) == first { first } else { self.log_start - 1 };
+        let deleted = OffsetRange { first: 0, last }.starting_at(first)?;
         let copy = self
             .failures
             .as_ref()

@@ -14,7 +14,7 @@ mod stored;
 mod writes;
 
 use crate::breaker::Breaker;
-use crate::delivery::{Delivery, DeliveryState};
+use crate::delivery::{Delivery, DeliveryState, NO_RETRY};
 use crate::failures::Failures;
 use crate::key_index::KeyIndex;
 use crate::limits::ShareLimits;
@@ -32,6 +32,7 @@ use outcomes::OutcomeTally;
 pub use reopen::{Redrive, RedriveCounts, RedriveReply};
 pub use stall::Stall;
 use std::iter::successors;
+use std::time::Duration;
 use writes::Writes;
 pub use writes::{ShareWrite, WriteNumber};
 
@@ -51,6 +52,9 @@ pub struct SharePartition {
     writes: Writes,
     dead_letters: DeadLetterQueue,
     breaker: Breaker,
+    /// The last delivery was a retry. With a back-off, retries and first attempts take turns, so that neither waits for
+    /// a backlog of the other.
+    has_retried: bool,
     silent: SilentMembers,
     /// `None` while the cluster cannot store which records the group has given up.
     failures: Option<Failures>,
@@ -61,6 +65,8 @@ pub struct SharePartition {
     log_start: Offset,
     /// Deliveries after the first one of each record.
     redelivered: u64,
+    /// The records whose locks have expired, and the time of the last expiry.
+    timed_out: (i64, Mono),
     tally: OutcomeTally,
 }
 
@@ -72,7 +78,7 @@ pub struct ShareStats {
     /// The same record, if it was delivered. `None` if nothing is in flight.
     pub oldest_unacknowledged: Option<Offset>,
     /// Offsets from the start offset to the last delivered record, without the finished ones if the group has a filter,
-    /// a back-off, an order or reopened records. `share.partition.max.record.locks` limits them.
+    /// a back-off, an order or reopened records.
     pub in_flight: i64,
     /// Records that members have locked. Their acknowledgements end the locks once they are written.
     pub locked: i64,
@@ -109,16 +115,18 @@ impl SharePartition {
             holders: LockHolders::default(),
             finished: 0,
             reopened_below: start,
-            postponed_below: start,
+            postponed_below: 0,
             writes: Writes::new(state.start_offset.is_some(), state.batches.len()),
             dead_letters: DeadLetterQueue::default(),
             breaker: Breaker::CLOSED,
+            has_retried: false,
             silent: SilentMembers::default(),
             failures: None,
             order: None,
             stalled: None,
             log_start: 0,
             redelivered: 0,
+            timed_out: (0, Mono::MIN),
             tally: OutcomeTally::default(),
         };
         for batch in state.batches {
@@ -197,6 +205,8 @@ impl SharePartition {
         let lockable = self.lockable();
         let first = if self.is_ordered() {
             self.heads(1).pop().or_else(|| Some(self.next_scan(end)?.first))
+        } else if self.limits.backs_off() {
+            self.next_in_turn(end)
         } else {
             self.next_available(lockable.first, end.min(lockable.last + 1))
         };
@@ -209,20 +219,71 @@ impl SharePartition {
     /// While the breaker is open, a record with the fewest deliveries comes first: others may have failed because of
     /// their contents.
     fn next_available(&self, from: Offset, end: Offset) -> Option<Offset> {
-        let next = |from| {
+        let mut available = self.acquirable(from, end);
+        if self.breaker.is_open() {
+            self.probe_among(available, end)
+        } else {
+            Some(available.next()?.offsets.first)
+        }
+    }
+
+    fn acquirable(&self, from: Offset, end: Offset) -> impl Iterator<Item = DeliveryRange> {
+        let next = move |from| {
             let found = self.ranges.next(from, |range| range.has_acquirable);
             found.filter(|range| range.offsets.first < end)
         };
-        let first = next(from)?;
-        if !self.breaker.is_open() {
-            return Some(first.offsets.first);
-        }
-        let available = successors(Some(first), |range| next(range.offsets.last.checked_add(1)?));
+        successors(next(from), move |range| next(range.offsets.last.checked_add(1)?))
+    }
+
+    fn probe_among(&self, available: impl Iterator<Item = DeliveryRange>, end: Offset) -> Option<Offset> {
         if self.breaker.probes_newest() {
             let newest = available.min_by_key(|range| (range.delivery.count, -range.offsets.first));
             return newest.map(|range| range.offsets.last.min(end - 1));
         }
         available.min_by_key(|range| range.delivery.count).map(|range| range.offsets.first)
+    }
+
+    /// The next record of an unordered group with a back-off.
+    fn next_in_turn(&self, end: Offset) -> Option<Offset> {
+        if self.free_locks() == 0 {
+            return None;
+        }
+        let untried = || {
+            let first = self.ranges.next(self.ranges.start(), |range| range.has_untried)?.offsets.first;
+            (first < end && !self.would_fragment(first)).then_some(first)
+        };
+        if self.has_retried {
+            untried().or_else(|| self.next_retry(end))
+        } else {
+            self.next_retry(end).or_else(untried)
+        }
+    }
+
+    /// A record that has failed once does not wait for those that fail again and again.
+    fn next_retry(&self, end: Offset) -> Option<Offset> {
+        let first = self.least_retried().filter(|_| self.breaker.pause_end().is_none())?;
+        let mut retries = self.acquirable(self.ranges.start(), end).filter(|range| range.delivery.count > 0);
+        if self.is_fragmented() {
+            let splits_no_range = |range: &DeliveryRange| {
+                range.offsets.count() == 1 || self.follows_finished(range.offsets.first)
+            };
+            retries.find(splits_no_range).map(|range| range.offsets.first)
+        } else if self.breaker.is_open() {
+            self.probe_among(retries, end)
+        } else {
+            Some(first).filter(|first| *first < end)
+        }
+    }
+
+    /// The first of the records that can be retried and have the lowest delivery count.
+    fn least_retried(&self) -> Option<Offset> {
+        let fewest = Some(self.ranges.summary().fewest_attempts).filter(|count| *count < NO_RETRY)?;
+        Some(self.ranges.next(self.ranges.start(), |range| range.fewest_attempts == fewest)?.offsets.first)
+    }
+
+    /// The log has no batch at the offsets of `next_read`. Returns whether a retry may take the turn.
+    pub(crate) fn pass_turn(&mut self) -> bool {
+        std::mem::take(&mut self.has_retried)
     }
 
     /// Ends the locks whose time is over, as if their members had released the records, and likewise the back-offs.
@@ -234,6 +295,7 @@ impl SharePartition {
         while let Some(expired) = self.ranges.next(self.ranges.start(), |range| range.wait_end <= now) {
             if let Some(member) = expired.delivery.member {
                 self.silent.lock_expired(self.holders.name(member), expired.delivery.until, self.limits, now);
+                self.timed_out = (self.timed_out.0 + expired.offsets.count(), now);
                 if self.release(expired, now) {
                     self.breaker.failed(expired.offsets.count(), self.limits, now);
                 }
@@ -251,6 +313,35 @@ impl SharePartition {
             self.release_all(number, now);
         }
         self.silent.left(member);
+    }
+
+    /// For a member that stops in the middle of a poll. It has begun at most the first of its remaining records, so the
+    /// others use no delivery attempt.
+    pub(crate) fn release_unstarted(&mut self, member: &str, now: Mono) {
+        self.expire(now);
+        let Some(number) = self.holders.find(member) else { return };
+        let (mut from, mut started) = (self.ranges.start(), 1);
+        while let Some(found) = self.ranges.next(from, |range| range.members & number.bit() != 0) {
+            let DeliveryRange { offsets, delivery } = found;
+            from = offsets.last + 1;
+            if delivery.member == Some(number)
+                && delivery.state == DeliveryState::Acquired
+                && let Some(offsets) = offsets.starting_at(offsets.first + std::mem::take(&mut started))
+            {
+                self.change(DeliveryRange { offsets, delivery }, delivery.uncounted());
+            }
+        }
+    }
+
+    /// Whether the member has records that it has not acknowledged, or whose acknowledgement is not written.
+    pub(crate) fn has_locks_of(&self, member: &str) -> bool {
+        self.holders.find(member).is_some()
+    }
+
+    /// The number of records whose locks have expired, if the last one did within this period.
+    pub(crate) fn timed_out(&self, now: Mono, period: Duration) -> Option<i64> {
+        let (records, last) = self.timed_out;
+        (records > 0 && now.since(last) < period).then_some(records)
     }
 
     fn release_all(&mut self, number: MemberNumber, now: Mono) {
@@ -326,7 +417,14 @@ impl SharePartition {
     }
 
     fn delivers(&self) -> bool {
-        self.writes.has_start && !self.waits_for_dead_letters() && self.breaker.pause_end().is_none()
+        let is_paused = self.breaker.pause_end().is_some() && self.is_probe(0);
+        self.writes.has_start && !self.waits_for_dead_letters() && !is_paused
+    }
+
+    /// Whether the breaker decides on the delivery after `count` others. With a back-off, a failed record waits alone,
+    /// so the breaker only saves the attempts of retries, and lets every record have its first one.
+    fn is_probe(&self, count: i16) -> bool {
+        self.breaker.is_open() && (count > 0 || !self.limits.backs_off())
     }
 
     fn waits_for_dead_letters(&self) -> bool {
@@ -336,8 +434,8 @@ impl SharePartition {
     /// The offsets that may be in flight.
     fn lockable(&self) -> OffsetRange {
         let first = self.ranges.start();
-        if self.is_ordered() {
-            // The index and the number of locks are limited instead.
+        if self.is_ordered() || self.limits.backs_off() {
+            // The numbers of locks and of ranges are limited instead.
             return OffsetRange { first, last: Offset::MAX - 1 };
         }
         let counted_from = first.max(self.postponed_below) + self.passed_over();
@@ -352,7 +450,7 @@ impl SharePartition {
         let released = if counts {
             range.delivery.ended(self.limits.after_release(count)).backing_off(self.limits, now)
         } else {
-            Delivery { count: count - 1, ..range.delivery }.ended(DeliveryState::Available)
+            range.delivery.uncounted()
         };
         self.change(range, released);
         counts

@@ -15,8 +15,9 @@ use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The ranges of delivery states from which on no more are created. A redrive needs room below its own limit.
-const MAX_RANGES: usize = 16_000;
+/// The ranges of delivery states from which on no more are created: enough for 10,000 failing records between others
+/// that succeed. A redrive needs room below its own limit.
+const MAX_RANGES: usize = 22_000;
 /// The heads that are considered at that limit.
 const HEADS_AT_MAX_RANGES: usize = 64;
 /// The time between a failed scan and the next one.
@@ -39,7 +40,7 @@ impl SharePartition {
 
     /// Whether the acknowledgements of a member can make waiting records available.
     pub fn awaits_member(&self, member: &str) -> bool {
-        self.order.as_ref().is_some_and(|index| index.blocked() > 0) && self.holders.find(member).is_some()
+        self.order.as_ref().is_some_and(|index| index.blocked() > 0) && self.has_locks_of(member)
     }
 
     /// The offsets whose keys are needed next. `None` if all below `end` are known, or at a bound.
@@ -65,6 +66,7 @@ impl SharePartition {
     ) {
         let is_scanned = |next: &Offset| (offsets.first..=offsets.last).contains(next);
         let Some(first) = self.skip_complete().filter(is_scanned) else { return };
+        let offsets = OffsetRange { last: offsets.last.min(self.next_lost(first + 1) - 1), ..offsets };
         let (mut next, mut end) = (first, offsets.last + 1);
         for &(offset, key) in keys.iter().filter(|(offset, _)| (first..=offsets.last).contains(offset)) {
             if next > first && self.would_fragment(offset) {
@@ -85,8 +87,8 @@ impl SharePartition {
         self.order.iter_mut().for_each(|index| index.retry_at = now.plus(RETRY_DELAY));
     }
 
-    /// The first records of a scan that begins below the log start offset, as far as they are in dead letters. `None`
-    /// if the first one is not: the scan then passes over it.
+    /// The first records of a scan that begins at a record which the log lacks, as far as they are in dead letters.
+    /// `None` if the first one is not: the scan then passes over it.
     pub fn copies_to_scan(&mut self, offsets: OffsetRange) -> Option<CopiedRecords> {
         if let Some(lost) = self.without_source(offsets.first) {
             self.scanned(lost, &[], &[], &[]);
@@ -102,17 +104,46 @@ impl SharePartition {
         let room = max_records.min(self.free_locks());
         let is_fragmented = self.is_fragmented();
         let considered = if is_fragmented { HEADS_AT_MAX_RANGES } else { self.limits.record_locks as usize };
-        let mut heads =
-            index.heads().take(considered).filter(|head| !is_fragmented || self.follows_finished(*head));
         let count = |head: &Offset| self.ranges.get(*head).delivery.count;
-        if self.breaker.is_open() {
+        let (from, with_retries) = self.heads_in_turn(index);
+        let mut heads = index
+            .heads_from(from, with_retries)
+            .take(considered)
+            .filter(|head| !is_fragmented || self.follows_finished(*head));
+        if self.is_probe(with_retries.into()) {
             let sign = if self.breaker.probes_newest() { -1 } else { 1 };
-            return heads.min_by_key(|head| (count(head), sign * head)).into_iter().take(room).collect();
+            let probes = heads.filter(|head| self.is_probe(count(head)));
+            return probes.min_by_key(|head| (count(head), sign * head)).into_iter().take(room).collect();
         }
         let Some(first) = heads.next() else { return vec![] };
         let others = heads.take_while(|head| !self.limits.is_late(count(head)));
         let room = if self.limits.is_late(count(&first)) { room.min(1) } else { room };
         [first].into_iter().chain(others).take(room).collect()
+    }
+
+    /// The offset at which the next heads begin, and whether retries are among them.
+    fn heads_in_turn(&self, index: &KeyIndex) -> (Offset, bool) {
+        if !self.limits.backs_off() {
+            return (Offset::MIN, true);
+        }
+        let is_paused = self.breaker.pause_end().is_some();
+        if self.is_fragmented() && !is_paused && index.has_retries() {
+            // Only some heads can be delivered, but the oldest one always can.
+            return (Offset::MIN, true);
+        }
+        if is_paused || !index.has_retries() || self.has_retried && index.has_untried() {
+            return (Offset::MIN, false);
+        }
+        // After a redrive, that record can wait for an earlier one with its key.
+        let least = self.least_retried().filter(|first| index.are_heads(OffsetRange::single(*first)));
+        (least.unwrap_or(Offset::MIN), true)
+    }
+
+    /// Whether it is the turn of first attempts, and only a scan can find any.
+    pub(crate) fn lacks_untried_heads(&self) -> bool {
+        self.limits.backs_off()
+            && self.has_retried
+            && self.order.as_ref().is_some_and(|index| !index.has_untried())
     }
 
     /// Locks those of `heads` that are still deliverable. The offsets between them are no gaps in the log, so the
@@ -171,11 +202,11 @@ impl SharePartition {
     }
 
     /// The end of such a record adds no range.
-    fn follows_finished(&self, offset: Offset) -> bool {
+    pub(super) fn follows_finished(&self, offset: Offset) -> bool {
         offset == self.ranges.start() || self.ranges.get(offset - 1).delivery == Delivery::FINISHED
     }
 
-    fn free_locks(&self) -> usize {
+    pub(super) fn free_locks(&self) -> usize {
         (i64::from(self.limits.record_locks) - self.holders.records()).max(0) as usize
     }
 

@@ -7,7 +7,7 @@ use crate::ranges::RangeTree;
 use common::types::{DISCARD, ErrorCode, GivenUpRange, LIST_GIVEN_UP, Offset, REOPEN, RedriveSource};
 
 /// The most ranges with reopened records. The share coordinator gets all of them in one write.
-const MAX_RANGES: usize = 20_000;
+const MAX_RANGES: usize = 26_000;
 
 /// A request of an administrator about records that the group has given up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,6 +90,27 @@ impl SharePartition {
         }
     }
 
+    /// Like [`SharePartition::redrive`], for a log that has no records at the `missing` offsets of the request.
+    pub(crate) fn redrive_without(
+        &mut self,
+        request: &Redrive,
+        missing: &[OffsetRange],
+    ) -> Result<(WriteNumber, RedriveReply), ErrorCode> {
+        let mut lost = 0;
+        if let Some(failures) = &mut self.failures {
+            for offsets in missing {
+                let without_copy = failures.within(*offsets).filter(|range| !range.is_copied());
+                lost += without_copy.map(|range| OffsetRange::from(range).count()).sum::<i64>();
+                failures.missing(*offsets);
+            }
+        }
+        let (write, mut reply) = self.redrive(request)?;
+        if let RedriveReply::Counts(counts) = &mut reply {
+            (counts.deleted, counts.skipped) = (counts.deleted + lost, (counts.skipped - lost).max(0));
+        }
+        Ok((write, reply))
+    }
+
     /// The records with a dead letter that have not returned.
     fn dead_lettered(&self, wanted: &[OffsetRange]) -> Vec<GivenUpRange> {
         let Some(failures) = &self.failures else { return vec![] };
@@ -158,7 +179,7 @@ impl SharePartition {
     /// The finished records between those that are reopened, pass a filter, back off or wait for their key. They are
     /// not in flight, however many they are.
     pub(super) fn passed_over(&self) -> i64 {
-        let has_gaps = self.limits.has_filter || !self.limits.backoff.is_zero() || self.is_ordered();
+        let has_gaps = self.limits.has_filter || self.limits.backs_off() || self.is_ordered();
         if has_gaps || self.ranges.start() < self.reopened_below.max(self.postponed_below) {
             self.finished
         } else {

@@ -14,6 +14,8 @@ pub enum Stall {
     Window { oldest: Offset },
     /// The scanner for order by key is at a bound.
     Key { head: Offset, behind: usize },
+    /// Too many records that await a retry lie between finished ones.
+    Retries { oldest: Offset },
 }
 
 impl SharePartition {
@@ -22,6 +24,10 @@ impl SharePartition {
         self.stalled.filter(|(end, since)| *end == self.window_end() && now.since(*since) >= NOTICE)?;
         match &self.order {
             Some(index) => index.longest_queue().map(|(head, behind)| Stall::Key { head, behind }),
+            None if self.limits.backs_off() && self.is_fragmented() => {
+                Some(Stall::Retries { oldest: self.ranges.start() })
+            }
+            None if self.limits.backs_off() && self.free_locks() > 0 => None,
             None => Some(Stall::Window { oldest: self.ranges.start() }),
         }
     }
@@ -31,6 +37,7 @@ impl SharePartition {
         let window_end = self.window_end();
         let is_held_back = match &self.order {
             Some(_) => window_end < end || self.is_fragmented(),
+            None if self.limits.backs_off() => window_end < end,
             None => window_end < end && self.next_available(window_end, end).is_some(),
         };
         let earlier = self.stalled.filter(|(known, _)| *known == window_end);
@@ -39,6 +46,10 @@ impl SharePartition {
 
     /// The first offset that the bounds exclude.
     fn window_end(&self) -> Offset {
-        self.order.as_ref().map_or_else(|| self.lockable().last + 1, |index| index.scanned)
+        match &self.order {
+            Some(index) => index.scanned,
+            None if self.limits.backs_off() => self.ranges.end(),
+            None => self.lockable().last + 1,
+        }
     }
 }

@@ -140,6 +140,16 @@ impl SharePartition {
     /// The acknowledgements with this number have failed: their records return to the members, or are available if the
     /// locks have ended. Other changes become part of the next write.
     pub fn write_failed(&mut self, write: WriteNumber, now: Mono) {
+        self.repeat_write(write, failed, now);
+    }
+
+    /// The same for a queue, whose acknowledgements also become part of the next write. Few clients repeat them, so the
+    /// records would stay with their members for the whole lock duration, and then be processed again.
+    pub(crate) fn write_postponed(&mut self, write: WriteNumber, now: Mono) {
+        self.repeat_write(write, |delivery| Delivery { saved: Saved::InNextWrite, ..delivery }, now);
+    }
+
+    fn repeat_write(&mut self, write: WriteNumber, outcome: fn(Delivery) -> Delivery, now: Mono) {
         if !self.writes.is_in_flight(write) {
             return;
         }
@@ -148,7 +158,7 @@ impl SharePartition {
         if let Some(failures) = &mut self.failures {
             failures.write_failed();
         }
-        self.end_write(failed);
+        self.end_write(outcome);
         self.expire(now);
     }
 

@@ -3,6 +3,7 @@
 mod model;
 mod order;
 mod ranges;
+mod retries;
 pub(crate) mod saved;
 mod scenarios;
 mod soak;

@@ -20,6 +20,7 @@ pub struct Model {
     records: Vec<Record>,
     dead_letters_fail: bool,
     pub breaker: Breaker,
+    has_retried: bool,
     silent: SilentMembers,
 }
 
@@ -74,6 +75,7 @@ impl Model {
             records,
             dead_letters_fail: false,
             breaker: Breaker::CLOSED,
+            has_retried: false,
             silent: SilentMembers::default(),
         };
         if model.finished() > Offset::from(limits.record_locks) {
@@ -103,17 +105,36 @@ impl Model {
 
     pub fn next_read(&self, log_end: Offset) -> Option<Offset> {
         let waits = self.dead_letters_fail && !self.dead_letters().is_empty();
-        if waits || self.breaker.pause_end().is_some() {
+        let is_paused = self.breaker.pause_end().is_some();
+        if waits || is_paused && self.is_probe(0) || self.free_locks() == 0 {
             return None;
         }
-        let mut free = (self.start..self.limit().min(log_end)).filter(|offset| self.is_free(*offset));
+        let count = |offset: &Offset| self.records[*offset as usize].count;
+        let mut free = Vec::from_iter((self.start..self.limit().min(log_end)).filter(|it| self.is_free(*it)));
+        let untried = free.iter().copied().find(|offset| count(offset) == 0);
+        if self.limits.backs_off() {
+            free.retain(|offset| count(offset) > 0 && !is_paused);
+            if free.is_empty() || self.has_retried && untried.is_some() {
+                return untried;
+            }
+        } else if !self.breaker.is_open() {
+            return free.first().copied();
+        }
         if self.breaker.probes_newest() {
-            return free.rev().min_by_key(|offset| self.records[*offset as usize].count);
+            free.reverse();
         }
-        if self.breaker.is_open() {
-            return free.min_by_key(|offset| self.records[*offset as usize].count);
-        }
-        free.next()
+        free.into_iter().min_by_key(count)
+    }
+
+    fn is_probe(&self, count: i16) -> bool {
+        self.breaker.is_open() && (count > 0 || !self.limits.backs_off())
+    }
+
+    /// Only a group with a back-off counts its locks.
+    fn free_locks(&self) -> i32 {
+        let is_locked = |record: &&Record| matches!(record.place, Place::Locked(_) | Place::Answered(..));
+        let locked = self.records[self.start as usize..].iter().filter(is_locked).count() as i32;
+        if self.limits.backs_off() { (self.limits.record_locks as i32 - locked).max(0) } else { i32::MAX }
     }
 
     pub fn locked_by(&self, member: usize) -> Vec<Offset> {
@@ -127,10 +148,12 @@ impl Model {
             return vec![];
         }
         let is_stuck = self.silent.is_stuck(&name(member));
-        let acquired = self.select(if self.breaker.is_open() || is_stuck { &single } else { read });
-        if !acquired.is_empty() {
+        let limited = Acquisition { max_records: read.max_records.min(self.free_locks()), ..*read };
+        let acquired = self.select(if self.is_probe(0) || is_stuck { &single } else { &limited });
+        if let Some(&(_, count)) = acquired.first() {
+            self.has_retried = count > 1;
             self.silent.acquired(&name(member), now.plus(self.limits.lock_duration));
-            if !is_stuck {
+            if self.is_probe(count - 1) && !is_stuck {
                 self.breaker.delivered(self.limits, now);
             }
         }
@@ -146,7 +169,8 @@ impl Model {
         let (mut acquired, mut next, mut part) = (vec![], read.read_from, None);
         let max = read.max_records as usize;
         let is_strict = read.mode == AcquireMode::RecordLimit;
-        let from = if self.breaker.is_open() { read.read_from.max(self.start) } else { self.start };
+        let skips_some = self.breaker.is_open() || self.limits.backs_off();
+        let from = if skips_some { read.read_from.max(self.start) } else { self.start };
         for batch in read.batches {
             (next..batch.first).for_each(|offset| self.archive(offset));
             if batch.first >= self.limit() {
@@ -163,6 +187,10 @@ impl Model {
                 if !self.is_free(offset) || is_strict && (offset >= self.limit() || acquired.len() == max) {
                     continue;
                 }
+                let is_probe = self.is_probe(record.count);
+                if is_probe && (!acquired.is_empty() || self.breaker.pause_end().is_some()) {
+                    return acquired;
+                }
                 let most = read.max_records.max(batch.count() as i32).into();
                 let late = self.limits.isolated_part(record.count, || self.run_length(offset).min(most));
                 match acquired.last() {
@@ -177,7 +205,7 @@ impl Model {
                     return acquired;
                 }
                 acquired.push((offset, record.count + 1));
-                if part == Some(acquired.len() as i64) {
+                if is_probe || part == Some(acquired.len() as i64) {
                     return acquired;
                 }
             }
@@ -345,8 +373,11 @@ impl Model {
     }
 
     fn limit(&self) -> Offset {
-        let has_gaps = self.limits.has_filter || !self.limits.backoff.is_zero();
-        let passed_over = if has_gaps || self.start < self.reopened_below { self.finished() } else { 0 };
+        if self.limits.backs_off() {
+            return END;
+        }
+        let has_gaps = self.limits.has_filter || self.start < self.reopened_below;
+        let passed_over = if has_gaps { self.finished() } else { 0 };
         END.min(self.start + passed_over + Offset::from(self.limits.record_locks))
     }
 

@@ -300,7 +300,7 @@ impl World {
             let heads = scanned.filter(|at| {
                 self.delivery(*at).is_acquirable() && !open.iter().any(|other| blocks(*other, *at))
             });
-            assert_eq!(Vec::from_iter(index.heads()), Vec::from_iter(heads));
+            assert_eq!(Vec::from_iter(index.heads_from(0, true)), Vec::from_iter(heads));
         }
         let stats = self.partition.stats();
         if open.first().is_some_and(|oldest| self.delivery(*oldest).is_acquirable())

@@ -129,6 +129,9 @@ impl Runner {
         let Some(read) = self.partition.next_read(self.now, end) else { return format!("{member}: no read") };
         let behind = self.log.partition_point(|(offsets, _)| offsets.last < read.first);
         let found = &self.log[behind..self.log.len().min(behind + words.number("batches").unwrap_or(100))];
+        if found.is_empty() && self.partition.pass_turn() {
+            return self.fetch(member, words);
+        }
         let acquisition = Acquisition {
             member,
             max_records: words.number("max").unwrap_or(500),

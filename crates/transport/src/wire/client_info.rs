@@ -30,6 +30,7 @@ pub struct ClientInfo {
     pub traffic: ClientTraffic,
     host: OnceLock<Box<str>>,
     state: OnceLock<Box<dyn Any + Send + Sync>>,
+    is_in_use: OnceLock<fn(&ClientInfo) -> bool>,
     software: OnceLock<Box<ClientSoftware>>,
 }
 
@@ -62,6 +63,7 @@ impl ClientInfo {
             traffic: ClientTraffic::default(),
             host: OnceLock::new(),
             state: OnceLock::new(),
+            is_in_use: OnceLock::new(),
             software: OnceLock::new(),
         }
     }
@@ -136,5 +138,15 @@ impl ClientInfo {
     /// one state: `None` if it has another type.
     pub fn state<T: Any + Send + Sync + Default>(&self) -> Option<&T> {
         self.state.get_or_init(|| Box::<T>::default()).downcast_ref()
+    }
+
+    /// Exempts the connection from `connections.max.idle.ms` while `is_in_use` returns true. The first call counts.
+    pub fn keep_open_while(&self, is_in_use: fn(&ClientInfo) -> bool) {
+        self.is_in_use.get_or_init(|| is_in_use);
+    }
+
+    /// Whether the client needs the connection, even if it sends no requests.
+    pub fn is_in_use(&self) -> bool {
+        self.is_in_use.get().is_some_and(|is_in_use| is_in_use(self))
     }
 }

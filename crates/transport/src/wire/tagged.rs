@@ -116,6 +116,9 @@ pub const SHARE_COUNTS: i32 = 10_000;
 /// A field of a group in DescribeShareGroupOffsets, empty in a request. In the response, each partition has the numbers
 /// of its `ShareOutcomes`, if any are stored.
 pub const SHARE_OUTCOMES: i32 = 10_001;
+/// Likewise. The response has the records that the group has given up, with the places of their dead letters, in the
+/// form in which the share coordinator stores them. From `drave.version` 8.
+pub const SHARE_GIVEN_UP: i32 = 10_002;
 
 /// A field of a topic or group in DescribeConfigs, empty in a request. The response has its stored principals in JSON.
 pub const PRINCIPALS: i32 = 10_000;

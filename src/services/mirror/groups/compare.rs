@@ -86,6 +86,7 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         backlogs,
         logs: _,
         redriven: _,
+        given_up: _,
         with_members: _,
         in_transaction: _,
         forbidden: _,
@@ -116,7 +117,7 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         });
     }
     for (group, backlog) in backlogs {
-        found.extend(share_differences(group, backlog));
+        found.extend(share_differences(group, backlog, local.given_up.get(group).copied().unwrap_or(0)));
         if backlog.values().any(|partition| partition.history.is_none()) {
             let detail = "the source reports no delivery counts and earlier failures; here the counts restart, and the \
                 failures cannot be redriven";
@@ -157,13 +158,17 @@ fn deviations<'a>(source: &'a ProgressState, local: &'a ProgressState) -> Deviat
     found
 }
 
-/// Only the start offset of a share partition is mirrored.
-fn share_differences(group: &str, backlog: &BTreeMap<NamedPartition, ShareBacklog>) -> Differences {
+/// Only the start offset of a share partition is mirrored, and the failures below it. `copied` counts these.
+fn share_differences(
+    group: &str,
+    backlog: &BTreeMap<NamedPartition, ShareBacklog>,
+    copied: i64,
+) -> Differences {
     let sum = |count: fn(&ShareBacklog) -> i64| backlog.values().map(count).sum::<i64>();
     let redriven = sum(|it| it.redriven);
     let finished = sum(|it| it.finished);
     let attempted = sum(|it| it.history.map_or(0, |history| history.attempted));
-    let given_up = sum(|it| it.history.map_or(0, |history| history.given_up));
+    let given_up = sum(|it| it.history.map_or(0, |history| history.given_up)) - copied;
     let all = [
         (
             SkipsRecords,

@@ -64,7 +64,7 @@ pub(super) struct Plan {
 
 impl LocalPosition {
     /// Whether the source's progress replaces it in any direction.
-    fn is_copy(&self) -> bool {
+    pub fn is_copy(&self) -> bool {
         match self.last_copy {
             Some(LastCopy::Copied(offset)) => offset == self.offset,
             Some(LastCopy::Superseded(_)) => true,

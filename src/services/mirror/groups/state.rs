@@ -23,6 +23,8 @@ pub(in crate::services::mirror) struct ProgressState {
     pub(super) logs: BTreeMap<NamedPartition, Range<Offset>>,
     /// Only of this cluster, by share group: the redriven records that only their dead letters contain.
     pub(super) redriven: BTreeMap<String, i64>,
+    /// Only of this cluster, by share group: the dead-lettered records that a redrive would return.
+    pub(super) given_up: BTreeMap<String, i64>,
     /// Only of the source: the groups with members, and those with offsets in an open transaction.
     pub(super) with_members: BTreeSet<String>,
     pub(super) in_transaction: BTreeSet<String>,
@@ -133,6 +135,7 @@ impl ProgressState {
             state.incomplete = Some(error.to_string());
             BTreeMap::new()
         });
+        let mut shared = BTreeMap::<String, Vec<_>>::new();
         for (PositionKey { group, is_share, at }, mut position) in local {
             let Some(place) = place(at).filter(|_| scope.group_names.matches(&group)) else { continue };
             // A writable topic is compared for the plan of a failback or a rejoin.
@@ -144,7 +147,14 @@ impl ProgressState {
                         found.get(&at).map_or(0, |it| it.redriven);
                 }
             }
+            if is_share {
+                shared.entry(group.clone()).or_default().push(at);
+            }
             state.groups.entry((group, is_share)).or_default().insert(place, position);
+        }
+        for (group, partitions) in shared {
+            let counts = mirror.services.steps.share_counts(&group, partitions).await;
+            state.given_up.insert(group, counts.values().map(|it| it.given_up).sum());
         }
         Ok(state)
     }

@@ -9,7 +9,6 @@ use common::types::{LeaderEpoch, Offset, SharePartitionKey};
 use std::collections::BTreeMap;
 use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, Record};
 use storage::compress::Compression;
-use storage::kafka_uuid;
 
 /// The prefix of the headers that the broker writes.
 pub const OWN: &str = "__dlq.errors.";
@@ -71,8 +70,8 @@ fn original(key: &SharePartitionKey, offset: Offset, letter: &Record<'_>) -> Opt
         let is_wanted = |name: &[u8]| name.strip_prefix(OWN.as_bytes()) == Some(wanted.as_bytes());
         std::str::from_utf8(letter.headers.into_iter().find(|(name, _)| is_wanted(name))?.1?).ok()
     };
+    // The topic id is that of the cluster in which the record failed, which may be the source of a mirror.
     let is_same = own("group")? == key.group
-        && kafka_uuid::are_related(kafka_uuid::decode(own("topic.id")?)?, key.partition.topic)
         && own("partition")?.parse() == Ok(key.partition.partition)
         && own("offset")?.parse() == Ok(offset);
     own(COPY).filter(|_| is_same)?;

@@ -38,7 +38,7 @@ fn a_queue_is_created_after_its_settings_are_shown() {
     browser.choose("Create a queue");
     browser.fill("//dialog", "Name", "jobs");
     browser.fill("//dialog", "Share group", &format!("workers{ENTER}"));
-    browser.wait_for("drave queue create --group=workers jobs");
+    browser.wait_for("drave queue create --group=workers --retry-for=6h jobs");
     browser.wait_for("dlq.jobs");
     browser.press(ENTER);
     browser.wait_for("Follow new records");

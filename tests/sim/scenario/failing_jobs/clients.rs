@@ -202,6 +202,7 @@ impl GroupClient {
         let kind = |nature: &Nature| match nature {
             _ if natures.contains(&Nature::Malformed) => RELEASE,
             Nature::Invalid => REJECT,
+            Nature::Failing => RELEASE,
             _ => ACCEPT,
         };
         Ok(places.into_iter().zip(natures.iter().map(kind)).collect())
@@ -217,10 +218,12 @@ impl GroupClient {
         kinds: &[(Place, i8)],
     ) -> io::Result<()> {
         let sent = self.history.lock().now();
+        let is_queue = self.history.lock().is_queue;
         let is_too_late = Instant::now() > lock_end.end;
         let note = |outcome: AnswerOutcome| {
             let outcome = match outcome {
-                _ if is_too_late => AnswerOutcome::Refused,
+                AnswerOutcome::Refused if is_queue => AnswerOutcome::Unknown,
+                _ if is_too_late && !is_queue => AnswerOutcome::Refused,
                 AnswerOutcome::Written if Instant::now() >= lock_end.start => AnswerOutcome::Unknown,
                 outcome => outcome,
             };

@@ -25,6 +25,8 @@ pub enum Nature {
     Slow,
     /// Its worker rejects it, and nothing else.
     Invalid,
+    /// Its worker releases it, and nothing else.
+    Failing,
     /// It is older than the TTL when it is produced.
     Expired,
 }
@@ -92,6 +94,8 @@ pub struct JobHistory {
     pub jobs: BTreeMap<Place, Job>,
     pub groups: BTreeMap<&'static str, GroupHistory>,
     pub delivery_limit: i16,
+    /// A queue applies late acknowledgements, and parts of those that it refuses.
+    pub is_queue: bool,
     /// The highest leader epoch of each partition, and its leader. Only tracked during faults.
     pub leaders: BTreeMap<i32, (i32, Machine)>,
     /// Clients run until this number changes.

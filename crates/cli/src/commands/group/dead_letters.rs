@@ -3,6 +3,7 @@
 //! Dead letters name the records, but need not contain them. The keys and values of the others come from their own
 //! topics, as long as these have them.
 
+use crate::operations::groups::given_up::topic_id;
 use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
@@ -153,7 +154,10 @@ pub(crate) async fn dead_letters(
     }
     let mut table = Table::new(&["topic", "partition", "offset", "deliveries", "reason", "key", "value"]);
     for letter in letters {
-        let records = originals.get(&letter.place).filter(|(id, _)| letter.is_of(Some(*id)));
+        // A mirrored dead letter has the topic id of the source, so only its timestamp identifies the record.
+        let records = originals
+            .get(&letter.place)
+            .filter(|(id, _)| letter.is_of(Some(*id)) || letter.timestamp.is_some());
         // After an unclean election, another record can have the offset.
         let original = records
             .and_then(|(_, records)| records.get(&letter.offset))
@@ -188,28 +192,6 @@ pub(crate) async fn topic_of(cluster: &mut ClusterClient, group: &str) -> Result
     topic.ok_or_else(|| {
         CommandError::NotFound(format!("group {group} has no dead-letter topic: {TOPIC} is not set"))
     })
-}
-
-/// The id of a partition's topic. `None` if the partition does not exist.
-pub(crate) async fn topic_id(
-    cluster: &mut ClusterClient,
-    (topic, partition): &NamedPartition,
-) -> Result<Option<Uuid>, ClientError> {
-    let topics = match cluster.topics(std::slice::from_ref(topic)).await {
-        Err(error)
-            if matches!(
-                error.code(),
-                Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
-            ) =>
-        {
-            return Ok(None);
-        }
-        topics => topics?,
-    };
-    Ok(topics
-        .first()
-        .filter(|topic| (0..topic.partitions.len() as i32).contains(partition))
-        .map(|topic| topic.id))
 }
 
 fn cut(content: [Option<Bytes>; 2], max_bytes: usize) -> [Option<Bytes>; 2] {

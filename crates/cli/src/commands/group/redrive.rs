@@ -4,7 +4,8 @@
 //! log or from their dead letters, so that other groups notice nothing. A consumer group, `NAME.redrive`, has committed
 //! the dead letters whose records were returned before.
 
-use super::dead_letters::{DeadLetter, DeadLetterReader, topic_id, topic_of};
+use super::dead_letters::{DeadLetter, DeadLetterReader, topic_of};
+use crate::operations::groups::given_up::{GivenUpByPartition, list_given_up, record_count, topic_id};
 use crate::operations::groups::{inactive_group, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
 use crate::terminal::duration::duration_text;
@@ -12,11 +13,11 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, stderr};
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination, NamedPartition, OffsetAt, RedriveOutcome};
-use common::btree::IntoBTree;
+use common::btree::btree_set;
 use common::problems::shell_word;
 use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
 use config::QUEUE_GROUPS;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -32,13 +33,10 @@ const COPIES_SINCE: i16 = 6;
 /// The reasons for which a record does not return.
 const SKIPPED: &str =
     "accepted, discarded, never dead-lettered in this cluster, or lost in an unclean election";
-const DELETED: &str = "deleted from the topic (already accepted or discarded, dead-lettered in a mirror's source, \
-                       or without a usable dead-letter copy)";
+const DELETED: &str =
+    "deleted or lost from the topic (already accepted or discarded, or without a usable dead-letter copy)";
 
 type CountsByPartition = BTreeMap<NamedPartition, RedriveOutcome>;
-
-/// Dead-lettered records that no new dead letter has named yet, with the ids of their topics.
-type Remaining = BTreeMap<NamedPartition, (Uuid, GivenUpIndex)>;
 
 /// Returns one record, or those of all new dead letters, or `all` that can return.
 pub async fn redrive(
@@ -128,38 +126,11 @@ async fn warn_of_ttl(
     Ok(())
 }
 
-fn record_count(index: &GivenUpIndex) -> i64 {
-    index.within(0, i64::MAX).map(|range| range.last - range.first + 1).sum()
-}
-
-/// With `needs_all`, a partition that cannot be listed is an error.
-async fn list_given_up(
-    cluster: &mut ClusterClient,
-    group: &str,
-    needs_all: bool,
-) -> Result<Remaining, CommandError> {
-    let mut remaining = Remaining::new();
-    let offsets = if needs_all {
-        cluster.complete_shared_offsets(group).await?
-    } else {
-        cluster.shared_offsets(group).await?
-    };
-    for (place, offsets) in offsets {
-        let (Some(_), Some(topic)) = (offsets.start, topic_id(cluster, &place).await?) else { continue };
-        match cluster.given_up(group, topic, &place).await {
-            // The user could not return these records.
-            Err(error) if !needs_all && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
-            listed => remaining.extend(listed?.map(|(_, index)| (place, (topic, index)))),
-        }
-    }
-    Ok(remaining)
-}
-
 async fn return_remaining(
     cluster: &mut ClusterClient,
     group: &str,
     counts: &mut CountsByPartition,
-    remaining: Remaining,
+    remaining: GivenUpByPartition,
 ) -> Result<(), CommandError> {
     for (place, (topic, index)) in remaining {
         let mut next = 0;
@@ -244,7 +215,7 @@ async fn return_new(
     cluster: &mut ClusterClient,
     group: &str,
     counts: &mut CountsByPartition,
-    remaining: &mut Remaining,
+    remaining: &mut GivenUpByPartition,
 ) -> Result<(), CommandError> {
     let topic = topic_of(cluster, group).await?;
     let progress_group = format!("{group}.redrive");
@@ -259,13 +230,9 @@ async fn return_new(
                 records.entry(letter.place.clone()).or_default().push(letter);
             }
             for (place, letters) in records {
-                if let Some((topic, index)) = remaining.get_mut(&place) {
-                    for letter in letters.iter().filter(|letter| letter.is_of(Some(*topic))) {
-                        index.apply(GivenUpRange { first: letter.offset, last: letter.offset, source: None });
-                    }
-                }
-                return_records(cluster, group, &place, &letters, counts.entry(place.clone()).or_default())
-                    .await?;
+                let index = remaining.get_mut(&place).map(|(_, index)| index);
+                let counts = counts.entry(place.clone()).or_default();
+                return_records(cluster, group, (&place, index), &letters, counts).await?;
             }
             if commit_deletes && counts.values().any(|counts| counts.changed > 0) {
                 // A later run commits, once the group has accepted them.
@@ -299,19 +266,28 @@ async fn commit_deletes_copies(
     Ok(features.iter().any(|feature| feature.name == "drave.version" && feature.level >= COPIES_SINCE))
 }
 
+/// Removes the records from the `remaining` ones of their partition.
 async fn return_records(
     cluster: &mut ClusterClient,
     group: &str,
-    place: &NamedPartition,
+    (place, remaining): (&NamedPartition, Option<&mut GivenUpIndex>),
     letters: &[DeadLetter],
     counts: &mut RedriveOutcome,
 ) -> Result<(), CommandError> {
     let topic = topic_id(cluster, place).await?;
-    let offsets = |exists| -> BTreeSet<i64> {
-        letters.iter().filter(|letter| letter.is_of(topic) == exists).map(|letter| letter.offset).into_btree()
-    };
-    counts.deleted += offsets(false).len() as i64;
-    for part in Vec::from_iter(offsets(true)).chunks(RECORDS_AT_ONCE) {
+    // A mirrored dead letter has the topic id of the source, so the leader's list decides on it.
+    let is_listed =
+        |offset| remaining.as_ref().is_some_and(|index| index.within(offset, offset).next().is_some());
+    let exists = |letter: &&DeadLetter| letter.is_of(topic) || is_listed(letter.offset);
+    let offsets = letters.iter().filter(exists).map(|letter| letter.offset);
+    let (all, offsets) = (btree_set(letters.iter().map(|letter| letter.offset)), btree_set(offsets));
+    counts.deleted += (all.len() - offsets.len()) as i64;
+    if let Some(index) = remaining {
+        offsets
+            .iter()
+            .for_each(|&offset| index.apply(GivenUpRange { first: offset, last: offset, source: None }));
+    }
+    for part in Vec::from_iter(offsets).chunks(RECORDS_AT_ONCE) {
         let outcome = match reopen(cluster, group, topic.unwrap_or_default(), place, part).await {
             // The group has no state there. Such a dead letter must not block the later ones.
             Err(CommandError::Client(error))

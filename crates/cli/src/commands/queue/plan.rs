@@ -2,12 +2,14 @@
 
 use super::QueueOptions;
 use super::resource::PlannedResource;
+use super::retries::QueueRetries;
+use crate::operations::groups::dead_letter_writers;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination};
-use common::problems::shell_word;
-use config::{QUEUE_GROUPS, SHARE_FILTER, SHARE_ORDER, TopicPolicy};
+use common::problems::{abridged, shell_word};
+use config::{QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -16,6 +18,7 @@ const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const BACKOFF: &str = "drave.share.backoff.ms";
 const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
 const BREAKER: &str = "drave.share.breaker.ms";
+const ISOLATION: &str = "share.isolation.level";
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 /// Bytes for the headers that a dead letter adds to its record.
 const HEADER_ROOM: i32 = 64 << 10;
@@ -23,6 +26,10 @@ const HEADER_ROOM: i32 = 64 << 10;
 const COPIES_SINCE: i16 = 6;
 /// First level of `drave.version` with `drave.share.record.limit.enable`.
 const RECORD_LIMIT_SINCE: i16 = 7;
+/// First level of `drave.version` with `drave.share.lock.duration.ms` and `drave.share.retry.ms`.
+const LONG_TIMES_SINCE: i16 = 8;
+/// The end of a connection or session releases jobs at once, so the lock only has to catch a worker that hangs.
+const LOCK: Duration = Duration::from_mins(30);
 /// Listing groups needs every broker, but the command has to work while one hangs.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -32,6 +39,7 @@ pub struct QueuePlan {
     queue: PlannedResource,
     /// The topic exists, and is no queue yet.
     pub converts_topic: bool,
+    pub retries: QueueRetries,
     pub warnings: Vec<String>,
 }
 
@@ -55,18 +63,24 @@ impl QueuePlan {
                 "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
             )));
         }
+        // Every earlier run of this command has set a dead-letter topic.
+        let is_new = group.own(DEAD_LETTER_TOPIC).is_none() && !has_started(cluster, &options.group).await;
         plan_group(&mut group, options, &name, level);
+        plan_timing(&mut group, options, is_new, level);
         group.check(cluster).await?;
+        let retries = QueueRetries::of(&group, level >= LONG_TIMES_SINCE);
 
         let mut warnings = adopt_layout(cluster, &mut queue).await?;
         let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
         plan_dead_letters(&mut dead_letters, &queue);
         dead_letters.check(cluster).await?;
         warnings.extend(queue_warnings(&queue, &options.group));
-        warnings.extend(group_warnings(&group, level));
+        warnings.extend(group_warnings(&group, is_new, level));
+        warnings.extend(retries.warning());
+        warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
         warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
         let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
-        Ok(QueuePlan { dead_letters, group, queue, converts_topic, warnings })
+        Ok(QueuePlan { dead_letters, group, queue, converts_topic, retries, warnings })
     }
 
     /// The queue comes last, so that an interruption leaves no queue that drops failed jobs.
@@ -121,6 +135,28 @@ async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Resul
     Ok(())
 }
 
+/// In doubt it has, so that the group keeps its behaviour.
+async fn has_started(cluster: &mut ClusterClient, group: &str) -> bool {
+    cluster.share_group(group).await.map_or(true, |found| found.is_some())
+}
+
+async fn shared_dead_letters(
+    cluster: &mut ClusterClient,
+    topic: &PlannedResource,
+    group: &str,
+) -> Option<String> {
+    let mut others = dead_letter_writers(cluster, topic.exists.then_some(&topic.name)?).await;
+    others.retain(|other| other != group);
+    (!others.is_empty()).then(|| {
+        format!(
+            "topic {} also keeps the dead letters of {}, so emptying it deletes their failed jobs too: give group \
+             {group} its own with --dead-letter-topic",
+            topic.name,
+            abridged(&others)
+        )
+    })
+}
+
 fn is_listed(groups: &str, group: &str) -> bool {
     groups.split(',').any(|name| name.trim() == group)
 }
@@ -143,16 +179,33 @@ fn plan_group(group: &mut PlannedResource, options: &QueueOptions, dead_letter_t
     group.set_default("errors.deadletterqueue.copy.record.enable", "true");
     group.set_default("share.auto.offset.reset", "earliest");
     group.set_default(BACKOFF, "1000");
-    group.set_default(BREAKER, "1000");
+    if options.retry_for.is_some() {
+        // The attempts outlast an outage, so no retry has to wait for another job.
+        group.set(BREAKER, "0".into());
+    } else {
+        group.set_default(BREAKER, "1000");
+    }
     // The maximum bounds the time to recover from an outage, but must not cut short the pauses that a user has chosen.
     let is_tuned = [BACKOFF, MAX_BACKOFF, BREAKER].iter().any(|key| group.own(key).is_some());
     group.set_option(MAX_BACKOFF, (!is_tuned).then_some(60_000));
     if level >= RECORD_LIMIT_SINCE {
         group.set_default("drave.share.record.limit.enable", "true");
     }
-    group.set_option("share.delivery.count.limit", options.attempts);
     group.set_option("drave.share.ttl.ms", options.ttl.map(|ttl| ttl.as_millis()));
     group.set_option(SHARE_ORDER, options.order.as_ref());
+}
+
+/// An existing group gets only what an option specifies.
+fn plan_timing(group: &mut PlannedResource, options: &QueueOptions, is_new: bool, level: i16) {
+    let ms = |duration: Option<Duration>| duration.map(|duration| duration.as_millis());
+    group.set_either([
+        (SHARE_RETRY.0, ms(options.retry_for)),
+        (SHARE_RETRY.1, options.attempts.map(u128::from)),
+    ]);
+    let needs_lock = is_new && group.own(SHARE_LOCK.0).or(group.own(SHARE_LOCK.1)).is_none();
+    let lock = options.lock.or((needs_lock && level >= LONG_TIMES_SINCE).then_some(LOCK));
+    group.set_either([(SHARE_LOCK.0, ms(lock)), (SHARE_LOCK.1, None)]);
+    group.set_option(ISOLATION, (is_new && group.own(ISOLATION).is_none()).then_some("read_committed"));
 }
 
 /// The copy in a dead letter is all that is left of a failed job, so it is as durable as the job was.
@@ -215,7 +268,7 @@ fn queue_warnings(queue: &PlannedResource, group: &str) -> Vec<String> {
     warnings
 }
 
-fn group_warnings(group: &PlannedResource, level: i16) -> Vec<String> {
+fn group_warnings(group: &PlannedResource, is_new: bool, level: i16) -> Vec<String> {
     let name = &group.name;
     let mut warnings = vec![];
     if level < RECORD_LIMIT_SINCE {
@@ -224,12 +277,18 @@ fn group_warnings(group: &PlannedResource, level: i16) -> Vec<String> {
              command again after drave feature upgrade"
         ));
     }
+    if is_new && level < LONG_TIMES_SINCE {
+        warnings.push(format!(
+            "below drave.version {LONG_TIMES_SINCE}, slow jobs outlast their lock and run again: repeat the command \
+             with --lock 30m after drave feature upgrade"
+        ));
+    }
     if let Some(filter) = group.own(SHARE_FILTER) {
         warnings.push(format!(
             "group {name} has {SHARE_FILTER}={filter}: the queue deletes jobs that do not match"
         ));
     }
-    if group.has_own_settings() && !group.changes().is_empty() {
+    if group.has_own_settings() && group.is_changed() {
         warnings.push(format!("the changes to group {name} apply to every topic that it consumes"));
     }
     warnings

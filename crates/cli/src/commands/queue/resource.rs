@@ -21,6 +21,8 @@ pub struct PlannedResource {
     /// All values after the change. A new topic has its inherited ones only once it is checked.
     pub effective: Overrides,
     planned: Vec<(&'static str, String)>,
+    /// Own values that are removed.
+    reset: Vec<String>,
 }
 
 impl PlannedResource {
@@ -43,8 +45,8 @@ impl PlannedResource {
             }
             effective.insert(config.name, value);
         }
-        let (partitions, replicas, planned) = (None, None, vec![]);
-        Ok(PlannedResource { owner, name, exists, partitions, replicas, own, effective, planned })
+        let (partitions, replicas, planned, reset) = (None, None, vec![], vec![]);
+        Ok(PlannedResource { owner, name, exists, partitions, replicas, own, effective, planned, reset })
     }
 
     /// An empty value counts as none.
@@ -75,7 +77,29 @@ impl PlannedResource {
         }
     }
 
-    pub fn changes(&self) -> Vec<(String, String)> {
+    /// Like [`PlannedResource::set_option`] for two keys that exclude each other. An option removes the other key.
+    pub fn set_either(&mut self, options: [(&'static str, Option<u128>); 2]) {
+        for [(key, value), (_, other)] in [options, [options[1], options[0]]] {
+            if other.is_none() {
+                self.set_option(key, value);
+            } else if self.own(key).is_some() {
+                self.reset.push(key.to_owned());
+            }
+        }
+    }
+
+    pub fn own_after_change(&self) -> Overrides {
+        let mut own = self.own.clone();
+        own.retain(|key, _| !self.reset.contains(key));
+        own.extend(self.changes());
+        own
+    }
+
+    pub fn is_changed(&self) -> bool {
+        !self.changes().is_empty() || !self.reset.is_empty()
+    }
+
+    fn changes(&self) -> Vec<(String, String)> {
         let changed = self.planned.iter().filter(|(key, value)| self.own(key) != Some(value.as_str()));
         changed.map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
     }
@@ -96,16 +120,25 @@ impl PlannedResource {
                 previous.into(),
             ]);
         }
+        for key in &self.reset {
+            let (resource, none) = (self.owner.subject(&self.name), None::<&str>);
+            table.push([
+                resource.into(),
+                key.as_str().into(),
+                none.into(),
+                "removed".into(),
+                self.own(key).into(),
+            ]);
+        }
     }
 
     /// Fails if the cluster would refuse the change.
     pub async fn check(&mut self, cluster: &mut ClusterClient) -> Result<(), ClientError> {
-        let changes = self.changes();
-        if changes.is_empty() {
+        if !self.is_changed() {
             return Ok(());
         }
         if self.exists {
-            return cluster.check_configs(self.owner, &self.name, &changes, &[]).await;
+            return cluster.check_configs(self.owner, &self.name, &self.changes(), &self.reset).await;
         }
         let request = CreateTopicsRequest::default()
             .with_topics(vec![self.new_topic()])
@@ -129,9 +162,8 @@ impl PlannedResource {
         if !self.exists {
             return Ok(create(cluster, vec![self.new_topic()], true).await? > 0);
         }
-        let changes = self.changes();
-        if !changes.is_empty() {
-            cluster.set_configs(self.owner, &self.name, &changes, &[]).await?;
+        if self.is_changed() {
+            cluster.set_configs(self.owner, &self.name, &self.changes(), &self.reset).await?;
         }
         Ok(true)
     }

@@ -7,8 +7,9 @@ use crate::terminal::interruption::Interruption;
 use crate::terminal::output::warn;
 use crate::terminal::record_format::RecordFormat;
 use client::{AcknowledgeType, ClientError, ClusterClient, ShareMembership, SharedRecords};
+use std::pin::pin;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The longest time without a heartbeat, or a look at the other leaders.
 const WAIT: Duration = Duration::from_millis(500);
@@ -131,6 +132,17 @@ impl SharedConsumption<'_> {
         Ok(lags.iter().all(|lag| lag.map_or(is_settled, |lag| lag == 0)))
     }
 
+    /// Sends heartbeats while `work` waits, such as for a slow reader of the output.
+    async fn as_member<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            if let Ok(outcome) = timeout(self.member.heartbeat_interval(), &mut work).await {
+                return outcome;
+            }
+            self.cluster.keep_membership(&mut self.member).await;
+        }
+    }
+
     /// Prints the records, and notes their acknowledgements.
     async fn print(
         &mut self,
@@ -153,7 +165,7 @@ impl SharedConsumption<'_> {
             .take(left)
             .try_for_each(|shared| printer.push(&shared.record).map(|is_printed| printed.push(is_printed)));
         // After a failure, the reader may have got none of them.
-        stop.finish(printer.flush()).await.ok_or(CommandError::Interrupted)??;
+        stop.finish(self.as_member(printer.flush())).await.ok_or(CommandError::Interrupted)??;
         for (shared, is_printed) in received.iter_mut().zip(printed) {
             shared.acknowledgement =
                 if is_printed { self.selection.acknowledgement } else { AcknowledgeType::Reject };

@@ -4,7 +4,7 @@ use super::SettingChanges;
 use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use client::{ClusterClient, ConfigOwner, Destination};
-use config::{ORDER_BY_KEY, QUEUE_GROUPS, SHARE_ORDER, keys};
+use config::{ORDER_BY_KEY, QUEUE_GROUPS, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, keys};
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -25,6 +25,8 @@ impl SettingChanges<'_> {
         let mut warnings = self.unknown_groups(cluster).await;
         warnings.extend(self.unknown_topics(cluster).await);
         warnings.extend(self.capped_backoff(cluster).await);
+        warnings.extend(self.overridden(cluster, SHARE_LOCK).await);
+        warnings.extend(self.overridden(cluster, SHARE_RETRY).await);
         warnings.extend(self.order_with_gaps(cluster).await);
         warnings.extend(self.without_effect(cluster).await);
         warnings.iter().try_for_each(|warning| screen.warn(format!("warning: {warning}")))
@@ -90,6 +92,14 @@ impl SettingChanges<'_> {
                 "a record that fails is dropped, and its key continues without it: set {DEAD_LETTER_TOPIC}"
             )
         })
+    }
+
+    async fn overridden(self, cluster: &mut ClusterClient, (key, preceding): (&str, &str)) -> Option<String> {
+        self.value(key).filter(|_| !self.reset.iter().any(|name| name == preceding))?;
+        let (_, configs) = cluster.configs(self.owner, &[self.name.to_owned()]).await.ok()?.pop()?;
+        let is_stored = configs.iter().any(|it| it.name == preceding && it.source.is_own(self.owner, false));
+        (is_stored || self.value(preceding).is_some())
+            .then(|| format!("{key} has no effect while the group sets {preceding}: add --reset {preceding}"))
     }
 
     async fn capped_backoff(self, cluster: &mut ClusterClient) -> Option<String> {

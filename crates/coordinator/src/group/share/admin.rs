@@ -1,4 +1,4 @@
-//! Requests of administrators for share groups without members.
+//! Requests of administrators for share groups without members, and the first offsets of a group in its queues.
 //!
 //! Each starts a group epoch, because the share coordinators replace only states of earlier epochs (KAFKA-20910), and
 //! waits until they have done so.
@@ -13,6 +13,7 @@ use crate::group::machine::{GroupMachine, GroupOutput};
 use crate::machine::{StepOutput, Ticket};
 use common::types::{ErrorCode, Now, Uuid};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 impl GroupMachine {
     /// AlterShareGroupOffsets. Creates the group if it does not exist.
@@ -22,10 +23,40 @@ impl GroupMachine {
         ticket: Ticket<AlterShareOffsetsReply>,
         now: Now,
     ) -> GroupOutput {
-        let found = match self.share_or_new(&alter.group).and_then(ShareProtocolGroup::without_members) {
-            Ok(found) => found,
-            Err(error) => return StepOutput::reply(ticket, Err(error)),
-        };
+        match self.share_or_new(&alter.group).and_then(ShareProtocolGroup::without_members) {
+            Ok(found) => self.set_share_offsets(found, alter, ticket, now),
+            Err(error) => StepOutput::reply(ticket, Err(error)),
+        }
+    }
+
+    /// The same for the partitions that have no state. No member reads these, so the group may have members.
+    pub fn add_share_offsets(
+        &mut self,
+        mut alter: AlterShareOffsets,
+        ticket: Ticket<AlterShareOffsetsReply>,
+        now: Now,
+    ) -> GroupOutput {
+        match self.share_or_new(&alter.group) {
+            Ok(found) => {
+                alter.start_offsets.retain(|at, _| !found.states.contains(*at));
+                self.set_share_offsets(found, alter, ticket, now)
+            }
+            Err(error) => StepOutput::reply(ticket, Err(error)),
+        }
+    }
+
+    /// `None` if there is no group with this id. Fails if it has another type.
+    pub fn share_states_if_any(&self, group: &str) -> Result<Option<Arc<ShareGroupStates>>, ErrorCode> {
+        self.group(group).map(|_| self.share_group_states(group)).transpose()
+    }
+
+    fn set_share_offsets(
+        &mut self,
+        found: ShareProtocolGroup,
+        alter: AlterShareOffsets,
+        ticket: Ticket<AlterShareOffsetsReply>,
+        now: Now,
+    ) -> GroupOutput {
         if alter.start_offsets.is_empty() {
             return StepOutput::reply(ticket, Ok(()));
         }

@@ -74,6 +74,9 @@ pub struct ShareStateWork {
     pub initialize: BTreeMap<TopicPartition, Option<Offset>>,
     /// The partitions whose state is deleted, if there is one.
     pub delete: PartitionSet,
+    /// The members that have missed their session timeout, and whose locks can last longer. The leaders of the
+    /// partitions release their records. This is offered only once.
+    pub expired: Vec<String>,
 }
 
 /// The outcome of work for the share coordinators.

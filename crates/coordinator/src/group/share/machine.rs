@@ -166,6 +166,10 @@ impl GroupMachine {
         let image = (self.metadata)();
         let mut draft = self.share_draft(group, found, &image, now);
         draft.remove(member);
+        // A member that leaves keeps its records: clients do that when a job outlasts max.poll.interval.ms.
+        if draft.settings.record_lock_duration > draft.settings.session_timeout {
+            self.share_work.member_expired(group, member);
+        }
         StepOutput { events: self.finish_share(group, draft), ..StepOutput::default() }
     }
 

@@ -38,15 +38,23 @@ impl ShareGroupStates {
         self.initializing.is_empty() && self.initialized.is_empty() && self.deleting.is_empty()
     }
 
+    /// Whether the partition has a state, or will have one.
+    pub fn contains(&self, at: TopicPartition) -> bool {
+        let mut known = [&self.initializing, &self.initialized].into_iter();
+        known
+            .any(|topics| topics.get(&at.topic).is_some_and(|found| found.partitions.contains(&at.partition)))
+    }
+
+    /// The partitions of the topic that have no state.
+    pub fn missing(&self, topic: &TopicImage) -> Vec<i32> {
+        let is_missing =
+            |partition: &i32| !self.contains(TopicPartition { topic: topic.id, partition: *partition });
+        (0..topic.partition_count()).filter(is_missing).collect()
+    }
+
     /// Adds the partitions of the topic that have no state.
     pub fn initialize(&mut self, topic: &TopicImage) {
-        let has_state = |partition: &i32| {
-            let mut known = [&self.initializing, &self.initialized].into_iter();
-            known
-                .any(|topics| topics.get(&topic.id).is_some_and(|found| found.partitions.contains(partition)))
-        };
-        let missing: Vec<i32> =
-            (0..topic.partition_count()).filter(|partition| !has_state(partition)).collect();
+        let missing = self.missing(topic);
         if !missing.is_empty() {
             // A new state takes the place of the old one.
             self.deleting.remove(&topic.id);

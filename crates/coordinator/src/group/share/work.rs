@@ -29,6 +29,8 @@ pub struct ShareWorkQueue {
     due: Deadlines<String>,
     /// By group.
     under_way: HashMap<String, WorkUnderWay>,
+    /// By group: the members for the next [`ShareStateWork::expired`].
+    expired: HashMap<String, Vec<String>>,
     /// The request of the task for more work.
     task: Option<Ticket<Vec<ShareStateWork>>>,
     /// In the order of their timeouts. At most one for each group.
@@ -83,6 +85,11 @@ impl ShareWorkQueue {
         if !self.under_way.contains_key(group) {
             self.due.set(group.to_owned(), Mono::MIN);
         }
+    }
+
+    pub(super) fn member_expired(&mut self, group: &str, member: &str) {
+        self.expired.entry(group.to_owned()).or_default().push(member.to_owned());
+        self.begin(group);
     }
 
     /// When [`GroupMachine::offer_share_work`] has something to do.
@@ -160,7 +167,8 @@ impl GroupMachine {
             && offered.len() < GROUPS_PER_ANSWER
             && let Some(group) = self.share_work.due.expired(now.mono)
         {
-            match self.work_of(&group) {
+            let expired = self.share_work.expired.remove(&group).unwrap_or_default();
+            match self.work_of(&group, expired) {
                 Some(work) => {
                     let retry = now.mono.plus(self.config.share.initialize_retry_interval);
                     self.share_work.due.set(group.clone(), retry);
@@ -181,8 +189,10 @@ impl GroupMachine {
     }
 
     /// The changes that a group needs now.
-    fn work_of(&self, id: &str) -> Option<ShareStateWork> {
-        let ShareProtocolGroup { states, epoch, .. } = self.share(id)?;
+    fn work_of(&self, id: &str, mut expired: Vec<String>) -> Option<ShareStateWork> {
+        let ShareProtocolGroup { states, epoch, members, .. } = self.share(id)?;
+        // The member has joined again, or the log has refused its removal.
+        expired.retain(|member| !members.contains_key(member));
         let mut initialize = states.to_initialize();
         let mut delete = states.to_delete(&(self.metadata)().topics);
         let admin = self.share_work.waiting.iter().find(|admin| admin.group == id);
@@ -193,9 +203,10 @@ impl GroupMachine {
             delete.retain(|at| !initialize.contains_key(at));
         }
         // An administrator gets the answer with the outcome, even if earlier work has done everything.
-        let is_needed = admin.is_some() || !initialize.is_empty() || !delete.is_empty();
+        let is_needed =
+            admin.is_some() || !initialize.is_empty() || !delete.is_empty() || !expired.is_empty();
         let state_epoch = epoch.epoch;
-        is_needed.then(|| ShareStateWork { group: id.to_owned(), state_epoch, initialize, delete })
+        is_needed.then(|| ShareStateWork { group: id.to_owned(), state_epoch, initialize, delete, expired })
     }
 
     /// The outcome of work for the share coordinators. Ignored if the work has been offered again since, in a later

@@ -134,5 +134,6 @@ fn format_work(work: &ShareStateWork) -> String {
     };
     let initialize: String = work.initialize.iter().map(start).collect();
     let delete: String = work.delete.iter().map(|at| format!(" delete {}", format_partition(at))).collect();
-    format!("{} epoch={}{initialize}{delete}", work.group, work.state_epoch)
+    let expired: String = work.expired.iter().map(|member| format!(" release {member}")).collect();
+    format!("{} epoch={}{initialize}{delete}{expired}", work.group, work.state_epoch)
 }

@@ -90,7 +90,7 @@ impl LedPartition {
     async fn first_offset(&self) -> Result<Offset, ErrorCode> {
         loop {
             let own = self.inner.lock().settings.auto_offset_reset;
-            let reset = if self.log.is_queue_of(self.group()) { AutoOffsetReset::Earliest } else { own };
+            let reset = if self.is_queue() { AutoOffsetReset::Earliest } else { own };
             let (input, downloads) = ((self.log.clone(), self.clock.now().wall), self.log.downloads());
             let read = seam::read_file_data(input, move |(log, now)| log.first_offset(reset, *now)).await;
             match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {

@@ -7,6 +7,7 @@ mod expiry;
 mod idle;
 mod lifecycle;
 mod load;
+mod missing;
 mod ordered;
 mod read;
 mod task;
@@ -22,7 +23,7 @@ use crate::{
     WriteNumber,
 };
 use common::metrics::RepeatedWarning;
-use common::seam::SteadyClock;
+use common::seam::{self, SteadyClock};
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, SharePartitionKey, TopicPartition};
 use config::ShareGroupSettings;
 pub(super) use expiry::ExpiryRun;
@@ -35,6 +36,7 @@ use replication::partition::changes::PartitionOffsets;
 use replication::partition::replica::Isolation;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
 use waiting::WaitingFetches;
@@ -43,6 +45,8 @@ use waiting::WaitingFetches;
 const RENEW: i8 = 4;
 /// No end of a log.
 const NO_END: Offset = -1;
+/// The time for which the last expired lock of a queue is reported.
+const TIMEOUT_NOTICE: Duration = Duration::from_hours(1);
 
 /// Receives the outcome of an acknowledgement once it is written. An error if the sender is gone means that this broker
 /// no longer leads the partition. Only a redrive has a reply.
@@ -66,6 +70,8 @@ pub enum ShareProblem {
     /// The filter has excluded so many records, and matched none in any partition of the group on this broker.
     UnmatchedFilter(i64),
     Stalled(Stall),
+    /// The locks of so many records of a queue have expired since the state was loaded.
+    ExpiredLocks(i64),
 }
 
 /// The owner of a share partition's state on its leader.
@@ -89,8 +95,8 @@ struct Inner {
     sessions: usize,
     /// Acknowledgements in the order of their writes.
     acknowledged: Vec<(WriteNumber, Option<RedriveReply>, OutcomeSender)>,
-    /// Requests that wait for the task. The state may not be loaded yet.
-    redrives: Vec<(Redrive, OutcomeSender)>,
+    /// Requests that wait for the task, each with its offsets that the log lacks. The state may not be loaded yet.
+    redrives: Vec<(Redrive, Vec<OffsetRange>, OutcomeSender)>,
     seek_check: SeekCheck,
     /// The reasons why the last write and the last read of dead letters have failed.
     write_failure: Option<String>,
@@ -198,13 +204,16 @@ impl LedPartition {
         let Some(state) = inner.state.loaded() else { return vec![] };
         let stats = state.stats();
         let unwritten = inner.write_failure.clone().filter(|_| stats.waits_for_dead_letters);
-        let needs_copies = stats.start_offset < self.log.published().current().log_start;
+        let needs_copies = state.is_absent(stats.start_offset);
+        let now = self.clock.mono();
+        let timed_out = state.timed_out(now, TIMEOUT_NOTICE).filter(|_| self.is_queue());
         let problems = [
             unwritten.map(ShareProblem::UnwrittenDeadLetters),
             inner.read_failure.clone().filter(|_| needs_copies).map(ShareProblem::UnreadableDeadLetters),
             (inner.lost_copies > 0).then_some(ShareProblem::DeletedDeadLetters(inner.lost_copies)),
             stats.is_breaker_open.then_some(ShareProblem::OpenBreaker),
-            state.stall(self.clock.mono()).map(ShareProblem::Stalled),
+            state.stall(now).map(ShareProblem::Stalled),
+            timed_out.map(ShareProblem::ExpiredLocks),
         ];
         let stuck = state.stuck_members().map(|member| ShareProblem::StuckMember(member.to_owned()));
         problems.into_iter().flatten().chain(stuck).collect()
@@ -238,16 +247,41 @@ impl LedPartition {
 
     /// Removes a session. Other members can have its records at once.
     pub fn leave(&self, member: &str) {
-        let now = self.clock.mono();
+        self.release(member);
         let mut inner = self.inner.lock();
         inner.sessions -= 1;
-        if let Some(state) = inner.state.loaded_mut() {
-            state.release_member(member, now);
-        }
         if inner.sessions == 0 {
             self.work.notify_one();
         }
+    }
+
+    /// Ends the locks of a member.
+    pub(super) fn release(&self, member: &str) {
+        self.change_state(|state, now| state.release_member(member, now));
+    }
+
+    /// In a queue, see [`SharePartition::release_unstarted`].
+    pub(super) fn release_unstarted(&self, member: &str) {
+        if self.is_queue() {
+            self.change_state(|state, now| state.release_unstarted(member, now));
+        }
+    }
+
+    pub(super) fn has_locks_of(&self, member: &str) -> bool {
+        self.inner.lock().state.loaded().is_some_and(|state| state.has_locks_of(member))
+    }
+
+    fn change_state(&self, change: impl FnOnce(&mut SharePartition, Mono)) {
+        let now = self.clock.mono();
+        let mut inner = self.inner.lock();
+        if let Some(state) = inner.state.loaded_mut() {
+            change(state, now);
+        }
         self.changed(&mut inner, now);
+    }
+
+    fn is_queue(&self) -> bool {
+        self.log.is_queue_of(self.group())
     }
 
     pub fn set_settings(&self, settings: ShareGroupSettings) {
@@ -273,7 +307,8 @@ impl LedPartition {
         self.changed(&mut inner, self.clock.mono());
     }
 
-    /// Applies the acknowledgements of a request, or none of them. Returns `None` if there is nothing to write.
+    /// Applies the acknowledgements of a request, or none of them. A queue applies all that it can, even after the end
+    /// of their locks. Returns `None` if there is nothing to write.
     ///
     /// `is_renewal` is the request's IsRenewAck.
     pub fn acknowledge(
@@ -291,7 +326,15 @@ impl LedPartition {
         }
         // Until the state is loaded, no member has records.
         let state = inner.state.loaded_mut().ok_or(ErrorCode::InvalidRecordState)?;
-        let write = state.acknowledge(&session.member, acknowledgements, is_renewal, now)?;
+        session.is_in_mid_poll.store(true, Ordering::Relaxed);
+        let write = match state.acknowledge(&session.member, acknowledgements, is_renewal, now) {
+            Err(ErrorCode::InvalidRecordState) if self.is_queue() => {
+                let outcome = state.acknowledge_late(&session.member, acknowledgements, now);
+                self.wake_task_if_due(&inner);
+                outcome?
+            }
+            outcome => outcome?,
+        };
         Ok(write.map(|write| {
             let (outcome, receiver) = oneshot::channel();
             inner.acknowledged.push((write, None, outcome));
@@ -301,15 +344,24 @@ impl LedPartition {
     }
 
     /// Returns or discards records that the group has given up.
-    pub fn redrive(&self, request: Redrive) -> Result<WriteOutcome, ErrorCode> {
+    pub fn redrive(self: &Arc<Self>, request: Redrive) -> Result<WriteOutcome, ErrorCode> {
         self.check_leader()?;
         let (outcome, receiver) = oneshot::channel();
-        let mut inner = self.inner.lock();
-        if let Some(code) = inner.state.ended() {
-            return Err(code);
+        // Takes the place of the session, which ends with the request.
+        if !self.join() {
+            return Err(self.inner.lock().state.ended().unwrap_or(ErrorCode::NotLeaderOrFollower));
         }
-        inner.redrives.push((request, outcome));
-        self.work.notify_one();
+        let led = self.clone();
+        seam::spawn(async move {
+            let missing = missing::among(&request, &led.log, led.epoch()).await;
+            let mut inner = led.inner.lock();
+            inner.sessions -= 1;
+            match inner.state.ended() {
+                Some(code) => _ = outcome.send(Err(code)),
+                None => inner.redrives.push((request, missing, outcome)),
+            }
+            led.work.notify_one();
+        });
         Ok(receiver)
     }
 
@@ -337,7 +389,7 @@ impl LedPartition {
         }
         inner.unload(LoadState::Ended(code));
         inner.fail_acknowledgements(code);
-        inner.redrives.drain(..).for_each(|(_, outcome)| _ = outcome.send(Err(code)));
+        inner.redrives.drain(..).for_each(|(.., outcome)| _ = outcome.send(Err(code)));
         inner.waiting.wake_all();
         inner.idle.notify();
         self.work.notify_one();

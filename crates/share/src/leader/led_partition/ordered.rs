@@ -30,9 +30,11 @@ impl LedPartition {
         let max_records = room.records as usize;
         let next_heads = || self.with_state(|state| state.heads(max_records)).unwrap_or_default();
         let mut heads = next_heads();
+        // Failing keys must not hide the keys behind them.
+        let needs_all =
+            reading.is_probe || self.with_state(|state| state.lacks_untried_heads()) == Some(true);
         for nth in 0..MAX_SCANS {
-            // A probe is one of all heads, or a failing key would hide the keys behind it.
-            let is_enough = heads.len() == max_records && !reading.is_probe;
+            let is_enough = heads.len() == max_records && !needs_all;
             if is_enough || nth > 0 && !heads.is_empty() {
                 break;
             }
@@ -44,7 +46,10 @@ impl LedPartition {
             }
         }
         let Some(&first) = heads.first() else { return Ok(FetchOutcome::Nothing) };
-        if first >= self.log.published().current().log_start {
+        let in_log =
+            self.with_state(|state| heads.iter().take_while(|head| !state.is_absent(**head)).count());
+        if let Some(count @ 1..) = in_log {
+            heads.truncate(count);
             return self.deliver_heads(session, room, reading, heads).await;
         }
         let copies = self.with_state(|state| {
@@ -68,7 +73,7 @@ impl LedPartition {
         let Some(offsets) = self.with_state(|state| state.next_scan(reading.end)).flatten() else {
             return Ok(false);
         };
-        if offsets.first < self.log.published().current().log_start {
+        if self.with_state(|state| state.is_absent(offsets.first)) == Some(true) {
             self.scan_copies(offsets.limited_to(MAX_COPIES as i64)).await;
             return Ok(true);
         }

@@ -6,7 +6,7 @@ use crate::leader::expiry::RecordExpiry;
 use crate::leader::rebuilt::with_only_acquired;
 use crate::leader::session::ShareSession;
 use crate::leader::withheld::{RecordChecks, WithheldRecords};
-use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange};
+use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange, SharePartition};
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, Offset};
@@ -179,7 +179,8 @@ impl LedPartition {
         if let Inner { cache: Some(cache), state: LoadState::Loaded(state), .. } = &mut *inner {
             cache.remove_below(state.ranges.start());
         }
-        let deleted = next.filter(|next| next.first < offsets.log_start && !is_ordered);
+        let is_absent = |next: &OffsetRange| inner.state.loaded().is_some_and(|it| it.is_absent(next.first));
+        let deleted = next.filter(|next| !is_ordered && is_absent(next));
         let max_copies = MAX_COPIES.min(room.records as usize);
         let copies = deleted.and_then(|next| inner.state.loaded_mut()?.next_copies(next.first, max_copies));
         let Some(OffsetRange { first, last }) = next.filter(|_| deleted.is_none() || copies.is_some()) else {
@@ -189,7 +190,9 @@ impl LedPartition {
         };
         inner.is_reading = true;
         let isolation = inner.isolation();
-        let (lockable_last, last) = (last, last.min(first.saturating_add(Offset::from(room.records) - 1)));
+        let window = inner.settings.record_lock_limit as Offset;
+        let lockable_last = last.min(first.saturating_add(window - 1));
+        let last = lockable_last.min(first.saturating_add(Offset::from(room.records) - 1));
         let wanted = BatchSelection { epoch: self.epoch(), first, last, max_bytes: room.bytes, isolation };
         let expiry = RecordExpiry {
             hold: self.clock.hold(),
@@ -283,7 +286,10 @@ impl PartitionReading<'_> {
     ) -> Result<FetchOutcome, ErrorCode> {
         let (Some(slice), Some(last)) = (slice, batches.last()) else {
             // Compaction has removed the last records of the log. The next batch will show it.
-            self.partition.inner.lock().unused_end = self.end;
+            let mut inner = self.partition.inner.lock();
+            if !inner.state.loaded_mut().is_some_and(SharePartition::pass_turn) {
+                inner.unused_end = self.end;
+            }
             return Ok(FetchOutcome::Nothing);
         };
         let is_all = last.last + 1 >= self.end && last.last < self.wanted.last;

@@ -132,8 +132,9 @@ impl LedPartition {
             state.track_failures(None);
         }
         state.log_start_moved(self.log.published().current().log_start);
-        for (request, outcome) in inner.redrives.extract_if(.., |_| !inner.seek_check.blocks_deliveries()) {
-            match state.redrive(&request) {
+        let are_due = !inner.seek_check.blocks_deliveries();
+        for (request, missing, outcome) in inner.redrives.extract_if(.., |_| are_due) {
+            match state.redrive_without(&request, &missing) {
                 Ok((write, reply)) => inner.acknowledged.push((write, Some(reply), outcome)),
                 Err(code) => _ = outcome.send(Err(code)),
             }
@@ -236,7 +237,11 @@ impl LedPartition {
             }
             Err(code) => {
                 tracing::debug!(share_partition = %self.key, %code, "failed to write share partition state");
-                state.write_failed(number, now);
+                if self.is_queue() {
+                    state.write_postponed(number, now);
+                } else {
+                    state.write_failed(number, now);
+                }
             }
         }
         let written = inner.acknowledged.partition_point(|(write, ..)| *write <= number);

@@ -87,6 +87,11 @@ impl MemoryLog {
         batches.push(ReadBatch { first, last, end, newest, is_aborted, is_control: false });
     }
 
+    /// Removes the batch that begins at `first`.
+    pub fn lose(&self, first: Offset) {
+        self.batches.lock().retain(|batch| batch.first != first);
+    }
+
     pub fn append_marker(&self, offset: Offset) {
         self.append(offset, offset, -1, false);
         self.batches.lock().last_mut().unwrap().is_control = true;

@@ -146,6 +146,9 @@ impl Runner {
                 tokio::spawn(async move { leader.expire_oldest(GROUP, log, finished).await });
             }
             "disconnect" => _ = self.members.remove(&first),
+            "session-timeout" => self.leader.release_member(SessionMember { group: GROUP, member: &first }),
+            "locks" => self.say(format!("{first} has locks: {}", self.members[&first].sessions.has_locks())),
+            "lose" => log.lose(number()),
             "fetch" => self.fetch(&first, words).await,
             "queue" => log.is_queue.store(true, Ordering::Relaxed),
             "copies" => self.letters.copies.store(!words.has("deleted"), Ordering::Relaxed),
@@ -301,10 +304,13 @@ impl Runner {
         let led = session.led(TopicPartition { partition, ..PARTITION });
         let staged = led.ok_or(ErrorCode::InvalidRecordState).and_then(|led| {
             let is_renewal = kinds[kind] == "renew";
+            if acknowledgements.is_empty() {
+                return Ok(None);
+            }
             led.acknowledge(&session, &acknowledgements, is_renewal)
         });
         if words.number("epoch") == Some(FINAL_EPOCH) {
-            self.leader.end_session(&session);
+            self.leader.close_session(&session);
         }
         let text = format!("{name}: {} {}", kinds[kind], offsets.copied().collect::<Vec<_>>().join(" "));
         let said = self.said.clone();

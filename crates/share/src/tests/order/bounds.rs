@@ -23,10 +23,10 @@ fn a_key_that_fills_the_lookahead_is_reported() {
 #[test]
 fn blocked_records_between_complete_ones_stop_at_the_limit_of_ranges() {
     for other in [Stored::NoKey, Stored::Filtered(1)] {
-        let mut world = World::of([Stored::Key(0), other].into_iter().cycle().take(20_000), 100_000);
+        let mut world = World::of([Stored::Key(0), other].into_iter().cycle().take(26_000), 100_000);
         world.work(&[0]);
         let ranges = world.partition.ranges.count();
-        assert!((16_000..17_100).contains(&ranges), "{ranges}");
+        assert!((22_000..23_100).contains(&ranges), "{ranges}");
         assert!(matches!(world.stall_after(10), Some(Stall::Key { head: 0, .. })));
         world.now = world.now.plus(LIMITS.backoff);
         world.work(&[]);
@@ -52,17 +52,17 @@ fn partitions_share_the_budget_and_none_is_left_without_an_index() {
 fn expiry_between_skipped_records_waits_for_its_dead_letters_at_the_limit_of_ranges() {
     let limits = ShareLimits { has_dead_letter_topic: true, ..LIMITS };
     let mut world = World::new(vec![], limits, 100_000, OrderBudget::new(0));
-    let skipped = Vec::from_iter((0..10_000).map(|nth| OffsetRange::single(2 * nth + 1)));
-    while world.partition.stats().start_offset < 20_000 {
-        if let Some(first) = world.partition.oldest_available().filter(|first| *first < 20_000) {
-            world.partition.expire_records(OffsetRange { first, last: 19_999 }, &skipped);
+    let skipped = Vec::from_iter((0..13_000).map(|nth| OffsetRange::single(2 * nth + 1)));
+    while world.partition.stats().start_offset < 26_000 {
+        if let Some(first) = world.partition.oldest_available().filter(|first| *first < 26_000) {
+            world.partition.expire_records(OffsetRange { first, last: 25_999 }, &skipped);
         }
-        assert!(world.partition.ranges.count() <= 16_002, "{}", world.partition.ranges.count());
+        assert!(world.partition.ranges.count() <= 22_002, "{}", world.partition.ranges.count());
         world.start_write();
         world.end_write(true, true);
         let letters = world.partition.next_dead_letters(world.now);
         world.partition.dead_letters_written(&WrittenLetters { letters, ..Default::default() }, |_| true);
     }
     let outcomes = world.partition.outcomes();
-    assert_eq!((outcomes.dead_lettered, outcomes.skipped), (10_000, 10_000));
+    assert_eq!((outcomes.dead_lettered, outcomes.skipped), (13_000, 13_000));
 }

@@ -1,0 +1,64 @@
+//! The records that a share group has dead-lettered, and that a redrive would return.
+
+use crate::terminal::error::CommandError;
+use client::{ClientError, ClusterClient, NamedPartition};
+use common::types::{ErrorCode, GivenUpIndex, Uuid};
+use std::collections::BTreeMap;
+
+/// With the ids of their topics.
+pub type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpIndex)>;
+
+/// The dead-lettered records of a group that a redrive would return. 0 if the user may not list them.
+pub async fn awaiting_redrive(cluster: &mut ClusterClient, group: &str) -> i64 {
+    let listed = list_given_up(cluster, group, false).await.unwrap_or_default();
+    listed.values().map(|(_, index)| record_count(index)).sum()
+}
+
+pub fn record_count(index: &GivenUpIndex) -> i64 {
+    index.within(0, i64::MAX).map(|range| range.last - range.first + 1).sum()
+}
+
+/// With `needs_all`, a partition that cannot be listed is an error.
+pub async fn list_given_up(
+    cluster: &mut ClusterClient,
+    group: &str,
+    needs_all: bool,
+) -> Result<GivenUpByPartition, CommandError> {
+    let mut found = GivenUpByPartition::new();
+    let offsets = if needs_all {
+        cluster.complete_shared_offsets(group).await?
+    } else {
+        cluster.shared_offsets(group).await?
+    };
+    for (place, offsets) in offsets {
+        let (Some(_), Some(topic)) = (offsets.start, topic_id(cluster, &place).await?) else { continue };
+        match cluster.given_up(group, topic, &place).await {
+            // The user could not return these records.
+            Err(error) if !needs_all && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
+            listed => found.extend(listed?.map(|(_, index)| (place, (topic, index)))),
+        }
+    }
+    Ok(found)
+}
+
+/// The id of a partition's topic. `None` if the partition does not exist.
+pub async fn topic_id(
+    cluster: &mut ClusterClient,
+    (topic, partition): &NamedPartition,
+) -> Result<Option<Uuid>, ClientError> {
+    let topics = match cluster.topics(std::slice::from_ref(topic)).await {
+        Err(error)
+            if matches!(
+                error.code(),
+                Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
+            ) =>
+        {
+            return Ok(None);
+        }
+        topics => topics?,
+    };
+    Ok(topics
+        .first()
+        .filter(|topic| (0..topic.partitions.len() as i32).contains(partition))
+        .map(|topic| topic.id))
+}
