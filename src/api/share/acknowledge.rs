@@ -1,7 +1,8 @@
 //! ShareAcknowledge.
 
 use super::{
-    AcknowledgeOutcome, PartitionAcknowledgements, StagedAcknowledgements, authorize_member, leader_hint,
+    AcknowledgeOutcome, PartitionAcknowledgements, StagedAcknowledgements, authorize_member,
+    continue_session, leader_hint,
 };
 use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
@@ -26,7 +27,7 @@ impl Api for ShareAcknowledgeRequest {
         let member = authorize_member(&cx, self.group_id.as_ref(), self.member_id.as_ref())?;
         let acknowledgements = acknowledgements(&self)?;
         let leader = cx.node.services.share_leader.clone();
-        let session = leader.continue_session(member, self.share_session_epoch)?;
+        let session = continue_session(&cx, member, self.share_session_epoch)?;
         let staged = StagedAcknowledgements::stage(&cx, &session, acknowledgements, self.is_renew_ack);
         if self.share_session_epoch == FINAL_EPOCH {
             leader.close_session(&session);

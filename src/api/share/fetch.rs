@@ -1,8 +1,8 @@
 //! ShareFetch.
 
 use super::{
-    AcknowledgeOutcome, PartitionAcknowledgements, StagedAcknowledgements, authorize_member, leader_hint,
-    led_replica, readable_topic,
+    AcknowledgeOutcome, PartitionAcknowledgements, StagedAcknowledgements, authorize_member,
+    connection_sessions, continue_session, leader_hint, led_replica, readable_topic,
 };
 use crate::api::context::Context;
 use crate::api::fetch::{pause, respond_later};
@@ -16,8 +16,8 @@ use coordinator::group::consumer::records::by_topic;
 use replication::partition::replica::Replica;
 use share::AcquireMode;
 use share::leader::{
-    ConnectionSessions, DeliveredBatches, DeliveredRecords, FINAL_EPOCH, FetchResult, FetchRoom,
-    INITIAL_EPOCH, SessionMember, ShareFetch, ShareSession,
+    DeliveredBatches, DeliveredRecords, FINAL_EPOCH, FetchResult, FetchRoom, INITIAL_EPOCH, SessionMember,
+    ShareFetch, ShareSession,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,12 +100,9 @@ fn session(
         if has_acknowledgements {
             return Err(ErrorCode::InvalidRequest);
         }
-        let sessions = cx.peer.state::<ConnectionSessions>().ok_or(ErrorCode::UnknownServerError)?;
-        // A worker sends nothing to the leader while it runs its jobs.
-        cx.peer.keep_open_while(|peer| peer.state().is_some_and(ConnectionSessions::has_locks));
-        leader.open_session(member, cx.peer.id, sessions)?
+        leader.open_session(member, cx.peer.id, connection_sessions(cx)?)?
     } else {
-        leader.continue_session(member, request.share_session_epoch)?
+        continue_session(cx, member, request.share_session_epoch)?
     };
     if request.share_session_epoch != FINAL_EPOCH {
         let at = |topic, partition| TopicPartition { topic, partition };

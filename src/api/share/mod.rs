@@ -13,7 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::{MetadataImage, features};
 use replication::partition::replica::Replica;
-use share::leader::{MAX_PARTITIONS, SessionMember, ShareSession, WriteOutcome};
+use share::leader::{ConnectionSessions, MAX_PARTITIONS, SessionMember, ShareSession, WriteOutcome};
 use share::{Acknowledgement, OffsetRange, Redrive, RedriveReply};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -43,6 +43,23 @@ fn authorize_member<'a>(
 
 fn readable_topic(cx: &Context, image: &MetadataImage, id: Uuid) -> Result<LocalTopic, ErrorCode> {
     Ok(LocalTopic::new(cx, cx.topic(image, &TopicKey::Id(id), Operation::Read)?))
+}
+
+fn connection_sessions(cx: &Context) -> Result<&ConnectionSessions, ErrorCode> {
+    // A worker sends nothing to the leader while it runs its jobs.
+    cx.peer.keep_open_while(|peer| peer.state().is_some_and(ConnectionSessions::has_locks));
+    cx.peer.state().ok_or(ErrorCode::UnknownServerError)
+}
+
+fn continue_session(
+    cx: &Context,
+    member: SessionMember<'_>,
+    epoch: i32,
+) -> Result<Arc<ShareSession>, ErrorCode> {
+    let leader = &cx.node.services.share_leader;
+    let session = leader.continue_session(member, epoch)?;
+    connection_sessions(cx)?.adopt(leader, &session);
+    Ok(session)
 }
 
 /// The replica of a partition that this broker leads. An offline replica does not lead: the share consumer of Kafka 4.4

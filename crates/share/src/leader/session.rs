@@ -15,8 +15,10 @@ use replication::partition::changes::ChangeNotifier;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 /// The epoch of a ShareFetch that opens the session.
 pub const INITIAL_EPOCH: i32 = 0;
@@ -55,11 +57,14 @@ pub struct ShareSession {
     pub(super) ignores_min_bytes: AtomicBool,
     /// The member has sent acknowledgements since it last received records.
     pub(super) is_in_mid_poll: AtomicBool,
+    /// It has outlasted its connection, and the member has sent no request since.
+    pub(super) is_detached: AtomicBool,
 }
 
 struct SessionInner {
     /// `None` if the client has to open the session again.
     next_epoch: Option<i32>,
+    last_request: Instant,
     /// Counts the requests for records.
     turn: usize,
     partitions: BTreeMap<TopicPartition, SessionPartition>,
@@ -118,6 +123,7 @@ impl ShareSession {
         let memory = SessionCharge::new(budget, SESSION_BYTES + 2 * (group.len() + member.len()))?;
         let inner = SessionInner {
             next_epoch: Some(INITIAL_EPOCH + 1),
+            last_request: Instant::now(),
             turn: NO_TURN,
             partitions: BTreeMap::new(),
             active: ActivePartitions::default(),
@@ -133,6 +139,7 @@ impl ShareSession {
             turns: Mutex::default(),
             ignores_min_bytes: AtomicBool::new(false),
             is_in_mid_poll: AtomicBool::new(false),
+            is_detached: AtomicBool::new(false),
         })
     }
 
@@ -143,7 +150,16 @@ impl ShareSession {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         inner.next_epoch = epoch.checked_add(1).or(Some(INITIAL_EPOCH + 1));
+        inner.last_request = Instant::now();
         Ok(())
+    }
+
+    pub(super) fn idle_time(&self) -> Duration {
+        self.inner.lock().last_request.elapsed()
+    }
+
+    pub(super) fn has_locks(&self) -> bool {
+        self.joined().iter().any(|led| led.has_locks_of(&self.member))
     }
 
     /// Adds partitions to those that the member fetches, and then removes others.

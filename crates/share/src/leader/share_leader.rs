@@ -21,11 +21,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::sleep;
 
 /// Members retry more often than this while the state is missing.
 const MISSING_STATE_NOTICE: Duration = Duration::from_secs(10);
 /// For each group. Further partitions have the same remedy.
 const MAX_MISSING_STATES: usize = 16;
+/// The Java client closes a connection after nine minutes without a request, while its worker runs on.
+const CLIENT_IDLE_TIME: Duration = Duration::from_secs(530);
 /// A filter that has matched none of so many records is probably wrong.
 const MANY_UNMATCHED: i64 = 100;
 
@@ -69,13 +72,13 @@ pub struct SessionMember<'a> {
     pub member: &'a str,
 }
 
-/// The sessions that a connection has opened. They end with it.
+/// The sessions of a connection. They end with it, unless the client has closed it for being idle.
 #[derive(Default)]
 pub struct ConnectionSessions(Mutex<Vec<(Arc<ShareLeader>, Arc<ShareSession>)>>);
 
 impl Drop for ConnectionSessions {
     fn drop(&mut self) {
-        self.0.get_mut().drain(..).for_each(|(leader, session)| leader.end_session(&session));
+        self.0.get_mut().drain(..).for_each(|(leader, session)| leader.connection_closed(session));
     }
 }
 
@@ -83,9 +86,14 @@ impl ConnectionSessions {
     /// Whether closing the connection would take records from a member.
     pub fn has_locks(&self) -> bool {
         let sessions = self.0.lock().clone();
-        sessions
-            .iter()
-            .any(|(_, session)| session.joined().iter().any(|led| led.has_locks_of(&session.member)))
+        sessions.iter().any(|(_, session)| session.has_locks())
+    }
+
+    /// Takes a session that has outlasted its connection.
+    pub fn adopt(&self, leader: &Arc<ShareLeader>, session: &Arc<ShareSession>) {
+        if session.is_detached.swap(false, Ordering::Relaxed) {
+            self.add(leader.clone(), session.clone());
+        }
     }
 
     fn add(&self, leader: Arc<ShareLeader>, session: Arc<ShareSession>) {
@@ -183,6 +191,22 @@ impl ShareLeader {
     pub fn end_session(&self, session: &Arc<ShareSession>) {
         self.groups.lock().remove_session(session);
         session.end();
+    }
+
+    /// After such a long silence, only the group coordinator can tell whether the member has failed.
+    fn connection_closed(self: Arc<Self>, session: Arc<ShareSession>) {
+        if session.idle_time() < CLIENT_IDLE_TIME || !session.has_locks() {
+            return self.end_session(&session);
+        }
+        session.is_detached.store(true, Ordering::Relaxed);
+        seam::spawn(async move {
+            while session.is_detached.load(Ordering::Relaxed) {
+                if !session.has_locks() {
+                    return self.end_session(&session);
+                }
+                sleep(CLIENT_IDLE_TIME).await;
+            }
+        });
     }
 
     /// Ends a session at the request of its member. A member that has acknowledged none of its last records may have

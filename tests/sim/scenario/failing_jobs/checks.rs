@@ -52,7 +52,10 @@ impl JobHistory {
     pub fn neglected(&self, group: &str, had_faults: bool) -> Vec<String> {
         let is_neglected = |place: &Place| {
             let is_owed = self.jobs[place].nature == Nature::Good && !had_faults;
-            let is_accepted = self.is_confirmed(group, *place, ACCEPT) || self.stays_complete(group, *place);
+            // A worker cannot tell whether a late acceptance has had an effect.
+            let is_accepted = self.is_confirmed(group, *place, ACCEPT)
+                || self.is_queue && self.may_be_accepted(group, *place)
+                || self.stays_complete(group, *place);
             is_owed && !is_accepted || self.earliest_end(group, *place).is_none()
         };
         let neglected = self.jobs.keys().copied().filter(is_neglected);

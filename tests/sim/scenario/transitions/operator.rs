@@ -44,6 +44,9 @@ impl Run {
                 let line = format!("topic set _schemas {PROTECTION}=false");
                 run.world.complete(command::perform(&run.other, &line));
             }
+            if errors.iter().any(|error| error.contains("has stopped the copying")) {
+                run.world.complete(command::perform(&run.other, &format!("mirror resume {}", run.mirror)));
+            }
             if transition == Transition::Promote
                 && errors.iter().any(|error| error.contains("redriven records"))
             {

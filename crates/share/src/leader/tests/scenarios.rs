@@ -214,6 +214,7 @@ impl Runner {
             INITIAL_EPOCH if can_open => self.leader.open_session(id, member.connection, &member.sessions)?,
             epoch => self.leader.continue_session(id, epoch)?,
         };
+        member.sessions.adopt(&self.leader, &session);
         member.next_epoch = epoch + 1;
         Ok(session)
     }
