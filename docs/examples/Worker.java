@@ -18,6 +18,7 @@ public class Worker {
         settings.put("share.acknowledgement.mode", "explicit");
         settings.put("share.acquire.mode", "record_limit");
         settings.put("max.poll.records", 10);
+        settings.put("max.poll.interval.ms", 1_800_000); // As long as the queue's lock.
         StringDeserializer text = new StringDeserializer();
         try (KafkaShareConsumer<String, String> consumer = new KafkaShareConsumer<>(settings, text, text)) {
             consumer.subscribe(List.of("jobs"));

@@ -5,6 +5,7 @@ SETTINGS = {
     "group.id": "workers",
     "share.acknowledgement.mode": "explicit",
     "max.poll.records": 10,
+    "max.poll.interval.ms": 1_800_000,  # As long as the queue's lock.
 }
 
 

@@ -66,13 +66,25 @@ impl ClusterClient {
         topic: Uuid,
         place: &NamedPartition,
     ) -> Result<Option<(i64, GivenUpIndex)>, ClientError> {
-        let all = || vec![batch(0, i64::MAX - 1, LIST_GIVEN_UP)];
+        self.retry(async |client| {
+            let leader = client.leader(place).await?;
+            client.given_up_at(leader, group, topic, place).await
+        })
+        .await
+    }
+
+    /// Like [`ClusterClient::given_up`], in one attempt at the broker that leads the partition.
+    pub async fn given_up_at(
+        &mut self,
+        leader: i32,
+        group: &str,
+        topic: Uuid,
+        place: &NamedPartition,
+    ) -> Result<Option<(i64, GivenUpIndex)>, ClientError> {
+        let all = vec![batch(0, i64::MAX - 1, LIST_GIVEN_UP)];
         let unsupported =
             [ErrorCode::InvalidRequest, ErrorCode::InvalidRecordState, ErrorCode::UnsupportedVersion];
-        let numbers = match self
-            .retry(async |client| client.acknowledge_once(group, topic, place, all()).await)
-            .await
-        {
+        let numbers = match self.acknowledge_at(leader, group, topic, place, all).await {
             Err(error) if error.code().is_some_and(|code| unsupported.contains(&code)) => return Ok(None),
             numbers => numbers?,
         };
@@ -109,7 +121,19 @@ impl ClusterClient {
         place: &NamedPartition,
         batches: Vec<AcknowledgementBatch>,
     ) -> Result<Vec<i64>, ClientError> {
-        let leader = Destination::Broker(self.leader(place).await?);
+        let leader = self.leader(place).await?;
+        self.acknowledge_at(leader, group, topic, place, batches).await
+    }
+
+    async fn acknowledge_at(
+        &mut self,
+        leader: i32,
+        group: &str,
+        topic: Uuid,
+        place: &NamedPartition,
+        batches: Vec<AcknowledgementBatch>,
+    ) -> Result<Vec<i64>, ClientError> {
+        let leader = Destination::Broker(leader);
         // Acknowledgements need a session, which ends with them.
         let member = text(kafka_uuid::encode(kafka_uuid::fresh()));
         let open =

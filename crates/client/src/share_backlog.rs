@@ -4,7 +4,7 @@ use super::cluster::ClusterClient;
 use super::groups::{id, subject};
 use super::{ClientError, OffsetAt, SourceTopic};
 use bytes::Bytes;
-use common::types::{ErrorCode, NamedPartition, Offset};
+use common::types::{ErrorCode, GivenUpIndex, NamedPartition, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use transport::messages::DescribeShareGroupOffsetsRequest;
@@ -36,7 +36,9 @@ pub struct ShareHistoryCounts {
 pub enum SourceFailures {
     /// The value of `SHARE_GIVEN_UP`.
     Listed(Bytes),
-    /// There are dead-lettered records, but a source below `drave.version` 8 does not say which.
+    /// A source below `drave.version` 8 lists the records, but not the places of their dead letters.
+    Offsets(GivenUpIndex),
+    /// Such a source has dead-lettered records, and this user may not list them.
     Unlisted,
 }
 

@@ -2,8 +2,11 @@
 
 use super::node;
 use crate::fixtures::balancer::fill;
+use crate::fixtures::releases::releases;
 use crate::fixtures::share::{Member, REJECT};
 use crate::fixtures::user::User;
+use crate::support::broker::Broker;
+use crate::support::port::Port;
 use crate::support::process::wait_until;
 use crate::support::wire::Wire;
 
@@ -81,31 +84,46 @@ fn a_promotion_waits_for_redriven_jobs() {
 #[ignore = "slow"]
 fn failed_jobs_can_be_redriven_after_a_switch() {
     for (copies, switch) in [(true, "promote"), (false, "promote"), (true, "failover"), (false, "failover")] {
-        let ((_source, old), (_destination, new)) = (node(), node());
-        old.drave(&format!("config set group workers errors.deadletterqueue.copy.record.enable={copies}"))
-            .ok();
-        let topic = Wire::connect(&old.address).create_topic("jobs", 1);
-        old.drave("queue create jobs --group workers --yes").ok();
-        old.write("jobs", 0..4);
-        let mut member = Member::connect(&old.address, "member", topic);
-        assert_eq!(member.receive(3), [0, 1, 2]);
-        member.acknowledge(REJECT, &[0, 1, 2]);
-        old.drave("consume jobs --share workers --count 1").ok();
-        old.await_text("group show workers -o table", "3 dead-lettered");
-        old.drave("group discard workers --record jobs:0:2 --yes").ok();
-        new.follow(&old);
-        await_offset(&new, "workers", "jobs", 4);
-        wait_until("the failures follow", || {
-            let verified = new.drave("mirror verify m -o json");
-            verified.status.success()
-                && !verified.out.contains("only at the source")
-                && !verified.out.contains("lag\":true")
-        });
-        new.drave(&format!("mirror {switch} m --yes")).ok();
-        new.await_text("status", "workers has 2 dead letters that await a redrive");
-        assert!(new.drave("group redrive workers").ok().starts_with("jobs\t0\t2\t"), "{switch}, {copies}");
-        assert_eq!(new.drave("consume jobs --share workers --exit").ok(), "0\n1\n");
+        redrive_after(&node().0, copies, switch);
     }
+}
+
+#[test]
+#[ignore = "needs earlier releases"]
+fn jobs_that_an_earlier_release_retains_can_be_redriven_after_a_promotion() {
+    let port = Port::reserve();
+    let listener = format!("listeners=PLAINTEXT://127.0.0.1:{}", port.number());
+    let mut source = Broker::prepare(port, vec![listener]);
+    // 0.5.0
+    source.install(&releases()[4]);
+    source.restart();
+    redrive_after(&source, false, "promote");
+}
+
+fn redrive_after(source: &Broker, copies: bool, switch: &str) {
+    let (old, (_destination, new)) = (User::of(&source.address()), node());
+    old.drave(&format!("config set group workers errors.deadletterqueue.copy.record.enable={copies}")).ok();
+    let topic = Wire::connect(&old.address).create_topic("jobs", 1);
+    old.drave("queue create jobs --group workers --yes").ok();
+    old.write("jobs", 0..4);
+    let mut member = Member::connect(&old.address, "member", topic);
+    assert_eq!(member.receive(3), [0, 1, 2]);
+    member.acknowledge(REJECT, &[0, 1, 2]);
+    old.drave("consume jobs --share workers --count 1").ok();
+    old.await_text("group show workers -o table", "3 dead-lettered");
+    old.drave("group discard workers --record jobs:0:2 --yes").ok();
+    new.follow(&old);
+    await_offset(&new, "workers", "jobs", 4);
+    wait_until("the failures follow", || {
+        let verified = new.drave("mirror verify m -o json");
+        verified.status.success()
+            && !verified.out.contains("only at the source")
+            && !verified.out.contains("lag\":true")
+    });
+    new.drave(&format!("mirror {switch} m --yes")).ok();
+    new.await_text("status", "workers has 2 dead letters that await a redrive");
+    assert!(new.drave("group redrive workers").ok().starts_with("jobs\t0\t2\t"), "{switch}, {copies}");
+    assert_eq!(new.drave("consume jobs --share workers --exit").ok(), "0\n1\n");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClientError, ClusterClient};
+use client::{ClientError, ClusterClient, OffsetAt};
 use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use plan::QueuePlan;
@@ -103,7 +103,7 @@ impl QueueArgs {
             screen.on_interrupt(RESUME);
             let applied = plan.apply(cluster, screen).await;
             if applied.map_err(|error| error.with_advice(RESUME.into()))? {
-                create_group(cluster, screen, &options).await?;
+                create_group(cluster, screen, &options, plan.is_started_by_broker).await?;
                 screen.show(plan.table())?;
                 return Ok(screen.tell(plan.retries.summary())?);
             }
@@ -138,12 +138,18 @@ async fn create_group(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     QueueOptions { topic, group, .. }: &QueueOptions,
+    is_started_by_broker: bool,
 ) -> Result<(), CommandError> {
-    let Err(error) = cluster.retry_for_new_topic(async |cluster| start(cluster, topic, group).await).await
-    else {
-        return Ok(());
-    };
+    let started = cluster.retry_for_new_topic(async |cluster| {
+        if is_started_by_broker {
+            start(cluster, topic, group).await
+        } else {
+            set_offsets(cluster, topic, group).await
+        }
+    });
+    let Err(error) = started.await else { return Ok(()) };
     let consequence = match error.code() {
+        Some(ErrorCode::NonEmptyGroup) => return Ok(()),
         Some(ErrorCode::TopicAuthorizationFailed) => {
             "Dead letters are written on behalf of the user who set the dead-letter topic: unless that user has \
              Read on the queue, the first failed job stops delivery"
@@ -164,6 +170,20 @@ async fn start(cluster: &mut ClusterClient, topic: &str, group: &str) -> Result<
     }
     let (code, why) = (ErrorCode::UnknownTopicOrPartition, "its coordinator has not started it".into());
     Err(ClientError::Refused { subject: format!("group {group}"), code, why })
+}
+
+/// Starts the group in the partitions that it has not read yet, because a coordinator of release 0.5.0 does not.
+async fn set_offsets(cluster: &mut ClusterClient, topic: &str, group: &str) -> Result<(), ClientError> {
+    let mut leaders = vec![];
+    for found in cluster.topics(&[topic.to_owned()]).await? {
+        leaders.extend(found.leaders()?);
+    }
+    let mut starts = cluster.offsets(&leaders, OffsetAt::Start).await?;
+    if cluster.share_group(group).await?.is_some() {
+        let known = cluster.complete_shared_offsets(group).await?;
+        starts.retain(|place, _| known.get(place).is_none_or(|offsets| offsets.start.is_none()));
+    }
+    if starts.is_empty() { Ok(()) } else { cluster.set_shared_offsets(group, &starts).await }
 }
 
 /// `drave.queue.groups` is a list with commas, whose items are trimmed.

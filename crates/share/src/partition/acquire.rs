@@ -98,6 +98,9 @@ impl SharePartition {
             next = batch.last + 1;
         }
         self.lock(acquisition.member, &selection.ranges, now);
+        if !self.is_ordered() {
+            self.sweep.delivered(&selection.ranges, &self.ranges);
+        }
         selection.ranges
     }
 

@@ -9,12 +9,13 @@ mod invariants;
 mod order;
 mod outcomes;
 mod reopen;
+mod retry_sweep;
 mod stall;
 mod stored;
 mod writes;
 
 use crate::breaker::Breaker;
-use crate::delivery::{Delivery, DeliveryState, NO_RETRY};
+use crate::delivery::{Delivery, DeliveryState};
 use crate::failures::Failures;
 use crate::key_index::KeyIndex;
 use crate::limits::ShareLimits;
@@ -30,6 +31,7 @@ use dead_letters::DeadLetterQueue;
 pub use dead_letters::{DeadLetters, WrittenLetters};
 use outcomes::OutcomeTally;
 pub use reopen::{Redrive, RedriveCounts, RedriveReply};
+use retry_sweep::RetrySweep;
 pub use stall::Stall;
 use std::iter::successors;
 use std::time::Duration;
@@ -55,6 +57,7 @@ pub struct SharePartition {
     /// The last delivery was a retry. With a back-off, retries and first attempts take turns, so that neither waits for
     /// a backlog of the other.
     has_retried: bool,
+    sweep: RetrySweep,
     silent: SilentMembers,
     /// `None` while the cluster cannot store which records the group has given up.
     failures: Option<Failures>,
@@ -120,6 +123,7 @@ impl SharePartition {
             dead_letters: DeadLetterQueue::default(),
             breaker: Breaker::CLOSED,
             has_retried: false,
+            sweep: RetrySweep::default(),
             silent: SilentMembers::default(),
             failures: None,
             order: None,
@@ -259,9 +263,8 @@ impl SharePartition {
         }
     }
 
-    /// A record that has failed once does not wait for those that fail again and again.
     fn next_retry(&self, end: Offset) -> Option<Offset> {
-        let first = self.least_retried().filter(|_| self.breaker.pause_end().is_none())?;
+        let first = self.sweep.next(&self.ranges).filter(|_| self.breaker.pause_end().is_none())?;
         let mut retries = self.acquirable(self.ranges.start(), end).filter(|range| range.delivery.count > 0);
         if self.is_fragmented() {
             let splits_no_range = |range: &DeliveryRange| {
@@ -273,12 +276,6 @@ impl SharePartition {
         } else {
             Some(first).filter(|first| *first < end)
         }
-    }
-
-    /// The first of the records that can be retried and have the lowest delivery count.
-    fn least_retried(&self) -> Option<Offset> {
-        let fewest = Some(self.ranges.summary().fewest_attempts).filter(|count| *count < NO_RETRY)?;
-        Some(self.ranges.next(self.ranges.start(), |range| range.fewest_attempts == fewest)?.offsets.first)
     }
 
     /// The log has no batch at the offsets of `next_read`. Returns whether a retry may take the turn.

@@ -135,8 +135,8 @@ impl SharePartition {
             return (Offset::MIN, false);
         }
         // After a redrive, that record can wait for an earlier one with its key.
-        let least = self.least_retried().filter(|first| index.are_heads(OffsetRange::single(*first)));
-        (least.unwrap_or(Offset::MIN), true)
+        let next = self.sweep.next(&self.ranges).filter(|first| index.are_heads(OffsetRange::single(*first)));
+        (next.unwrap_or(Offset::MIN), true)
     }
 
     /// Whether it is the turn of first attempts, and only a scan can find any.
@@ -173,6 +173,7 @@ impl SharePartition {
                 }
             }
         }
+        self.sweep.delivered(&acquired, &self.ranges);
         acquired
     }
 

@@ -100,6 +100,23 @@ fn a_new_record_is_in_one_of_the_next_two_polls_behind_ten_thousand_that_fail() 
 }
 
 #[test]
+fn a_record_with_many_attempts_is_retried_while_new_ones_keep_failing() {
+    for is_ordered in [false, true] {
+        let mut queue = Queue::new(is_ordered, 3);
+        for _ in 0..10 {
+            while queue.poll(|_| true).is_some() {}
+            queue.wait(LIMITS.max_backoff);
+        }
+        let is_accepted = (0..40).any(|_| {
+            queue.end += 1;
+            queue.wait(LIMITS.max_backoff);
+            queue.poll(|offset| offset != 1).unwrap() == [1]
+        });
+        assert!(is_accepted, "ordered: {is_ordered}");
+    }
+}
+
+#[test]
 fn failures_between_successes_stop_at_the_limit_of_ranges_and_recover() {
     let mut queue = Queue::new(false, 24_000);
     while queue.poll(|offset| offset % 2 == 0).is_some() {}

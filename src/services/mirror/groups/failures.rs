@@ -6,7 +6,7 @@ use super::plan::{LocalPositions, LogRanges, PositionKey, SourceProgress};
 use crate::services::mirror::supervisor::SyncFindings;
 use crate::services::mirror::{Mirror, MirrorResult, item_error};
 use crate::services::steps::retry_during_failover;
-use client::{ClusterClient, SourceFailures};
+use client::{ClusterClient, NamedPartition, SourceFailures};
 use common::btree::btree_set;
 use common::mirror::MirrorState;
 use common::types::{
@@ -17,6 +17,9 @@ use coordinator::share::history;
 use metadata::MetadataImage;
 use std::collections::BTreeMap;
 use std::ops::Range;
+
+const UNLISTED: &str = "the source does not list this group's failed records, so a queue retains all its finished \
+                        records and a redrive returns none; grant the mirror's user Read on the group";
 
 /// The failures at the source, by the local partition.
 pub(super) type FailuresByGroup = BTreeMap<PositionKey, SourceFailures>;
@@ -35,10 +38,17 @@ pub(super) async fn read(
     for group in groups {
         match source.share_failures(group, &topics).await {
             Ok(partitions) => {
-                found.extend(partitions.into_iter().filter_map(|((topic, partition), failures)| {
-                    let at = TopicPartition { topic: copies.get(&topic)?.id, partition };
-                    Some((PositionKey { group: group.clone(), is_share: true, at }, failures))
-                }))
+                for (place, mut failures) in partitions {
+                    let Some(copy) = copies.get(&place.0) else { continue };
+                    if failures == SourceFailures::Unlisted {
+                        match list(source, group, &place).await {
+                            Some(index) => failures = SourceFailures::Offsets(index),
+                            None => findings.note(UNLISTED.into(), group),
+                        }
+                    }
+                    let at = TopicPartition { topic: copy.id, partition: place.1 };
+                    found.insert(PositionKey { group: group.clone(), is_share: true, at }, failures);
+                }
             }
             Err(error) if state == MirrorState::Promoting => {
                 return Err(error.code().unwrap_or(ErrorCode::CoordinatorNotAvailable).into());
@@ -47,6 +57,13 @@ pub(super) async fn read(
         }
     }
     Ok(found)
+}
+
+/// Asks the partition's leader, as `drave group redrive` does.
+async fn list(source: &mut ClusterClient, group: &str, place: &NamedPartition) -> Option<GivenUpIndex> {
+    let topic = source.source_topics(Some(vec![place.0.clone()])).await.ok()?.remove(&place.0)?;
+    let (leader, _) = (*topic.leaders.get(place.1 as usize)?)?;
+    Some(source.given_up_at(leader, group, topic.id, place).await.ok()??.1)
 }
 
 /// Stores the failures below the `local` positions. The group receives all later records again.
@@ -67,6 +84,10 @@ pub(super) async fn store(
                 let (_, ranges) = history::decode(bytes).ok_or(ErrorCode::CorruptMessage)?;
                 let topics = |at| local_letters(&image, &mirror.name, at);
                 translated(ranges, finished, topics)
+            }
+            SourceFailures::Offsets(index) => {
+                let retained = |range| GivenUpRange { source: Some(RedriveSource::Retained), ..range };
+                translated(index.within(0, Offset::MAX).map(retained).collect(), finished, |_| None)
             }
             SourceFailures::Unlisted if is_queue(&image, key) => suspected(finished),
             SourceFailures::Unlisted => continue,

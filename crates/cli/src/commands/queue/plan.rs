@@ -39,6 +39,8 @@ pub struct QueuePlan {
     queue: PlannedResource,
     /// The topic exists, and is no queue yet.
     pub converts_topic: bool,
+    /// Every coordinator gives the group its offsets.
+    pub is_started_by_broker: bool,
     pub retries: QueueRetries,
     pub warnings: Vec<String>,
 }
@@ -80,7 +82,15 @@ impl QueuePlan {
         warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
         warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
         let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
-        Ok(QueuePlan { dead_letters, group, queue, converts_topic, retries, warnings })
+        Ok(QueuePlan {
+            is_started_by_broker: level >= LONG_TIMES_SINCE,
+            dead_letters,
+            group,
+            queue,
+            converts_topic,
+            retries,
+            warnings,
+        })
     }
 
     /// The queue comes last, so that an interruption leaves no queue that drops failed jobs.
@@ -182,6 +192,8 @@ fn plan_group(group: &mut PlannedResource, options: &QueueOptions, dead_letter_t
     if options.retry_for.is_some() {
         // The attempts outlast an outage, so no retry has to wait for another job.
         group.set(BREAKER, "0".into());
+    } else if options.attempts.is_some() && group.own(SHARE_RETRY.0).is_some() {
+        group.set(BREAKER, "1000".into());
     } else {
         group.set_default(BREAKER, "1000");
     }
