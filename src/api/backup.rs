@@ -4,7 +4,8 @@ use super::authorizer::Resource;
 use super::configs::requester;
 use super::context::Context;
 use super::private_calls::CallResult;
-use crate::services::private_call::{Encoded, to_json};
+use crate::services::backup::{LoadPosition, LoadStep};
+use crate::services::private_call::{Encoded, WithBatches, to_json};
 use crate::services::steps::BackupStep;
 use crate::services::tiering::backup_broker;
 use metadata::change::Operation;
@@ -22,9 +23,6 @@ pub(super) async fn serve(cx: &Context, request: BackupRequest) -> CallResult<En
     let services = &cx.node.services;
     let jobs = &services.backups.jobs;
     Ok(Encoded(to_json(match request {
-        BackupRequest::Start(_) if services.tiering.store.is_none() => {
-            ended("backups require an object store: set drave.remote.storage.url on all nodes")
-        }
         BackupRequest::Start(operation) => jobs.start(operation, requester(cx))?,
         BackupRequest::Overview => return Ok(Encoded(to_json(visible_overview(cx)))),
         BackupRequest::FindBroker => {
@@ -39,6 +37,11 @@ pub(super) async fn serve(cx: &Context, request: BackupRequest) -> CallResult<En
 
 pub(super) async fn perform_step(cx: &Context, step: BackupStep) -> CallResult<Encoded> {
     Ok(Encoded(cx.node.services.steps.perform(step).await?))
+}
+
+pub(super) async fn load(cx: &Context, request: WithBatches<LoadStep>) -> CallResult<LoadPosition> {
+    let WithBatches(step, batches) = request;
+    Ok(step.perform(&cx.node.services.broker, batches).await?)
 }
 
 fn visible_overview(cx: &Context) -> Option<BackupOverview> {

@@ -9,6 +9,7 @@ use super::{
     ApiReply, activity, backup, balancer, clients, integrity, mirrors, reports, schemas, transactions,
 };
 use crate::services::activity::report::{ActivityQuery, ActivityReport};
+use crate::services::backup::{LoadPosition, LoadStep};
 use crate::services::balancer::{BrokerLoad, LoadRequest};
 use crate::services::mirror::{LedPositions, LocalChunk, PositionsRequest, RecordsRequest};
 use crate::services::private_call::{Encoded, Payload, PrivateCall, WithBatches};
@@ -85,9 +86,9 @@ private_calls! {
         Some(Alter), max UNLIMITED, since 6;
     ACTIVITY: ActivityQuery => ActivityReport, broker(activity::report), Beside,
         None, max MIB, since 6;
-    // A restore can create any ACL and any user, but so can a user with Alter.
+    // A restore can create any ACL and any user, but so can a user with Alter. Its plan can name every partition.
     BACKUP: BackupRequest => Encoded, broker(backup::serve), Alone,
-        None, Alter if backup::is_change, max 64 * KIB, since 6;
+        None, Alter if backup::is_change, max 8 * MIB, since 6;
     BACKUP_STEP: BackupStep => Encoded, broker(backup::perform_step), Alone,
         Some(ClusterAction), max UNLIMITED, since 6;
     // Listing and altering reassignments need the same permissions.
@@ -109,6 +110,8 @@ private_calls! {
         Some(ClusterAction), max UNLIMITED, since 6;
     MIRROR_RECORDS: RecordsRequest => WithBatches<LocalChunk>, broker(mirrors::records), Alone,
         Some(ClusterAction), max UNLIMITED, since 7;
+    RESTORE_RECORDS: WithBatches<LoadStep> => LoadPosition, broker(backup::load), Alone,
+        Some(ClusterAction), max UNLIMITED, since 8;
     TRANSACTION: TransactionCall => Encoded, broker(transactions::serve_broker_call), Pipelined,
         Some(ClusterAction), max UNLIMITED, since 7;
 }

@@ -24,9 +24,10 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::{
-    ApiError, CreatePartitions, CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic, NewPartitions,
-    NewTopic, TopicRef,
+    ApiError, CreatePartitions, CreateTopics, CreatedTopic, DeleteKeepingBackups, DeleteTopics, DeletedTopic,
+    NewPartitions, NewTopic, TopicRef,
 };
+use metadata::features::has_format_6;
 use metadata::image::ConfigResource;
 use std::collections::HashMap;
 use transport::wire::tagged;
@@ -182,7 +183,16 @@ impl Api for DeleteTopicsRequest {
         results.extend(
             throttled.into_iter().map(|topic| not_deleted(topic, ErrorCode::ThrottlingQuotaExceeded)),
         );
-        match cx.node.metadata.submit(DeleteTopics { topics: refs.clone(), is_final }).await {
+        let keeps_backups =
+            is_final && has_format_6(&image) && !cx.may(&image, Operation::Alter, Resource::Cluster);
+        let is_kept =
+            if keeps_backups { Some(cx.node.services.for_backups().holds_records().await) } else { None };
+        let outcome = if keeps_backups {
+            cx.node.metadata.submit(DeleteKeepingBackups(refs.clone())).await
+        } else {
+            cx.node.metadata.submit(DeleteTopics { topics: refs.clone(), is_final }).await
+        };
+        match outcome {
             Ok(deleted) => {
                 log_deletions(&cx, &image, &deleted);
                 results.extend(deleted);
@@ -193,7 +203,16 @@ impl Api for DeleteTopicsRequest {
             }
         }
         cx.reconciled().await;
-        let results = results.into_iter().map(|topic| deletion_result(&cx, topic)).collect();
+        let result = |topic: DeletedTopic| {
+            let is_kept = topic.outcome.is_ok()
+                && is_kept.as_ref().zip(topic.name.as_ref()).is_some_and(|(is, name)| is(name));
+            let mut result = deletion_result(&cx, topic);
+            result
+                .unknown_tagged_fields
+                .extend(is_kept.then(|| (tagged::KEPT_IN_BACKUPS, Default::default())));
+            result
+        };
+        let results = results.into_iter().map(result).collect();
         Ok(ApiReply::Now(DeleteTopicsResponse::default().with_responses(results)))
     }
 }

@@ -1,14 +1,12 @@
 //! Detects that the metadata log is a copy, as after a restore from a backup.
 //!
-//! The guard file has the identity of the directory's lock file, which a copy does not preserve. An administrator
+//! The guard file has the identity of the directory's lock file, which a copy does not preserve. `drave node mark`
 //! deletes the guard file to let a restored controller lead without the missing voters.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use storage::dirs::{LOCK, read_text};
+use storage::dirs::{LOCK, RESTORE_GUARD, read_text};
 use storage::disk::{Disk, replace_file};
-
-const FILE: &str = "restore.guard";
 
 pub struct RestoreGuard {
     path: PathBuf,
@@ -19,7 +17,7 @@ pub struct RestoreGuard {
 impl RestoreGuard {
     /// `dir` is the locked directory of the metadata log.
     pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<RestoreGuard> {
-        let path = dir.join(FILE);
+        let path = dir.join(RESTORE_GUARD);
         let identity = format!("{:x}\n", disk.identity(&dir.join(LOCK))?);
         Ok(RestoreGuard { stored: read_text(disk, &path)?, path, identity })
     }
@@ -42,8 +40,9 @@ impl RestoreGuard {
         }
         format!(
             "this node was restored from a backup, and another node may have newer metadata: start all \
-             controllers. If a controller is permanently lost, delete {} on the others and restart them",
-            self.path.display()
+             controllers. If a controller is permanently lost, stop the others, run \
+             `drave node mark controller-lost {}` on each, and start them",
+            self.path.parent().and_then(Path::parent).unwrap_or(&self.path).display()
         )
     }
 

@@ -24,7 +24,7 @@ use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use metadata::features::{has_format_5, has_format_6};
 use peer::{LeaderCallError, LeaderClient, LeaderRoute, ShareStateClient};
-use replication::partition::replica::{PinRequest, Replica};
+use replication::partition::replica::{BackupCopy, PinRequest, Replica};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use share::leader::{SessionMember, ShareLeader};
@@ -437,8 +437,11 @@ fn check_committed(reply: CommitReply) -> Result<(), ErrorCode> {
 fn upload(replica: &Replica, goal: Option<Range<Offset>>) -> Result<UploadProgress, ErrorCode> {
     let tiering = replica.tiering();
     let [goal, remote] = tiering.request_upload(goal)?;
-    let failure =
-        tiering.remote_log().and_then(|log| log.failure.lasting()).map(|(error, _)| error.to_string());
+    let failure = if tiering.backup_copy() == BackupCopy::Maintained {
+        tiering.remote_log().and_then(|log| log.failure.lasting()).map(|(error, _)| error.to_string())
+    } else {
+        Some(format!("its leader has another value of {}", config::BACKUP_ALL_TOPICS))
+    };
     let awaits_commit = replica.published_offsets().last_stable <= remote.end && remote.end < goal.end;
     Ok(UploadProgress { goal, remote, failure, awaits_commit, pinned: None })
 }

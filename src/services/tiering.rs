@@ -1,5 +1,5 @@
-//! Tiered storage on this broker: checks the object store, runs a task for each tiered replica, and deletes the objects
-//! of deleted topics.
+//! Tiered storage on this broker: checks the object store, runs a task for each replica that is tiered or backed
+//! up, and deletes the objects of deleted topics.
 //!
 //! All of it shares one thread, so that signing and encrypting large requests does not delay clients.
 
@@ -10,12 +10,10 @@ pub use ownership::{backup_broker, release_lease};
 use super::topics::configs;
 use super::{LocalBroker, Services, backup};
 use common::seam;
-use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
-use config::may_have_remote_segments;
+use common::types::{BrokerId, TopicPartition, Uuid};
 use futures_util::future::join5;
 use metadata::MetadataImage;
-use metadata::image::ConfigResource;
-use replication::partition::replica::{Replica, TierUsage};
+use replication::partition::replica::{BackupCopy, Replica, TierUsage};
 use replication::partition::tiering::{PeerDisks, TieringTask};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -83,23 +81,21 @@ impl Tiering {
 impl LocalBroker {
     /// The replicas whose topics use the object store, or have used it.
     pub fn tiered_replicas(&self) -> Vec<Arc<Replica>> {
-        let image = self.metadata.image();
-        let mut partitions = Vec::from_iter(image.partitions_with(may_have_remote_segments));
-        for topic in image.backups.formerly_tiered.iter().filter_map(|id| image.topics.by_id(*id)) {
-            if !may_have_remote_segments(&configs::overrides(&image, &ConfigResource::topic(&topic.name))) {
-                partitions.extend(
-                    (0..topic.partition_count())
-                        .map(|partition| TopicPartition { topic: topic.id, partition }),
-                );
-            }
-        }
-        partitions.into_iter().filter_map(|at| self.replicas.get(at).ok()).collect()
+        let (catalog, mut replicas) = (self.metadata.image().backups.clone(), self.replicas.all());
+        replicas.retain(|replica| {
+            replica.tiering().backup_copy() != BackupCopy::Discarded
+                || catalog.formerly_tiered.contains(&replica.id().topic)
+        });
+        replicas
     }
 
     /// The sums over the partitions that this broker leads, by topic.
     pub fn tier_usage(&self) -> BTreeMap<Arc<str>, TierUsage> {
         let mut topics = BTreeMap::<_, TierUsage>::new();
-        for replica in self.tiered_replicas().iter().filter(|replica| replica.published_offsets().leads) {
+        let is_tiered =
+            |it: &Replica| it.tiering().is_tiered() || it.tiering().backup_copy() == BackupCopy::Kept;
+        let replicas = self.tiered_replicas();
+        for replica in replicas.iter().filter(|it| it.published_offsets().leads && is_tiered(it)) {
             let (sum, usage) =
                 (topics.entry(replica.topic().clone()).or_default(), replica.tiering().usage());
             sum.remote_bytes += usage.remote_bytes;
@@ -111,7 +107,10 @@ impl LocalBroker {
 }
 
 pub async fn run(services: Arc<Services>, incarnation: Uuid) {
-    let Some(store) = services.tiering.store.clone() else { return };
+    let Some(store) = services.tiering.store.clone() else {
+        // A restore can name another store.
+        return services.backups.jobs.run(services.for_backups()).await;
+    };
     services.tiering.incarnation.get_or_init(|| incarnation);
     let metadata = services.broker.metadata.clone();
     store.set_catalog(move || metadata.image().known_backups());
@@ -139,8 +138,8 @@ pub(super) fn lowest_broker(image: &MetadataImage) -> Option<BrokerId> {
 }
 
 async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, store: &Arc<RemoteStore>) {
-    // The last known leader epoch, and whether the topic was tiered.
-    let mut running: BTreeMap<TopicPartition, (Arc<Replica>, (LeaderEpoch, bool))> = BTreeMap::new();
+    // The last known leader epoch, and the topic's use of the store.
+    let mut running: BTreeMap<TopicPartition, (Arc<Replica>, _)> = BTreeMap::new();
     let mut tasks = JoinSet::new();
     let disks =
         Arc::new(PeerDisks { me: broker.id, metadata: broker.metadata.clone(), brokers: brokers.clone() });
@@ -152,7 +151,8 @@ async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, stor
             .retain(|id, (replica, _)| broker.replicas.get(*id).is_ok_and(|now| Arc::ptr_eq(&now, replica)));
         while tasks.try_join_next().is_some() {}
         for replica in broker.tiered_replicas() {
-            let state = (replica.published_offsets().leader_epoch, replica.tiering().is_tiered());
+            let (epoch, own) = (replica.published_offsets().leader_epoch, replica.tiering());
+            let state = (epoch, own.is_tiered(), own.backup_copy());
             match running.insert(replica.id(), (replica.clone(), state)) {
                 Some((known, before)) if Arc::ptr_eq(&known, &replica) => {
                     if before != state {

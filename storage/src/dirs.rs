@@ -17,12 +17,14 @@ use uuid::Uuid;
 use crate::checkpoint::{CheckpointError, MetaProperties};
 use crate::disk::{Disk, DiskErrorKind, classify_error, create_dir_durably};
 
-pub use handle::{DirHandle, OnFailure, PartitionDir, read_text};
+pub use handle::{BOOT_FILE, DirHandle, OnFailure, PartitionDir, read_text};
 pub use kafka::{FormattedUser, formatted_users, protect_formatted_users, write_bootstrap};
 pub use name::{DirKind, PartitionName};
 
 /// The file that a running node locks in each of its directories.
 pub const LOCK: &str = ".lock";
+/// The file by which a controller recognises a copy of its metadata log.
+pub const RESTORE_GUARD: &str = "restore.guard";
 
 /// The log directories cannot be used.
 #[derive(Debug, Error)]

@@ -52,6 +52,23 @@ impl S3Server {
         )
     }
 
+    /// Lets anybody read the bucket of MinIO. Returns options with which a broker can do only that.
+    pub fn read_only_options(&self) -> String {
+        let policy = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":["*"]},
+            "Action":["s3:GetObject","s3:ListBucket"],"Resource":["arn:aws:s3:::records","arn:aws:s3:::records/*"]}]}"#;
+        assert_eq!(self.put("records?policy=", policy), "204");
+        format!("endpoint=http://{},allow_http=true,region=us-east-1,skip_signature=true", self.endpoint())
+    }
+
+    /// Creates a bucket in MinIO that has versioning, and Object Lock with a default retention. Returns its URL.
+    pub fn locked_bucket(&self) -> &'static str {
+        let retention = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+            <Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+        assert_eq!(self.put_with("locked", "", "x-amz-bucket-object-lock-enabled: true"), "200");
+        assert_eq!(self.put("locked?object-lock=", retention), "200");
+        "s3://locked/prefix"
+    }
+
     pub fn kill(&mut self) {
         self.process = None;
     }
@@ -126,7 +143,12 @@ impl S3Server {
 
     /// Returns the HTTP status.
     fn put(&self, path: &str, body: &str) -> String {
+        self.put_with(path, body, "accept: */*")
+    }
+
+    fn put_with(&self, path: &str, body: &str, header: &str) -> String {
         let mut curl = Command::new("curl");
+        curl.args(["-H", header]);
         curl.args(
             "-s -m 20 -o /dev/null -w %{http_code} -X PUT --noproxy * --aws-sigv4 aws:amz:us-east-1:s3"
                 .split(' '),

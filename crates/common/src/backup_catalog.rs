@@ -9,9 +9,11 @@
 use crate::types::{BrokerId, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
 /// Bounds the backups of the last hour if the interval is very short.
 const MAX_RECENT: usize = 120;
 /// The number of unpinned backups that never expire. The earlier ones are a fallback for a corrupt object.
@@ -54,6 +56,21 @@ pub enum BackupStage {
     Stored,
     /// Its object is deleted, but a restore may still hold it.
     Removed,
+}
+
+/// How long backups remain. `Duration::MAX` means no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackupRetention {
+    /// For the first backup of each hour.
+    pub hourly: Duration,
+    /// For the first backup of each day, and for manual ones.
+    pub daily: Duration,
+}
+
+impl BackupRetention {
+    pub fn uniform(retention: Duration) -> BackupRetention {
+        BackupRetention { hourly: retention, daily: retention }
+    }
 }
 
 /// Backups store this type too.
@@ -263,35 +280,53 @@ impl BackupCatalog {
         )
     }
 
-    /// The time at which each backup expires. It lacks those that remain until a later one replaces them.
+    /// Like [`BackupCatalog::expiry_times_with`], for one retention and no downtime.
     pub fn expiry_times(&self, retention: Duration) -> BTreeMap<u64, i64> {
-        let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
+        self.expiry_times_with(BackupRetention::uniform(retention), &[])
+    }
+
+    /// The first backup of each period, preferably a complete and pinned one.
+    fn first_of_each(&self, period_ms: i64) -> BTreeSet<u64> {
+        let mut periods = BTreeMap::new();
+        for (number, record) in self.stored() {
+            let rank = (!record.is_complete, !record.is_pinned, number);
+            let best = periods.entry(record.time / period_ms).or_insert(rank);
+            *best = rank.min(*best);
+        }
+        crate::btree::btree_set(periods.into_values().map(|(_, _, number)| number))
+    }
+
+    /// The time at which each backup expires. It lacks those that remain until a later one replaces them, or for ever.
+    /// Backups do not age during the `pauses`, which are in ascending order.
+    pub fn expiry_times_with(&self, retention: BackupRetention, pauses: &[Range<i64>]) -> BTreeMap<u64, i64> {
+        let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let latest = self.stored().next().map_or(0, |(number, _)| number);
         let complete = self.stored().find(|(_, record)| record.is_complete).map(|(number, _)| number);
         let intact =
             self.stored().find(|(number, record)| record.is_complete && !self.damaged.contains(number));
         let kept = [Some(latest), complete, intact.map(|(number, _)| number)];
-        // The first backup of each hour, preferably a complete and pinned one.
-        let mut hourly = BTreeMap::new();
-        for (number, record) in self.stored() {
-            let rank = (!record.is_complete, !record.is_pinned, number);
-            let best = hourly.entry(record.time / HOUR_MS).or_insert(rank);
-            *best = rank.min(*best);
-        }
+        let (hourly, daily) = (self.first_of_each(HOUR_MS), self.first_of_each(DAY_MS));
         let unwritten = self.backups.range(..latest).filter(|(_, (stage, _))| *stage == BackupStage::Sealed);
         let mut times = BTreeMap::from_iter(unwritten.map(|(number, (_, record))| (*number, record.time)));
         for (nth, (number, record)) in self.stored().enumerate() {
             if kept.contains(&Some(number)) || (!record.is_pinned && nth < KEPT_UNPINNED) {
                 continue;
             }
-            let lifetime = if record.is_manual || hourly[&(record.time / HOUR_MS)].2 == number {
-                retention
+            let lifetime = if record.is_manual || daily.contains(&number) {
+                ms(retention.daily)
+            } else if hourly.contains(&number) {
+                ms(retention.hourly)
             } else if nth < MAX_RECENT {
-                retention.min(HOUR_MS)
+                ms(retention.hourly).min(HOUR_MS)
             } else {
                 0
             };
-            times.insert(number, record.time.saturating_add(lifetime));
+            let postponed = |end: i64, pause: &Range<i64>| {
+                let start = pause.start.max(record.time);
+                if start < end { end.saturating_add((pause.end - start).max(0)) } else { end }
+            };
+            let end = pauses.iter().fold(record.time.saturating_add(lifetime), postponed);
+            times.extend((end < i64::MAX).then_some((number, end)));
         }
         times
     }
@@ -370,5 +405,22 @@ mod tests {
         let times = catalog.expiry_times(Duration::from_secs(1000 * 60));
         let minutes = Vec::from_iter(times.into_iter().map(|(number, time)| (number, time / 60_000)));
         assert_eq!(minutes, [(5, 1005), (10, 70), (15, 1015), (70, 130)]);
+    }
+
+    #[test]
+    fn daily_backups_outlast_hourly_ones_and_downtime_ages_neither() {
+        let mut catalog = BackupCatalog::default();
+        [0, 60, 1440, 1500].into_iter().for_each(|number| add(&mut catalog, number + 1, complete()));
+        let retention =
+            BackupRetention { hourly: Duration::from_mins(100), daily: Duration::from_mins(5000) };
+        let minutes = |pauses: &[Range<i64>]| {
+            Vec::from_iter(catalog.expiry_times_with(retention, pauses).values().map(|time| time / 60_000))
+        };
+        assert_eq!(minutes(&[]), [5001, 161, 6441]);
+        assert_eq!(
+            minutes(&[200 * 60_000..210 * 60_000, 1501 * 60_000..9501 * 60_000]),
+            [13_011, 161, 14_441]
+        );
+        assert!(catalog.expiry_times(Duration::MAX).is_empty());
     }
 }

@@ -135,16 +135,24 @@ pub fn abridged(names: &[String]) -> String {
     }
 }
 
-/// The warning that accompanies a backup without the records of these topics.
+/// The warning that accompanies a backup of only the tiered topics, which lacks the records of these.
 pub fn coverage_warning(topics: &[String]) -> Option<String> {
-    let topic = match topics {
-        [] => return None,
-        [only] if !only.starts_with('-') => shell_word(only),
-        _ => "<topic>".to_owned(),
-    };
+    (!topics.is_empty()).then(|| {
+        format!(
+            "backups lack the records of {}: to include all topics from now on, run `drave config set node default \
+             drave.backup.all.topics.enable=true`",
+            abridged(topics)
+        )
+    })
+}
+
+/// Names the topics whose records a backup lacks. If it covers `all_topics`, these have opted out.
+pub fn coverage_note(topics: &[String], all_topics: bool) -> Option<String> {
+    if !all_topics || topics.is_empty() {
+        return coverage_warning(topics);
+    }
     Some(format!(
-        "backups lack the records of {}: to include them from now on, run `drave topic set {topic} \
-         remote.storage.enable=true remote.log.copy.disable=false`",
+        "backups lack the records of {}: these topics set drave.backup.enable=false or remote.log.copy.disable=true",
         abridged(topics)
     ))
 }

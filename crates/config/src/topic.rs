@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 pub const SCHEDULE_TARGET: &str = "drave.schedule.target";
 pub const QUEUE_GROUPS: &str = "drave.queue.groups";
 pub const REMOTE_STORAGE: &str = "remote.storage.enable";
+pub const BACKUP_ALL_TOPICS: &str = "drave.backup.all.topics.enable";
+pub const BACKUP_RETENTION: &str = "drave.backup.retention.ms";
 pub const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The target of a topic with its own values `own`, if it is a schedule topic.
@@ -42,6 +44,17 @@ pub fn is_uploaded(own: &Overrides) -> bool {
 /// Like [`is_tiered`], but also true after tiering was disabled.
 pub fn may_have_remote_segments(own: &Overrides) -> bool {
     is_tiered(own) || is_true(own, "remote.log.delete.on.disable")
+}
+
+/// Whether a topic with its own values `own` keeps its records out of backups.
+pub fn has_opted_out_of_backups(own: &Overrides) -> bool {
+    own.get("drave.backup.enable").is_some_and(|flag| flag.trim().eq_ignore_ascii_case("false"))
+}
+
+/// Whether backups contain the records of a topic with its own values `own`. Unless they cover `all_topics`, they
+/// contain only tiered ones.
+pub fn is_backed_up(own: &Overrides, all_topics: bool) -> bool {
+    (all_topics || is_tiered(own)) && !has_opted_out_of_backups(own)
 }
 
 pub(super) fn is_true(own: &Overrides, key: &str) -> bool {

@@ -22,7 +22,7 @@ pub fn is_coordinator_topic(name: &str) -> bool {
 }
 
 /// Whether the name marks the topic as part of a cluster's own state, such as a coordinator topic or Kafka's
-/// `__remote_log_metadata`. Backups and mirrors omit these topics.
+/// `__remote_log_metadata`. Mirrors omit these topics.
 pub fn has_internal_name(name: &str) -> bool {
     name.starts_with("__")
 }

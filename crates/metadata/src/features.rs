@@ -72,6 +72,8 @@ const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("streams.rack.aware.assignment.tags", KAFKA_4_4, FORMAT_5_SINCE),
     ("streams.task.offset.interval.ms", KAFKA_4_4, FORMAT_5_SINCE),
     ("confluent.", "The settings for schema validation", FORMAT_4_SINCE),
+    ("drave.backup.all.", "Backups of untiered topics", FORMAT_6_SINCE),
+    ("drave.backup.enable", "The settings that exclude topics from backups", FORMAT_6_SINCE),
     ("drave.balancer.", "The settings of the balancer", FORMAT_4_SINCE),
     ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
     ("drave.schedule.max.", "Schedule topic limits", FORMAT_4_SINCE),
@@ -94,7 +96,7 @@ const FORMAT_4_SINCE: i16 = 6;
 /// First level of `drave.version` with the records and messages that release 0.4.0 cannot read or honour.
 const FORMAT_5_SINCE: i16 = 7;
 /// First level of `drave.version` with the records and messages that release 0.5.0 cannot read or honour.
-const FORMAT_6_SINCE: i16 = 8;
+pub(crate) const FORMAT_6_SINCE: i16 = 8;
 
 /// Whether every node supports transactions. Until then no broker accepts one: 0.1.0 refuses them with
 /// errors that end a producer.
@@ -162,6 +164,11 @@ pub fn has_format_6(image: &MetadataImage) -> bool {
     image.drave_version() >= FORMAT_6_SINCE
 }
 
+/// Whether backups contain the records of untiered topics, on a broker with this effective configuration.
+pub fn backs_up_all_topics(image: &MetadataImage, config: &BrokerConfig) -> bool {
+    has_format_6(image) && config.remote_storage.url.is_some() && config.remote_storage.backs_up_all_topics
+}
+
 /// Whether one broker serves the requests of release 0.4.0, even if the level is not finalised.
 pub fn supports_format_4(image: &MetadataImage, broker: BrokerId) -> bool {
     image.brokers.get(broker).is_some_and(|broker| range(&broker.features, DRAVE_VERSION).1 >= FORMAT_4_SINCE)
@@ -185,6 +192,11 @@ pub fn format_4_needs(subject: &str) -> String {
 /// The error message for a cluster without [`has_format_5`].
 pub fn format_5_needs(subject: &str) -> String {
     needs(subject, FORMAT_5_SINCE)
+}
+
+/// The error message for a cluster without [`has_format_6`].
+pub fn format_6_needs(subject: &str) -> String {
+    needs(subject, FORMAT_6_SINCE)
 }
 
 /// The error message for a cluster without [`has_console_users`].

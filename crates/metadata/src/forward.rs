@@ -132,6 +132,9 @@ commands! {
     42, 1, RecordBackupEvent;
     43, 1, CordonDirectories;
     44, 1, ReportFailedLinks;
+    45, 1, LoadTopic;
+    46, 1, PauseBackups;
+    47, 1, DeleteKeepingBackups;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

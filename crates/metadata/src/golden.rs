@@ -452,6 +452,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .chain(&mirror_memory::changes())
         .chain([&activated_acl(), &cordon::change(), &tiering::store_lease(), &tiering::backups()])
         .chain([&failed_links::change()])
+        .chain(&tiering::loads_and_pauses())
     {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
@@ -494,7 +495,7 @@ const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1), (29,
 const LEVEL_7: &[(u16, u8)] = &[(32, 1), (33, 1), (34, 1), (35, 1), (36, 1), (37, 1)];
 
 /// The kinds and versions that are written from `drave.version` 8 on.
-const LEVEL_8: &[(u16, u8)] = &[(38, 1)];
+const LEVEL_8: &[(u16, u8)] = &[(38, 1), (39, 1), (40, 1)];
 
 #[test]
 fn every_change_belongs_to_a_level() {

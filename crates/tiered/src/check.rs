@@ -42,7 +42,9 @@ impl ObjectCheck {
         let (mut corrupt, mut intact) = (vec![], vec![]);
         for (id, fault) in self.outcomes.lock().iter() {
             match fault {
-                Some(ObjectFault::Corrupt(_)) if corrupt.len() < MAX_CORRUPT => corrupt.push(id.random),
+                Some(ObjectFault::Corrupt(_) | ObjectFault::Archived(_)) if corrupt.len() < MAX_CORRUPT => {
+                    corrupt.push(id.random)
+                }
                 None if self.suspects.contains(&id.random) => intact.push(id.random),
                 _ => {}
             }
@@ -122,6 +124,7 @@ pub(crate) fn or_fault<T>(
     match read {
         Err(TierError::Corrupt(_)) => Ok(Err(ObjectFault::Corrupt(path))),
         Err(TierError::Bucket(BucketError::NotFound(_))) => Ok(Err(ObjectFault::Missing(path))),
+        Err(TierError::Bucket(BucketError::Archived(_))) => Ok(Err(ObjectFault::Archived(path))),
         read => read.map(Ok),
     }
 }

@@ -3,6 +3,7 @@
 use crate::deletion::ObjectDeletion;
 use crate::encoding::encode;
 use crate::error::TierError;
+use crate::lease::OWNER;
 use crate::store::{RemoteStore, random};
 use bytes::Bytes;
 use common::seam::bucket::{BucketError, PutCondition};
@@ -44,6 +45,20 @@ impl RemoteStore {
     pub async fn clusters(&self) -> Result<Vec<Uuid>, TierError> {
         let objects = self.list_at(CLUSTERS).await?;
         Ok(objects.iter().filter_map(|object| kafka_uuid::decode(object.name.rsplit('/').next()?)).collect())
+    }
+
+    /// The time since another cluster has last written an object, by the clock of the
+    /// store, and whether it has a lease. `None` if it has no objects.
+    pub async fn silence_of(&self, id: Uuid) -> Result<Option<(Duration, bool)>, TierError> {
+        self.announce().await?;
+        let (root, announcements) = (kafka_uuid::encode(id), self.list_at(CLUSTERS).await?);
+        let announced =
+            |root: &str| announcements.iter().find(|it| it.name.ends_with(root)).map(|it| it.modified);
+        let now = announced(self.root()?).ok_or_else(|| BucketError::NotFound(CLUSTERS.into()))?;
+        let objects = self.list_at(&root).await?;
+        let last = objects.iter().map(|object| object.modified).chain(announced(&root)).max();
+        let has_lease = objects.iter().any(|object| object.name == format!("{root}/{OWNER}"));
+        Ok(last.map(|last| (now.since(last), has_lease)))
     }
 
     /// Replaces this broker's token. `next` returns its successor, or `None` if the metadata does not know it.

@@ -7,12 +7,15 @@ use crate::manifest::KeptManifest;
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
 use crate::store::{RemoteStore, if_found};
+use common::seam::bucket::BucketError;
 use common::types::TopicPartition;
 use futures_util::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const PARALLEL_MANIFESTS: usize = 16;
+/// By default, lifecycle rules archive no smaller object.
+const MIN_ARCHIVED_BYTES: u64 = 128 << 10;
 
 /// The size and the time of modification, by name.
 type Listing = BTreeMap<String, (u64, i64)>;
@@ -25,6 +28,8 @@ pub enum ObjectFault {
     WrongSize { name: String, found: u64, expected: u64 },
     #[error("the object {0} is corrupt")]
     Corrupt(String),
+    #[error("the object {0} is archived: remove the bucket's rule that archives objects")]
+    Archived(String),
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -35,6 +40,8 @@ pub struct StoreComparison {
     pub faults: BTreeMap<TopicPartition, Vec<ObjectFault>>,
     /// The partitions without a head. Their manifests can be restored, and for a deleted topic this is normal.
     pub headless: Vec<TopicPartition>,
+    /// For [`common::backup_catalog::BackupCatalog::corrupt`]: a listing does not reveal that these objects are lost.
+    pub archived: Vec<u64>,
 }
 
 /// The manifests that the last comparison has found intact, each with a hash of its partition's listing. While that
@@ -67,14 +74,17 @@ impl RemoteStore {
         let mut found = StoreComparison { is_announced, ..StoreComparison::default() };
         let listing = self.listing(TOPICS).await?;
         let mut known = std::mem::take(intact);
+        let archived = self.archived(&listing).await?;
+        found.archived.extend(archived.iter().filter_map(|name| Some(ObjectId::parse(name)?.random)));
         intact.corrupt = self.catalog().map(|catalog| catalog.corrupt.clone()).unwrap_or_default();
-        if known.corrupt != intact.corrupt {
+        if known.corrupt != intact.corrupt || !archived.is_empty() {
             known.hashes.clear();
         }
         for (nth, some) in manifests.chunks(PARALLEL_MANIFESTS).enumerate() {
             on_progress(nth * PARALLEL_MANIFESTS);
             let outcomes =
-                try_join_all(some.iter().map(|kept| self.faults_of(kept, &listing, &known))).await?;
+                try_join_all(some.iter().map(|kept| self.faults_of(kept, &listing, &known, &archived)))
+                    .await?;
             for (kept, faults) in some.iter().zip(outcomes) {
                 if faults.is_empty() {
                     intact.hashes.insert(*kept, listing_hash(&listing, kept.at));
@@ -95,6 +105,28 @@ impl RemoteStore {
             .into_iter()
             .map(|object| (object.name, (object.size, object.modified.unix_ms())))
             .collect())
+    }
+
+    /// Lifecycle rules archive the oldest objects, so the search ends at the first segment that can be read. Two
+    /// requests suffice in a healthy store.
+    async fn archived(&self, listing: &Listing) -> Result<BTreeSet<String>, TierError> {
+        let mut segments = Vec::from_iter(listing.iter().filter(|(name, _)| ObjectId::parse(name).is_some()));
+        segments.sort_by_key(|(_, (_, modified))| *modified);
+        let mut archived = BTreeSet::new();
+        for is_large in [false, true] {
+            for (name, _) in
+                segments.iter().filter(|(_, (size, _))| (*size >= MIN_ARCHIVED_BYTES) == is_large)
+            {
+                let path = self.path(name)?;
+                match self.call(0, || self.bucket.get_range(&path, 0..1)).await {
+                    Err(TierError::Bucket(BucketError::Archived(_))) => _ = archived.insert((*name).clone()),
+                    Err(error) if error.is_lost_object() => {}
+                    Err(error) => return Err(error),
+                    Ok(_) => break,
+                }
+            }
+        }
+        Ok(archived)
     }
 
     /// A listing may be incomplete, so only a request for the object proves that it is missing.
@@ -129,6 +161,7 @@ impl RemoteStore {
         kept: &KeptManifest,
         listing: &Listing,
         known: &IntactManifests,
+        archived: &BTreeSet<String>,
     ) -> Result<Vec<ObjectFault>, TierError> {
         let name = kept.manifest.id.name(kept.at);
         if let Some(fault) = self.fault_of(name.clone(), kept.manifest.len.into(), listing).await? {
@@ -143,7 +176,11 @@ impl RemoteStore {
         };
         let mut faults = vec![];
         for (name, expected) in segments {
-            faults.extend(self.fault_of(name, expected, listing).await?);
+            if archived.contains(&name) {
+                faults.push(ObjectFault::Archived(self.path(&name)?));
+            } else {
+                faults.extend(self.fault_of(name, expected, listing).await?);
+            }
         }
         Ok(faults)
     }

@@ -1,7 +1,7 @@
 //! Every deletion of an object. `clippy.toml` bans `Bucket::delete` everywhere else.
 
 use crate::backups::{BACKUPS, ERASURES};
-use crate::cluster::{CHECKS, TOPICS, topic_prefix};
+use crate::cluster::{CHECKS, CLUSTERS, TOPICS, topic_prefix};
 use crate::error::TierError;
 use crate::hold::HOLDS;
 use crate::manifest::{KeptManifest, ManifestId};
@@ -38,6 +38,8 @@ common::counted_reasons! {
         RestoreEnded = "restore_ended",
         /// A restore has finished reading a backup, or has stopped renewing its hold.
         HoldEnded = "hold_ended",
+        /// A user has given up the directory of another cluster.
+        ClusterDeleted = "cluster_deleted",
         /// The object with which a broker has tested conditional writes.
         StoreCheck = "store_check",
     }
@@ -103,8 +105,28 @@ impl RemoteStore {
             ObjectDeletion::HoldEnded => is_in(HOLDS),
             ObjectDeletion::RestoreEnded => is_in(RESTORES),
             ObjectDeletion::StoreCheck => is_in(CHECKS),
+            ObjectDeletion::ClusterDeleted => !name.starts_with(TOPICS) && !name.contains(self.root()?),
         };
         is_covered.then_some(()).ok_or_else(|| TierError::NotDeletable(name.to_owned()))
+    }
+
+    /// Deletes all objects of another cluster: its backups first, so that none seems intact without its records, and
+    /// its announcement last, so that an interrupted deletion stays listed. `on_progress` receives the remaining count.
+    pub async fn delete_cluster(
+        &self,
+        id: Uuid,
+        on_progress: &(dyn Fn(usize) + Sync),
+    ) -> Result<(), TierError> {
+        let root = kafka_uuid::encode(id);
+        let mut paths = Vec::from_iter(self.list_at(&root).await?.into_iter().map(|object| object.name));
+        paths.sort_by_key(|path| path.split('/').nth(1) != Some(BACKUPS));
+        let delete = async |path: &String| self.delete_at(ObjectDeletion::ClusterDeleted, path, path).await;
+        for (nth, some) in paths.chunks(PARALLEL_DELETES).enumerate() {
+            on_progress(paths.len() - nth * PARALLEL_DELETES);
+            try_join_all(some.iter().map(&delete)).await?;
+        }
+        if_found(self.call(0, || self.bucket.remove_empty_directory(&root)).await)?;
+        delete(&format!("{CLUSTERS}/{root}")).await
     }
 
     /// Only topics with this mark are deleted. One that is merely unknown may be missing from restored metadata.

@@ -60,7 +60,10 @@ pub enum TierError {
 
 impl TierError {
     pub fn is_lost_object(&self) -> bool {
-        matches!(self, TierError::Corrupt(_) | TierError::Bucket(BucketError::NotFound(_)))
+        matches!(
+            self,
+            TierError::Corrupt(_) | TierError::Bucket(BucketError::NotFound(_) | BucketError::Archived(_))
+        )
     }
 }
 

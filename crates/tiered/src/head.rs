@@ -222,6 +222,18 @@ impl PartitionHead {
         self.segments.iter().rev().take_while(is_replaced).last().map_or(self.end(), start)
     }
 
+    /// Removes all records. Uploads continue at `start`.
+    pub(crate) fn clear(&mut self, start: Offset) {
+        self.extension.pins.diverge_from(0);
+        (self.segments, self.epochs) = Default::default();
+        (self.log_start, self.compacted_end) = (start, 0);
+    }
+
+    /// Whether a segment has an upload time up to this one, in milliseconds since the epoch.
+    pub fn has_upload_until(&self, time: i64) -> bool {
+        self.segments.iter().any(|segment| segment.uploaded_at <= time)
+    }
+
     /// Removes the records below `start`. The end stays.
     pub(crate) fn raise_start(&mut self, start: Offset) {
         self.follow(start.min(self.end()), &EpochCache::default());

@@ -190,18 +190,50 @@ impl HeadWriter {
         self.commit(next, tail, local).await
     }
 
+    /// For the copy of an untiered log: drops the segments that the disk no longer has, or all unless the copy
+    /// `is_wanted`. A copy that lacks the first records of the disk begins again. An unchanged copy costs no request.
+    pub async fn follow_disk(self, local: &LogView, is_wanted: bool) -> Result<HeadWriter, TierError> {
+        let (head, start) = (&self.head, local.log_start_offset);
+        let begins_again = head.log_start > start || (!is_wanted && !head.segments.is_empty());
+        if !begins_again
+            && head.detached.is_empty()
+            && head.segments.first().is_none_or(|first| first.end > start)
+        {
+            return if is_wanted { Ok(self) } else { self.close_pin(local).await };
+        }
+        let mut next = PartitionHead::clone(head);
+        next.detached.clear();
+        if begins_again {
+            next.clear(start);
+        }
+        self.commit(next, &[], local).await
+    }
+
     /// Pins the head's records for the running backup `number`. Sends no request if they have a manifest already.
-    pub async fn pin(mut self, number: u64, local: &LogView) -> Result<(HeadWriter, ManifestRef), TierError> {
-        if let Some(current) = self.head.extension.pins.current {
+    pub async fn pin(self, number: u64, local: &LogView) -> Result<(HeadWriter, ManifestRef), TierError> {
+        self.update_and_pin(None, number, local).await
+    }
+
+    /// [`HeadWriter::update`] and [`HeadWriter::pin`] with one write of the head.
+    pub async fn update_and_pin(
+        mut self,
+        added: Option<RemoteSegment>,
+        number: u64,
+        local: &LogView,
+    ) -> Result<(HeadWriter, ManifestRef), TierError> {
+        let is_unchanged = added.is_none() && local.log_start_offset <= self.head.log_start;
+        if let Some(current) = self.head.extension.pins.current.filter(|_| is_unchanged) {
             return Ok((self, current));
         }
-        let manifest = self.log.store.add_manifest(self.log.id, &self.head, number).await?;
+        let mut next = PartitionHead::clone(&self.head);
+        added.into_iter().for_each(|added| next.insert(added));
+        self.follow(&mut next, local);
+        let manifest = self.log.store.add_manifest(self.log.id, &next, number).await?;
         if let Some(dropped) = &mut self.dropped {
             dropped.push(manifest.id.name(self.log.id));
         }
-        let mut next = PartitionHead::clone(&self.head);
         next.extension.pins.add(manifest, self.log.store.catalog().as_deref());
-        Ok((self.commit(next, &[], local).await?, manifest))
+        Ok((self.write_next(next, added.as_slice(), local).await?, manifest))
     }
 
     /// Keeps later backups from pinning the current manifest. Sends no request if there is none.
@@ -219,14 +251,27 @@ impl HeadWriter {
         HeadWriter::write(self.log, next, PutCondition::IfAbsent, local).await
     }
 
+    fn follow(&self, next: &mut PartitionHead, local: &LogView) {
+        next.follow(local.log_start_offset, &local.epochs);
+        next.close_outdated_pin(&self.head, self.log.store.catalog().as_deref());
+    }
+
     async fn commit(
-        mut self,
+        self,
         mut next: PartitionHead,
         added: &[RemoteSegment],
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
-        next.follow(local.log_start_offset, &local.epochs);
-        next.close_outdated_pin(&self.head, self.log.store.catalog().as_deref());
+        self.follow(&mut next, local);
+        self.write_next(next, added, local).await
+    }
+
+    async fn write_next(
+        mut self,
+        next: PartitionHead,
+        added: &[RemoteSegment],
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
         if let Some(dropped) = &mut self.dropped {
             let used: BTreeSet<ObjectId> = next.objects().collect();
             let known = self.head.objects().chain(added.iter().map(|added| added.id));

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const OWNER: &str = "owner";
+pub(crate) const OWNER: &str = "owner";
 /// Some stores allow one write per second and name.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Bounds the pause after a crash of all brokers.

@@ -1,4 +1,4 @@
-//! Tiered storage: the closed segments of partitions in an object store.
+//! Tiered storage and backups: the records of partitions in an object store.
 //!
 //! ```text
 //!   clusters/<store id>                  announces a cluster; the id is random, and stored in its metadata
@@ -38,6 +38,7 @@
 //!    an unreadable manifest keeps it.
 //! 4. A restore writes its hold and then reads the backup. Expiry deletes the backup and then reads the holds.
 //! 5. An erasure is in the store before it releases any object.
+//! 6. The head of an untiered topic only follows the disk. No replica reads its records, or adopts its offsets.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

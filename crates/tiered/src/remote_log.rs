@@ -79,6 +79,12 @@ impl RemoteLog {
         format!("{}/{id}", self.prefix)
     }
 
+    /// The last backup from which records of this topic are erased.
+    pub fn last_erased_backup(&self) -> Option<u64> {
+        let catalog = self.store.catalog()?;
+        catalog.erasures.keys().filter(|it| it.topic == self.id.topic).map(|it| it.through).max()
+    }
+
     pub async fn load_head(&self) -> Result<Option<(Arc<PartitionHead>, ObjectVersion)>, TierError> {
         let Some((bytes, version)) = self.store.get(&self.head_name()).await? else { return Ok(None) };
         let head = PartitionHead::decode(&bytes).ok_or_else(|| TierError::Corrupt(self.head_name()))?;

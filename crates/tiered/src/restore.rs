@@ -1,4 +1,4 @@
-//! Copies the remote log of a partition to a new topic. The source is only read.
+//! Copies the remote log of a partition to a new topic, or reads it for one. The source is only read.
 
 use crate::error::TierError;
 use crate::head::{HeadExtension, PartitionHead, RemoteSegment};
@@ -8,7 +8,7 @@ use crate::upload::{NewObject, ObjectEnd};
 use aws_lc_rs::digest::{SHA256, digest};
 use common::seam::bucket::PutCondition;
 use common::types::{LeaderEpoch, Offset};
-use futures_util::stream::{self, StreamExt, TryStreamExt};
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -75,6 +75,19 @@ impl PartitionRestore {
     /// The times from which the first and the last segment expire, in milliseconds since the epoch.
     pub fn times(&self) -> Option<(i64, i64)> {
         Some((self.head.segments.first()?.newest(), self.head.segments.last()?.newest()))
+    }
+
+    /// The batches of one of its segments, block by block. `None` if the segment is lost.
+    pub async fn download(
+        &self,
+        segment: RemoteSegment,
+    ) -> Result<Option<BoxStream<'_, Result<Vec<RawBatch>, TierError>>>, TierError> {
+        if self.lost.contains(&segment.id) { Ok(None) } else { self.source.download(segment).await.map(Some) }
+    }
+
+    /// The abort markers that follow the last segment.
+    pub fn markers(&self) -> &[RawBatch] {
+        &self.markers
     }
 
     /// Copies the segments that `target` lacks, and returns its future head. `on_copied` receives the size of each

@@ -80,6 +80,14 @@ pub struct FoundRecords {
 }
 
 impl FoundRecords {
+    /// Omits the later uploads from `end` on. Returns whether the records end there.
+    pub fn cut_at(&mut self, end: Offset) -> bool {
+        if self.head.end() > end && self.head.compacted_end <= end && self.losses.is_empty() {
+            self.head.detach_from(end, end);
+        }
+        self.head.end() == end
+    }
+
     /// Whether it has all backed-up records.
     pub fn is_complete(&self) -> bool {
         self.losses.is_empty()

@@ -18,6 +18,7 @@ use common::types::Uuid;
 use config::RemoteStorageSettings;
 use serde::de::DeserializeOwned;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use storage::kafka_uuid;
 use storage::sync::Mutex;
@@ -52,6 +53,7 @@ pub struct RemoteStore {
     /// A store that refuses deletions still serves all other purposes.
     pub deletion_failure: TierFailure,
     pub(crate) permit: Mutex<StorePermit>,
+    is_versioned: Arc<AtomicBool>,
     pub settings: RemoteStorageSettings,
 }
 
@@ -71,6 +73,15 @@ impl RemoteStore {
         };
         let bucket = bucket::simulated().map_or_else(|| buckets::open(url, settings), Ok)?;
         Ok(Some(RemoteStore::new(bucket, settings.clone())))
+    }
+
+    /// A store that a user has named, which is only read. `settings` are those of the broker.
+    pub fn open_for_reading(
+        url: &str,
+        settings: &RemoteStorageSettings,
+    ) -> Result<Arc<RemoteStore>, TierError> {
+        let bucket = buckets::open_for_user(url, settings)?;
+        Ok(RemoteStore::new(bucket, RemoteStorageSettings { url: Some(url.into()), ..settings.clone() }))
     }
 
     pub fn new(bucket: Arc<dyn Bucket>, settings: RemoteStorageSettings) -> Arc<RemoteStore> {
@@ -95,6 +106,7 @@ impl RemoteStore {
             fetch_limit: TransferLimit::new(settings.fetch_bytes_per_second),
             deletion_failure: TierFailure::default(),
             permit: Mutex::default(),
+            is_versioned: Arc::default(),
             settings,
         }
     }
@@ -136,6 +148,7 @@ impl RemoteStore {
         RemoteStore {
             root: self.root.clone(),
             requests: self.lease_requests.clone(),
+            is_versioned: self.is_versioned.clone(),
             ..RemoteStore::with_own_buffers(self.bucket.clone(), self.settings.clone())
         }
     }
@@ -190,7 +203,21 @@ impl RemoteStore {
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<(Bytes, ObjectVersion)>, TierError> {
-        if_found(self.get_at(&self.path(name)?).await)
+        let found = if_found(self.get_at(&self.path(name)?).await)?;
+        if found
+            .as_ref()
+            .and_then(|(_, version)| version.generation.as_deref())
+            .is_some_and(|id| id != "null")
+        {
+            self.is_versioned.store(true, Ordering::Relaxed);
+        }
+        Ok(found)
+    }
+
+    /// Whether the bucket has been seen to keep noncurrent versions. GCS numbers the objects of any bucket.
+    pub fn is_versioned(&self) -> bool {
+        let has_versions = |url: &String| url.starts_with("s3:") || url.starts_with("az:");
+        self.is_versioned.load(Ordering::Relaxed) && self.settings.url.as_ref().is_some_and(has_versions)
     }
 
     /// `path` is a name in the bucket, as for all methods that end in `_at`.

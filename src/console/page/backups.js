@@ -25,7 +25,7 @@ function keyFigures(latest) {
   );
 }
 
-/** A backup is complete even if topics are not tiered, and it has none of their records. */
+/** A backup is complete even if it has none of the records of the topics that it does not cover. */
 function stateBadge(isComplete, { uncovered_topics }) {
   const whole = uncovered_topics ? ["lacks records", "warning"] : ["complete", "good"];
   return badge(...(isComplete ? whole : ["incomplete", "bad"]));

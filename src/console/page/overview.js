@@ -40,7 +40,7 @@ function status(verdict, showBackups) {
 
 function backupFigure({ ageMs, uncovered }, hasPage) {
   const age = ageMs === null ? "none" : `${duration(ageMs)} ago`;
-  const why = "Backups contain only the records of tiered topics";
+  const why = "Settings keep the records of these topics out of backups";
   const gap = uncovered > 0 && badge(`${plural(uncovered, "topic")} not covered`, "warning", why);
   return ["Last backup", hasPage ? link(age, "backups") : age, gap || (ageMs !== null && "covers all topics")];
 }

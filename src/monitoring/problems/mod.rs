@@ -80,6 +80,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("backup", tiering::backups),
     ("backup", tiering::damaged_backups),
     ("backup", tiering::backup_policy),
+    ("backup", tiering::interrupted_restores),
 ];
 
 pub(super) fn register(node: &Node) {

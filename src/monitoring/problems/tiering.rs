@@ -3,16 +3,18 @@
 use crate::api::BrokerContext;
 use common::problems::Problem;
 use common::seam::Clock;
+use common::seam::bucket::BucketError;
 use common::types::{BrokerId, Offset};
 use metadata::features::has_format_5;
-use replication::partition::replica::Replica;
+use replication::partition::replica::{BackupCopy, Replica};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tiered::TierError;
 
 const MIN_SLOW_BACKUP: Duration = Duration::from_secs(90);
 const MIN_OVERDUE_BACKUP: Duration = Duration::from_secs(15 * 60);
-const NO_UPLOADS: &str = "segments of tiered topics stay on disk until total retention deletes them";
+const NO_UPLOADS: &str =
+    "it takes no backups, and segments of tiered topics stay on disk until total retention deletes them";
 
 pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
     let tiering = &node.services.tiering;
@@ -64,7 +66,7 @@ pub(super) fn backup_policy(node: &BrokerContext) -> Vec<Problem> {
         return vec![];
     };
     let (age, retention) = (Clock::wall().since(time), broker.backup_retention());
-    let overdue = is_overdue(age, broker.config.remote_storage.backup_interval, retention).then(|| {
+    let overdue = is_overdue(age, broker.config.remote_storage.backup_interval, retention.map(|it| it.hourly)).then(|| {
         Problem::new(
             format!("a backup is overdue: the last complete one is {} min old", age.as_secs() / 60),
             "a restore can lose all later changes, and that backup does not expire until another one is complete",
@@ -80,6 +82,15 @@ pub(super) fn backup_policy(node: &BrokerContext) -> Vec<Problem> {
         )
     });
     overdue.into_iter().chain(unpinned).map(Problem::warning).collect()
+}
+
+pub(super) fn interrupted_restores(node: &BrokerContext) -> Vec<Problem> {
+    let problem = |topic: String| {
+        let remedy = "repeat `drave backup restore`, or delete the topic";
+        let summary = format!("the restore of topic {topic} was interrupted");
+        Problem::new(summary, "it lacks records, and accepts none from producers", remedy).topic(&topic)
+    };
+    node.services.for_backups().interrupted_restores().into_iter().map(problem).collect()
 }
 
 /// Only a warning once a later backup is intact.
@@ -145,7 +156,10 @@ fn backlog(node: &BrokerContext) -> String {
 }
 
 fn failed_task(node: BrokerId, replica: &Replica, backlog: &str) -> Option<Problem> {
-    let (error, time) = replica.tiering().remote_log()?.failure.lasting()?;
+    // The backup reports the failed uploads of an untiered topic, which needs the store for nothing else.
+    let tiering =
+        Some(replica.tiering()).filter(|it| it.is_tiered() || it.backup_copy() == BackupCopy::Kept)?;
+    let (error, time) = tiering.remote_log()?.failure.lasting()?;
     let summary = format!(
         "tiering of {} has been failing on node {node} for {} s: {error}{backlog}",
         replica.name(),
@@ -240,6 +254,9 @@ fn remedy(error: &TierError) -> &'static str {
         }
         TierError::Diverged(_) => "copy the topic to a new one with `drave topic copy`",
         TierError::Local(_) | TierError::RoleChanged => "check the problems of this replica and its disk",
+        TierError::Bucket(BucketError::Archived(_)) => {
+            "restore the object from the archive, and remove the bucket's rule that archives objects"
+        }
         _ if error.is_lost_object() => "restore the object, and check the bucket's lifecycle rules",
         _ => {
             "check the object store, the network, and the credentials and their permissions; the broker retries"

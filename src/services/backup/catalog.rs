@@ -10,29 +10,48 @@ use crate::services::tiering::backup_broker;
 use crate::services::topics::configs;
 use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::{
-    BackupCatalog, BackupErasure, BackupEvent, BackupRecord, BackupStage, RunningBackup,
+    BackupCatalog, BackupErasure, BackupEvent, BackupRecord, BackupRetention, BackupStage, RunningBackup,
 };
 use common::seam::Clock;
 use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid, Wall};
-use metadata::controller::RecordBackupEvent;
-use metadata::features::has_format_5;
+use config::{BACKUP_RETENTION, Value};
+use metadata::MetadataImage;
+use metadata::controller::{PauseBackups, RecordBackupEvent};
+use metadata::features::{backs_up_all_topics, has_format_5, has_format_6};
+use metadata::image::ConfigResource;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tiered::{RemoteStore, TierError};
 use tokio::time::{Instant, sleep};
 
-const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
+const WEEK: Duration = Duration::from_hours(7 * 24);
 /// How long a backup waits for that of another broker before it supersedes it.
 const MAX_WAIT: Duration = Duration::from_secs(120);
 
 impl LocalBroker {
-    /// `None` in an upgraded cluster until its operator sets one. Backups then keep no deleted records.
-    pub fn backup_retention(&self) -> Option<Duration> {
+    pub fn backs_up_all_topics(&self, image: &MetadataImage) -> bool {
+        backs_up_all_topics(image, &configs::effective(&self.config, image))
+    }
+
+    /// `None` in a cluster from below `drave.version` 7 until its operator sets one, or includes all topics. Backups
+    /// then keep no deleted records.
+    pub fn backup_retention(&self) -> Option<BackupRetention> {
         let image = self.metadata.image();
-        let configured = configs::effective(&self.config, &image).remote_storage.backup_retention;
-        configured.or(image.backups.pins_by_default.then_some(DEFAULT_RETENTION))
+        let config = configs::effective(&self.config, &image);
+        let [all, own] = [ConfigResource::all_brokers(), ConfigResource::broker(self.id)]
+            .map(|resource| configs::overrides(&image, &resource));
+        let is_unlimited =
+            self.config.layers_with(&all, &own).own_value(BACKUP_RETENTION) == Some(Value::Number(-1));
+        match config.remote_storage.backup_retention.or(is_unlimited.then_some(Duration::MAX)) {
+            Some(configured) => Some(BackupRetention::uniform(configured)),
+            None if backs_up_all_topics(&image, &config) => {
+                Some(BackupRetention { hourly: DAY, daily: WEEK })
+            }
+            None => image.backups.pins_by_default.then_some(BackupRetention::uniform(DAY)),
+        }
     }
 }
 
@@ -48,7 +67,9 @@ impl BackupContext<'_> {
 
     pub(super) fn expiry_times(&self) -> BTreeMap<u64, i64> {
         let retention = self.services.broker.backup_retention();
-        self.catalog().expiry_times(retention.unwrap_or(self.store.settings.delete_delay))
+        let retention = retention.unwrap_or(BackupRetention::uniform(self.store.settings.delete_delay));
+        let image = self.services.broker.metadata.image();
+        image.backups.expiry_times_with(retention, &image.backup_pauses.0)
     }
 
     fn expiry_time(&self) -> Wall {
@@ -161,10 +182,28 @@ pub(super) async fn adopt(cx: BackupContext<'_>) -> Result<(), TierError> {
 
 /// Sends requests only if something is due. Never returns.
 pub(super) async fn clean_up(cx: BackupContext<'_>) {
+    let started = Clock::wall().unix_ms();
+    while record_downtime(cx, started).await.is_err() {
+        sleep(RETRY_INTERVAL).await;
+    }
     loop {
         sleep(cx.store.settings.task_interval).await;
         let outcome = clean_up_once(cx).await;
         cx.services.backups.cleanup_failure.record(&outcome);
+    }
+}
+
+/// If the backup that was due before this broker `started` is missing, the cluster counts as down since then.
+async fn record_downtime(cx: BackupContext<'_>, started: i64) -> Result<(), ErrorCode> {
+    let metadata = &cx.services.broker.metadata;
+    catch_up(metadata).await?;
+    let image = metadata.image();
+    let last = image.backups.stored().map(|(_, record)| record.time).find(|time| *time < started);
+    let due =
+        last.map(|last| last.saturating_add_unsigned(cx.store.settings.backup_interval.as_millis() as u64));
+    match due.filter(|due| *due < started && has_format_6(&image)) {
+        Some(due) => metadata.submit(PauseBackups(due..started)).await,
+        None => Ok(()),
     }
 }
 

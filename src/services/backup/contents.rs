@@ -8,10 +8,11 @@ use crate::services::topics::configs;
 use bytes::Bytes;
 use common::backup_catalog::{BackupErasure, BackupRecord};
 use common::btree::{IntoBTree, btree_set};
-use common::problems::coverage_warning;
+use common::problems::coverage_note;
 use common::types::{LeaderEpoch, LoadedShareState, Offset, SharePartitionKey, TopicPartition, Uuid};
 use config::{
-    BrokerConfig, Layers, Overrides, Scope, has_internal_name, is_sensitive, is_tiered, is_uploaded, keys,
+    BACKUP_ALL_TOPICS, BrokerConfig, Layers, Overrides, Scope, is_backed_up, is_coordinator_topic,
+    is_sensitive, is_tiered, is_uploaded, keys,
 };
 use coordinator::group::backup::SavedOffset;
 use metadata::MetadataImage;
@@ -66,11 +67,11 @@ pub(super) struct ClusterBackup {
 pub(super) struct BackupExtension {
     /// The ACLs that needed activation, and had it.
     pub activated_acls: Vec<AclBinding>,
-    /// The effective values of the broker settings that topics and groups inherit.
+    /// The effective values of the broker settings that topics and groups inherit, and [`BACKUP_ALL_TOPICS`].
     pub defaults: Overrides,
     pub access: SavedAccess,
     pub record: BackupRecord,
-    /// Lacks the partitions that are not tiered, or that no backup has reached yet.
+    /// Lacks the partitions that the backup does not cover, or that no backup has reached yet.
     pub manifests: BTreeMap<TopicPartition, SavedManifest>,
     /// The size of the records that only backups kept at that time.
     pub backup_only_bytes: u64,
@@ -104,16 +105,23 @@ impl VersionedObject for ClusterBackup {
 
 impl BackupExtension {
     /// `None` while a broker may be unable to read it.
-    pub fn of(config: &BrokerConfig, image: &MetadataImage) -> Option<BackupExtension> {
+    pub fn of(config: &BrokerConfig, image: &MetadataImage, all_topics: bool) -> Option<BackupExtension> {
         let [all, own] = [ConfigResource::all_brokers(), ConfigResource::broker(config.node_id)]
             .map(|resource| configs::overrides(image, &resource));
+        let mut defaults = saved_defaults(&config.layers_with(&all, &own));
+        defaults.extend(all_topics.then(|| (BACKUP_ALL_TOPICS.to_owned(), "true".to_owned())));
         has_format_5(image).then(|| BackupExtension {
             activated_acls: image.acls.activated().collect(),
-            defaults: saved_defaults(&config.layers_with(&all, &own)),
+            defaults,
             access: SavedAccess::of(config),
             ..BackupExtension::default()
         })
     }
+}
+
+/// Whether each backup has the latest records of a topic with these settings. A tiered one may suspend its uploads.
+pub(super) fn has_new_records(own: &Overrides, all_topics: bool) -> bool {
+    is_backed_up(own, all_topics) && (is_uploaded(own) || !is_tiered(own))
 }
 
 pub(super) fn saved_defaults(layers: &Layers) -> Overrides {
@@ -168,6 +176,23 @@ impl ClusterBackup {
         }
     }
 
+    pub fn covers_all_topics(&self) -> bool {
+        self.extension.as_ref().is_some_and(|extension| extension.defaults.contains_key(BACKUP_ALL_TOPICS))
+    }
+
+    /// Whether the backup is meant to have the records of one of its topics.
+    pub fn covers(&self, topic: &TopicBackup) -> bool {
+        is_backed_up(&topic.configs, self.covers_all_topics())
+    }
+
+    /// Whether it lacks no record of the topic that it is meant to have, or of any topic.
+    pub fn is_complete_for(&self, name: Option<&str>) -> bool {
+        let is_current =
+            |topic: &TopicBackup| topic.partitions.iter().all(|it| it.complete_until == Some(self.time));
+        self.gaps.is_empty()
+            || self.topics.values().any(|topic| Some(topic.name.as_str()) == name && is_current(topic))
+    }
+
     pub fn manifest(&self, at: TopicPartition) -> Option<SavedManifest> {
         self.extension.as_ref()?.manifests.get(&at).copied()
     }
@@ -216,11 +241,24 @@ impl ClusterBackup {
         btree_set(names).into_iter().collect()
     }
 
-    /// The partitions are as in the `previous` backup.
-    pub fn add_metadata(&mut self, image: &MetadataImage, store: &RemoteStore, previous: &ClusterBackup) {
+    /// The partitions are as in the `previous` backup. `all_topics` is like [`ClusterBackup::covers_all_topics`].
+    pub fn add_metadata(
+        &mut self,
+        image: &MetadataImage,
+        store: &RemoteStore,
+        previous: &ClusterBackup,
+        all_topics: bool,
+    ) {
         self.cluster_id = image.cluster_id.clone().unwrap_or_default();
-        for topic in image.topics.iter().filter(|topic| !has_internal_name(&topic.name)) {
-            self.topics.insert(topic.id, TopicBackup::of(topic, image, previous.topics.get(&topic.id)));
+        for topic in image.topics.iter().filter(|topic| !is_coordinator_topic(&topic.name)) {
+            if topic.is_loading() {
+                self.omitted.push(format!("topic {}, which was being restored", topic.name));
+            } else {
+                self.topics.insert(
+                    topic.id,
+                    TopicBackup::of(topic, image, previous.topics.get(&topic.id), all_topics),
+                );
+            }
         }
         let mut credentials =
             SavedCredentials { users: image.users.iter().collect(), passwords: Overrides::new() };
@@ -276,6 +314,7 @@ impl ClusterBackup {
             backup_only_bytes: extension.map(|extension| extension.backup_only_bytes),
             verified_at: record.verified_at,
             uncovered_topics: self.uncovered_topics(),
+            covers_all_topics: self.covers_all_topics(),
             ..BackupDetails::default()
         };
         BackupSummary {
@@ -291,7 +330,8 @@ impl ClusterBackup {
     }
 
     pub fn uncovered_topics(&self) -> Vec<String> {
-        let excluded = self.topics.values().filter(|topic| !is_uploaded(&topic.configs));
+        let excluded =
+            self.topics.values().filter(|topic| !has_new_records(&topic.configs, self.covers_all_topics()));
         let mut names: Vec<_> = excluded.map(|topic| topic.name.clone()).collect();
         names.sort();
         names
@@ -299,7 +339,7 @@ impl ClusterBackup {
 
     /// The data that the cluster's settings keep out of its backups.
     pub fn exclusions(&self) -> Vec<String> {
-        let records = coverage_warning(&self.uncovered_topics());
+        let records = coverage_note(&self.uncovered_topics(), self.covers_all_topics());
         let credentials = (self.credentials.is_none() && !self.credential_names.is_empty()).then(|| {
             format!(
                 "backups lack the credentials of {}: set drave.backup.encryption.key",
@@ -311,12 +351,18 @@ impl ClusterBackup {
 }
 
 impl TopicBackup {
-    fn of(topic: &TopicImage, image: &MetadataImage, previous: Option<&TopicBackup>) -> TopicBackup {
+    fn of(
+        topic: &TopicImage,
+        image: &MetadataImage,
+        previous: Option<&TopicBackup>,
+        all_topics: bool,
+    ) -> TopicBackup {
         let mut configs = configs::overrides(image, &ConfigResource::topic(&topic.name));
         // They name the brokers of a reassignment.
         configs.retain(|key, _| !key.ends_with(".throttled.replicas"));
-        let mut partitions =
-            previous.filter(|_| is_tiered(&configs)).map_or(vec![], |topic| topic.partitions.clone());
+        let mut partitions = previous
+            .filter(|_| is_backed_up(&configs, all_topics))
+            .map_or(vec![], |topic| topic.partitions.clone());
         partitions.resize(topic.partitions().len(), PartitionBackup::default());
         TopicBackup {
             name: topic.name.clone(),
@@ -349,6 +395,6 @@ mod tests {
 
     #[test]
     fn format_2_waits_for_its_feature_level() {
-        assert_eq!(BackupExtension::of(&BrokerConfig::default(), &MetadataImage::default()), None);
+        assert_eq!(BackupExtension::of(&BrokerConfig::default(), &MetadataImage::default(), false), None);
     }
 }

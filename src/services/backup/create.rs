@@ -10,7 +10,7 @@
 mod gaps;
 mod pinning;
 
-use super::contents::{ClusterBackup, TopicBackup};
+use super::contents::{ClusterBackup, TopicBackup, has_new_records};
 use super::error::BackupResult;
 use super::{BackupContext, abridged, catalog};
 use crate::services::steps::{BackupStep, StepResult, UploadProgress};
@@ -19,10 +19,11 @@ use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::RunningBackup;
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition};
-use config::{Overrides, is_queue, is_tiered, is_uploaded, schedule_target};
+use config::{Overrides, is_backed_up, is_coordinator_topic, is_queue, schedule_target};
 use gaps::{BackupGaps, GapReason, reason_to_give_up};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use metadata::image::{ConfigResource, TopicImage};
 use schema::registry::SCHEMAS_TOPIC;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -67,6 +68,8 @@ struct NewBackup<'a> {
     on_progress: OnBackupProgress<'a>,
     /// `None` below `drave.version` 7.
     running: Option<RunningBackup>,
+    /// It contains untiered topics too.
+    all_topics: bool,
     backup: ClusterBackup,
     previous: ClusterBackup,
     /// The log start offsets before the progress of groups was read.
@@ -106,8 +109,12 @@ async fn begin_and_take(
 ) -> BackupResult<(ClusterBackup, BackupGaps)> {
     let running = catalog::begin(cx, on_progress).await?;
     let (backup, previous, reserved, pinned, gaps) = Default::default();
+    let all_topics =
+        running.is_some() && cx.services.broker.backs_up_all_topics(&cx.services.broker.metadata.image());
     let outcome =
-        NewBackup { cx, on_progress, running, backup, previous, reserved, pinned, gaps }.take(cause).await;
+        NewBackup { cx, on_progress, running, all_topics, backup, previous, reserved, pinned, gaps }
+            .take(cause)
+            .await;
     if outcome.is_err() {
         // The cleanup repeats this.
         let _ = catalog::abandon_orphan(cx).await;
@@ -142,7 +149,7 @@ impl NewBackup<'_> {
         }
         retry_during_failover(|| catch_up(metadata)).await?;
         let image = metadata.image();
-        self.backup.add_metadata(&image, store, &previous);
+        self.backup.add_metadata(&image, store, &previous, self.all_topics);
         self.previous = previous;
         for phase in [Phase::Schedules, Phase::Queues, Phase::Others, Phase::Schemas] {
             let mut partitions = self.covered(&image);
@@ -161,7 +168,18 @@ impl NewBackup<'_> {
 
     /// The partitions of the backup. A topic whose uploads are suspended still has earlier uploads to pin.
     fn covered(&self, image: &MetadataImage) -> Vec<TopicPartition> {
-        image.partitions_with(|own| is_uploaded(own) || (self.running.is_some() && is_tiered(own))).collect()
+        let (none, is_included) =
+            (Overrides::new(), if self.running.is_some() { is_backed_up } else { has_new_records });
+        let is_covered = |topic: &TopicImage| {
+            let own = image.configs.of(&ConfigResource::topic(&topic.name)).map_or(&none, |own| own);
+            !is_coordinator_topic(&topic.name) && !topic.is_loading() && is_included(own, self.all_topics)
+        };
+        let topics = image.topics.iter().filter(|topic| is_covered(topic));
+        topics
+            .flat_map(|topic| {
+                (0..topic.partition_count()).map(|partition| TopicPartition { topic: topic.id, partition })
+            })
+            .collect()
     }
 
     /// Reads each partition of a coordinator's topic. One that is unavailable keeps its `previous` state.

@@ -11,13 +11,23 @@ use crate::services::access::acls;
 use crate::services::steps::retry_during_failover;
 use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::BackupErasure;
+use common::problems::abridged;
+use common::seam::Clock;
 use common::types::{Offset, Uuid};
 use config::is_tiered;
 use metadata::change::{AclResourceType, Operation};
 use metadata::features::has_format_5;
 use metadata::image::AclRequester;
 use std::collections::BTreeMap;
-use transport::wire::backup::{BackupSummary, EraseOptions};
+use std::time::Duration;
+use storage::kafka_uuid;
+use tokio::time::sleep;
+use transport::wire::backup::{BackupSummary, EraseOptions, VERSIONS_REMAIN};
+
+/// A running cluster renews its lease every 10 s, and stops writing 34 s after the last renewal.
+const SILENCE_WITH_LEASE: Duration = Duration::from_secs(40);
+/// Below `drave.version` 7, a cluster renews its tokens every five minutes by default.
+const SILENCE_WITHOUT_LEASE: Duration = Duration::from_mins(11);
 
 /// Returns the store id.
 async fn prepare(cx: BackupContext<'_>, job: &Job) -> BackupResult<Uuid> {
@@ -30,6 +40,9 @@ async fn prepare(cx: BackupContext<'_>, job: &Job) -> BackupResult<Uuid> {
     }
     let id = await_store(cx, job).await?;
     catalog::adopt(cx).await?;
+    if cx.store.is_versioned() {
+        job.warn(VERSIONS_REMAIN.into());
+    }
     Ok(id)
 }
 
@@ -58,8 +71,8 @@ pub(super) async fn delete(
     }
     match ClusterBackup::load(cx.store, number).await {
         Ok(backup) => {
-            let mut tiered = backup.topics.values().filter(|topic| is_tiered(&topic.configs));
-            tiered.try_for_each(|topic| authorize(cx, job, &topic.name))?;
+            let mut covered = backup.topics.values().filter(|topic| backup.covers(topic));
+            covered.try_for_each(|topic| authorize(cx, job, &topic.name))?;
             job.report.lock().backups.push(backup.summary(id, &image));
         }
         Err(error) if error.is_lost_object() => job.warn(format!("backup {number} cannot be read: {error}")),
@@ -79,6 +92,74 @@ pub(super) async fn delete(
     retry_during_failover(|| catalog::release(cx)).await?;
     if cx.catalog().stage(number).is_some() {
         job.warn("its records remain until its restore has ended, or for an hour after a partial one".into());
+    }
+    Ok(())
+}
+
+/// Reports the cluster's latest backup.
+pub(super) async fn delete_cluster(
+    cx: BackupContext<'_>,
+    job: &Job,
+    name: &str,
+    is_dry_run: bool,
+) -> BackupResult<()> {
+    let (own, unknown) =
+        (prepare(cx, job).await?, format!("the store has no cluster {name:.64}: see `drave backup list`"));
+    let Some(id) = kafka_uuid::decode(name) else { return refuse(unknown) };
+    if id == own {
+        return refuse("that is the store id of this cluster: delete its backups by their numbers");
+    }
+    let Some((silence, has_lease)) = cx.store.silence_of(id).await? else { return refuse(unknown) };
+    let other = cx.store.of_cluster(id);
+    match ClusterBackup::latest(&other).await {
+        Ok(Some(backup)) => {
+            backup.topics.values().try_for_each(|topic| authorize(cx, job, &topic.name))?;
+            let tiered = backup.topics.values().filter(|topic| is_tiered(&topic.configs));
+            let tiered = Vec::from_iter(tiered.map(|topic| topic.name.clone()));
+            if !tiered.is_empty() {
+                job.warn(format!(
+                    "that cluster's disks lack the older records of its tiered topics: {}",
+                    abridged(&tiered)
+                ));
+            }
+            job.report.lock().backups.push(backup.summary(id, &cx.services.broker.metadata.image()));
+        }
+        Err(error) if !error.is_lost_object() => return Err(error.into()),
+        _ => job.warn(format!("cluster {name} has no readable backup")),
+    }
+    if !cx.catalog().stored().any(|(_, record)| record.is_complete) {
+        job.warn("this cluster has no complete backup of its own: run `drave backup create`".into());
+    }
+    if !other.held_backups(Clock::wall()).await?.is_empty() {
+        return refuse("a restore is reading its backups, or was interrupted within the last hour");
+    }
+    if is_dry_run {
+        return Ok(());
+    }
+    await_stop(cx, job, id, if has_lease { SILENCE_WITH_LEASE } else { SILENCE_WITHOUT_LEASE }, silence)
+        .await?;
+    tracing::warn!(user = ?job.user.principal, store_id = name, "deleting the directory of another cluster");
+    Ok(cx.store.delete_cluster(id, &|left| job.set_progress(format!("deleting {left} objects"))).await?)
+}
+
+/// Waits until a cluster, which has written nothing for `silence`, has done so for the `needed` time.
+async fn await_stop(
+    cx: BackupContext<'_>,
+    job: &Job,
+    id: Uuid,
+    needed: Duration,
+    mut silence: Duration,
+) -> BackupResult<()> {
+    while let Some(rest) = needed.checked_sub(silence) {
+        job.set_progress(format!("checking that the cluster has stopped: {} s left", rest.as_secs()));
+        // Times in a listing can have whole seconds.
+        let pause = rest.clamp(Duration::from_secs(4), SILENCE_WITH_LEASE / 4);
+        sleep(pause).await;
+        let before =
+            std::mem::replace(&mut silence, cx.store.silence_of(id).await?.map_or(Duration::MAX, |it| it.0));
+        if silence < before + pause / 2 {
+            return refuse("that cluster is still running: stop all its nodes first");
+        }
     }
     Ok(())
 }

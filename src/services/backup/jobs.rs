@@ -3,8 +3,9 @@
 use super::contents::ClusterBackup;
 use super::create::BackupCause;
 use super::error::BackupResult;
+use super::source::BackupSource;
 use super::store_access::{await_store, take_over};
-use super::{BackupContext, create, erasure, restore, verify};
+use super::{BackupContext, BackupServices, create, erasure, restore, verify};
 use crate::services::steps::RETRY_INTERVAL;
 use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid};
@@ -16,7 +17,7 @@ use storage::sync::Mutex;
 use tiered::{ObjectCheck, TierError};
 use tokio::sync::Notify;
 use tokio::time::timeout;
-use transport::wire::backup::{BackupOperation, BackupReport};
+use transport::wire::backup::{BackupOperation, BackupReport, BackupVerifyOptions, RestoreOptions};
 
 /// Including the finished ones, whose reports remain until their room is needed.
 const MAX_JOBS: usize = 16;
@@ -43,7 +44,9 @@ impl BackupJobs {
     ) -> Result<BackupReport, ErrorCode> {
         let mut all = self.all.lock();
         let is_same = |job: &&Arc<Job>| {
-            job.operation == operation && job.user.principal == user.principal && !job.is_done()
+            without_plan(&job.operation) == without_plan(&operation)
+                && job.user.principal == user.principal
+                && !job.is_done()
         };
         if let (BackupOperation::Restore(_), Some(running)) = (&operation, all.iter().find(is_same)) {
             return Ok(running.poll());
@@ -74,15 +77,25 @@ impl BackupJobs {
         all.last().map(|job| job.poll())
     }
 
-    pub(super) async fn run(&self, cx: BackupContext<'_>) {
+    pub(in crate::services) async fn run(&self, services: BackupServices<'_>) {
         let mut running = FuturesUnordered::new();
         loop {
             tokio::select! {
                 biased;
-                () = self.has_new.notified() => running.extend(self.new.lock().drain(..).map(|job| job.run(cx))),
+                () = self.has_new.notified() => running.extend(self.new.lock().drain(..).map(|job| job.run(services))),
                 Some(()) = running.next() => {}
             }
         }
+    }
+}
+
+/// A repeated command may plan a later backup than the restore that it is to follow.
+fn without_plan(operation: &BackupOperation) -> BackupOperation {
+    match operation.clone() {
+        BackupOperation::Restore(options) => {
+            BackupOperation::Restore(RestoreOptions { plan: None, ..options })
+        }
+        other => other,
     }
 }
 
@@ -124,19 +137,40 @@ impl Job {
         outcome.map_err(|error| self.report.lock().failures.push(format!("{part}: {error}"))).ok()
     }
 
-    async fn run(self: Arc<Job>, cx: BackupContext<'_>) {
-        let outcome = match &self.operation {
-            BackupOperation::List => self.list(cx, 1).await,
-            BackupOperation::ListAll => self.list(cx, usize::MAX).await,
-            BackupOperation::Verify(options) => verify::verify(cx, &self, options).await,
-            BackupOperation::Delete { backup, is_dry_run } => {
-                erasure::delete(cx, &self, *backup, *is_dry_run).await
-            }
-            BackupOperation::Erase(options) => erasure::erase(cx, &self, options).await,
-            BackupOperation::TakeOver => take_over(cx, &self).await,
-            BackupOperation::Create => self.create(cx).await,
-            BackupOperation::Restore(options) => restore::restore(cx, &self, options).await,
+    async fn perform(&self, services: BackupServices<'_>) -> BackupResult<()> {
+        let from = match &self.operation {
+            BackupOperation::ListFrom { from, .. } => Some(from),
+            BackupOperation::Verify(options) => options.from.as_ref(),
+            BackupOperation::Restore(options) => options.from.as_ref(),
+            _ => None,
         };
+        let BackupSource { store, cluster: from } =
+            BackupSource::open(services, from.map(String::as_str)).await?;
+        let cx = BackupContext { services, store: &store };
+        match &self.operation {
+            BackupOperation::List => self.list(cx, None, false).await,
+            BackupOperation::ListAll => self.list(cx, None, true).await,
+            BackupOperation::ListFrom { is_all, .. } => self.list(cx, from.as_deref(), *is_all).await,
+            BackupOperation::Verify(options) => {
+                verify::verify(cx, self, &BackupVerifyOptions { from, ..options.clone() }).await
+            }
+            BackupOperation::Delete { backup, is_dry_run } => {
+                erasure::delete(cx, self, *backup, *is_dry_run).await
+            }
+            BackupOperation::DeleteCluster { store_id, is_dry_run } => {
+                erasure::delete_cluster(cx, self, store_id, *is_dry_run).await
+            }
+            BackupOperation::Erase(options) => erasure::erase(cx, self, options).await,
+            BackupOperation::TakeOver => take_over(cx, self).await,
+            BackupOperation::Create => self.create(cx).await,
+            BackupOperation::Restore(options) => {
+                restore::restore(cx, self, &RestoreOptions { from, ..options.clone() }).await
+            }
+        }
+    }
+
+    async fn run(self: Arc<Job>, services: BackupServices<'_>) {
+        let outcome = self.perform(services).await;
         let mut report = self.report.lock();
         (report.error, report.is_done) = (outcome.err().map(|error| error.to_string()), true);
         if matches!(&self.operation, BackupOperation::Restore(options) if !options.is_dry_run) {
@@ -145,9 +179,10 @@ impl Job {
         }
     }
 
-    /// Reports the latest `count` backups of each cluster.
-    async fn list(&self, cx: BackupContext<'_>, count: usize) -> BackupResult<()> {
-        for id in cx.clusters(None).await? {
+    /// Reports the latest backup of each cluster, or all.
+    async fn list(&self, cx: BackupContext<'_>, from: Option<&str>, is_all: bool) -> BackupResult<()> {
+        let count = if is_all { usize::MAX } else { 1 };
+        for id in cx.clusters(from).await? {
             self.check(&kafka_uuid::encode(id), self.list_cluster(cx, id, count).await);
         }
         Ok(())
@@ -157,7 +192,7 @@ impl Job {
         let (store, name) = (cx.store.of_cluster(id), kafka_uuid::encode(id));
         let (numbers, erasures) = (store.backup_numbers().await?, store.erasures().await?);
         let (image, expiry_times) = (cx.services.broker.metadata.image(), cx.expiry_times());
-        let (is_own, count) = (image.store_id() == Some(id), count.min(numbers.len()));
+        let (is_own, count) = (cx.own_id() == Some(id), count.min(numbers.len()));
         for (nth, number) in numbers.into_iter().rev().take(count).enumerate() {
             self.set_progress(format!("reading backup {} of {count} of {name}", nth + 1));
             let loaded = match ClusterBackup::load(&store, number).await {

@@ -1,7 +1,7 @@
 //! Backups of the cluster in its object store, and restores from them.
 //!
-//! A backup is one object with the metadata, the progress of groups, and a manifest for each tiered partition. A
-//! restore copies the remote logs to new topics, so it never changes the backup or disturbs a cluster that still runs.
+//! A backup is one object with the metadata, the progress of groups, and a manifest for each partition. A
+//! restore copies the records to new topics, so it never changes the backup or disturbs a cluster that still runs.
 
 mod access;
 mod catalog;
@@ -13,12 +13,14 @@ mod error;
 mod jobs;
 pub mod overview;
 mod restore;
+mod source;
 mod store_access;
 mod verify;
 
 use common::problems::abridged;
 pub(super) use deleted_topics::prune_deleted_topics;
 pub use jobs::BackupJobs;
+pub use restore::{LoadPosition, LoadStep};
 
 use super::LocalBroker;
 use super::steps::Steps;
@@ -78,18 +80,27 @@ pub struct BackupServices<'a> {
 #[derive(Clone, Copy)]
 struct BackupContext<'a> {
     services: BackupServices<'a>,
+    /// The cluster's own store, or the one that `--from` names.
     store: &'a Arc<RemoteStore>,
 }
 
 impl BackupContext<'_> {
+    fn is_own_store(&self) -> bool {
+        self.services.tiering.store.as_ref().is_some_and(|own| Arc::ptr_eq(own, self.store))
+    }
+
+    /// The store id of this cluster, if this is its store.
+    fn own_id(&self) -> Option<Uuid> {
+        self.services.broker.metadata.image().store_id().filter(|_| self.is_own_store())
+    }
+
     /// The store ids that `--from` admits. A lifecycle rule may have deleted an announcement.
     async fn clusters(&self, from: Option<&str>) -> Result<Vec<Uuid>, TierError> {
         if let Some(from) = from {
             return Ok(Vec::from_iter(kafka_uuid::decode(from)));
         }
         let mut clusters = self.store.clusters().await?;
-        let unannounced =
-            self.services.broker.metadata.image().store_id().filter(|own| !clusters.contains(own));
+        let unannounced = self.own_id().filter(|own| !clusters.contains(own));
         clusters.extend(unannounced);
         Ok(clusters)
     }
@@ -119,7 +130,7 @@ impl BackupContext<'_> {
 pub(super) async fn run(services: BackupServices<'_>, store: &Arc<RemoteStore>) {
     let cx = BackupContext { services, store };
     join4(
-        services.backups.jobs.run(cx),
+        services.backups.jobs.run(services),
         catalog::clean_up(cx),
         restore::expire_copies(cx),
         back_up_periodically(cx),
@@ -129,7 +140,7 @@ pub(super) async fn run(services: BackupServices<'_>, store: &Arc<RemoteStore>) 
 
 async fn back_up_periodically(cx: BackupContext<'_>) {
     let (BackupServices { broker, backups, .. }, settings) = (cx.services, &cx.store.settings);
-    let mut due = None;
+    let (mut due, mut backoff) = (None, Duration::ZERO);
     loop {
         sleep_until(broker.clock.next_tick(CHECK_INTERVAL)).await;
         if backup_broker(&broker.metadata.image()) != Some(broker.id) {
@@ -143,8 +154,15 @@ async fn back_up_periodically(cx: BackupContext<'_>) {
             let is_complete = create::create(cx, BackupCause::Periodic, &|_| {})
                 .await
                 .is_ok_and(|backup| backup.gaps.is_empty());
-            let retry = settings.backup_interval.min(settings.task_interval);
-            due = Some(begun.plus(if is_complete { settings.backup_interval } else { retry }));
+            // Each attempt costs requests for all other partitions too.
+            backoff = if is_complete {
+                Duration::ZERO
+            } else {
+                backoff.saturating_mul(2).max(settings.task_interval)
+            };
+            let pause =
+                if is_complete { settings.backup_interval } else { backoff.min(settings.backup_interval) };
+            due = Some(begun.plus(pause));
         }
     }
 }

@@ -4,6 +4,7 @@ use super::BackupContext;
 use super::error::{BackupError, BackupResult};
 use super::jobs::Job;
 use crate::services::steps::{FAILOVER_TIME, RETRY_INTERVAL, retry_during_failover};
+use common::seam::bucket::BucketError;
 use common::types::Uuid;
 use metadata::features::{has_format_4, has_format_5};
 use std::future::ready;
@@ -42,6 +43,22 @@ pub(super) async fn await_store(cx: BackupContext<'_>, job: &Job) -> BackupResul
         sleep(RETRY_INTERVAL).await;
     }
     Ok(id)
+}
+
+/// Whether this broker may write. `false` if the store refuses writes for good, as with read-only credentials.
+pub(super) async fn await_store_unless_denied(cx: BackupContext<'_>, job: &Job) -> BackupResult<bool> {
+    let is_denied =
+        || matches!(cx.services.tiering.store_failure(), Some(TierError::Bucket(BucketError::Failed(_))));
+    let denied = async {
+        while !is_denied() {
+            sleep(RETRY_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        outcome = await_store(cx, job) => outcome.map(|_| true),
+        () = denied => Ok(false),
+    }
 }
 
 pub(super) async fn take_over(cx: BackupContext<'_>, job: &Job) -> BackupResult<()> {

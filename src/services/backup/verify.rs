@@ -9,7 +9,7 @@ use common::backup_catalog::{BackupErasure, BackupEvent, BackupStage, MAX_CORRUP
 use common::seam::Clock;
 use common::seam::bucket::BucketError;
 use common::types::{Offset, TopicPartition, Uuid};
-use config::{has_internal_name, is_tiered};
+use config::has_internal_name;
 use futures_util::future::try_join_all;
 use metadata::features::has_format_5;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +51,8 @@ struct BackupOutcome {
     failures: Vec<String>,
     /// How many of the failures are those of outdated partitions.
     outdated: usize,
+    /// They fail the command, but are no damage.
+    gaps: Vec<String>,
     warnings: Vec<String>,
 }
 
@@ -61,7 +63,7 @@ pub(super) async fn verify(
 ) -> BackupResult<()> {
     let (store_id, numbers) = choose_cluster(cx, options).await?;
     let image = cx.services.broker.metadata.image();
-    let is_recorded = image.store_id() == Some(store_id) && has_format_5(&image);
+    let is_recorded = cx.own_id() == Some(store_id) && has_format_5(&image);
     let suspects = if is_recorded { image.backups.corrupt.clone() } else { BTreeSet::new() };
     let (source, check) = (cx.store.of_cluster(store_id), ObjectCheck::new(options.is_deep, suspects));
     let run = Verification { cx, job, store_id, source, is_recorded, check, previous: Mutex::default() };
@@ -76,7 +78,7 @@ pub(super) async fn verify(
             None => job.warn(format!("backup {number} has expired or was deleted during the verification")),
         }
     }
-    let has_failed = !job.report.lock().failures.is_empty();
+    let has_failed = job.report.lock().verified.iter().any(|topic| topic.faults > 0);
     if has_failed && !is_recorded {
         job.warn("later backups replace corrupt objects only once their own cluster has verified them, with drave.version 7".into());
     } else if has_failed && cx.catalog().corrupt.len() >= MAX_CORRUPT {
@@ -95,7 +97,7 @@ async fn choose_cluster(
     let (image, from) = (cx.services.broker.metadata.image(), options.from.as_deref());
     let mut clusters = cx.clusters(from).await?;
     let has_topics = image.topics.iter().any(|topic| !has_internal_name(&topic.name));
-    let means_own = has_topics && from.is_none() && options.backup.is_none();
+    let means_own = cx.is_own_store() && has_topics && from.is_none() && options.backup.is_none();
     clusters.retain(|id| !means_own || Some(*id) == image.store_id());
     let mut found = vec![];
     for id in clusters {
@@ -112,7 +114,7 @@ async fn choose_cluster(
         }
     }
     if found.len() > 1 && options.backup.is_none() {
-        found.retain(|(id, _)| Some(*id) != image.store_id());
+        found.retain(|(id, _)| Some(*id) != cx.own_id());
     }
     match found.len() {
         1 => Ok(found.remove(0)),
@@ -126,7 +128,7 @@ async fn choose_cluster(
 
 /// Without the lease, another cluster may be expiring the backups.
 fn has_current_catalog(cx: BackupContext<'_>, store_id: Uuid) -> bool {
-    cx.services.broker.metadata.image().store_id() == Some(store_id) && cx.store.check_writable().is_ok()
+    cx.own_id() == Some(store_id) && cx.store.check_writable().is_ok()
 }
 
 impl Verification<'_> {
@@ -147,11 +149,11 @@ impl Verification<'_> {
             }
             loaded => loaded?,
         };
-        outcome.warnings.extend(backup.gaps.iter().map(|gap| format!("it is incomplete: {gap}")));
+        outcome.gaps.extend(backup.gaps.iter().map(|gap| format!("it is incomplete: {gap}")));
         outcome.warnings.extend(backup.extension.is_none().then(|| UNKNOWN_START.to_owned()));
         let erasures = self.cx.erasures_of(self.store_id).await?;
         for (id, topic) in &backup.topics {
-            if is_tiered(&topic.configs) {
+            if backup.covers(topic) {
                 self.topic(&backup, &erasures, (*id, topic), &mut outcome).await?;
             }
         }
@@ -160,7 +162,8 @@ impl Verification<'_> {
         }
         let mut summary = backup.summary(self.store_id, &self.cx.services.broker.metadata.image());
         if let Some(details) = &mut summary.details {
-            details.verified_at = outcome.failures.is_empty().then(|| Clock::wall().unix_ms());
+            details.verified_at =
+                (outcome.failures.is_empty() && outcome.gaps.is_empty()).then(|| Clock::wall().unix_ms());
         }
         self.job.report.lock().backups.push(summary);
         Ok(Some(outcome))
@@ -227,6 +230,7 @@ impl Verification<'_> {
 
     async fn conclude(&self, number: u64, outcome: BackupOutcome) {
         let verdict = match outcome.failures.first() {
+            None if !outcome.gaps.is_empty() => None,
             None => Some(BackupEvent::Verified { number, time: Clock::wall().unix_ms() }),
             // Routine deletions are not a problem of the cluster.
             Some(_) if outcome.outdated == outcome.failures.len() => None,
@@ -253,7 +257,7 @@ impl Verification<'_> {
             lines.into_iter().map(move |line| format!("backup {number}: {line}"))
         };
         let mut report = self.job.report.lock();
-        report.failures.extend(lines(outcome.failures));
+        report.failures.extend(lines([outcome.failures, outcome.gaps].concat()));
         report.warnings.extend(lines(outcome.warnings));
         report.verified.extend(outcome.topics);
         report.verified.sort_by(|a, b| a.topic.cmp(&b.topic).then(b.faults.cmp(&a.faults)));

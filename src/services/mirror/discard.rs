@@ -15,7 +15,7 @@ use client::ClusterClient;
 use common::btree::btree_set;
 use common::mirror::*;
 use common::types::{Offset, TopicPartition, Uuid};
-use config::may_have_remote_segments;
+use config::{TopicPolicy, may_have_remote_segments};
 use metadata::image::{ConfigResource, TopicImage};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -127,7 +127,11 @@ impl Mirror {
                     let discard =
                         partition.discard(client, &(name.clone(), index), &scope.topics[name]).await?;
                     (kept, to_discard) = (discard.kept(), to_discard + discard.count(local));
-                    if let Some(why) = self.protection(topic, discard.count(local), kept < local.end) {
+                    if let Some(why) = self.protection(
+                        topic,
+                        discard.count(local),
+                        (kept < local.end).then_some((index, kept, local)),
+                    ) {
                         findings.topic_failed(&label, why.into());
                     }
                     plan.add(TopicPartition { topic: topic.id, partition: index }, &label, &discard);
@@ -142,14 +146,28 @@ impl Mirror {
         Ok(plan)
     }
 
-    /// The reason why a partition of `topic` may not lose records.
-    fn protection(&self, topic: &TopicImage, discarded: i64, is_truncated: bool) -> Option<&'static str> {
+    /// The reason why a partition of `topic` may not lose records. `cut` has its index, new end and present log.
+    fn protection(
+        &self,
+        topic: &TopicImage,
+        discarded: i64,
+        cut: Option<(i32, Offset, &MirrorPosition)>,
+    ) -> Option<&'static str> {
         let image = self.image();
+        let config = configs::effective(&self.services.broker.config, &image);
+        let policy = TopicPolicy::of(&configs::of_topic(&config, &image, &topic.name));
         let is_tiered =
             may_have_remote_segments(&configs::overrides(&image, &ConfigResource::topic(&topic.name)));
-        if is_truncated && (is_tiered || topic.origin.is_some()) {
+        // With a local retention, any replica may remove the last shared record from its disk at any time.
+        let is_on_disk = |(index, kept, log): (i32, Offset, &MirrorPosition)| {
+            let has_all =
+                policy.local_retention == policy.retention && log.local_start.is_some_and(|it| it <= kept);
+            (!is_tiered || has_all)
+                && topic.restored_in_store(index).is_none_or(|restored| restored.end <= kept)
+        };
+        if cut.is_some_and(|cut| !is_on_disk(cut)) {
             Some(
-                "tiered records cannot be truncated; save those that exist only here, then delete the topic here",
+                "a tiered topic whose records leave the disk cannot be truncated; save those that exist only here, then delete the topic here",
             )
         } else if discarded > 0 && image.configs.is_protected(&topic.name) {
             Some("discarding records, even to copy them again, requires drave.deletion.protection=false here")

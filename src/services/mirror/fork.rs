@@ -100,7 +100,8 @@ impl ForkedPartition<'_> {
         let may_miss_tombstones =
             source.end > common_end && rules.tombstone_ms.is_some_and(|ms| self.away_ms as i64 > ms / 2);
         // The tail may have replaced older records.
-        let is_compacted = own_rules.tombstone_ms.is_some() && !tail.is_empty()
+        let has_seen_tail = local.unseen_by_cleaner.is_none_or(|unseen| unseen > tail.start);
+        let is_compacted = own_rules.tombstone_ms.is_some() && !tail.is_empty() && has_seen_tail
             || local.is_compacted && !source.is_compacted && rules.tombstone_ms.is_none();
         let is_incomplete = rules.misses_start(source, local) || common_end < local.start;
         let has_diverged = self.is_copy && copy.diverged_at.is_some();
@@ -204,6 +205,7 @@ mod tests {
         let plain = LogCleanup::default();
         let queue = LogCleanup { deletes_finished_records: true, ..plain };
         let compacted = LogCleanup { tombstone_ms: Some(10_000), ..plain };
+        let uncleaned = MirrorPosition { unseen_by_cleaner: Some(50), ..log(0..55) };
         let expired = MirrorPosition { retained_from: Some(30), ..log(0..50) };
         for (story, source, local, rules, away_ms, count, kept) in [
             ("only the source has grown", log(0..60), log(0..50), plain, 0, 0, 50),
@@ -214,6 +216,7 @@ mod tests {
             ("the jobs were finished", log(55..60), log(0..50), queue, 0, 0, 50),
             ("records were deleted here", log(0..60), log(20..50), plain, 0, 30, 0),
             ("the tail has replaced keys", log(0..60), log(0..55), compacted, 0, 55, 0),
+            ("the cleaner has not seen the tail", log(0..60), uncleaned, compacted, 0, 5, 50),
             ("a short absence", log(0..60), log(0..50), compacted, 4000, 0, 50),
             ("tombstones may be gone", log(0..60), log(0..50), compacted, 6000, 50, 0),
         ] {

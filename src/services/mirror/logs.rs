@@ -219,6 +219,20 @@ impl LogState {
         }
     }
 
+    /// The number of offsets that the read-only `local` topics lack at their ends.
+    pub fn missing(source: &LogState, local: &LogState) -> i64 {
+        let copies = local.topics.iter().filter(|(_, own)| own.link.is_some());
+        let pairs = copies
+            .filter_map(|(name, own)| Some(source.topics.get(name)?.partitions.iter().zip(&own.partitions)));
+        let lag = |(there, here): (&Option<MirrorPosition>, &Option<MirrorPosition>)| {
+            there
+                .as_ref()
+                .zip(here.as_ref())
+                .map_or(0, |(there, here)| (there.end - here.end.max(there.start)).max(0))
+        };
+        pairs.flatten().map(lag).sum()
+    }
+
     /// The labels of the partitions without a leader.
     pub fn leaderless(&self) -> BTreeSet<String> {
         let mut found = BTreeSet::new();

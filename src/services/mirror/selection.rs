@@ -70,6 +70,13 @@ impl Mirror {
                 );
             }
         }
+        let omitted = all.iter().filter(|(name, it)| !it.is_internal && has_internal_name(name));
+        let omitted = Vec::from_iter(omitted.map(|(name, _)| name.clone()));
+        if !omitted.is_empty() {
+            let detail =
+                "mirrors omit names that begin with __; use drave topic copy if you need the records";
+            found.push(difference(Warning, &abridged(&omitted), detail));
+        }
         if !unselected.is_empty() {
             found.push(difference(Warning, &abridged(&unselected), "the mirror's patterns do not select it"));
         }

@@ -1,6 +1,7 @@
 //! `drave mirror verify`, and the last comparison, on which a failover relies once the source is lost.
 
 use super::compare::{ClusterComparison, Differences, chosen_topics};
+use super::logs::LogState;
 use super::problems::late_records;
 use super::report::gather;
 use super::status::GRACE_TIME;
@@ -21,7 +22,12 @@ const MAX_STORED: usize = 100;
 impl Mirror {
     pub(super) async fn verify(&self, report: &mut MirrorReport) -> MirrorResult<()> {
         let (mut source, mut findings) = (self.connect(None).await?, self.findings());
-        let mut found = self.compare_explained(&mut source, &chosen_topics(&[])?).await?.differences;
+        let comparison = self.compare_explained(&mut source, &chosen_topics(&[])?).await?;
+        report.missing_records = Some(LogState::missing(&comparison.source.logs, &comparison.local.logs));
+        let (mut found, definition) = (comparison.differences, self.definition()?);
+        if definition.is_paused && !definition.has_ended {
+            found.iter_mut().for_each(|difference| difference.is_lag = false);
+        }
         let topics = source.source_topics(None).await?;
         self.find_late_records(&mut source, topics, &mut findings).await?;
         for problem in late_records(&self.image(), &self.name, &findings) {

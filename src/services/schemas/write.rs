@@ -10,6 +10,7 @@ use common::types::ErrorCode;
 use coordinator::log::ShardLog;
 use coordinator::machine::{BatchKind, CoordinatorRecord};
 use coordinator::replica_log::ReplicaLog;
+use metadata::change::MirrorDefinition;
 use metadata::controller::CreateTopics;
 use peer::LeaderRoute;
 use schema::registry::{RegistryCode, RegistryError, RegistryResponse, SCHEMAS_TOPIC, SchemaRecord};
@@ -50,7 +51,17 @@ impl SchemaRegistry {
         if self.topic_id().is_some() {
             return Ok(());
         }
-        let topics = vec![auto_create::schemas_topic(&self.broker, &self.broker.metadata.image())];
+        let image = self.broker.metadata.image();
+        let is_awaited = |it: &MirrorDefinition| {
+            !it.has_ended && it.options.topics.compile().is_ok_and(|names| !names.excludes(SCHEMAS_TOPIC))
+        };
+        if let Some((name, _)) = image.mirrors.iter().find(|(_, mirror)| is_awaited(mirror)) {
+            return Err(RegistryCode::NotPermitted.because(format!(
+                "Mirror {name} will copy the schemas of its source, whose ids would name other schemas here: use the \
+                 registry of the source, or exclude {SCHEMAS_TOPIC} from the mirror with drave mirror set"
+            )));
+        }
+        let topics = vec![auto_create::schemas_topic(&self.broker, &image)];
         let outcomes =
             self.broker.metadata.submit(CreateTopics { topics, validate_only: false, requester: None }).await;
         match outcomes.map_err(unavailable)?.into_iter().find_map(|(_, outcome)| outcome.err()) {

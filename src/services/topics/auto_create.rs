@@ -93,7 +93,7 @@ pub async fn for_dead_letters(broker: &LocalBroker, name: &str) {
     submit(broker, vec![topic], |topic| tracing::info!("dead-letter topic {topic} created")).await;
 }
 
-/// With an object store, the topic is tiered so that backups contain it. See [`config::stays_on_disk`].
+/// If backups contain only tiered topics, it is one of them. See [`config::stays_on_disk`].
 pub fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewTopic {
     const SEGMENT_BYTES: i32 = 16 << 20;
     let (config, brokers) = (&broker.config, expected_brokers(broker, image));
@@ -109,7 +109,8 @@ pub fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewTopic {
         ("local.retention.ms", "-2"),
         ("local.retention.bytes", "-2"),
     ];
-    let all = fixed.into_iter().chain(tiered.into_iter().filter(|_| config.remote_storage.url.is_some()));
+    let needs_tiering = config.remote_storage.url.is_some() && !broker.backs_up_all_topics(image);
+    let all = fixed.into_iter().chain(tiered.into_iter().filter(|_| needs_tiering));
     configs.extend(all.map(|(key, value)| (key.into(), Some(value.into()))));
     NewTopic { name: SCHEMAS_TOPIC.into(), partitions: 1, replication_factor, assignments: vec![], configs }
 }

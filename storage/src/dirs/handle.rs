@@ -18,7 +18,7 @@ pub type OnFailure = Arc<dyn Fn(&DirHandle) + Send + Sync>;
 
 /// The file with the boot id of the machine, the broker epoch in which the directory was last used, and the identity of
 /// the directory's lock file: `BOOT EPOCH IDENTITY`. Removed when the directory fails.
-const BOOT_FILE: &str = "boot.id";
+pub const BOOT_FILE: &str = "boot.id";
 /// Size limit for reading that file.
 const BOOT_FILE_MAX_BYTES: u64 = 256;
 
@@ -104,8 +104,8 @@ impl DirHandle {
     fn remove_boot_file(&self) {
         let path = self.path.join(BOOT_FILE);
         if let Err(error) = if_exists(self.disk.remove(&path)) {
-            tracing::error!(%error, "cannot delete {}: delete it before the next start unless the machine reboots, \
-                or lost records will be treated as present", path.display());
+            tracing::error!(%error, "cannot delete {}: run `drave node mark remounted {}` before the next start \
+                unless the machine reboots, or lost records will be treated as present", path.display(), self.path.display());
         }
     }
 

@@ -2,9 +2,10 @@
 
 use super::node;
 use crate::fixtures::mirrors::SMALL;
+use crate::fixtures::object_store::settings;
 use crate::fixtures::schemas::REGISTRY;
 use crate::fixtures::transaction_requests::Producer;
-use crate::fixtures::user::User;
+use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
@@ -157,4 +158,50 @@ fn a_failback_counts_a_transaction_that_committed_only_in_the_old_cluster() {
     old.write("t", 3..4);
     let failback = format!("mirror create back --from-bootstrap {} --failback", new.address);
     old.await_text(&failback, "offsets 2 to 2 contain transactions that the failover aborted");
+}
+
+#[test]
+fn a_drill_discards_only_its_own_records_of_a_compacted_or_tiered_topic() {
+    let store = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let standby = Broker::start(&[&SMALL[..], &settings(&url, "")].concat());
+    let ((_source, old), new) = (node(), User::of(&standby.address()));
+    shell(
+        &old,
+        "drave topic create compacted -p 1 -c cleanup.policy=compact; drave topic create tiered __own -p 1",
+    );
+    let topics = ["compacted", "tiered"];
+    topics.iter().for_each(|topic| old.write(topic, 0..50));
+    new.follow(&old);
+    topics.iter().for_each(|topic| new.await_copy(&old, topic));
+    shell(&new, "drave topic set tiered remote.storage.enable=true; drave mirror failover m --yes");
+    topics.iter().for_each(|topic| new.write(topic, 0..1));
+    let plan = shell(&new, "drave backup create; drave mirror rejoin m --yes 2>&1");
+    assert!(!plan.contains("copied again"), "{plan}");
+    topics.iter().for_each(|topic| old.write(topic, 50..52));
+    topics.iter().for_each(|topic| new.await_copy(&old, topic));
+    new.drave("backup create").ok();
+    for topic in topics {
+        new.drave(&format!("backup restore --topic {topic} --as {topic}.copy --yes")).ok();
+        assert_eq!(new.records(&format!("{topic}.copy")), old.records(topic));
+    }
+
+    assert!(new.await_success("mirror verify m").contains("__own"));
+    new.drave("mirror pause m").ok();
+    wait_until("a backlog fails the verification", || {
+        old.write("tiered", 0..2);
+        let verified = new.drave("mirror verify m");
+        !verified.status.success() && verified.err.contains("records have not arrived")
+    });
+}
+
+#[test]
+fn a_standby_registers_no_schema_before_those_of_its_source_arrive() {
+    let standby = Broker::start(&[&SMALL[..], &[REGISTRY]].concat());
+    let ((_source, old), new) = (node(), User::of(&standby.address()));
+    new.follow(&old);
+    let refused = new.run("sh", &["-c", r#"echo '"string"' | drave schema add early - --format avro"#], "");
+    assert!(refused.failed().contains("exclude _schemas"));
+    new.drave("mirror set m --exclude _schemas --yes").ok();
+    new.register("own", "string");
 }

@@ -103,7 +103,8 @@ fn the_newest_backup_leads_although_it_starts_late() {
 fn an_administrator_continues_without_a_lost_backup() {
     let mut cluster = restored_cluster();
     for id in 1..=2 {
-        fs::remove_file(cluster.node(id).data().join("drave-metadata/restore.guard")).unwrap();
+        let mark = format!("node mark controller-lost {}", cluster.node(id).data().display());
+        User::of("").drave(&mark).ok();
         cluster.node(id).begin();
     }
     (1..=2).for_each(|id| cluster.node(id).await_ready());

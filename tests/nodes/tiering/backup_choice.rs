@@ -1,6 +1,6 @@
 //! The choice of a backup when the user names none.
 
-use crate::fixtures::object_store::settings;
+use crate::fixtures::object_store::{MANUAL_BACKUPS, settings};
 use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
 
@@ -21,4 +21,25 @@ fn a_backup_with_only_users_is_chosen_unless_another_has_topics() {
     assert!(shell(&second, "drave backup restore -y; drave user list").contains("alice"));
     shell(&second, "drave topic create orders; drave backup create");
     assert!(shell(&third, "drave backup restore -y >&2; drave topic list").contains("orders"));
+}
+
+#[test]
+#[ignore = "needs script"]
+fn the_cluster_is_chosen_before_its_backup_and_a_confirmed_plan_is_executed() {
+    let store = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let start = || Broker::start(&[&settings(&url, "")[..], &[MANUAL_BACKUPS]].concat());
+    let (production, rehearsal) = (start(), start());
+    let user = User::of(&production.address());
+    shell(&user, "drave topic create orders; seq 3 | drave produce orders; drave backup create");
+    // The answer arrives only once the plan has been printed.
+    let confirm = "{ until grep -q 'Restore this' ~/plan; do sleep 0.1; done
+        { drave topic empty orders --yes; echo 4 | drave produce orders; drave backup create; } >&2; echo y; }";
+    let restore = "script -qefc 'drave backup restore --topic orders --as saved' ~/plan";
+    shell(&user, &format!("touch ~/plan; {confirm} | {restore}"));
+    assert_eq!(user.values("saved"), "1 2 3");
+
+    User::of(&rehearsal.address()).drave("backup restore --yes").ok();
+    shell(&user, "drave topic delete orders --yes; drave backup create");
+    user.refused("backup restore --topic orders --yes", "2 clusters have backups");
 }

@@ -13,7 +13,7 @@ const FILL: &str = "
     drave topic create orders jobs reminders
     drave topic create later --config drave.schedule.target=reminders --config drave.schedule.paused=true
     drave topic create prices --partitions 2 --config cleanup.policy=compact --config local.retention.bytes=0
-    drave topic create cache --config remote.storage.enable=false
+    drave topic create cache --config remote.storage.enable=false --config drave.backup.enable=false
     drave config set node default log.retention.ms=30d
     drave config set group workers share.auto.offset.reset=earliest
     echo secret | drave user set alice

@@ -5,3 +5,4 @@ mod backups;
 mod restore_points;
 mod streams_backups;
 mod tiered_storage;
+mod untiered_backups;

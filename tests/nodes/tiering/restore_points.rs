@@ -152,7 +152,7 @@ fn neither_a_refused_restore_nor_a_backup_without_the_records_keeps_them() {
     site.fill("orders");
     let (first, pinned) = (back_up(&site.user), site.objects());
     site.user.refused("backup restore --topic orders --yes", "exists");
-    site.user.drave("topic set orders remote.storage.enable=false remote.log.delete.on.disable=true").ok();
+    site.user.drave("topic set orders remote.storage.enable=false remote.log.delete.on.disable=true drave.backup.enable=false").ok();
     wait_until("the leader closes the pin", || site.objects() != pinned);
     back_up(&site.user);
 

@@ -14,7 +14,7 @@ use transport::wire::backup::{BackupOperation, RestoreOptions};
 const RETRIES: usize = 2;
 
 /// Offset, timestamp, key and value.
-type ConsumedRecord = (i64, i64, [Option<Vec<u8>>; 2]);
+pub type ConsumedRecord = (i64, i64, [Option<Vec<u8>>; 2]);
 
 /// A topic with one partition, as a consumer saw it at the time of a backup.
 pub struct BackedUpTopic {
@@ -78,7 +78,7 @@ impl BackedUpTopic {
 }
 
 /// The end offset, and the records from offset 0 on. There are none if the log starts later.
-async fn read(client: &Client, topic: &str) -> io::Result<(i64, Vec<ConsumedRecord>)> {
+pub async fn read(client: &Client, topic: &str) -> io::Result<(i64, Vec<ConsumedRecord>)> {
     let end = consumer::end(client, topic, 0).await?;
     let (mut leader, epoch) = client.leader(topic, 0).await?;
     let (mut records, mut position) = (vec![], 0);

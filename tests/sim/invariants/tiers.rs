@@ -40,7 +40,9 @@ impl Tiers {
             }
             let (prefix, head) = head_of(&objects, id);
             check_history(&head, &replicas);
-            if &**replicas[0].1.topic() == lossy::UNCLEAN {
+            // The copy of an untiered log follows the disk of each leader, and no replica relies on it.
+            let is_tiered = replicas.iter().any(|(_, replica)| replica.tiering().is_tiered());
+            if !is_tiered || &**replicas[0].1.topic() == lossy::UNCLEAN {
                 continue;
             }
             let (name, end) = (replicas[0].1.name(), head.end());

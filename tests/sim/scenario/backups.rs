@@ -1,10 +1,11 @@
 //! After two backups, each topic loses its records in another way, while nodes crash and the object store fails.
+//! Each seed tiers other topics.
 
 use super::{Outcome, client, start, tiering, wait_until_healthy};
 use crate::client::command::perform;
 use crate::client::producer::{producer_id, send_until_acknowledged};
 use crate::client::{Client, admin};
-use crate::invariants::restore_points::{BackedUpTopic, back_up};
+use crate::invariants::restore_points::{BackedUpTopic, back_up, read};
 use crate::machine::BUCKET;
 use crate::nemesis::kinds::FaultKind::{self, Isolation, Kill, KillAll, Pause, Reset, Stop};
 use crate::nemesis::{Nemesis, Promises};
@@ -30,6 +31,8 @@ const COMPACTED: &str = "compacted";
 const DELETED: &str = "deleted";
 const UNTIERED: &str = "untiered";
 const TRUNCATED: &str = "truncated";
+/// It is never tiered, and loses no records.
+const ON_DISK: &str = "on-disk";
 const TOPICS: [&str; 6] = [EMPTIED, EXPIRED, COMPACTED, DELETED, UNTIERED, TRUNCATED];
 const FAULTS: [FaultKind; 6] = [Kill, KillAll, Stop, Pause, Isolation, Reset];
 const SETTINGS: [(&str, &str); 2] = [("drave.topic.restore.ms", "500"), ("log.initial.task.delay.ms", "0")];
@@ -41,6 +44,8 @@ pub fn run(seed: u64) -> Outcome {
     wait_until_healthy(world);
     let (_phase, client) = client(seed, world);
     TOPICS.iter().for_each(|topic| world.complete(create(&client, topic)));
+    world.complete(admin::create(&client, ON_DISK, 1, -1, &[("flush.messages", "1")]));
+    world.complete(write(&client, ON_DISK, 0..5));
     let mut saved = back_up(world, &client, &TOPICS);
     saved.extend(back_up_before_unclean_election(world, &client));
 
@@ -55,9 +60,11 @@ pub fn run(seed: u64) -> Outcome {
     saved.iter().for_each(|topic| topic.check(world, &client));
 
     sweep_despite_pins(world);
-    for topic in saved.iter().filter(|topic| [EMPTIED, EXPIRED, COMPACTED, DELETED].contains(&topic.name)) {
+    // The copy of an untiered compacted topic can still have the objects of its first backups.
+    for topic in saved.iter().filter(|topic| [EMPTIED, EXPIRED, DELETED].contains(&topic.name)) {
         assert!(topic.violation(world, &client).is_some(), "{} is restored without its pins", topic.name);
     }
+    outlast_the_store(world, &client);
     Outcome { counts: world.history.counts(), trace: world.trace.sum(), simulated_ms: world.now() }
 }
 
@@ -70,15 +77,21 @@ pub fn add_emptied_topic(world: &mut World, client: &Client) -> BackedUpTopic {
 }
 
 async fn create(client: &Client, topic: &str) {
-    let mut configs = vec![("remote.storage.enable", "true"), ("flush.messages", "1")];
+    let is_tiered = topic == UNTIERED || client.below(2) == 0;
+    let mut configs =
+        vec![("remote.storage.enable", if is_tiered { "true" } else { "false" }), ("flush.messages", "1")];
     match topic {
-        COMPACTED => configs.extend([("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]),
+        COMPACTED => configs.extend([
+            ("cleanup.policy", "compact"),
+            ("min.cleanable.dirty.ratio", "0"),
+            ("segment.ms", "1"),
+        ]),
         TRUNCATED => {
             configs.extend([("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")])
         }
         _ => {}
     }
-    if [COMPACTED, UNTIERED].contains(&topic) || client.below(2) == 0 {
+    if is_tiered && ([COMPACTED, UNTIERED].contains(&topic) || client.below(2) == 0) {
         configs.push(("local.retention.bytes", "0"));
     }
     admin::create(client, topic, 1, if topic == TRUNCATED { 2 } else { -1 }, &configs).await;
@@ -123,6 +136,13 @@ async fn lose_records(client: Client, topic: &str) {
             let settings = "remote.storage.enable=false remote.log.delete.on.disable=true";
             perform(&client, &format!("topic set {topic} {settings}")).await;
         }
+        // The second batch closes the segment of the first.
+        COMPACTED => {
+            for keys in [0..10, 0..1] {
+                client.pause(100).await;
+                write(&client, topic, keys).await;
+            }
+        }
         _ => write(&client, topic, 0..10).await,
     }
 }
@@ -142,6 +162,24 @@ fn disturb(world: &mut World) {
         false
     });
     wait_until_healthy(world);
+}
+
+/// The store vanishes at any point of a backup. Neither that nor a restart changes what an untiered topic serves.
+fn outlast_the_store(world: &mut World, client: &Client) {
+    world.complete(write(client, ON_DISK, 5..10));
+    let before = world.complete(client.until_done(|| read(client, ON_DISK)));
+    let (bucket, time) = (BUCKET.with(Clone::clone), world.rng.below(SWEEP_TIME as usize) as u64);
+    world.run_until(time, |_| false);
+    for path in bucket.objects().keys() {
+        world.complete(bucket.delete(path)).expect("a healthy store");
+    }
+    for at in 0..3 {
+        world.kill(at);
+        world.start(at);
+        world.run_until(SWEEP_TIME, |_| false);
+        assert_eq!(world.complete(client.until_done(|| read(client, ON_DISK))), before);
+    }
+    assert_eq!(before.1.len(), 10);
 }
 
 /// A deliberate fault that the invariant must detect: deletes each segment that its head no longer names.

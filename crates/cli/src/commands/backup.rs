@@ -13,7 +13,7 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::setting;
 use clap::{Args, Subcommand};
 use client::ClusterClient;
-use common::problems::{abridged, coverage_warning};
+use common::problems::{abridged, coverage_note};
 use common::types::ErrorCode;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -45,15 +45,18 @@ enum BackupAction {
         /// Lists all backups that can be restored, with their numbers
         #[arg(long)]
         all: bool,
+        /// Lists only the cluster with this store id, or reads the store at this URL instead
+        #[arg(long, value_name = "store id or URL", allow_hyphen_values = true)]
+        from: Option<String>,
     },
-    /// Backs up the cluster now, including the newest records of tiered topics
+    /// Backs up the cluster now
     Create,
     /// Restores a whole backup into an empty cluster, or one topic into any cluster
     Restore(RestoreArgs),
     /// Checks that the object store has all records of a backup. Exits with status 1 if it finds a fault
     Verify {
-        /// The cluster whose backup is checked, as `drave backup list` shows it
-        #[arg(long, value_name = "store id", allow_hyphen_values = true)]
+        /// The cluster whose backup is checked, as `drave backup list` shows it, or the URL of another store
+        #[arg(long, value_name = "store id or URL", allow_hyphen_values = true)]
         from: Option<String>,
         /// The backup, as `drave backup list --all` shows it. Defaults to the latest
         #[arg(long, value_name = "number")]
@@ -65,7 +68,7 @@ enum BackupAction {
         #[arg(long)]
         deep: bool,
     },
-    /// Deletes a backup of this cluster, and the records that only it keeps
+    /// Deletes a backup of this cluster, or the whole directory of a stopped cluster
     Delete(erasure::BackupDeleteArgs),
     /// Removes the records of a topic from all backups of this cluster
     Erase(erasure::BackupEraseArgs),
@@ -75,8 +78,9 @@ enum BackupAction {
 
 #[derive(Clone, Debug, Args)]
 struct RestoreArgs {
-    /// The cluster whose backup is restored, as `drave backup list` shows it. Required if there are several
-    #[arg(long, value_name = "store id", allow_hyphen_values = true)]
+    /// The store id of the cluster, if several have backups; or the URL of a store, which is only read, such as
+    /// s3://bucket/prefix or file:///directory. Append /STORE_ID if that store has several clusters
+    #[arg(long, value_name = "store id or URL", allow_hyphen_values = true)]
     from: Option<String>,
     /// Restores exactly this backup from `drave backup list --all`, without later records
     #[arg(long, value_name = "number", conflicts_with_all = ["at", "live"])]
@@ -122,7 +126,7 @@ impl BackupArgs {
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         match self.action {
-            BackupAction::List { all } => list(cluster, screen, all).await,
+            BackupAction::List { all, from } => list(cluster, screen, all, from).await,
             BackupAction::Create => {
                 screen.announce("Back up the cluster now?")?;
                 let report = run_job(cluster, screen, BackupOperation::Create).await?;
@@ -142,8 +146,17 @@ impl BackupArgs {
     }
 }
 
-async fn list(cluster: &mut ClusterClient, screen: &mut Screen, all: bool) -> Result<(), CommandError> {
-    let operation = if all { BackupOperation::ListAll } else { BackupOperation::List };
+async fn list(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    all: bool,
+    from: Option<String>,
+) -> Result<(), CommandError> {
+    let operation = match from {
+        Some(from) => BackupOperation::ListFrom { from, is_all: all },
+        None if all => BackupOperation::ListAll,
+        None => BackupOperation::List,
+    };
     let report = run_job(cluster, screen, operation).await?;
     let mut table = if all { restore_points(&report, screen) } else { backup_table(&report, screen) };
     if matches!(screen, Screen::Page(_)) {
@@ -191,8 +204,11 @@ impl RestoreArgs {
             at: self.at,
             is_live: self.live,
             accepts_loss: self.accept_loss,
+            plan: None,
         };
         let plan = run_job(cluster, screen, BackupOperation::Restore(options.clone())).await?;
+        // A broker of release 0.5.0 returns no plan, and chooses again.
+        options.plan = plan.plan.clone();
         let mut warned = BTreeSet::new();
         if yes && !dry_run {
             // Errors are left to the restore itself, which may be running already.
@@ -252,7 +268,9 @@ async fn run_job(
     let (node, is_new) = (find_broker(cluster).await, needs_new_broker(&operation));
     let shows_coverage = match &operation {
         BackupOperation::Restore(options) => options.topic.is_none(),
-        BackupOperation::Delete { .. } | BackupOperation::Erase(_) => false,
+        BackupOperation::Delete { .. }
+        | BackupOperation::DeleteCluster { .. }
+        | BackupOperation::Erase(_) => false,
         _ => true,
     };
     let mut report = match cluster.backup_report(node, &BackupRequest::Start(operation)).await {
@@ -262,7 +280,7 @@ async fn run_job(
         }
         Err(error) if is_new && error.code() == Some(ErrorCode::InvalidRequest) => {
             return Err(CommandError::Refused(format!(
-                "this command or option requires release 0.5.0 or later on all nodes: upgrade node {node}"
+                "this command or option requires a later release on all nodes: upgrade node {node}"
             )));
         }
         started => started?,
@@ -304,7 +322,8 @@ fn check(screen: &Screen, report: &BackupReport, failed: &str) -> Result<(), Com
 fn add_coverage(report: &mut BackupReport) {
     let mut clusters = BTreeSet::new();
     for backup in report.backups.iter().filter(|backup| clusters.insert(backup.store_id.clone())) {
-        let warning = backup.details.as_ref().and_then(|details| coverage_warning(&details.uncovered_topics));
+        let warning =
+            backup.details.as_ref().and_then(|it| coverage_note(&it.uncovered_topics, it.covers_all_topics));
         match warning {
             Some(line) if !backup.is_own => {
                 report.warnings.push(format!("cluster {}: {line}", backup.store_id))
@@ -362,7 +381,7 @@ mod tests {
             is_complete: true,
             details: Some(BackupDetails { uncovered_topics: topics.clone(), ..BackupDetails::default() }),
         };
-        let line = coverage_warning(&topics).unwrap();
+        let line = coverage_note(&topics, false).unwrap();
         let backups = ["own", "other", "other"].map(backup).to_vec();
         let mut report = BackupReport { backups, warnings: vec![line.clone()], ..BackupReport::default() };
         add_coverage(&mut report);

@@ -1,5 +1,7 @@
 //! `drave node`
 
+mod mark;
+
 use crate::operations::balancer::warn_of_deleted_topics;
 use crate::operations::health::clock_warnings;
 use crate::operations::nodes::{check_nodes, list};
@@ -47,10 +49,15 @@ enum NodeAction {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Tells a stopped node what has happened to its directories, where it cannot notice that by itself
+    Mark(mark::MarkArgs),
 }
 
 impl NodeArgs {
     pub async fn run(self) -> Result<(), CommandError> {
+        if let NodeAction::Mark(args) = self.action {
+            return args.run(&mut Screen::Terminal(self.cluster.output));
+        }
         let mut cluster = self.cluster.connect().await?;
         let mut screen = Screen::Terminal(self.cluster.output);
         self.perform(&mut cluster, &mut screen).await
@@ -72,6 +79,10 @@ impl NodeArgs {
             NodeAction::Remove { node } => {
                 screen.need_terminal()?;
                 remove(cluster, screen, node).await
+            }
+            NodeAction::Mark(args) => {
+                screen.need_terminal()?;
+                args.run(screen)
             }
             NodeAction::ConfirmClock { yes } => {
                 screen.need_terminal()?;

@@ -32,7 +32,8 @@ impl SettingChanges<'_> {
         if screen.is_confirmed() || (self.values.is_empty() && self.reset.is_empty()) {
             return Ok(());
         }
-        let losses = record_loss::losses(cluster, self).await?;
+        let mut losses = record_loss::losses(cluster, self).await?;
+        losses.extend(super::backups::shortened_retention(cluster, self.values, self.reset).await);
         if screen.wants_plan() || !losses.is_empty() {
             cluster.check_configs(self.owner, self.name, self.values, self.reset).await?;
         }

@@ -116,10 +116,18 @@ pub async fn delete(
         request.unknown_tagged_fields.insert(tagged::FINAL, Bytes::new());
     }
     let response = cluster.call(Destination::Controller, DELETE_TOPICS, &request).await?;
-    let mut outcomes = ItemOutcomes::default();
+    let (mut outcomes, mut kept) = (ItemOutcomes::default(), vec![]);
     for topic in &response.responses {
         let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
         outcomes.check(format!("topic {name}"), topic.error_code, topic.error_message.as_deref());
+        kept.extend(topic.unknown_tagged_fields.contains_key(&tagged::KEPT_IN_BACKUPS).then_some(name));
     }
-    outcomes.finish("deleted").map(drop)
+    outcomes.finish("deleted")?;
+    if kept.is_empty() {
+        return Ok(());
+    }
+    let why = "deleted, but backups keep the records. Erasing them requires the Alter permission on the cluster: have \
+               an administrator run `drave backup erase --topic <topic>`";
+    let (subject, code) = (format!("topic {}", kept.join(", ")), ErrorCode::ClusterAuthorizationFailed);
+    Err(ClientError::Refused { subject, code, why: why.into() })
 }

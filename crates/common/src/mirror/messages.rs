@@ -90,6 +90,8 @@ pub struct MirrorReport {
     pub acls_age_ms: Option<u64>,
     /// The offset at which `CompareRecords` continues. `None` at the end of the partition.
     pub next_offset: Option<Offset>,
+    /// The records of the source that have not arrived, by a verification.
+    pub missing_records: Option<i64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -136,6 +138,10 @@ pub struct MirrorPosition {
     pub is_compacted: bool,
     /// The first offset that this cluster's `retention.ms` still obliges it to keep, by the guarded clock.
     pub retained_from: Option<Offset>,
+    /// No record from this offset on has made the cleaner remove another. Known from `drave.version` 8.
+    pub unseen_by_cleaner: Option<Offset>,
+    /// The first offset that is not only in the object store. Known from `drave.version` 8.
+    pub local_start: Option<Offset>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

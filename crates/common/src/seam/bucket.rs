@@ -15,6 +15,8 @@ pub enum BucketError {
     NotFound(String),
     #[error("another writer has changed the object {0}")]
     Conflict(String),
+    #[error("the object {0} is archived")]
+    Archived(String),
     /// The store asks for fewer requests: 429 or 503.
     #[error("{0}")]
     Throttled(String),
@@ -79,6 +81,11 @@ pub trait Bucket: Send + Sync {
     /// Copies an object that never changes to a new name, within the store. Returns when the copy is complete.
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()>;
     async fn delete(&self, name: &str) -> BucketResult<()>;
+
+    /// Removes a prefix that has no objects left. Only a file system has anything to do.
+    async fn remove_empty_directory(&self, _name: &str) -> BucketResult<()> {
+        Ok(())
+    }
 }
 
 /// An object that becomes visible when it is complete. All parts but the last must have the same size.

@@ -32,18 +32,20 @@ settings! {
             .cluster_wide(),
         /// How often each tiered partition checks for segments to upload or delete.
         task_interval: Duration = long("remote.log.manager.task.interval.ms").default("30000").at_least(1),
-        /// Whether new topics are created with remote.storage.enable=true unless they set it, so that backups include
-        /// their records.
+        /// Whether new topics are created with remote.storage.enable=true unless they set it.
         tiers_new_topics: bool = flag("drave.remote.storage.new.topics.enable").default("false"),
-        /// How often the cluster is backed up to the object store. Each backup also uploads the active segments of
-        /// tiered topics, so this bounds the age of records that are only on disk. 0 disables periodic backups.
+        /// Whether backups contain the records of all topics, or only those of tiered ones. `drave feature upgrade`
+        /// sets it to false in a cluster that has used its object store below drave.version 8.
+        backs_up_all_topics: bool = flag("drave.backup.all.topics.enable").default("true").cluster_wide(),
+        /// How often the cluster is backed up to the object store, which bounds the age of the records that are only on
+        /// disk. 0 disables periodic backups.
         backup_interval: Duration = long("drave.backup.interval.ms").default("300000").at_least(0),
-        /// How long backups remain, with their records, even if those are deleted from their topics. -1 means one day,
-        /// except in a cluster that has used its object store below drave.version 7, whose backups then keep no deleted
-        /// records.
+        /// How long hourly and manual backups remain, with their records, even if those are deleted from their topics;
+        /// -1 means no limit. -2 keeps hourly backups for a day, and daily and manual ones for a week. An upgraded
+        /// cluster keeps its earlier default until it sets drave.backup.all.topics.enable=true.
         backup_retention: Option<Duration> = long("drave.backup.retention.ms")
-            .default("-1")
-            .at_least(-1)
+            .default("-2")
+            .at_least(-2)
             .cluster_wide(),
         /// A random text of at least 32 characters with which backups encrypt SCRAM credentials and passwords. Without
         /// it, backups omit them. Must be the same on all brokers.
@@ -79,6 +81,8 @@ settings! {
         is_copy_disabled: bool = flag("remote.log.copy.disable").default("false"),
         /// Confirms that disabling remote.storage.enable deletes the records that are only in the object store.
         deletes_on_disable: bool = flag("remote.log.delete.on.disable").default("false"),
+        /// Whether backups contain the topic's records. With false, a restore creates the topic empty.
+        allows_backups: bool = flag("drave.backup.enable").default("true"),
     }
 }
 

@@ -110,6 +110,8 @@ kinds! {
     36, 1, MirrorMemorySet;
     37, 1, DirectoriesCordoned;
     38, 1, LinksFailed;
+    39, 1, TopicLoadSet;
+    40, 1, BackupsPaused;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

@@ -27,7 +27,7 @@ pub use mirror::{
     GroupCopy, MirrorDefinition, MirrorFact, MirrorMemory, MirrorMemorySet, MirrorSet, PartitionMirrorSet,
     TopicMirrorSet,
 };
-pub use object_store::{StoreToken, TopicOrigin};
+pub use object_store::{BackupPauses, StoreToken, TopicLoad, TopicLoadSet, TopicOrigin};
 pub use partition::{BackupRecovery, LogEnd, LogEndReport, PartitionImage, ReplicaPlacement};
 pub use quota::{ClientQuota, ClientQuotaRemoved};
 pub use token::{DelegationToken, DelegationTokenRemoved};
@@ -101,6 +101,8 @@ pub enum Change {
     MirrorMemorySet(MirrorMemorySet),
     DirectoriesCordoned(DirectoriesCordoned),
     LinksFailed(LinksFailed),
+    TopicLoadSet(TopicLoadSet),
+    BackupsPaused(BackupPauses),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

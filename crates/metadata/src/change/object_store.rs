@@ -20,11 +20,32 @@ pub struct TopicOrigin {
     pub topic: Uuid,
     /// The id of the topic in the backup.
     pub source: Uuid,
-    /// The restored records of each partition. They are only in the object store.
+    /// The restored records of each partition. Without a [`TopicLoad`], they are only in the object store.
     pub offsets: Vec<Range<Offset>>,
     /// In milliseconds since the epoch.
     pub backup_time: i64,
 }
+
+/// The state of a restore that writes a topic's records to the disks. Needs `drave.version` 8.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicLoad {
+    /// Only the restore may append.
+    Running,
+    Complete,
+    /// The user has accepted the loss of some backed-up records.
+    Partial,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TopicLoadSet {
+    pub topic: Uuid,
+    pub load: TopicLoad,
+}
+
+/// The times in which the cluster was down, in milliseconds since the epoch and in ascending order. Backups do not age
+/// in them. Needs `drave.version` 8.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct BackupPauses(pub Vec<Range<i64>>);
 
 impl TopicOrigin {
     pub fn offsets_of(&self, partition: i32) -> Option<&Range<Offset>> {

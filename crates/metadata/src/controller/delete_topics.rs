@@ -60,6 +60,21 @@ impl Command for DeleteTopics {
     }
 }
 
+/// A final deletion for a user who may not erase backups. Needs `drave.version` 8.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeleteKeepingBackups(pub Vec<TopicRef>);
+
+impl Command for DeleteKeepingBackups {
+    type Answer = Vec<DeletedTopic>;
+
+    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<Self::Answer> {
+        let (mut changes, answers) =
+            DeleteTopics { topics: self.0.clone(), is_final: true }.decide(image, inputs)?;
+        changes.retain(|change| !matches!(change, Change::BackupsChanged(_)));
+        Ok((changes, answers))
+    }
+}
+
 /// Replaces the name of an existing topic by its id, to detect topics that are given by both.
 fn by_id_if_known(requested: &TopicRef, image: &MetadataImage) -> TopicRef {
     find(requested, image).map_or_else(|| requested.clone(), |topic| TopicRef::Id(topic.id))

@@ -372,11 +372,15 @@ fn next_epoch(partition: &PartitionImage) -> LeaderEpoch {
 }
 
 fn transition(topic: &TopicImage, link: Option<TopicMirror>) -> Vec<Change> {
-    let partitions = topic.partitions().map(|before| {
+    new_epochs(topic).chain([Change::TopicMirrorSet(TopicMirrorSet { topic: topic.id, link })]).collect()
+}
+
+/// Makes all replicas of a topic take their roles again.
+pub(super) fn new_epochs(topic: &TopicImage) -> impl Iterator<Item = Change> {
+    topic.partitions().map(|before| {
         let (leader_epoch, partition_epoch) = (next_epoch(before), before.partition_epoch.next());
         changed(topic.id, PartitionImage { leader_epoch, partition_epoch, ..(**before).clone() })
-    });
-    partitions.chain([Change::TopicMirrorSet(TopicMirrorSet { topic: topic.id, link })]).collect()
+    })
 }
 
 pub(super) fn as_values(settings: Overrides) -> Vec<(String, Option<String>)> {

@@ -66,7 +66,7 @@ pub use create_partitions::{CreatePartitions, NewPartitions};
 pub use create_topics::{CreateTopics, CreatedTopic, NewTopic};
 pub use dead_letters::dead_letter_topic_fault;
 pub use delegation_tokens::{CreateDelegationToken, SetTokenExpiry};
-pub use delete_topics::{ConfirmDeletions, DeleteTopics, DeletedTopic, TopicRef};
+pub use delete_topics::{ConfirmDeletions, DeleteKeepingBackups, DeleteTopics, DeletedTopic, TopicRef};
 pub use elect_leaders::{ElectLeaders, RebalanceLeaders};
 pub use failed_links::ReportFailedLinks;
 pub use failed_logs::{FailedLog, LogsFailed};
@@ -75,7 +75,9 @@ pub use mirrors::{EditMirror, MirrorEdit};
 pub use missed_commits::RecordMissedCommit;
 pub use missing_logs::{LogsMissing, MissingLog};
 pub use names::{is_reserved, topic_name_error};
-pub use object_store::{CreateFromBackup, RecordBackupEvent, RecordLeaseEvent, RenewStoreToken};
+pub use object_store::{
+    CreateFromBackup, LoadTopic, PauseBackups, RecordBackupEvent, RecordLeaseEvent, RenewStoreToken,
+};
 pub use producer_ids::{AllocateProducerIds, ProducerIds};
 pub use reassignments::{AlterReassignments, Reassignment};
 pub use releases::{ConfirmReleases, Released};

@@ -1,14 +1,17 @@
 //! The tokens, the lease and the backups in the object store, and the creation of topics whose records are there.
 
+use super::mirrors::new_epochs;
 use super::{ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewTopic};
-use crate::change::{Change, StoreToken, TopicOrigin};
-use crate::features::{has_format_4, has_format_5};
-use crate::image::MetadataImage;
+use crate::change::{BackupPauses, Change, ConfigSet, StoreToken, TopicLoad, TopicLoadSet, TopicOrigin};
+use crate::features::{has_format_4, has_format_5, has_format_6};
+use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::ConfigRequester;
 use common::backup_catalog::{BackupCatalog, BackupErasure, BackupEvent};
 use common::store_lease::{LeaseEvent, StoreLease};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid, Wall};
+use config::{BACKUP_ALL_TOPICS, BrokerConfig};
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RenewStoreToken {
@@ -140,6 +143,75 @@ impl Command for CreateFromBackup {
     }
 }
 
+/// Begins or ends a restore that writes to the disks. May be repeated.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum LoadTopic {
+    /// Creates the topic read-only.
+    Begin(Box<CreateFromBackup>),
+    Finish {
+        topic: Uuid,
+        has_losses: bool,
+    },
+}
+
+impl Command for LoadTopic {
+    type Answer = ItemResult<()>;
+
+    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<ItemResult<()>> {
+        if !has_format_6(image) {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let set = |topic, load| Change::TopicLoadSet(TopicLoadSet { topic, load });
+        match *self {
+            LoadTopic::Begin(ref create) => {
+                let (mut changes, outcome) = create.decide(image, inputs)?;
+                changes.extend((!changes.is_empty()).then(|| set(create.origin.topic, TopicLoad::Running)));
+                Ok((changes, outcome))
+            }
+            LoadTopic::Finish { topic, has_losses } => match image.topics.by_id(topic) {
+                None => Ok((vec![], Err(ErrorCode::UnknownTopicId.into()))),
+                Some(found) if !found.is_loading() => Ok((vec![], Ok(()))),
+                Some(found) => {
+                    let load = if has_losses { TopicLoad::Partial } else { TopicLoad::Complete };
+                    Ok((new_epochs(found).chain([set(topic, load)]).collect(), Ok(())))
+                }
+            },
+        }
+    }
+}
+
+/// Adds a time in which the cluster was down. May be repeated.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PauseBackups(pub Range<i64>);
+
+impl Command for PauseBackups {
+    type Answer = ();
+
+    fn decide(&self, image: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
+        if !has_format_6(image) {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let oldest = image.backups.stored().map(|(_, record)| record.time).min().unwrap_or(i64::MAX);
+        let (mut pauses, mut added) = (image.backup_pauses.0.clone(), self.0.clone());
+        while let Some(last) = pauses.pop_if(|last| last.end >= added.start) {
+            added = last.start.min(added.start)..last.end.max(added.end);
+        }
+        pauses.push(added);
+        pauses.retain(|pause| pause.end > oldest);
+        let is_new = pauses != image.backup_pauses.0;
+        Ok((Vec::from_iter(is_new.then_some(Change::BackupsPaused(BackupPauses(pauses)))), ()))
+    }
+}
+
+/// For the upgrade to `drave.version` 8. Uploads cost money, so a cluster that uses a store has to ask for more.
+pub(super) fn keep_backup_coverage(image: &MetadataImage, config: &BrokerConfig) -> Option<Change> {
+    let resource = ConfigResource::all_brokers();
+    let is_chosen = config.is_set(BACKUP_ALL_TOPICS)
+        || image.configs.of(&resource).is_some_and(|own| own.contains_key(BACKUP_ALL_TOPICS));
+    let set = ConfigSet { resource, key: BACKUP_ALL_TOPICS.into(), value: "false".into() };
+    (image.store_id().is_some() && !is_chosen).then_some(Change::ConfigSet(set))
+}
+
 fn with_remedy(mut error: ApiError) -> ApiError {
     if error.code == ErrorCode::InvalidConfig {
         error.message = format!(
@@ -157,7 +229,6 @@ mod tests {
     use super::*;
     use crate::change::DRAVE_VERSION;
     use common::types::Now;
-    use config::BrokerConfig;
 
     fn renew(image: &mut MetadataImage, stored: Option<Uuid>) -> Option<Uuid> {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };

@@ -62,7 +62,13 @@ impl Command for UpdateFeatures {
         }
         let is_new = |update: &&FeatureUpdate| image.feature_level(&update.name) != update.level;
         let updates = updates.iter().filter(is_new).filter(|_| !self.validate_only);
-        Ok((updates.map(|update| Change::feature_level(&update.name, update.level)).collect(), Ok(())))
+        let mut changes = Vec::from_iter(updates.clone().map(|it| Change::feature_level(&it.name, it.level)));
+        let has_format_6 =
+            |it: &FeatureUpdate| it.name == DRAVE_VERSION && it.level >= features::FORMAT_6_SINCE;
+        if !features::has_format_6(image) && updates.into_iter().any(has_format_6) {
+            changes.extend(super::object_store::keep_backup_coverage(image, config));
+        }
+        Ok((changes, Ok(())))
     }
 }
 

@@ -127,6 +127,7 @@ fn topic_commands_keep_their_bytes() {
     let topics = vec![TopicRef::Name("a".into()), TopicRef::Id(TOPIC)];
     let is_final = true;
     pin_command("delete_topics", &DeleteTopics { topics: topics.clone(), is_final: false }, &[0]);
+    pin("delete_keeping_backups", DeleteKeepingBackups(topics.clone()), vec![]);
     pin_command("delete_topics.final", &DeleteTopics { topics, is_final }, &[]);
     let answers = vec![
         DeletedTopic { name: Some("a".into()), id: None, outcome: Err(refused()) },
@@ -294,11 +295,11 @@ fn commands_for_the_object_store_keep_their_bytes() {
     pin("renew_store_token", RenewStoreToken { broker: BrokerId(1), stored: Some(TOPIC) }, None);
     let origin = TopicOrigin { topic: TOPIC, source: DIRECTORY, offsets: vec![1..2, 3..4], backup_time: 7 };
     let (topic, leader_epoch) = (NewTopic::default(), LeaderEpoch(5));
-    pin(
-        "create_from_backup",
-        CreateFromBackup { topic, requester: None, origin, leader_epoch, validate_only: true },
-        Ok(()),
-    );
+    let create = CreateFromBackup { topic, requester: None, origin, leader_epoch, validate_only: true };
+    pin("create_from_backup", create.clone(), Ok(()));
+    pin("load_topic.begin", LoadTopic::Begin(Box::new(create)), Ok(()));
+    pin("load_topic.finish", LoadTopic::Finish { topic: TOPIC, has_losses: true }, Ok(()));
+    pin("pause_backups", PauseBackups(1..2), ());
 }
 
 #[test]

@@ -67,3 +67,17 @@ fn the_backup_catalog_keeps_its_bytes() {
     ];
     assert_eq!(Change::decode(&mut &pinned.concat()[..]), Ok(backups()));
 }
+
+pub(super) fn loads_and_pauses() -> [Change; 2] {
+    let load = TopicLoadSet { topic: Uuid::from_bytes([8; 16]), load: TopicLoad::Partial };
+    [Change::TopicLoadSet(load), Change::BackupsPaused(BackupPauses(vec![1..2, 3..4]))]
+}
+
+#[test]
+fn loads_and_pauses_keep_their_bytes() {
+    let pinned = [
+        [&[0, 39, 1, 0, 0, 0, 18, 16][..], &[8; 16], &[2]].concat(),
+        vec![0, 40, 1, 0, 0, 0, 5, 2, 2, 4, 6, 8],
+    ];
+    assert_eq!(pinned.map(|bytes| Change::decode(&mut &bytes[..])), loads_and_pauses().map(Ok));
+}

@@ -87,6 +87,8 @@ impl MetadataImage {
             Change::TopicRestored(restored) => return self.restore(restored),
             Change::StoreTokenSet(token) => self.store_tokens.insert_mut(token.broker, token.clone()),
             Change::TopicOriginSet(origin) => return self.topics.set_origin(origin),
+            Change::TopicLoadSet(set) => return self.topics.set_load(set),
+            Change::BackupsPaused(pauses) => self.backup_pauses = Arc::new(pauses.clone()),
             Change::StoreLeaseChanged(lease) => self.store_lease = Arc::new((**lease).clone()),
             Change::BackupsChanged(catalog) => self.backups = Arc::new((**catalog).clone()),
             Change::BalancerChanged(state) => self.balancer = Arc::new(state.clone()),

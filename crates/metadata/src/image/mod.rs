@@ -29,7 +29,8 @@ pub use super::change::{
 };
 
 use super::change::{
-    BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorMemory, MirrorMemorySet, MirrorSet, StoreToken,
+    BackupPauses, BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorMemory, MirrorMemorySet, MirrorSet,
+    StoreToken,
 };
 use common::backup_catalog::BackupCatalog;
 use common::quota::QuotaRules;
@@ -65,6 +66,7 @@ pub struct MetadataImage {
     pub store_tokens: RedBlackTreeMapSync<BrokerId, StoreToken>,
     pub store_lease: Arc<StoreLease>,
     pub backups: Arc<BackupCatalog>,
+    pub backup_pauses: Arc<BackupPauses>,
     pub balancer: Arc<BalancerState>,
     pub mirrors: RedBlackTreeMapSync<String, Arc<MirrorDefinition>>,
     /// An empty memory is absent.

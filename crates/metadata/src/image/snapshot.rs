@@ -102,6 +102,8 @@ impl MetadataImage {
             .then(|| Change::StoreLeaseChanged(Box::new((*self.store_lease).clone())));
         let backups = (self.backups != Default::default())
             .then(|| Change::BackupsChanged(Box::new((*self.backups).clone())));
+        let pauses =
+            (!self.backup_pauses.0.is_empty()).then(|| Change::BackupsPaused((*self.backup_pauses).clone()));
         let balancer =
             (self.balancer != Default::default()).then(|| Change::BalancerChanged((*self.balancer).clone()));
         let mirrors = self.mirrors.iter().map(|(name, definition)| {
@@ -121,6 +123,7 @@ impl MetadataImage {
             .chain(tokens)
             .chain(lease)
             .chain(backups)
+            .chain(pauses)
             .chain(balancer)
             .chain(mirrors)
             .chain(memories)
@@ -175,6 +178,7 @@ fn changes_of(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {
             .chain([Change::TopicRestored(restored)])
     });
     let origin = topic.origin.as_deref().cloned().map(Change::TopicOriginSet);
+    let load = topic.load.map(|load| Change::TopicLoadSet(crate::change::TopicLoadSet { topic: id, load }));
     let link = topic.mirror.as_deref().cloned();
     let link = link.is_some().then_some(Change::TopicMirrorSet(TopicMirrorSet { topic: id, link }));
     let election = topic
@@ -184,6 +188,7 @@ fn changes_of(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {
         .chain(partitions)
         .chain(election)
         .chain(origin)
+        .chain(load)
         .chain(link)
         .chain(restored.into_iter().flatten())
 }

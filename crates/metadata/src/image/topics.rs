@@ -6,7 +6,9 @@
 //!      └────────── TopicRestored ─────┘
 //! ```
 
-use crate::change::{PartitionImage, PartitionMirrorSet, TopicMirrorSet, TopicOrigin, UncleanElection};
+use crate::change::{
+    PartitionImage, PartitionMirrorSet, TopicLoad, TopicLoadSet, TopicMirrorSet, TopicOrigin, UncleanElection,
+};
 use common::mirror::TopicMirror;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid, coordinator_partition};
 use rpds::{RedBlackTreeMapSync, VectorSync};
@@ -38,6 +40,8 @@ pub struct TopicImage {
     pub missed_commits: Arc<Vec<i64>>,
     /// `None` unless the topic was restored from a backup.
     pub origin: Option<Arc<TopicOrigin>>,
+    /// `None` unless that restore has written to the disks.
+    pub load: Option<TopicLoad>,
     /// `None` unless the topic is or was mirrored.
     pub mirror: Option<Arc<TopicMirror>>,
     last_unclean_election: Option<u64>,
@@ -61,6 +65,7 @@ impl TopicImage {
             restored_in: Arc::default(),
             missed_commits: Arc::default(),
             origin: None,
+            load: None,
             mirror: None,
             last_unclean_election: None,
         }
@@ -91,6 +96,16 @@ impl TopicImage {
 
     pub fn is_read_only(&self) -> bool {
         self.mirror.as_ref().is_some_and(|link| !link.state.is_writable())
+    }
+
+    /// Whether a restore has yet to write some of its records.
+    pub fn is_loading(&self) -> bool {
+        self.load == Some(TopicLoad::Running)
+    }
+
+    /// The offsets of a partition that a restore has left only in the object store.
+    pub fn restored_in_store(&self, partition: i32) -> Option<&std::ops::Range<common::types::Offset>> {
+        self.origin.as_ref().filter(|_| self.load.is_none())?.offsets_of(partition)
     }
 
     pub fn was_restored(&self) -> bool {
@@ -231,6 +246,13 @@ impl TopicsImage {
     pub(super) fn set_origin(&mut self, origin: &TopicOrigin) -> bool {
         let Some(topic) = self.by_id.get_mut(&origin.topic).map(Arc::make_mut) else { return false };
         topic.origin = Some(Arc::new(origin.clone()));
+        true
+    }
+
+    /// False if the topic is unknown.
+    pub(super) fn set_load(&mut self, set: &TopicLoadSet) -> bool {
+        let Some(topic) = self.by_id.get_mut(&set.topic).map(Arc::make_mut) else { return false };
+        topic.load = Some(set.load);
         true
     }
 

@@ -423,8 +423,7 @@ impl Reconciler {
             }
             self.with_free_descriptors(|| write_topic_id(disk, &path, wanted.topic.id))?;
         }
-        let restored =
-            wanted.topic.origin.as_ref().and_then(|origin| origin.offsets_of(wanted.partition.index));
+        let restored = wanted.topic.restored_in_store(wanted.partition.index);
         let committed = restored.map_or(Ok(0), |offsets| skip_restored(&mut log, offsets, now))?;
         let topic = self.parts.table.traffic().of(&wanted.topic.name);
         let dir = wanted.dir.clone();

@@ -1,8 +1,9 @@
-//! The task of one tiered replica. The package `tiered` states the safety rules.
+//! The task of one replica that is tiered or backed up. The package `tiered` states the safety rules.
 //!
 //! ```text
 //!   leader     claim the head ─► adopt the log start ─► upload ─► verify ─► pin ─► delete unused objects ─► compact
 //!   follower   read the head ─► skip the records that the leader no longer has ─► verify
+//!   untiered   claim the head ─► follow the disk ─► for a backup: upload and pin ─► delete unused objects
 //! ```
 //! Only the segments that local retention is about to remove are verified. An idle partition sends no requests.
 
@@ -17,12 +18,12 @@ use super::checkpoint;
 use super::data_loss::DataLoss;
 use super::deletion::DeletionReason;
 use super::features::ReplicaTier;
-use super::replica::{FetchedAt, Replica, Truncation};
+use super::replica::{BackupCopy, FetchedAt, Replica, Truncation};
 use super::table::PartitionTable;
 use super::truncation::truncate;
 use common::metrics::TopicCount;
 use common::seam::{self, Clock};
-use common::types::{LeaderEpoch, Mono, Offset, Uuid};
+use common::types::{LeaderEpoch, Mono, Offset, Uuid, Wall};
 use replace::StagedTail;
 use std::ops::Range;
 use std::sync::Arc;
@@ -49,6 +50,8 @@ pub struct TieringTask {
     /// See [`RemoteStore::owner`]. A takeover invalidates all that the task knows about the store.
     owner: Option<Uuid>,
     writer: Option<HeadWriter>,
+    /// The leader epoch in which the untiered partition was found to have no head.
+    headless_in: Option<LeaderEpoch>,
     staged: Option<StagedTail>,
     unused: UnusedObjects,
     compaction: Option<RemoteCompaction>,
@@ -76,6 +79,7 @@ impl TieringTask {
             clock,
             owner: store.owner(),
             writer: None,
+            headless_in: None,
             staged: None,
             unused: UnusedObjects::default(),
             compaction: None,
@@ -92,14 +96,16 @@ impl TieringTask {
 
     /// Runs until the replica leaves the table. May be cancelled at any time.
     pub async fn run(mut self) {
-        if !self.replica.is_log_start_checkpointed() {
+        let needs_checkpoint =
+            |replica: &Replica| replica.tiering().is_tiered() && !replica.is_log_start_checkpointed();
+        if needs_checkpoint(&self.replica) {
             let (table, replica) = (self.table.clone(), self.replica.clone());
             seam::run_blocking(move || checkpoint::write_starts(&table, &[replica])).await;
         }
         let (interval, mut backoff) = (self.tier.log.store.settings.task_interval, Duration::ZERO);
         while self.table.get(self.replica.id()).is_ok_and(|current| Arc::ptr_eq(&current, &self.replica)) {
             // After a crash, reads below the log start offset of the head would have to wait for the lease.
-            if !self.replica.is_log_start_checkpointed() {
+            if needs_checkpoint(&self.replica) {
                 // Retention writes one checkpoint for all logs of a directory.
                 self.replica.tiering().request_local_retention();
             }
@@ -131,16 +137,20 @@ impl TieringTask {
     pub(super) async fn step(&mut self) -> Result<(), TierError> {
         let owner = self.tier.log.store.owner();
         if std::mem::replace(&mut self.owner, owner) != owner {
-            (self.writer, self.staged, self.unused) = Default::default();
+            (self.writer, self.headless_in, self.staged, self.unused) = Default::default();
             self.tier.set_verified(Default::default());
         }
         let offsets = self.replica.published_offsets();
         let epoch = offsets.leader_epoch;
         let writer = self.writer.take().filter(|writer| writer.head().leader_epoch == epoch);
         self.compaction.take_if(|_| writer.is_none() || !offsets.leads);
-        let outcome = if offsets.leads {
+        let tiering = self.replica.tiering();
+        let outcome = if offsets.leads && !tiering.is_tiered() && tiering.backup_copy() != BackupCopy::Kept {
+            self.lead_untiered(writer, epoch).await
+        } else if offsets.leads {
+            self.headless_in = None;
             self.lead(writer, epoch).await
-        } else if self.replica.tiering().is_tiered() {
+        } else if tiering.is_tiered() {
             self.follow(epoch).await
         } else {
             Ok(())
@@ -212,8 +222,7 @@ impl TieringTask {
                 self.tier.has_work.notify_one();
             }
         }
-        writer = self.upload_for_backup(writer, &local).await?;
-        writer = self.pin_for_backup(writer).await?;
+        writer = self.serve_backup(writer, &local).await?;
         // No head names these objects, so the sweep deletes them.
         self.staged = None;
         let swept = writer.sweep(&mut self.unused).await;
@@ -239,23 +248,6 @@ impl TieringTask {
         seam::run_blocking(move || table.data_losses().record(&replica.dir(), loss)).await;
     }
 
-    /// Uploads the stable part of the segment that is still active, or contains an open transaction.
-    async fn upload_for_backup(
-        &mut self,
-        writer: HeadWriter,
-        local: &LogView,
-    ) -> Result<HeadWriter, TierError> {
-        let (uploaded, wanted) = (writer.head().end(), self.tier.backup_end());
-        let sealed = local.sealed_segments().into_iter().find(|segment| segment.end > uploaded);
-        let mut stable = sealed.unwrap_or(local.active_base_offset()..local.log_end_offset);
-        stable.end = stable.end.min(self.replica.published_offsets().last_stable);
-        if uploaded >= wanted.min(stable.end) || !self.can_extend(writer.head()) {
-            return Ok(writer);
-        }
-        let start = self.upload_start(writer.head(), &stable, false);
-        self.upload(writer, start..stable.end).await
-    }
-
     async fn upload(&mut self, writer: HeadWriter, offsets: Range<Offset>) -> Result<HeadWriter, TierError> {
         self.compaction.take_if(|round| offsets.start < round.end());
         let epoch = writer.head().leader_epoch;
@@ -275,7 +267,10 @@ impl TieringTask {
         if self.replica.compaction_mark() != mark {
             return Err(TierError::Local("it was compacted during the upload".into()));
         }
-        Ok(added.with_upload_time(self.clock.now().wall))
+        // Backup numbers follow the clock. An erasure tells by them which objects of an untiered topic precede it.
+        let tiering = self.replica.tiering();
+        let number = tiering.backup().and_then(|backup| backup.requested()).filter(|_| !tiering.is_tiered());
+        Ok(added.with_upload_time(number.map_or(self.clock.now().wall, |it| Wall::from_unix_ms(it as i64))))
     }
 
     fn may_write(&self, epoch: LeaderEpoch) -> Result<(), TierError> {

@@ -87,6 +87,8 @@ pub(super) fn truncate_for_failback(
     replica.apply_assignment(Assignment { leader: None, leader_epoch: epoch, ..next.clone() }, now);
     let (offset, last_epoch) = (replica.published_offsets().log_end, replica.end_for_election().last_epoch);
     if offset > end && last_epoch.map_or(replica.is_read_only(), |last| last < first) {
+        // The plan knows only the leader. Here the discarded records may have replaced older ones.
+        let end = if replica.is_compacted() && replica.unseen_by_cleaner() > end { 0 } else { end };
         tracing::info!(partition = %replica.name(), from = offset, to = end, "truncating the log for a failback");
         truncate(table, replica, FetchedAt { epoch, offset }, Truncation::Failback(end), now)?;
     }

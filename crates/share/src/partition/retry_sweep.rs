@@ -1,7 +1,7 @@
 //! The order of the retries that are due.
 //!
-//! Every other poll of retries begins with the fewest attempts, so that a record which has failed once does not wait for
-//! those that fail again and again. The others sweep through the offsets, so that new failures starve no record.
+//! Every other poll of retries begins with the fewest attempts, so that a record which has failed once does not wait
+//! for those that fail again and again. The others sweep through the offsets, so that new failures starve no record.
 
 use crate::AcquiredRange;
 use crate::delivery::NO_RETRY;

@@ -126,6 +126,12 @@ impl Model {
         free.into_iter().min_by_key(count)
     }
 
+    /// Whether either offset may come next. The scenarios have the order among the retries that are due.
+    pub fn are_due_retries(&self, offsets: [Option<Offset>; 2]) -> bool {
+        let is_due = |offset: Offset| self.is_free(offset) && self.records[offset as usize].count > 0;
+        self.limits.backs_off() && !self.breaker.is_open() && offsets.iter().all(|it| it.is_some_and(is_due))
+    }
+
     fn is_probe(&self, count: i16) -> bool {
         self.breaker.is_open() && (count > 0 || !self.limits.backs_off())
     }

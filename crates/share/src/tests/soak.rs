@@ -410,7 +410,8 @@ impl World {
         self.model.expire(self.now);
         let next = self.partition.next_read(self.now, self.log_end);
         assert_eq!(next, self.twin.next_read(self.now, self.log_end));
-        assert_eq!(next.map(|read| read.first), self.model.next_read(self.log_end));
+        let firsts = [next.map(|read| read.first), self.model.next_read(self.log_end)];
+        assert!(firsts[0] == firsts[1] || self.model.are_due_retries(firsts), "{firsts:?}");
         let stats = self.partition.stats();
         assert_eq!(stats.start_offset, self.model.start);
         assert_eq!(stats.delivery_complete_count, self.model.finished());

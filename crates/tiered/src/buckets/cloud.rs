@@ -15,6 +15,7 @@ use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, RetryError, UpdateVersion};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -23,12 +24,24 @@ const COPY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const TRANSIENT_CODES: [&str; 5] =
     ["InternalError", "ServiceUnavailable", "RequestTimeout", "ExpiredToken", "TokenRefreshRequired"];
 
+/// The codes with which S3 and MinIO refuse a write without a checksum, if the bucket has Object Lock.
+const CHECKSUM_CODES: [&str; 2] = ["InvalidRequest", "MissingContentMD5"];
+/// The codes of S3 and Azure for a read of an archived object.
+const ARCHIVE_CODES: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
+
 pub(super) trait CloudStore: ObjectStore + MultipartStore + PaginatedListStore {}
 
 impl<T: ObjectStore + MultipartStore + PaginatedListStore> CloudStore for T {}
 
+/// Some S3-compatible servers reject checksums, so writes carry them only once the bucket has demanded one.
+pub(super) struct ChecksumFallback {
+    pub store: Arc<dyn CloudStore>,
+    pub is_needed: AtomicBool,
+}
+
 pub(super) struct CloudBucket {
     pub store: Arc<dyn CloudStore>,
+    pub with_checksums: Option<Arc<ChecksumFallback>>,
     pub prefix: Path,
     /// Azure may respond before a copy is complete.
     pub copies_asynchronously: bool,
@@ -37,12 +50,28 @@ pub(super) struct CloudBucket {
 /// Numbers the parts itself, so that a repeated part replaces its failed attempt.
 struct CloudUpload {
     store: Arc<dyn CloudStore>,
+    with_checksums: Option<Arc<ChecksumFallback>>,
     path: Path,
     id: String,
     parts: Vec<PartId>,
 }
 
+impl ChecksumFallback {
+    /// Returns whether the error asks for checksums.
+    fn learn(&self, error: &BucketError) -> bool {
+        let asks =
+            matches!(error, BucketError::Failed(why) if CHECKSUM_CODES.iter().any(|code| why.contains(code)));
+        self.is_needed.fetch_or(asks, Ordering::Relaxed);
+        asks
+    }
+}
+
 impl CloudBucket {
+    fn writer(&self) -> &Arc<dyn CloudStore> {
+        let needed = self.with_checksums.as_ref().filter(|it| it.is_needed.load(Ordering::Relaxed));
+        needed.map_or(&self.store, |it| &it.store)
+    }
+
     fn path(&self, name: &str) -> Path {
         self.prefix.parts().chain(name.split('/').map(Into::into)).collect()
     }
@@ -51,14 +80,14 @@ impl CloudBucket {
 #[async_trait]
 impl Bucket for CloudBucket {
     async fn get(&self, name: &str) -> BucketResult<(Bytes, ObjectVersion)> {
-        let found = self.store.get(&self.path(name)).await.map_err(convert)?;
+        let found = self.store.get(&self.path(name)).await.map_err(|error| convert_for_read(error, name))?;
         let version =
             ObjectVersion { e_tag: found.meta.e_tag.clone(), generation: found.meta.version.clone() };
         Ok((found.bytes().await.map_err(convert)?, version))
     }
 
     async fn get_range(&self, name: &str, range: Range<u64>) -> BucketResult<Bytes> {
-        self.store.get_range(&self.path(name), range).await.map_err(convert)
+        self.store.get_range(&self.path(name), range).await.map_err(|error| convert_for_read(error, name))
     }
 
     async fn size(&self, name: &str) -> BucketResult<u64> {
@@ -73,17 +102,22 @@ impl Bucket for CloudBucket {
                 PutMode::Update(UpdateVersion { e_tag, version: generation })
             }
         };
-        self.store
-            .put_opts(&self.path(name), bytes.into(), mode.into())
-            .await
-            .map(drop)
-            .map_err(convert_for_bucket)
+        let path = self.path(name);
+        let put = async || {
+            let written = self.writer().put_opts(&path, bytes.clone().into(), mode.clone().into()).await;
+            written.map(drop).map_err(convert_for_bucket)
+        };
+        match put().await {
+            Err(error) if self.with_checksums.as_ref().is_some_and(|it| it.learn(&error)) => put().await,
+            outcome => outcome,
+        }
     }
 
     async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>> {
-        let path = self.path(name);
-        let id = self.store.create_multipart(&path).await.map_err(convert)?;
-        Ok(Box::new(CloudUpload { store: self.store.clone(), path, id, parts: vec![] }))
+        let (path, store, with_checksums) =
+            (self.path(name), self.writer().clone(), self.with_checksums.clone());
+        let id = store.create_multipart(&path).await.map_err(convert)?;
+        Ok(Box::new(CloudUpload { store, with_checksums, path, id, parts: vec![] }))
     }
 
     async fn list(&self, prefix: &str, page: Option<String>) -> BucketResult<ListingPage> {
@@ -125,7 +159,8 @@ impl Bucket for CloudBucket {
 impl MultipartUpload for CloudUpload {
     async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()> {
         let part = self.store.put_part(&self.path, &self.id, self.parts.len(), bytes.into()).await;
-        self.parts.push(part.map_err(convert)?);
+        let learn = |error: &BucketError| _ = self.with_checksums.as_ref().map(|it| it.learn(error));
+        self.parts.push(part.map_err(convert).inspect_err(learn)?);
         Ok(())
     }
 
@@ -147,6 +182,15 @@ fn convert_for_bucket(error: Error) -> BucketError {
     match error {
         Error::NotFound { .. } => BucketError::Failed("the bucket does not exist".into()),
         error => convert(error),
+    }
+}
+
+fn convert_for_read(error: Error, name: &str) -> BucketError {
+    let why = cause(&error);
+    if ARCHIVE_CODES.iter().any(|code| why.contains(code)) {
+        BucketError::Archived(name.into())
+    } else {
+        convert(error)
     }
 }
 

@@ -34,6 +34,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 #[derive(Clone)]
 pub(super) struct DirectoryBucket {
     root: Arc<Path>,
+    /// A user has named the directory, so only regular files within it exist.
+    is_confined: bool,
     threads: Arc<Semaphore>,
     /// The start of the current sweep interval, and the directories that have been swept in it.
     swept: Arc<Mutex<(Instant, BTreeSet<PathBuf>)>>,
@@ -50,7 +52,12 @@ struct FileUpload {
 impl DirectoryBucket {
     pub fn new(root: PathBuf) -> DirectoryBucket {
         let swept = Arc::new(Mutex::new((Instant::now(), BTreeSet::new())));
-        DirectoryBucket { root: root.into(), threads: Arc::new(Semaphore::new(MAX_THREADS)), swept }
+        let threads = Arc::new(Semaphore::new(MAX_THREADS));
+        DirectoryBucket { root: root.into(), is_confined: false, threads, swept }
+    }
+
+    pub fn confined(root: PathBuf) -> DirectoryBucket {
+        DirectoryBucket { is_confined: true, ..DirectoryBucket::new(root) }
     }
 
     /// True for the first write to a directory in each interval. A broker that only reads deletes nothing.
@@ -68,7 +75,10 @@ impl DirectoryBucket {
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> BucketResult<T> {
         let (permit, path) = (self.threads.clone().acquire_owned().await, self.root.join(name));
-        let (done, _) = seam::run_blocking(move || (work(&path), permit)).await;
+        let root = self.is_confined.then(|| self.root.clone());
+        let checked =
+            move || root.map_or(Ok(()), |root| check_within(&root, &path)).and_then(|()| work(&path));
+        let (done, _) = seam::run_blocking(move || (checked(), permit)).await;
         done.map_err(|error| match error.kind() {
             ErrorKind::NotFound => BucketError::NotFound(name.into()),
             _ => BucketError::Failed(format!("{}: {error}", self.root.join(name).display())),
@@ -95,6 +105,10 @@ impl DirectoryBucket {
 #[async_trait]
 impl Bucket for DirectoryBucket {
     async fn get(&self, name: &str) -> BucketResult<(Bytes, ObjectVersion)> {
+        if self.is_confined {
+            // A read-only medium has no fsync.
+            return self.run(name, read).await;
+        }
         self.run(name, |path| {
             let found = read(path)?;
             // Readers act on the content, so it must be durable even if its writer has not got that far.
@@ -132,7 +146,11 @@ impl Bucket for DirectoryBucket {
 
     async fn list(&self, prefix: &str, _page: Option<String>) -> BucketResult<ListingPage> {
         let owned = prefix.to_owned();
-        Ok(ListingPage { objects: self.run(prefix, move |path| list(path, &owned)).await?, next: None })
+        let objects = match self.run(prefix, move |path| list(path, &owned)).await {
+            Err(BucketError::NotFound(_)) => vec![],
+            listed => listed?,
+        };
+        Ok(ListingPage { objects, next: None })
     }
 
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {
@@ -154,6 +172,14 @@ impl Bucket for DirectoryBucket {
             // Fails at the first directory that is not empty.
             let _ = path.ancestors().skip(1).take(depth).try_for_each(fs::remove_dir);
             Ok(())
+        })
+        .await
+    }
+
+    async fn remove_empty_directory(&self, name: &str) -> BucketResult<()> {
+        self.run(name, |path| {
+            fs::read_dir(path)?.try_for_each(|entry| fs::remove_dir(entry?.path()))?;
+            fs::remove_dir(path)
         })
         .await
     }
@@ -201,6 +227,12 @@ impl MultipartUpload for FileUpload {
     async fn abort(&mut self) -> BucketResult<()> {
         self.bucket.delete(&self.temporary).await
     }
+}
+
+fn check_within(root: &Path, path: &Path) -> io::Result<()> {
+    let found = path.canonicalize()?;
+    let is_within = found.starts_with(root.canonicalize()?) && (found.is_file() || found.is_dir());
+    if is_within { Ok(()) } else { Err(ErrorKind::NotFound.into()) }
 }
 
 /// The version is a hash of the content, as an ETag is. It never leaves the process.

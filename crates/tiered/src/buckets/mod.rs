@@ -6,12 +6,12 @@ mod directory;
 mod signing;
 
 use crate::error::TierError;
-use cloud::{CloudBucket, CloudStore};
+use cloud::{ChecksumFallback, CloudBucket, CloudStore};
 use common::seam::bucket::Bucket;
 use config::RemoteStorageSettings;
 use connector::StoreConnector;
 use directory::DirectoryBucket;
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
@@ -47,8 +47,14 @@ pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dy
             Arc::new(builder.build().map_err(|error| invalid("options", error))?)
         }};
     }
+    let s3 = || AmazonS3Builder::from_env().with_crypto_provider(Arc::new(YieldingCrypto));
+    let mut with_checksums = None;
     let store: Arc<dyn CloudStore> = match url.scheme() {
-        "s3" => build!(AmazonS3Builder::from_env().with_crypto_provider(Arc::new(YieldingCrypto))),
+        "s3" => {
+            let store = build!(s3().with_checksum_algorithm(Checksum::SHA256));
+            with_checksums = Some(Arc::new(ChecksumFallback { store, is_needed: false.into() }));
+            build!(s3())
+        }
         "gs" => build!(GoogleCloudStorageBuilder::from_env()),
         "az" => build!(MicrosoftAzureBuilder::from_env()),
         "file" if settings.options.is_some() => {
@@ -62,7 +68,34 @@ pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dy
         _ => return Err(invalid("url", FORMS)),
     };
     let prefix = Path::from_url_path(url.path()).map_err(|error| invalid("url", error))?;
-    Ok(Arc::new(CloudBucket { store, prefix, copies_asynchronously: url.scheme() == "az" }))
+    Ok(Arc::new(CloudBucket { store, with_checksums, prefix, copies_asynchronously: url.scheme() == "az" }))
+}
+
+/// Opens a store that a user has named. The URL chooses only a bucket at the broker's own endpoint, or a directory that
+/// no link leaves.
+pub(crate) fn open_for_user(
+    url: &str,
+    settings: &RemoteStorageSettings,
+) -> Result<Arc<dyn Bucket>, TierError> {
+    let refusal = || TierError::Setting(format!("{FORMS}, without credentials, port or query"));
+    let parsed = Url::parse(url).map_err(|_| refusal())?;
+    if parsed.scheme() == "file" {
+        let root = parsed.to_file_path().map_err(|()| refusal())?;
+        return Ok(Arc::new(DirectoryBucket::confined(root)));
+    }
+    // The name can become a part of the endpoint's host name.
+    let is_name =
+        |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    if !parsed.host_str().is_some_and(is_name) {
+        return Err(refusal());
+    }
+    let is_same_cloud =
+        settings.url.as_ref().is_none_or(|own| own.starts_with(&format!("{}:", parsed.scheme())));
+    let options = settings.options.clone().filter(|_| is_same_cloud);
+    open(url, &RemoteStorageSettings { options, ..settings.clone() }).map_err(|error| match error {
+        TierError::Setting(why) if why.starts_with("drave.remote.storage.url") => refusal(),
+        error => error,
+    })
 }
 
 /// Errors name only the position of an option, because any part of the text may be a secret.
@@ -115,5 +148,34 @@ mod tests {
             assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{url}: {error}");
             assert!(!error.contains("hush"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_user_cannot_name_another_endpoint() {
+        let settings = BrokerConfig::default().remote_storage;
+        for url in [
+            "https://bucket.s3.example.com/prefix",
+            "s3://bucket:9000",
+            "s3://host%2Fbucket",
+            "s3://bucket?endpoint=http://127.0.0.1:1",
+            "az://container@account.blob.example.com",
+            "abfs://container",
+            "file://host/directory",
+        ] {
+            assert!(open_for_user(url, &settings).is_err(), "{url}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_user_cannot_read_through_a_link() {
+        let (store, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        for dir in [&store, &other] {
+            std::fs::write(dir.path().join("object"), "text").unwrap();
+        }
+        std::os::unix::fs::symlink(other.path(), store.path().join("link")).unwrap();
+        let url = format!("file://{}", store.path().display());
+        let bucket = open_for_user(&url, &BrokerConfig::default().remote_storage).unwrap();
+        assert!(bucket.get("object").await.is_ok() && bucket.get("link/object").await.is_err());
+        assert_eq!(bucket.list("link", None).await.map(|page| page.objects), Ok(vec![]));
     }
 }

@@ -4,7 +4,12 @@
 
 use common::types::{Offset, Uuid};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::ops::{Not, Range};
+
+/// Accompanies each erasure in a bucket with versioning.
+pub const VERSIONS_REMAIN: &str = "the bucket has versioning, so deleted objects remain in it until a lifecycle rule \
+                                   expires their noncurrent versions";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -34,6 +39,10 @@ pub struct BackupOverview {
     pub uncovered_topics: Vec<String>,
     /// Further such topics, which the user may not describe.
     pub hidden_topics: usize,
+    /// Backups contain untiered topics too, unless those opt out.
+    pub covers_all_topics: bool,
+    /// The bucket keeps deleted objects as noncurrent versions.
+    pub is_versioned: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,12 +61,22 @@ pub enum BackupOperation {
         is_dry_run: bool,
     },
     Erase(EraseOptions),
+    /// Like `List` or `ListAll`, for one cluster or another store. Release 0.5.0 rejects this and the next operation.
+    ListFrom {
+        from: String,
+        is_all: bool,
+    },
+    /// Deletes the directory of another cluster, which has stopped.
+    DeleteCluster {
+        store_id: String,
+        is_dry_run: bool,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct BackupVerifyOptions {
-    /// The store id of the cluster.
+    /// The store id of the cluster, or a URL.
     pub from: Option<String>,
     /// `None` for the latest one.
     pub backup: Option<u64>,
@@ -81,7 +100,7 @@ pub struct EraseOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreOptions {
-    /// The store id of the source cluster.
+    /// The store id of the source cluster, or a URL.
     pub from: Option<String>,
     /// `None` for the whole cluster.
     pub topic: Option<String>,
@@ -102,6 +121,18 @@ pub struct RestoreOptions {
     /// Restores the rest of a partition that lacks backed-up records.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub accepts_loss: bool,
+    /// From the report of the dry run that the user has confirmed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<RestorePlan>,
+}
+
+/// The choices of a dry run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestorePlan {
+    pub store_id: Uuid,
+    pub backup: u64,
+    /// By topic and partition: the end of the later uploads that continue the backup.
+    pub later_ends: BTreeMap<String, BTreeMap<i32, Offset>>,
 }
 
 /// Only the first three fields are set until the job is done.
@@ -122,6 +153,9 @@ pub struct BackupReport {
     pub broker: Option<i32>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verified: Vec<VerifiedTopic>,
+    /// The result of a restore's dry run, from release 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<RestorePlan>,
 }
 
 /// The report's failures describe the faults.
@@ -164,6 +198,8 @@ pub struct BackupDetails {
     pub verified_at: Option<i64>,
     /// The topics whose records it lacks because they are not uploaded.
     pub uncovered_topics: Vec<String>,
+    /// It contains untiered topics too, unless those have opted out.
+    pub covers_all_topics: bool,
     /// The topics whose records were erased from it, wholly or in part. Only in lists.
     pub erased_topics: Vec<String>,
 }

@@ -89,6 +89,8 @@ pub const SCHEMA_CHANGE: i32 = 10_012;
 pub const SCHEMA_LOG: i32 = 10_013;
 /// A broker reads a mirrored partition from its leader, to compare it with the source.
 pub const MIRROR_RECORDS: i32 = 10_014;
+/// A restore has the leader of a partition append backed-up records.
+pub const RESTORE_RECORDS: i32 = 10_015;
 /// A broker has the partitions of a transaction synced, or asks a coordinator about its producers.
 pub const TRANSACTION: i32 = 10_020;
 
@@ -125,6 +127,8 @@ pub const PRINCIPALS: i32 = 10_000;
 
 /// A field of DeleteTopics: the topics cannot be restored.
 pub const FINAL: i32 = 10_000;
+/// A field of a topic in the response to such a request: backups keep its records, because the user may not erase them.
+pub const KEPT_IN_BACKUPS: i32 = 10_000;
 
 pub fn encode_numbers(numbers: impl IntoIterator<Item = i64>) -> Bytes {
     numbers.into_iter().flat_map(i64::to_be_bytes).collect()

@@ -20,7 +20,7 @@ pub(super) enum GapReason {
     Uncommitted,
     #[error("the upload is too slow")]
     SlowUpload,
-    #[error("uploads were disabled during the backup")]
+    #[error("uploads or backups of a topic were disabled during the backup")]
     UploadsDisabled,
     #[error("the object store has lost records that the leader cannot upload again")]
     LostObjects,

@@ -3,7 +3,7 @@
 use super::gaps::{GapReason, PinnedPartition};
 use super::{BackupCause, NewBackup};
 use crate::services::backup::catalog;
-use crate::services::backup::contents::{BackupExtension, PartitionBackup, SavedManifest};
+use crate::services::backup::contents::{BackupExtension, PartitionBackup, SavedManifest, has_new_records};
 use crate::services::backup::error::BackupResult;
 use crate::services::steps::BackupStep;
 use crate::services::steps::{RETRY_INTERVAL, retry_during_failover};
@@ -11,7 +11,7 @@ use common::backup_catalog::{BackupEvent, BackupRecord, RunningBackup};
 use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, Wall};
-use config::{is_tiered, is_uploaded, schedule_target};
+use config::schedule_target;
 use metadata::MetadataImage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -79,11 +79,12 @@ impl NewBackup<'_> {
         };
         let of_live_topics: u64 = self.pinned.values().map(|pinned| pinned.backup_only_bytes).sum();
         let backup_only_bytes = of_live_topics + services.backups.deleted_topics.bytes();
-        let settings = BackupExtension::of(&services.broker.config, image).unwrap_or_default();
+        let settings =
+            BackupExtension::of(&services.broker.config, image, self.all_topics).unwrap_or_default();
         self.backup.extension = Some(BackupExtension { record, manifests, backup_only_bytes, ..settings });
         self.backup.number = running.number;
         let mut untiered = BTreeSet::from_iter(self.previous.manifests().map(|(at, _)| at.topic));
-        untiered.retain(|id| self.backup.topics.get(id).is_some_and(|topic| !is_tiered(&topic.configs)));
+        untiered.retain(|id| self.backup.topics.get(id).is_some_and(|topic| !self.backup.covers(topic)));
         catalog::commit(self.cx, &self.backup, Vec::from_iter(untiered)).await
     }
 
@@ -152,6 +153,10 @@ impl NewBackup<'_> {
         let mut intact = std::mem::take(&mut *services.backups.intact.lock());
         let found = store.compare(&manifests, &mut intact, &on_progress).await?;
         *services.backups.intact.lock() = intact;
+        if !found.archived.is_empty() {
+            let checked = BackupEvent::ObjectsChecked { corrupt: found.archived.clone(), intact: vec![] };
+            retry_during_failover(|| self.cx.record(checked.clone())).await?;
+        }
         if !found.is_announced {
             store.announce().await?;
         }
@@ -184,7 +189,11 @@ impl NewBackup<'_> {
     fn complete(&mut self, at: TopicPartition, end: Offset, gap: Option<GapReason>) {
         let Some(topic) = self.backup.topics.get_mut(&at.topic) else { return };
         let saved = &mut topic.partitions[at.partition as usize];
-        let time = if is_uploaded(&topic.configs) { Some(self.backup.time) } else { saved.complete_until };
+        let time = if has_new_records(&topic.configs, self.all_topics) {
+            Some(self.backup.time)
+        } else {
+            saved.complete_until
+        };
         *saved = PartitionBackup { complete_until: time.filter(|_| gap.is_none()), end, head: None };
         if let Some(why) = gap {
             self.add_gap(at, why);

@@ -8,17 +8,19 @@ mod choice;
 mod copy;
 mod defaults;
 mod groups;
+mod load;
 mod permissions;
 mod settings;
 mod topics;
 
 pub(super) use copy::expire_copies;
+pub use load::{LoadPosition, LoadStep};
 
 use super::contents::{ClusterBackup, SavedCredentials, TopicBackup};
 use super::create::{BackupCause, create};
 use super::error::{BackupResult, refuse};
 use super::jobs::Job;
-use super::store_access::{await_store, await_store_id};
+use super::store_access::{await_store_id, await_store_unless_denied};
 use super::{BackupContext, PARALLEL_PARTITIONS, abridged};
 use crate::services::steps::retry_during_failover;
 use crate::services::topics::metadata_wait::catch_up;
@@ -34,7 +36,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use storage::kafka_uuid;
 use tiered::{RemoteStore, RestoreHold};
-use transport::wire::backup::RestoreOptions;
+use transport::wire::backup::{RestoreOptions, RestorePlan};
 
 struct Restore<'a> {
     cx: BackupContext<'a>,
@@ -44,6 +46,8 @@ struct Restore<'a> {
     source: Arc<RemoteStore>,
     backup: ClusterBackup,
     defaults: RestoreDefaults,
+    /// This cluster's own store, unless it has none or may only read it.
+    writable: Option<&'a Arc<RemoteStore>>,
     has_begun_copy: AtomicBool,
 }
 
@@ -53,33 +57,30 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
         return refuse("another restore is running: repeat its command to follow it");
     }
     if options.configs.iter().any(|(key, _)| key == REMOTE_STORAGE) {
-        return refuse(
-            "--config cannot change remote.storage.enable: restored records are read from the object store",
-        );
+        return refuse("--config cannot change remote.storage.enable: change it after the restore");
     }
-    let metadata = &cx.services.broker.metadata;
-    // A plan needs only read access.
-    let own = if options.is_dry_run { await_store_id(cx).await? } else { await_store(cx, job).await? };
+    let (metadata, mut writable) = (&cx.services.broker.metadata, cx.services.tiering.store.as_ref());
+    if let Some(store) = writable {
+        let own = BackupContext { store, ..cx };
+        await_store_id(own).await?;
+        // A plan needs only read access.
+        if !options.is_dry_run && !await_store_unless_denied(own, job).await? {
+            job.warn(
+                "this cluster may not write to its object store, so it takes no backups: see `drave status`"
+                    .into(),
+            );
+            writable = None;
+        }
+    }
     retry_during_failover(|| catch_up(metadata)).await?;
-    let ChosenBackup { store_id: id, backup, is_earlier } = choose_backup(cx, own, options).await?;
-    if is_earlier {
-        job.warn(format!("the topic was deleted; backup {} is the last one that contains it", backup.number));
-    }
-    if !backup.record().is_pinned && (options.backup.is_some() || options.at.is_some()) {
-        job.warn(format!(
-            "backup {} is unpinned, so it may lack records that were deleted after it",
-            backup.number
-        ));
-    }
-    job.report.lock().backups.push(backup.summary(id, &metadata.image()));
-    backup.gaps.iter().for_each(|gap| job.warn(format!("the backup is incomplete: {gap}")));
-    let is_foreign_topic = id != own && options.topic.as_ref().is_some_and(|name| name != SCHEMAS_TOPIC);
-    if is_foreign_topic && backup.topics.values().any(|topic| topic.name == SCHEMAS_TOPIC) {
-        job.warn(format!("any schema ids in the records belong to the backup's registry: they are valid here only with its topic {SCHEMAS_TOPIC}"));
-    }
+    let chosen = choose_backup(cx, options).await?;
+    report_choice(cx, job, options, &chosen);
+    let ChosenBackup { store_id: id, backup, .. } = chosen;
     if !options.is_dry_run {
         let (user, source) = (&job.user.principal, kafka_uuid::encode(id));
-        tracing::info!(?user, %source, backup_time = backup.time, ?options, "a restore begins");
+        // The plan has an offset for each partition.
+        let (store, options) = (&cx.store.settings.url, RestoreOptions { plan: None, ..options.clone() });
+        tracing::info!(?user, ?store, %source, backup_time = backup.time, ?options, "a restore begins");
     }
     let defaults =
         RestoreDefaults::new(&backup, &cx.services.broker.config, &metadata.image(), options.topic.is_none());
@@ -91,12 +92,73 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
         source: cx.store.of_cluster(id),
         backup,
         defaults,
+        writable,
         has_begun_copy: AtomicBool::new(false),
     };
-    if options.is_dry_run { restore.run().await } else { restore.run_with_hold().await }
+    if options.is_dry_run || !restore.is_within_own_store() {
+        restore.run().await
+    } else {
+        restore.run_with_hold().await
+    }
+}
+
+/// An incomplete backup is restored as far as it goes, but is a failure: it may have the progress of a group without
+/// the records that the group has written.
+fn report_choice(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions, chosen: &ChosenBackup) {
+    let ChosenBackup { store_id, backup, is_earlier, skipped } = chosen;
+    let (image, number) = (cx.services.broker.metadata.image(), backup.number);
+    let (mut warnings, mut failures) = (vec![], vec![]);
+    if *is_earlier {
+        warnings.push(format!("the topic was deleted; backup {number} is the last one that contains it"));
+    }
+    if !backup.record().is_pinned && (options.backup.is_some() || options.at.is_some()) {
+        warnings
+            .push(format!("backup {number} is unpinned, so it may lack records that were deleted after it"));
+    }
+    let lines = if backup.is_complete_for(options.topic.as_deref()) { &mut warnings } else { &mut failures };
+    lines.extend(backup.gaps.iter().map(|gap| format!("backup {number} is incomplete: {gap}")));
+    if let Some(later) = skipped {
+        warnings.push(format!(
+            "the later backup {0} is incomplete, so this is the last complete one, with the later uploads of all topics \
+             but queues and schedule topics; --backup {0} restores the incomplete one",
+            later.number
+        ));
+        let new =
+            later.topics.iter().filter(|(id, _)| options.topic.is_none() && !backup.topics.contains_key(id));
+        let new = Vec::from_iter(new.map(|(_, topic)| topic.name.clone()));
+        if !new.is_empty() {
+            failures.push(format!(
+                "only the incomplete backup has {}: restore each with --topic",
+                abridged(&new)
+            ));
+        }
+    }
+    if let Some(name) = options.topic.as_ref().filter(|_| Some(*store_id) != image.store_id()) {
+        if options.from.is_none() && cx.is_own_store() {
+            warnings
+                .push(format!("topic {name} comes from another cluster, {}", kafka_uuid::encode(*store_id)));
+        }
+        if name != SCHEMAS_TOPIC && backup.topics.values().any(|topic| topic.name == SCHEMAS_TOPIC) {
+            warnings.push(format!("any schema ids in the records belong to the backup's registry: they are valid here only with its topic {SCHEMAS_TOPIC}"));
+        }
+    }
+    let mut report = job.report.lock();
+    report.backups.push(backup.summary(*store_id, &image));
+    report.plan = options.is_dry_run.then(|| RestorePlan {
+        store_id: *store_id,
+        backup: number,
+        ..RestorePlan::default()
+    });
+    report.warnings.extend(warnings);
+    report.failures.extend(failures);
 }
 
 impl Restore<'_> {
+    /// Whether the store can copy the backup's objects to this cluster's directory.
+    fn is_within_own_store(&self) -> bool {
+        self.writable.is_some() && self.cx.is_own_store()
+    }
+
     async fn run_with_hold(&self) -> BackupResult<()> {
         let number = self.backup.number;
         let hold = match RestoreHold::acquire(&self.source, number).await {
@@ -152,9 +214,9 @@ impl Restore<'_> {
             self.job.set_progress("restoring groups".into());
             self.restore_groups().await;
         }
-        if credentials.is_some() {
+        if let Some(store) = self.writable.filter(|_| credentials.is_some()) {
             // The operator may delete the source next, and this cluster's last backup is that of its empty state.
-            let own = create(self.cx, BackupCause::Manual, &|progress| {
+            let own = create(BackupContext { store, ..self.cx }, BackupCause::Manual, &|progress| {
                 self.job.set_progress(format!("backing up this cluster: {progress}"))
             })
             .await;
@@ -247,8 +309,13 @@ impl Restore<'_> {
         self.options.new_name.as_deref().unwrap_or(&saved.name)
     }
 
-    /// The topic that this or an earlier run has created from a topic of the backup.
+    /// The topic that this or an earlier run has restored from a topic of the backup.
     fn restored(&self, source: Uuid) -> Option<Arc<TopicImage>> {
+        self.created(source).filter(|topic| !topic.is_loading())
+    }
+
+    /// Like [`Restore::restored`], even if the topic still lacks records.
+    fn created(&self, source: Uuid) -> Option<Arc<TopicImage>> {
         let name = self.name_of(self.backup.topics.get(&source)?);
         let topic = self.metadata().image().topics.by_name(name)?.clone();
         (topic.origin.as_ref()?.source == source).then_some(topic)

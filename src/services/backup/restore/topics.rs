@@ -1,21 +1,26 @@
-//! Restores one topic. Its objects are copied first, so it appears with all its records or not at all.
+//! Restores one topic. A tiered one appears once the store has copied its objects. Any other is read-only until the
+//! disks have its records.
 
+use super::load::TopicLoader;
 use super::{PARALLEL_PARTITIONS, Restore, refuse};
-use crate::services::backup::contents::{TopicBackup, UNKNOWN_START};
+use crate::services::backup::contents::{TopicBackup, UNKNOWN_START, has_new_records};
 use crate::services::backup::error::BackupResult;
 use crate::services::backup::{abridged, describe_losses};
 use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{
-    Overrides, SCHEDULE_TARGET, TopicPolicy, is_queue, is_schedule_paused, is_tiered, is_uploaded,
-    schedule_target,
+    Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TopicPolicy, has_opted_out_of_backups, is_queue,
+    is_schedule_paused, is_tiered, schedule_target,
 };
 use futures_util::future::try_join_all;
-use metadata::change::TopicOrigin;
-use metadata::controller::{CreateFromBackup, NewTopic};
+use metadata::change::{TopicLoad, TopicOrigin};
+use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
+use metadata::features::{format_6_needs, has_format_6};
+use metadata::image::TopicImage;
 use metadata::principals;
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use storage::kafka_uuid;
 use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreExtent, RestoreLoss};
 use transport::wire::backup::{RestoreOptions, RestoredPartition};
@@ -28,24 +33,36 @@ impl Restore<'_> {
         label: &str,
     ) -> BackupResult<()> {
         let name = self.name_of(saved);
-        if let Some(origin) = self.restored(source).and_then(|topic| topic.origin.clone()) {
+        if let Some(topic) = self.restored(source) {
             self.job.warn(format!("topic {name} has been restored already, and remains unchanged"));
-            return self.check_earlier_run(saved, &origin).await;
+            return self.check_earlier_run(saved, &topic).await;
         }
-        if self.metadata().image().topics.by_name(name).is_some() {
+        if self.metadata().image().topics.by_name(name).is_some() && self.created(source).is_none() {
             return refuse(format!("topic {name} exists: choose another name with --as"));
         }
-        // The store copies objects unread, so only this check notices a changed byte.
+        // The topic is created only once all its records are known to be intact.
         let check = ObjectCheck::new(!self.options.is_dry_run, BTreeSet::new());
         let planned =
             self.job.checking(&format!("checking {label}"), &check, self.plan(source, saved, &check)).await?;
         let (plans, found): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
         let losses = self.report_differences(saved, &found)?;
         let command = self.creation(name, source, saved, &plans);
-        self.submit(command.clone()).await??;
+        let needs_load = plans.iter().any(|plan| plan.offsets().end > 0) || losses.is_some();
+        let is_loaded = self.created(source).is_some()
+            || (needs_load && !(is_tiered(&saved.configs) && self.is_within_own_store()));
+        if is_loaded && !has_format_6(&self.metadata().image()) {
+            return refuse(format_6_needs("Restores to the disks"));
+        }
+        if self.created(source).is_none() {
+            self.submit(command.clone()).await??;
+        }
         let settings = command.topic.overrides();
         if !self.options.is_dry_run {
-            self.create(command, &plans, losses.as_deref(), label).await?;
+            if is_loaded {
+                self.load(command, &plans, losses.is_some(), label).await?;
+            } else {
+                self.create(command, &plans, losses.as_deref(), label).await?;
+            }
             let user = &self.job.user.principal;
             tracing::info!(?user, topic = name, source = %saved.name, "restored a topic from a backup");
         }
@@ -55,11 +72,45 @@ impl Restore<'_> {
         Ok(())
     }
 
+    /// Creates the topic unless an interrupted run has, and writes its records to the disks.
+    async fn load(
+        &self,
+        command: CreateFromBackup,
+        plans: &[PartitionRestore],
+        has_losses: bool,
+        label: &str,
+    ) -> BackupResult<()> {
+        let mut topic = command.origin.topic;
+        if let Some(begun) = self.created(command.origin.source).and_then(|topic| topic.origin.clone()) {
+            if *begun != (TopicOrigin { topic: begun.topic, ..command.origin }) {
+                return refuse(
+                    "an interrupted restore has begun to write other records: choose its backup with --backup, or \
+                     delete the topic and repeat the command",
+                );
+            }
+            topic = begun.topic;
+        } else {
+            self.submit(LoadTopic::Begin(Box::new(CreateFromBackup { validate_only: false, ..command })))
+                .await??;
+        }
+        self.has_begun_copy.store(true, Ordering::Relaxed);
+        let loader = TopicLoader::new(self.cx.services, topic, plans);
+        loader.load(&|progress| self.job.set_progress(format!("writing {label}: {progress}"))).await?;
+        self.submit(LoadTopic::Finish { topic, has_losses }).await??;
+        loader.await_writable().await
+    }
+
     /// Fails unless the run that created the topic has restored all that this one asks for.
-    async fn check_earlier_run(&self, saved: &TopicBackup, origin: &TopicOrigin) -> BackupResult<()> {
+    async fn check_earlier_run(&self, saved: &TopicBackup, topic: &TopicImage) -> BackupResult<()> {
         const REMEDY: &str =
             "to restore it again, delete it first, or use --topic with another name for --as";
-        if let Some(losses) = self.cx.store.restore_losses(origin.topic).await? {
+        let Some(origin) = &topic.origin else { return Ok(()) };
+        if topic.load == Some(TopicLoad::Partial) {
+            return refuse(format!("it was restored without some backed-up records; {REMEDY}"));
+        }
+        if let Some(own) = self.cx.services.tiering.store.as_ref().filter(|_| topic.load.is_none())
+            && let Some(losses) = own.restore_losses(origin.topic).await?
+        {
             return refuse(format!("it was restored without some backed-up records ({losses}); {REMEDY}"));
         }
         let (erasures, extent) =
@@ -69,7 +120,8 @@ impl Restore<'_> {
             let point = self.backup.restore_point(at, &erasures, extent);
             origin.offsets_of(partition).is_some_and(|copy| point.is_within(copy))
         });
-        if has_offsets && (extent != RestoreExtent::Exact || origin.backup_time == self.backup.time) {
+        let is_exact = matches!(extent, RestoreExtent::Exact | RestoreExtent::OwnObjects);
+        if has_offsets && (!is_exact || origin.backup_time == self.backup.time) {
             return Ok(());
         }
         refuse(format!("it was restored from another backup, or with --live; {REMEDY}"))
@@ -107,9 +159,25 @@ impl Restore<'_> {
         check: &ObjectCheck,
     ) -> BackupResult<(PartitionRestore, FoundRecords)> {
         let log = self.cx.remote_log(&self.source, &topic.name, at);
-        let point = self.backup.restore_point(at, erasures, extent(self.options, &topic.configs));
-        let found =
-            if is_tiered(&topic.configs) { point.find(&log, check).await? } else { FoundRecords::default() };
+        let mut point = self.backup.restore_point(at, erasures, extent(self.options, &topic.configs));
+        let is_continued = point.extent == RestoreExtent::Continued;
+        let confirmed = self.options.plan.as_ref().filter(|_| is_continued);
+        let later_end = confirmed.and_then(|plan| plan.later_ends.get(&topic.name)?.get(&at.partition));
+        if confirmed.is_some() && later_end.is_none() {
+            point.extent = RestoreExtent::Saved;
+        }
+        let mut found =
+            if self.backup.covers(topic) { point.find(&log, check).await? } else { FoundRecords::default() };
+        if later_end
+            .is_some_and(|end| found.losses.is_empty() && point.manifest.is_some() && !found.cut_at(*end))
+        {
+            return refuse("its later uploads have changed since the plan: repeat the command");
+        }
+        if let Some(plan) =
+            self.job.report.lock().plan.as_mut().filter(|_| is_continued && found.head.end() > point.end)
+        {
+            plan.later_ends.entry(topic.name.clone()).or_default().insert(at.partition, found.head.end());
+        }
         let plan = PartitionRestore::plan(log, &found.head, &found.lost).await?;
         Ok((plan, found))
     }
@@ -142,6 +210,12 @@ impl Restore<'_> {
         // The original may still be delivering the same records.
         if self.options.topic.is_some() && schedule_target(&configs).is_some() {
             configs.insert("drave.schedule.paused".into(), "true".into());
+        }
+        if self.cx.services.tiering.store.is_none() {
+            configs.retain(|key, _| key != REMOTE_STORAGE && !key.starts_with("remote.log."));
+        } else if self.cx.services.broker.config.remote_storage.tiers_new_topics && self.backup.covers(saved)
+        {
+            configs.entry(REMOTE_STORAGE.into()).or_insert_with(|| "false".into());
         }
         configs.extend(self.options.configs.clone());
         configs
@@ -192,13 +266,26 @@ impl Restore<'_> {
     }
 
     fn report(&self, name: &str, saved: &TopicBackup, plans: &[PartitionRestore], found: &[FoundRecords]) {
-        if !is_tiered(&saved.configs) {
-            self.job.warn(format!("topic {name} is empty, because it did not use tiered storage"));
+        if has_opted_out_of_backups(&saved.configs) {
+            self.job.warn(format!("topic {name} is empty, because it has drave.backup.enable=false"));
+        } else if !self.backup.covers(saved) {
+            let mut report = self.job.report.lock();
+            let lines =
+                if self.options.topic.is_some() { &mut report.failures } else { &mut report.warnings };
+            lines.push(format!(
+                "topic {name} is empty, because this backup has only the records of tiered topics"
+            ));
+        } else if is_tiered(&saved.configs) && self.cx.services.tiering.store.is_none() {
+            self.job
+                .warn(format!("topic {name} is no longer tiered, because this cluster has no object store"));
         }
         // Release 0.4.0 called such a backup complete.
         let is_older =
             saved.partitions.iter().any(|partition| partition.complete_until != Some(self.backup.time));
-        if is_older && is_uploaded(&saved.configs) && self.backup.gaps.is_empty() {
+        if is_older
+            && has_new_records(&saved.configs, self.backup.covers_all_topics())
+            && self.backup.gaps.is_empty()
+        {
             self.job.warn(format!("topic {name} may lack its latest records, because it was deleted or stopped uploading during the backup"));
         }
         if self.backup.extension.is_none() && plans.iter().any(|plan| plan.offsets().start > 0) {
@@ -239,7 +326,8 @@ impl Restore<'_> {
 /// How far beyond its backup a topic with these settings is restored.
 fn extent(options: &RestoreOptions, configs: &Overrides) -> RestoreExtent {
     if options.backup.is_some() || options.at.is_some() {
-        RestoreExtent::Exact
+        // The live copy of a compacted log may be a later version, which cannot be cut at the backup's end.
+        if is_tiered(configs) { RestoreExtent::Exact } else { RestoreExtent::OwnObjects }
     } else if is_queue(configs) || schedule_target(configs).is_some() {
         // A later head may lack records whose copies are not uploaded.
         RestoreExtent::Saved
@@ -264,7 +352,12 @@ mod tests {
             (RestoreOptions { backup: Some(1), ..plain() }, [Exact; 3]),
             (RestoreOptions { at: Some(1), ..plain() }, [Exact; 3]),
         ] {
-            let with = |key: &str| extent(&options, &Overrides::from([(key.into(), "x".into())]));
+            let with = |key: &str| {
+                extent(
+                    &options,
+                    &Overrides::from([(key.into(), "x".into()), (REMOTE_STORAGE.into(), "true".into())]),
+                )
+            };
             assert_eq!(["retention.ms", "drave.queue.groups", SCHEDULE_TARGET].map(with), expected);
         }
     }

@@ -45,6 +45,11 @@ fn calls() -> Vec<(i32, Bytes, &'static [&'static str])> {
         (SCHEMA_CHANGE, json(&format!(r#"[{list_subjects},{{"principal":"User:all","host":""}}]"#)), BROKERS),
         (SCHEMA_LOG, json(r#"{"topic":"NIL","offset":0,"epoch":0}"#), BROKERS),
         (MIRROR_RECORDS, json(r#"[{"topic":"NIL","partition":0},0]"#), BROKERS),
+        (
+            RESTORE_RECORDS,
+            json("{\"at\":{\"topic\":\"NIL\",\"partition\":0},\"action\":\"confirm\"}\n"),
+            BROKERS,
+        ),
         (TRANSACTION, json(r#"{"Sync":[{"topic":"NIL","partition":0},0]}"#), BROKERS),
     ]
 }

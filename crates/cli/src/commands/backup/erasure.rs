@@ -12,7 +12,11 @@ use transport::wire::backup::{BackupOperation, EraseOptions};
 #[derive(Clone, Debug, Args)]
 pub(super) struct BackupDeleteArgs {
     /// The backup, as `drave backup list --all` shows it
-    number: u64,
+    #[arg(required_unless_present = "from")]
+    number: Option<u64>,
+    /// Deletes all backups and tiered records of the stopped cluster with this store id
+    #[arg(long, value_name = "store id", allow_hyphen_values = true, conflicts_with = "number")]
+    from: Option<String>,
     #[command(flatten)]
     consent: ErasureConsent,
 }
@@ -45,7 +49,16 @@ impl BackupDeleteArgs {
         cluster: &mut ClusterClient,
         screen: &mut Screen,
     ) -> Result<(), CommandError> {
-        let backup = self.number;
+        let Some(backup) = self.number else {
+            let store_id = self.from.unwrap_or_default();
+            let operation =
+                |is_dry_run| BackupOperation::DeleteCluster { store_id: store_id.clone(), is_dry_run };
+            let all = format!("all backups and tiered records of cluster {}", visible(&store_id));
+            return self
+                .consent
+                .perform(cluster, screen, operation, &format!("Delete {all}?"), format!("deleted {all}"))
+                .await;
+        };
         let operation = |is_dry_run| BackupOperation::Delete { backup, is_dry_run };
         let question = format!("Delete backup {backup}, and the records that only it keeps?");
         self.consent.perform(cluster, screen, operation, &question, format!("deleted backup {backup}")).await

@@ -26,7 +26,12 @@ impl MirrorCommand<'_> {
         self.screen
             .tell("broker settings are neither mirrored nor compared; see drave mirror check".into())?;
         check_errors(&report)?;
-        let (name, counts) = (&self.name, differences::counts(&report.differences));
+        let (name, mut counts) = (&self.name, differences::counts(&report.differences));
+        match report.missing_records {
+            Some(1) => counts += "; 1 record has not arrived",
+            Some(missing @ 2..) => counts += &format!("; {missing} records have not arrived"),
+            _ => {}
+        }
         if report.differences.iter().any(MirrorDifference::fails_verification) {
             self.screen.incomplete(format!("mirror {name} differs from its source ({counts})"))
         } else {

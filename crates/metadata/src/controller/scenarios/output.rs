@@ -168,6 +168,8 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         Change::StoreLeaseChanged(_) => "store lease".into(),
         Change::BackupsChanged(_) => "backups".into(),
         Change::StoreTokenSet(token) => format!("store token of broker {}", token.broker),
+        Change::TopicLoadSet(set) => format!("restore {:?}", set.load),
+        Change::BackupsPaused(pauses) => format!("backups paused {:?}", pauses.0),
         Change::TopicOriginSet(origin) => format!("restored offsets {:?}", origin.offsets),
         Change::UncleanElection(election) => format!("unclean election at {}", election.index),
         Change::CommitMissed(missed) => format!("missed commit of producer {}", missed.producer_id),

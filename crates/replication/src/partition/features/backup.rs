@@ -5,6 +5,7 @@
 //! uploads and the head stay at the reserved start, and the disk keeps the records that are not uploaded.
 
 use super::{ReplicaTier, ReplicaView};
+use crate::partition::replica::BackupCopy;
 use common::types::{ErrorCode, LeaderEpoch, Offset};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,8 @@ pub(super) struct BackupState {
     goal: Offset,
     /// The answer to `request`. It must not change: a second manifest for a backup releases the first.
     pinned: Option<PinnedLog>,
+    /// The cleaner has spoilt an upload for this backup.
+    disturbed: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -84,7 +87,7 @@ impl<'a> ReplicaBackup<'a> {
 
     fn reservation(&self) -> Option<Reservation> {
         let reservation = self.state.lock().reservation.clone()?;
-        let is_valid = self.replica.settings.load().tier.is_some()
+        let is_valid = self.replica.settings.load().backup_copy == BackupCopy::Maintained
             && reservation.epoch == self.replica.published.current().leader_epoch
             && reservation.since.elapsed() < MAX_RESERVATION
             && self.is_running(reservation.number);
@@ -128,6 +131,22 @@ impl<'a> ReplicaBackup<'a> {
         let state = self.state.lock();
         let request = state.request.filter(|request| request.epoch == epoch && state.pinned.is_none())?;
         self.is_running(request.number).then_some((request, state.goal))
+    }
+
+    /// The number of the last backup that has asked for a manifest.
+    pub fn requested(&self) -> Option<u64> {
+        self.state.lock().request.map(|request| request.number)
+    }
+
+    /// Lets no round of compaction begin until the running backup has its manifest, so that the uploads can finish.
+    pub fn hold_cleaner(&self) {
+        let mut state = self.state.lock();
+        state.disturbed = state.request.map(|request| request.number);
+    }
+
+    pub fn holds_cleaner(&self) -> bool {
+        let state = self.state.lock();
+        state.pinned.is_none() && state.disturbed.is_some_and(|number| self.is_running(number))
     }
 
     pub fn answer_pin(&self, request: PinRequest, pinned: PinnedLog) {

@@ -173,6 +173,8 @@ impl<'a> ReplicaQueue<'a> {
         let before_first = position.filter(|_| first == bytes_from).unwrap_or(0);
         let deleted = view.size() - view.size_from(offsets.log_start);
         let excess = deleted.saturating_sub(queue.max_bytes.max(MAX_DELETED_BYTES));
-        (records, segments.saturating_sub(before_first) + excess)
+        // A backup must not slow the producers of an untiered topic. It gives way once the disk is nearly full.
+        let is_excused = excess > 0 && !self.tiering.is_tiered() && self.tiering.reserved_from().is_some();
+        (records, segments.saturating_sub(before_first) + if is_excused { 0 } else { excess })
     }
 }

@@ -5,7 +5,7 @@ use super::backup::{BackupState, ReplicaBackup};
 use super::copy_lag::CopyLag;
 use crate::partition::changes::BackgroundTask;
 use crate::partition::deletion::DeletionReason;
-use crate::partition::replica::FetchedAt;
+use crate::partition::replica::{BackupCopy, FetchedAt};
 use common::seam::DeletionHold;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Wall};
 use std::ops::Range;
@@ -139,8 +139,18 @@ impl<'a> ReplicaTiering<'a> {
         self.replica.settings.load().tier.is_some()
     }
 
+    pub fn backup_copy(&self) -> BackupCopy {
+        self.replica.settings.load().backup_copy
+    }
+
     pub(in crate::partition) fn uploads(&self) -> bool {
-        self.replica.settings.load().tier.as_ref().is_some_and(|tier| tier.uploads)
+        let settings = self.replica.settings.load();
+        settings.tier.as_ref().map_or(settings.backup_copy == BackupCopy::Maintained, |tier| tier.uploads)
+    }
+
+    /// The offset from which the running backup keeps deleted records on disk.
+    pub(in crate::partition) fn reserved_from(&self) -> Option<Offset> {
+        self.backup()?.first_needed()
     }
 
     pub(in crate::partition) fn copy_lag(&self) -> Option<CopyLag> {
@@ -217,7 +227,7 @@ impl<'a> ReplicaTiering<'a> {
         let view = self.replica.reader.view();
         let end = self.uploaded_end().unwrap_or(0).max(view.local_log_start_offset());
         let mut waiting = view.sealed_segments();
-        waiting.retain(|segment| segment.end > end && self.uploads());
+        waiting.retain(|segment| segment.end > end && self.is_tiered() && self.uploads());
         TierUsage {
             remote_bytes: self.remote_bytes(view.log_start_offset, Offset::MAX),
             lag_bytes: waiting.last().map_or(0, |last| view.size_from(end) - view.size_from(last.end)),

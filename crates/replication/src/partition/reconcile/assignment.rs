@@ -1,6 +1,7 @@
 //! Extracts a replica's assignment from the metadata.
 
 use crate::partition::state::Assignment;
+use common::mirror::{MirrorState, PartitionMirror};
 use metadata::MetadataImage;
 use metadata::features::{has_format_4, supports_format_5};
 use metadata::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicImage};
@@ -19,6 +20,9 @@ pub(super) fn assignment(
         let broker = brokers.get(replica.broker).filter(is_able)?;
         broker.can_use(replica.directory).then_some((broker.id, broker.epoch))
     };
+    let link = topic.mirror.as_ref().map(|link| (link.state, link.partition(partition.index)));
+    // A restore appends batches at their own offsets, as a mirror does.
+    let load = topic.is_loading().then(|| (MirrorState::Following, PartitionMirror::default()));
     Assignment {
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
@@ -33,6 +37,6 @@ pub(super) fn assignment(
         cannot_recopy: partition.replica_brokers().filter(|id| !supports_format_5(image, *id)).collect(),
         blank: has_format_4(image).then(|| partition.blank.clone()),
         missed_commits: topic.missed_commits.clone(),
-        mirror: topic.mirror.as_ref().map(|link| Box::new((link.state, link.partition(partition.index)))),
+        mirror: link.or(load).map(Box::new),
     }
 }

@@ -1,13 +1,13 @@
 //! The settings of each topic: resolved when the configuration changes, shared by all partitions of the topic.
 
 use super::SharedSettings;
-use crate::partition::replica::{ReplicaSettings, target_rules};
+use crate::partition::replica::{BackupCopy, ReplicaSettings, target_rules};
 use crate::partition::table::PartitionTable;
 use common::timing::TargetRules;
 use common::types::Mono;
 use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
 use metadata::MetadataImage;
-use metadata::features::{has_format_4, has_format_6};
+use metadata::features::{backs_up_all_topics, has_format_4, has_format_6};
 use metadata::image::ConfigResource;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -95,7 +95,10 @@ impl TopicSettings {
 
     fn resolve(&mut self, image: &MetadataImage) {
         let resolved = |set: &Overrides| {
-            let mut settings = settings(&self.effective, set);
+            let topic = TopicConfig::resolve(&self.effective, set);
+            let mut settings =
+                ReplicaSettings::of(&topic, self.effective.log_maintenance.producer_id_expiration);
+            settings.backup_copy = BackupCopy::of(&topic, backs_up_all_topics(image, &self.effective));
             settings.log.has_complete_snapshots = has_format_6(image);
             settings
         };

@@ -213,6 +213,11 @@ impl Replica {
         if !settings.log.compact || settings.tier.is_some() {
             return Ok(None);
         }
+        if self.tiering().backup().is_some_and(|backup| backup.holds_cleaner())
+            && !self.dir().space().is_low()
+        {
+            return Ok(None);
+        }
         let first_dirty = match self.lock_for(LogDeletion::in_any_epoch(DeletionReason::Compaction)) {
             Ok(inner) => inner.log.compacted_end(),
             Err(_) => return Ok(None),
@@ -262,6 +267,14 @@ impl Replica {
     /// See [`storage::log::LogWriter::indivisible_end`].
     pub(in crate::partition) fn indivisible_end(&self) -> Offset {
         self.inner.lock().log.indivisible_end()
+    }
+
+    /// No record from this offset on has made the cleaner remove another. An unfinished round has read further than its
+    /// end shows, but only sealed segments.
+    pub fn unseen_by_cleaner(&self) -> Offset {
+        let log = &self.inner.lock().log;
+        let sealed_end = if log.compacted_end() > 0 { log.view().active_base_offset() } else { 0 };
+        sealed_end.max(log.compacted_end()).max(log.purged_end())
     }
 
     pub(in crate::partition) fn compaction_mark(&self) -> i64 {

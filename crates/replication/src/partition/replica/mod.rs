@@ -34,7 +34,7 @@ pub use mirror::OpenTransaction;
 pub use overtaking::{ProduceRequestId, RefusedBatches};
 pub use read::{BatchSelection, ConsumerRead, Isolation, ReadPosition, ReadRecords};
 pub use rejected::AppendRejected;
-pub use settings::{ReplicaSettings, target_rules};
+pub use settings::{BackupCopy, ReplicaSettings, target_rules};
 pub use shadow::SharedCopy;
 pub use tiered::Downloads;
 pub use transactions::{MarkerTag, TransactionMarker, UnmarkedTransaction, VerificationGuard};

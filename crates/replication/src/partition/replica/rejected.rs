@@ -3,7 +3,8 @@
 use common::types::ErrorCode;
 use storage::validate::InvalidRecords;
 
-const READ_ONLY: &str = "the topic is a read-only mirror: produce to its source, or run drave mirror promote";
+const READ_ONLY: &str = "the topic is a read-only mirror: produce to its source, or run drave mirror promote. A topic \
+                         that is being restored from a backup is read-only too, until its restore has ended";
 
 /// A rejected append. The log is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -40,9 +40,35 @@ pub struct ReplicaSettings {
     pub queue: Option<QueueSettings>,
     /// `None` without `remote.storage.enable`.
     pub tier: Option<TierSettings>,
+    pub backup_copy: BackupCopy,
     /// Replicas that replication throttles limit (KIP-73), as leaders and as followers.
     pub leader_throttled: ThrottledReplicas,
     pub follower_throttled: ThrottledReplicas,
+}
+
+/// The fate of a partition's objects, as far as backups decide it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupCopy {
+    /// Backups contain the partition.
+    Maintained,
+    /// They do not, and the objects follow the rules of tiering.
+    Kept,
+    /// They do not, and objects of earlier backups remain only as long as those.
+    Discarded,
+}
+
+impl BackupCopy {
+    /// Unless backups cover `all_topics`, they contain only tiered ones.
+    pub fn of(topic: &TopicConfig, all_topics: bool) -> BackupCopy {
+        let tiering = &topic.tiering;
+        if tiering.allows_backups && (all_topics || tiering.is_enabled) {
+            BackupCopy::Maintained
+        } else if tiering.is_enabled || tiering.deletes_on_disable {
+            BackupCopy::Kept
+        } else {
+            BackupCopy::Discarded
+        }
+    }
 }
 
 impl ReplicaSettings {
@@ -78,6 +104,7 @@ impl ReplicaSettings {
                     period_ms: topic.cleanup.delete.then_some(topic.segment_ms.unsigned_abs()),
                 }),
             }),
+            backup_copy: BackupCopy::of(topic, false),
             leader_throttled: topic.leader_throttled_replicas.clone(),
             follower_throttled: topic.follower_throttled_replicas.clone(),
         }

@@ -1,33 +1,81 @@
 //! Answers the running backup. The same task sweeps, so no object vanishes between a manifest and its pin.
+//!
+//! An untiered log is uploaded only for backups, and its own cleaner keeps running. Its copy is appended to, so it
+//! mixes versions of the log. That yields the right value of each key if the copy has every tombstone that was purged
+//! since, and reaches past every record that has made the cleaner remove another.
 
 use super::TieringTask;
 use crate::partition::deletion::DeletionReason;
-use tiered::{HeadWriter, PinnedLog, TierError};
+use crate::partition::replica::{BackupCopy, PinRequest};
+use common::types::{LeaderEpoch, Offset};
+use storage::log::LogView;
+use tiered::{HeadWriter, PartitionHead, PinnedLog, RemoteSegment, TierError};
+
+/// The copy of a compacted log is replaced above this multiple of the log's size. A replacement then uploads fewer
+/// bytes than the cleaner has removed since the last one.
+const MAX_GROWTH: u64 = 2;
 
 impl TieringTask {
-    pub(super) async fn pin_for_backup(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
+    /// The request of the running backup, and the offset that its manifest must reach.
+    fn unanswered_pin(&self, epoch: LeaderEpoch) -> Option<(PinRequest, Offset)> {
+        let tiering = self.replica.tiering();
+        tiering.backup().filter(|_| tiering.backup_copy() == BackupCopy::Maintained)?.unanswered_pin(epoch)
+    }
+
+    /// For a tiered log, whose sealed segments are uploaded.
+    pub(super) async fn serve_backup(
+        &mut self,
+        mut writer: HeadWriter,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
         let epoch = writer.head().leader_epoch;
-        if !self.replica.tiering().is_tiered() {
+        if self.replica.tiering().backup_copy() != BackupCopy::Maintained {
             // Later backups do not contain this partition.
             return writer.close_pin(&*self.led_log(epoch)?).await;
         }
-        let unanswered = self.replica.tiering().backup().and_then(|backup| backup.unanswered_pin(epoch));
-        let Some((request, goal)) = unanswered else { return Ok(writer) };
-        if self.replica.tiering().uploads() && writer.head().end() < goal {
-            return Ok(writer);
-        }
-        if request.repairs {
+        let unanswered = self.unanswered_pin(epoch);
+        if unanswered.is_some_and(|(request, _)| request.repairs) {
             writer = self.replace_lost(writer).await?;
         }
-        let local = self.led_log(epoch)?;
-        if local.log_start_offset > writer.head().log_start {
-            // A restore must not bring back the records that were deleted before the backup.
-            writer = writer.update(None, &local).await?;
+        let added = self.upload_unsealed(writer.head(), local).await?;
+        let end = added.map_or(writer.head().end(), |added| added.end);
+        match unanswered.filter(|(_, goal)| end >= *goal || !self.replica.tiering().uploads()) {
+            Some((request, _)) => self.answer_pin(writer, added, request).await,
+            None if added.is_some() => writer.update(added, &*self.led_log(epoch)?).await,
+            None => Ok(writer),
         }
-        let (writer, manifest) = writer.pin(request.number, &local).await?;
+    }
+
+    /// Uploads the stable part of the segment that is still active, or contains an open transaction.
+    async fn upload_unsealed(
+        &mut self,
+        head: &PartitionHead,
+        local: &LogView,
+    ) -> Result<Option<RemoteSegment>, TierError> {
+        let (uploaded, wanted) = (head.end(), self.tier.backup_end());
+        let sealed = local.sealed_segments().into_iter().find(|segment| segment.end > uploaded);
+        let mut stable = sealed.unwrap_or(local.active_base_offset()..local.log_end_offset);
+        stable.end = stable.end.min(self.replica.published_offsets().last_stable);
+        if uploaded >= wanted.min(stable.end) || !self.can_extend(head) {
+            return Ok(None);
+        }
+        let start = self.upload_start(head, &stable, false);
+        self.compaction.take_if(|round| start < round.end());
+        self.upload_object(head, start..stable.end, self.replica.compaction_mark()).await.map(Some)
+    }
+
+    async fn answer_pin(
+        &self,
+        writer: HeadWriter,
+        added: Option<RemoteSegment>,
+        request: PinRequest,
+    ) -> Result<HeadWriter, TierError> {
+        use DeletionReason::{RetentionSize, RetentionTime, TieredRetentionSize, TieredRetentionTime};
+        let (writer, manifest) =
+            writer.update_and_pin(added, request.number, &*self.led_log(request.epoch)?).await?;
         let starts_by_retention = matches!(
             self.replica.start_reason(self.replica.published_offsets().log_start),
-            Some(DeletionReason::TieredRetentionTime | DeletionReason::TieredRetentionSize)
+            Some(RetentionTime | RetentionSize | TieredRetentionTime | TieredRetentionSize)
         );
         let pinned =
             PinnedLog { manifest, backup_only_bytes: self.unused.pinned_bytes(), starts_by_retention };
@@ -50,5 +98,107 @@ impl TieringTask {
             }
         }
         Ok(writer)
+    }
+
+    /// Changes nothing about the local log, whatever the store has.
+    pub(super) async fn lead_untiered(
+        &mut self,
+        writer: Option<HeadWriter>,
+        epoch: LeaderEpoch,
+    ) -> Result<(), TierError> {
+        let (unanswered, log) = (self.unanswered_pin(epoch), self.tier.log.clone());
+        let writer = match writer {
+            Some(writer) => writer,
+            None if unanswered.is_none() && self.headless_in == Some(epoch) => return Ok(()),
+            None => {
+                log.store.check_writable()?;
+                let stored = log.load_head().await?;
+                self.headless_in = (stored.is_none() && unanswered.is_none()).then_some(epoch);
+                if self.headless_in.is_some() {
+                    return Ok(());
+                }
+                HeadWriter::claim(&log, stored, epoch, &*self.led_log(epoch)?).await?
+            }
+        };
+        let is_wanted = self.replica.tiering().backup_copy() != BackupCopy::Discarded;
+        let mut writer = writer.follow_disk(&*self.led_log(epoch)?, is_wanted).await?;
+        if let Some((request, goal)) = unanswered {
+            let mark = self.replica.compaction_mark();
+            writer = match self.copy_and_pin(writer, request, goal).await {
+                Err(TierError::Local(_)) if self.replica.compaction_mark() != mark => {
+                    // The backup asks again.
+                    self.replica.tiering().backup().inspect(|backup| backup.hold_cleaner());
+                    return Ok(());
+                }
+                outcome => outcome?,
+            };
+        }
+        self.staged = None;
+        let swept = writer.sweep(&mut self.unused).await;
+        self.writer = Some(writer);
+        swept
+    }
+
+    async fn copy_and_pin(
+        &mut self,
+        mut writer: HeadWriter,
+        request: PinRequest,
+        goal: Offset,
+    ) -> Result<HeadWriter, TierError> {
+        if request.repairs {
+            writer = self.replace_lost(writer).await?;
+        }
+        if self.needs_new_copy(writer.head(), request.number) {
+            let start = writer.head().log_start.max(self.led_log(request.epoch)?.log_start_offset);
+            writer = self.replace_from(writer, start).await?;
+        }
+        // In this order, `stable` is beyond all that the cleaner has seen for this version of the log.
+        let mark = self.replica.compaction_mark();
+        let stable = self.replica.published_offsets().last_stable;
+        let (local, mut added) = (self.led_log(request.epoch)?, None);
+        let active = local.active_base_offset()..local.log_end_offset;
+        // Each upload can replace earlier parts of its segment, but none that the cleaner has changed.
+        let uncompacted = self.replica.compacted_end().unwrap_or(0);
+        for (segment, is_sealed) in
+            local.sealed_segments().into_iter().map(|it| (it, true)).chain([(active, false)])
+        {
+            let (end, is_whole) = (segment.end.min(stable), is_sealed && segment.end <= stable);
+            let uploaded = added.map_or(writer.head().end(), |added: RemoteSegment| added.end);
+            if uploaded.max(local.log_start_offset) >= end || !(is_whole || stable >= goal) {
+                continue;
+            }
+            if added.is_some() {
+                writer = writer.update(added.take(), &*self.led_log(request.epoch)?).await?;
+                self.tier.log.failure.record(&Ok(()));
+            }
+            if !self.can_extend(writer.head()) {
+                return Ok(writer);
+            }
+            if writer.head().end() < end {
+                let start =
+                    self.upload_start(writer.head(), &(segment.start.max(uncompacted)..end), is_whole);
+                added = Some(
+                    self.upload_object(writer.head(), start.max(local.log_start_offset)..end, mark).await?,
+                );
+            }
+        }
+        match added {
+            _ if stable >= goal => self.answer_pin(writer, added, request).await,
+            Some(_) => writer.update(added, &*self.led_log(request.epoch)?).await,
+            None => Ok(writer),
+        }
+    }
+
+    /// Whether the copy of a compacted log lacks a purged tombstone, has grown too large, or may have the replaced
+    /// values of a topic that was erased from the backups.
+    fn needs_new_copy(&self, head: &PartitionHead, number: u64) -> bool {
+        if self.replica.compacted_end().is_none() {
+            return false;
+        }
+        let stored: u64 = head.segments.iter().map(|segment| segment.bytes).sum();
+        let erased = self.tier.log.last_erased_backup().filter(|through| *through < number);
+        head.end() < self.replica.indivisible_end()
+            || stored > MAX_GROWTH * self.replica.reader().view().size()
+            || erased.is_some_and(|through| head.has_upload_until(through as i64))
     }
 }

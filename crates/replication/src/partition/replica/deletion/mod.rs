@@ -322,7 +322,8 @@ impl Replica {
         if self.check_guards(&inner, LogDeletion::in_any_epoch(DeletionReason::RetentionTime)).is_err() {
             return Ok(Retained { log_start_offset: old_start, ..Retained::default() });
         }
-        let reserved = self.tiering().backup().and_then(|backup| backup.first_needed());
+        let may_wait = || self.tiering().is_tiered() || !self.dir().space().is_low();
+        let reserved = self.tiering().reserved_from().filter(|_| may_wait());
         let removable_end = inner.state.high_watermark().min(reserved.unwrap_or(Offset::MAX));
         let uploaded_end = self.tiering().verified_end().min(inner.offsets().last_stable);
         let retained = inner.log.retain_uploaded(now, removable_end, uploaded_end);

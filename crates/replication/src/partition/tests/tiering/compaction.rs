@@ -8,11 +8,11 @@ use storage::log::OffsetMap;
 
 const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=0";
 
-type Entry = (u8, Option<u8>);
+pub(super) type Entry = (u8, Option<u8>);
 
 impl Node {
     /// `transaction` is the epoch of its producer, and whether it commits.
-    fn put(&self, (key, value): Entry, transaction: Option<(i16, bool)>) {
+    pub(super) fn put(&self, (key, value): Entry, transaction: Option<(i16, bool)>) {
         let mut batch = BatchBuilder::new(Compression::NONE);
         let producer = transaction.map(|(epoch, _)| ProducerIdAndEpoch { id: 7, epoch });
         if let Some(ProducerIdAndEpoch { id, epoch }) = producer {
@@ -82,7 +82,7 @@ impl Node {
     }
 }
 
-fn table(entries: &[Entry]) -> BTreeMap<u8, u8> {
+pub(super) fn table(entries: &[Entry]) -> BTreeMap<u8, u8> {
     let last: BTreeMap<_, _> = entries.iter().copied().collect();
     last.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }

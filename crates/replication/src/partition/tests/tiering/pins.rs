@@ -1,6 +1,7 @@
 //! Backups that own their records, and heads after a takeover.
 
 mod restore_points;
+mod untiered;
 
 use super::*;
 use crate::partition::replica::PinRequest;
@@ -177,7 +178,11 @@ async fn an_idle_partition_costs_no_request_for_a_backup_its_verification_or_its
     cluster.expire(1);
     assert_eq!((cluster.sweep().await, cluster.bucket.requests()), (2, requests));
     cluster.compare(manifest).await;
-    assert_eq!(cluster.bucket.requests_of(BucketRequest::Get), reads + 1, "the announcement");
+    assert_eq!(
+        cluster.bucket.requests_of(BucketRequest::Get),
+        reads + 2,
+        "the announcement and the probe for archiving"
+    );
 }
 
 #[tokio::test(start_paused = true)]
