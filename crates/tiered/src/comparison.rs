@@ -6,7 +6,8 @@ use crate::head::{PartitionHead, RemoteSegment};
 use crate::manifest::KeptManifest;
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
-use crate::store::{RemoteStore, if_found};
+use crate::store::{RemoteStore, if_found, random};
+use common::btree::IntoBTree;
 use common::seam::bucket::BucketError;
 use common::types::TopicPartition;
 use futures_util::future::try_join_all;
@@ -14,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const PARALLEL_MANIFESTS: usize = 16;
+/// The segments that each comparison probes, besides the oldest: a listing does not reveal the storage class.
+const ARCHIVE_SAMPLES: usize = 8;
 /// By default, lifecycle rules archive no smaller object.
 const MIN_ARCHIVED_BYTES: u64 = 128 << 10;
 
@@ -107,26 +110,40 @@ impl RemoteStore {
             .collect())
     }
 
-    /// Lifecycle rules archive the oldest objects, so the search ends at the first segment that can be read. Two
-    /// requests suffice in a healthy store.
+    /// Probes the oldest small segment, the oldest large one and a random sample, and all if one of these is archived.
     async fn archived(&self, listing: &Listing) -> Result<BTreeSet<String>, TierError> {
         let mut segments = Vec::from_iter(listing.iter().filter(|(name, _)| ObjectId::parse(name).is_some()));
         segments.sort_by_key(|(_, (_, modified))| *modified);
+        let oldest = [false, true].map(|is_large| {
+            segments.iter().position(|(_, (size, _))| (*size >= MIN_ARCHIVED_BYTES) == is_large)
+        });
+        let first = random() as usize % segments.len().max(1);
+        let spread = (0..ARCHIVE_SAMPLES)
+            .map(|nth| (first + nth * segments.len() / ARCHIVE_SAMPLES).checked_rem(segments.len()));
+        let sample: BTreeSet<usize> = spread.chain(oldest).flatten().into_btree();
+        let archived = self.archived_among(sample.into_iter().map(|at| segments[at].0).collect()).await?;
+        if archived.is_empty() {
+            return Ok(archived);
+        }
+        self.archived_among(segments.into_iter().map(|(name, _)| name).collect()).await
+    }
+
+    async fn archived_among(&self, names: Vec<&String>) -> Result<BTreeSet<String>, TierError> {
         let mut archived = BTreeSet::new();
-        for is_large in [false, true] {
-            for (name, _) in
-                segments.iter().filter(|(_, (size, _))| (*size >= MIN_ARCHIVED_BYTES) == is_large)
-            {
-                let path = self.path(name)?;
-                match self.call(0, || self.bucket.get_range(&path, 0..1)).await {
-                    Err(TierError::Bucket(BucketError::Archived(_))) => _ = archived.insert((*name).clone()),
-                    Err(error) if error.is_lost_object() => {}
-                    Err(error) => return Err(error),
-                    Ok(_) => break,
-                }
-            }
+        for some in names.chunks(PARALLEL_MANIFESTS) {
+            let found = try_join_all(some.iter().map(|name| self.is_archived(name))).await?;
+            archived
+                .extend(some.iter().zip(found).filter(|(_, found)| *found).map(|(name, _)| (*name).clone()));
         }
         Ok(archived)
+    }
+
+    async fn is_archived(&self, name: &str) -> Result<bool, TierError> {
+        let path = self.path(name)?;
+        match self.call(0, || self.bucket.get_range(&path, 0..1)).await {
+            Err(error) if !error.is_lost_object() => Err(error),
+            read => Ok(matches!(read, Err(TierError::Bucket(BucketError::Archived(_))))),
+        }
     }
 
     /// A listing may be incomplete, so only a request for the object proves that it is missing.

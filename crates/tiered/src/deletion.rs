@@ -38,6 +38,8 @@ common::counted_reasons! {
         RestoreEnded = "restore_ended",
         /// A restore has finished reading a backup, or has stopped renewing its hold.
         HoldEnded = "hold_ended",
+        /// The head of an untiered log is corrupt or archived. The leader's disk has all that the next one needs.
+        UnreadableHead = "unreadable_head",
         /// A user has given up the directory of another cluster.
         ClusterDeleted = "cluster_deleted",
         /// The object with which a broker has tested conditional writes.
@@ -102,6 +104,7 @@ impl RemoteStore {
             ObjectDeletion::OldBackup => {
                 is_in(BACKUPS) || is_in(ERASURES) || ManifestId::parse(name).is_some()
             }
+            ObjectDeletion::UnreadableHead => is_in(TOPICS) && name.ends_with("/head"),
             ObjectDeletion::HoldEnded => is_in(HOLDS),
             ObjectDeletion::RestoreEnded => is_in(RESTORES),
             ObjectDeletion::StoreCheck => is_in(CHECKS),

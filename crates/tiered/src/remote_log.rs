@@ -1,6 +1,7 @@
 //! The remote segments of one partition, as one replica knows them.
 
 use crate::cluster::partition_prefix;
+use crate::deletion::ObjectDeletion;
 use crate::encoding::decode;
 use crate::error::{RemoteMiss, TierError, TierFailure};
 use crate::head::{PartitionHead, RemoteSegment};
@@ -89,6 +90,22 @@ impl RemoteLog {
         let Some((bytes, version)) = self.store.get(&self.head_name()).await? else { return Ok(None) };
         let head = PartitionHead::decode(&bytes).ok_or_else(|| TierError::Corrupt(self.head_name()))?;
         Ok(Some((Arc::new(head), version)))
+    }
+
+    /// For an untiered log, whose disk has all records: an unreadable head counts as missing.
+    pub async fn load_or_discard_head(
+        &self,
+    ) -> Result<Option<(Arc<PartitionHead>, ObjectVersion)>, TierError> {
+        // Only the response may have been corrupt.
+        for _ in 0..3 {
+            match self.load_head().await {
+                Err(error) if error.is_lost_object() => {}
+                outcome => return outcome,
+            }
+        }
+        self.store.delete(ObjectDeletion::UnreadableHead, &self.head_name()).await?;
+        tracing::warn!(topic = %self.counters.topic, prefix = self.prefix, "discarded a corrupt or archived head");
+        Ok(None)
     }
 
     pub(crate) async fn write_head(

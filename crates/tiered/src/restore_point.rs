@@ -57,6 +57,12 @@ pub enum RestoreCaveat {
     Unreadable(ObjectFault),
 }
 
+impl RestoreCaveat {
+    pub fn omits_later_uploads(&self) -> bool {
+        matches!(self, RestoreCaveat::Omitted(_) | RestoreCaveat::Unreadable(_))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreLoss {
     #[error("offsets {} to {} are lost, because {fault}", .offsets.start, .offsets.end - 1)]
@@ -90,11 +96,7 @@ impl FoundRecords {
 
     /// Whether it has all backed-up records.
     pub fn is_complete(&self) -> bool {
-        self.losses.is_empty()
-            && self
-                .caveats
-                .iter()
-                .all(|caveat| matches!(caveat, RestoreCaveat::Omitted(_) | RestoreCaveat::Unreadable(_)))
+        self.losses.is_empty() && self.caveats.iter().all(RestoreCaveat::omits_later_uploads)
     }
 }
 

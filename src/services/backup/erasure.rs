@@ -114,6 +114,7 @@ pub(super) async fn delete_cluster(
     match ClusterBackup::latest(&other).await {
         Ok(Some(backup)) => {
             backup.topics.values().try_for_each(|topic| authorize(cx, job, &topic.name))?;
+            check_restored(cx, job, &backup)?;
             let tiered = backup.topics.values().filter(|topic| is_tiered(&topic.configs));
             let tiered = Vec::from_iter(tiered.map(|topic| topic.name.clone()));
             if !tiered.is_empty() {
@@ -140,6 +141,28 @@ pub(super) async fn delete_cluster(
         .await?;
     tracing::warn!(user = ?job.user.principal, store_id = name, "deleting the directory of another cluster");
     Ok(cx.store.delete_cluster(id, &|left| job.set_progress(format!("deleting {left} objects"))).await?)
+}
+
+/// Warns of the topics of another cluster's backup that this cluster has not restored.
+fn check_restored(cx: BackupContext<'_>, job: &Job, backup: &ClusterBackup) -> BackupResult<()> {
+    let (image, mut missing) = (cx.services.broker.metadata.image(), backup.topics.clone());
+    for topic in image.topics.iter() {
+        let source = topic.origin.as_ref().and_then(|origin| missing.remove(&origin.source));
+        if let Some(source) = source.filter(|_| topic.is_loading()) {
+            return refuse(format!(
+                "the restore of its topic {} has not finished: repeat `drave backup restore`",
+                source.name
+            ));
+        }
+    }
+    let names = Vec::from_iter(missing.into_values().map(|topic| topic.name));
+    if !names.is_empty() {
+        job.warn(format!(
+            "this cluster has not restored {}, so this may delete the only copy",
+            abridged(&names)
+        ));
+    }
+    Ok(())
 }
 
 /// Waits until a cluster, which has written nothing for `silence`, has done so for the `needed` time.

@@ -2,7 +2,7 @@
 
 use super::contents::ClusterBackup;
 use super::create::BackupCause;
-use super::error::BackupResult;
+use super::error::{BackupResult, refuse};
 use super::source::BackupSource;
 use super::store_access::{await_store, take_over};
 use super::{BackupContext, BackupServices, create, erasure, restore, verify};
@@ -182,7 +182,14 @@ impl Job {
     /// Reports the latest backup of each cluster, or all.
     async fn list(&self, cx: BackupContext<'_>, from: Option<&str>, is_all: bool) -> BackupResult<()> {
         let count = if is_all { usize::MAX } else { 1 };
-        for id in cx.clusters(from).await? {
+        let clusters = cx.clusters(from).await?;
+        if clusters.is_empty() && matches!(self.operation, BackupOperation::ListFrom { .. }) {
+            return refuse(format!(
+                "there is no backup {}: check the URL or store id of --from",
+                cx.place(from)
+            ));
+        }
+        for id in clusters {
             self.check(&kafka_uuid::encode(id), self.list_cluster(cx, id, count).await);
         }
         Ok(())

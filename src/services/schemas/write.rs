@@ -58,7 +58,7 @@ impl SchemaRegistry {
         if let Some((name, _)) = image.mirrors.iter().find(|(_, mirror)| is_awaited(mirror)) {
             return Err(RegistryCode::NotPermitted.because(format!(
                 "Mirror {name} will copy the schemas of its source, whose ids would name other schemas here: use the \
-                 registry of the source, or exclude {SCHEMAS_TOPIC} from the mirror with drave mirror set"
+                 registry of the source, or exclude {SCHEMAS_TOPIC} with drave mirror set --exclude-topic"
             )));
         }
         let topics = vec![auto_create::schemas_topic(&self.broker, &image)];

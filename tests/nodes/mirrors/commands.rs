@@ -3,12 +3,12 @@
 use super::node;
 use crate::fixtures::mirrors::SMALL;
 use crate::fixtures::releases::releases;
-use crate::fixtures::user::User;
+use crate::fixtures::user::{User, shell};
 use crate::support::cluster::{BOTH, Cluster};
 use serde_json::Value;
 
 #[test]
-fn verify_fails_for_a_mismatch_but_not_for_lag() {
+fn verify_fails_for_a_mismatch_and_for_the_lag_of_only_a_paused_mirror() {
     let ((_source, old), (_destination, new)) = (node(), node());
     old.drave("topic create orders -p 1").ok();
     old.write("orders", 0..3);
@@ -16,6 +16,9 @@ fn verify_fails_for_a_mismatch_but_not_for_lag() {
     new.await_copy(&old, "orders");
     new.drave("mirror pause m").ok();
     old.write("orders", 3..5);
+    new.refused("mirror verify m", "2 records have not arrived");
+    shell(&new, "drave mirror set m --throttle 1KiB --yes; drave mirror resume m");
+    shell(&old, "head -c 6000000 /dev/urandom | base64 | drave produce orders");
     let behind = new.drave("mirror verify m --deep");
     assert!(behind.status.success() && behind.err.contains("including the records"), "{behind}");
     assert!(behind.out.lines().any(|row| row.starts_with("lag\t") && row.contains("orders")), "{behind}");

@@ -202,6 +202,6 @@ fn a_standby_registers_no_schema_before_those_of_its_source_arrive() {
     new.follow(&old);
     let refused = new.run("sh", &["-c", r#"echo '"string"' | drave schema add early - --format avro"#], "");
     assert!(refused.failed().contains("exclude _schemas"));
-    new.drave("mirror set m --exclude _schemas --yes").ok();
+    new.drave("mirror set m --exclude-topic _schemas --yes").ok();
     new.register("own", "string");
 }

@@ -274,9 +274,53 @@ fn the_directory_of_a_cluster_is_deleted_only_once_it_has_stopped() {
     let (_own, user) = store.node(&[]);
     user.refused(&delete, "still running");
     drop(other);
-    run_long(&mut user.command("sh", &["-c", &format!("drave {delete}")]), b"").ok();
+    let deleted = run_long(&mut user.command("sh", &["-c", &format!("drave {delete}")]), b"");
+    assert!(deleted.status.success() && deleted.err.contains("has not restored t,"), "{deleted}");
+    user.refused("backup list --from file:///nowhere", "there is no backup");
     assert!(!dir.exists());
     assert_eq!(user.drave("backup list").ok(), "");
+}
+
+#[test]
+fn deleted_records_of_the_first_batch_stay_deleted_after_a_crash() {
+    let store = Store::new();
+    let (_original, user) = store.node(&[]);
+    shell(&user, "drave topic create t; seq 5 | drave produce t; drave backup create");
+    user.drave("backup erase --topic t --before 3 --yes").ok();
+    let (mut restored, user) = node(&[]);
+    user.drave(&format!("backup restore --yes --from {}", store.url())).ok();
+    let values = user.values("t");
+    restored.kill9();
+    restored.restart();
+    assert_eq!([values, user.values("t")], ["4 5", "4 5"]);
+}
+
+#[test]
+fn the_last_complete_backup_is_a_failure_for_the_topics_that_it_cannot_continue() {
+    let store = Store::new();
+    let (_original, user) = store.node(&[]);
+    shell(&user, "drave topic create bad; seq 3 | drave produce bad; drave backup create");
+    let head = shell(&user, &format!("find {} -name head", store.0.path().display()));
+    shell(&user, "drave topic create grown emptied; seq 3 | drave produce emptied; drave backup create");
+    shell(
+        &user,
+        &format!(
+            "rm {0}; mkdir {0}; drave topic set grown --partitions 2 --yes
+            seq 3 | drave produce emptied; drave topic empty emptied --yes
+            for topic in bad emptied; do seq 3 | drave produce $topic; done",
+            head.trim()
+        ),
+    );
+    run_long(&mut user.command("drave", &["backup", "create"]), b"").failed();
+    shell(&user, &format!("rmdir {}", head.trim()));
+    for (topic, failure) in
+        [("grown", "all partitions of grown"), ("emptied", "emptied-0: the later uploads")]
+    {
+        let (_restored, user) = node(&[]);
+        user.refused(&format!("backup restore --yes --from {}", store.url()), failure);
+        user.drave(&format!("backup restore --yes --topic {topic} --as live --live --from {}", store.url()))
+            .ok();
+    }
 }
 
 #[test]

@@ -67,6 +67,8 @@ pub struct MemoryBucket(Arc<Mutex<State>>);
 struct State {
     objects: BTreeMap<String, Object>,
     replaced: BTreeMap<String, Object>,
+    /// With the version that cannot be read.
+    archived: BTreeMap<String, ObjectVersion>,
     late: Vec<(String, Bytes, PutCondition)>,
     faults: Vec<BucketFault>,
     one_in: u32,
@@ -97,6 +99,12 @@ impl MemoryBucket {
     pub fn set_faults(&self, faults: &[BucketFault], one_in: u32) {
         let mut state = self.0.lock();
         (state.faults, state.one_in) = (faults.to_vec(), one_in);
+    }
+
+    pub fn archive(&self, name: &str) {
+        let mut state = self.0.lock();
+        let version = state.objects[name].1.clone();
+        state.archived.insert(name.into(), version);
     }
 
     pub fn heal(&self) {
@@ -183,6 +191,9 @@ impl MemoryBucket {
         let stale = state.replaced.get(name).filter(|_| fault == Some(BucketFault::Stale));
         let found = stale.or(state.objects.get(name)).filter(|_| fault != Some(BucketFault::Hidden));
         let (bytes, version) = found.ok_or_else(|| BucketError::NotFound(name.into()))?;
+        if state.archived.get(name) == Some(version) {
+            return Err(BucketError::Archived(name.into()));
+        }
         let range = range.map_or(0..bytes.len(), |range| range.start as usize..range.end as usize);
         let mut bytes =
             bytes.get(range).ok_or_else(|| BucketError::Failed("416 Range Not Satisfiable".into()))?.to_vec();

@@ -12,12 +12,16 @@ use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use metadata::MetadataImage;
 use peer::LeaderRoute;
+use replication::partition::changes::AwaitedOffset;
+use replication::partition::checkpoint;
 use replication::partition::replica::{FetchedAt, Replica};
+use replication::partition::table::PartitionTable;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use storage::batch::{BatchHeader, Prepared, RawBatch, batches};
+use storage::checkpoint::OffsetFile;
 use tiered::{PartitionRestore, TierError};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -83,7 +87,7 @@ impl LoadStep {
         let committed = async {
             let (end, _) = replica.committed_end(epoch).await?;
             if let LoadAction::End(start) = self.action {
-                settle(&replica, epoch, start..end).await?;
+                settle(&broker.replicas, &replica, epoch, start..end).await?;
             }
             Ok((epoch, end))
         };
@@ -92,12 +96,19 @@ impl LoadStep {
 }
 
 async fn settle(
+    table: &Arc<PartitionTable>,
     replica: &Arc<Replica>,
     epoch: LeaderEpoch,
     offsets: std::ops::Range<Offset>,
 ) -> Result<(), ErrorCode> {
     // The first batch can begin below the log start offset.
     replica.follow_log_start(offsets.start)?;
+    if offsets.start > 0 {
+        let (table, dir) = (table.clone(), replica.dir());
+        let written = seam::run_blocking(move || checkpoint::write(&table, &dir, &[OffsetFile::LogStart]));
+        written.await.map_err(|_| ErrorCode::KafkaStorageError)?;
+        replica.published().clone().wait_for(AwaitedOffset::LowWatermark, offsets.start, epoch).await?;
+    }
     while !replica.describe_for_mirror().is_replicated {
         replica.check_leader(epoch)?;
         sleep(REPLICATION_POLL_INTERVAL).await;

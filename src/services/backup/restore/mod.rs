@@ -45,6 +45,8 @@ struct Restore<'a> {
     source_id: Uuid,
     source: Arc<RemoteStore>,
     backup: ClusterBackup,
+    /// The backup stands in for a later, incomplete one, so its later uploads belong to the requested records.
+    is_fallback: bool,
     defaults: RestoreDefaults,
     /// This cluster's own store, unless it has none or may only read it.
     writable: Option<&'a Arc<RemoteStore>>,
@@ -75,7 +77,7 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     retry_during_failover(|| catch_up(metadata)).await?;
     let chosen = choose_backup(cx, options).await?;
     report_choice(cx, job, options, &chosen);
-    let ChosenBackup { store_id: id, backup, .. } = chosen;
+    let ChosenBackup { store_id: id, backup, skipped, .. } = chosen;
     if !options.is_dry_run {
         let (user, source) = (&job.user.principal, kafka_uuid::encode(id));
         // The plan has an offset for each partition.
@@ -91,6 +93,7 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
         source_id: id,
         source: cx.store.of_cluster(id),
         backup,
+        is_fallback: skipped.is_some(),
         defaults,
         writable,
         has_begun_copy: AtomicBool::new(false),
@@ -119,19 +122,11 @@ fn report_choice(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions, cho
     lines.extend(backup.gaps.iter().map(|gap| format!("backup {number} is incomplete: {gap}")));
     if let Some(later) = skipped {
         warnings.push(format!(
-            "the later backup {0} is incomplete, so this is the last complete one, with the later uploads of all topics \
-             but queues and schedule topics; --backup {0} restores the incomplete one",
+            "the later backup {0} is incomplete, so this is the last complete one, with the later uploads that continue \
+             it, which excludes queues and schedule topics; --backup {0} restores the incomplete one",
             later.number
         ));
-        let new =
-            later.topics.iter().filter(|(id, _)| options.topic.is_none() && !backup.topics.contains_key(id));
-        let new = Vec::from_iter(new.map(|(_, topic)| topic.name.clone()));
-        if !new.is_empty() {
-            failures.push(format!(
-                "only the incomplete backup has {}: restore each with --topic",
-                abridged(&new)
-            ));
-        }
+        failures.extend(later_additions(backup, later, options.topic.as_deref()));
     }
     if let Some(name) = options.topic.as_ref().filter(|_| Some(*store_id) != image.store_id()) {
         if options.from.is_none() && cx.is_own_store() {
@@ -151,6 +146,23 @@ fn report_choice(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions, cho
     });
     report.warnings.extend(warnings);
     report.failures.extend(failures);
+}
+
+/// Names the topics and partitions that only the `later`, incomplete backup has.
+fn later_additions(backup: &ClusterBackup, later: &ClusterBackup, only: Option<&str>) -> Vec<String> {
+    let (mut new, mut grown) = (vec![], vec![]);
+    for (id, topic) in later.topics.iter().filter(|(_, topic)| only.is_none_or(|name| name == topic.name)) {
+        match backup.topics.get(id) {
+            None => new.push(topic.name.clone()),
+            Some(saved) if saved.partitions.len() < topic.partitions.len() => grown.push(topic.name.clone()),
+            Some(_) => {}
+        }
+    }
+    let advice = [(new, "", "--topic"), (grown, "all partitions of ", "--topic, --as and --live")];
+    let lines = advice.into_iter().filter(|(names, ..)| !names.is_empty()).map(|(names, part, options)| {
+        format!("only the incomplete backup has {part}{}: restore each with {options}", abridged(&names))
+    });
+    lines.collect()
 }
 
 impl Restore<'_> {

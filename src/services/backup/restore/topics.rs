@@ -22,7 +22,7 @@ use metadata::principals;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use storage::kafka_uuid;
-use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreExtent, RestoreLoss};
+use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreCaveat, RestoreExtent, RestoreLoss};
 use transport::wire::backup::{RestoreOptions, RestoredPartition};
 
 impl Restore<'_> {
@@ -163,11 +163,17 @@ impl Restore<'_> {
         let is_continued = point.extent == RestoreExtent::Continued;
         let confirmed = self.options.plan.as_ref().filter(|_| is_continued);
         let later_end = confirmed.and_then(|plan| plan.later_ends.get(&topic.name)?.get(&at.partition));
+        let (is_covered, mut omissions) = (self.backup.covers(topic), vec![]);
         if confirmed.is_some() && later_end.is_none() {
+            if is_covered && self.is_fallback {
+                // The plan may lack the later uploads because they are unusable, which is a failure.
+                omissions = point.find(&log, check).await?.caveats;
+                omissions.retain(RestoreCaveat::omits_later_uploads);
+            }
             point.extent = RestoreExtent::Saved;
         }
-        let mut found =
-            if self.backup.covers(topic) { point.find(&log, check).await? } else { FoundRecords::default() };
+        let mut found = if is_covered { point.find(&log, check).await? } else { FoundRecords::default() };
+        found.caveats.extend(omissions);
         if later_end
             .is_some_and(|end| found.losses.is_empty() && point.manifest.is_some() && !found.cut_at(*end))
         {
@@ -192,7 +198,11 @@ impl Restore<'_> {
         let (mut report, mut lines) = (self.job.report.lock(), Vec::<String>::new());
         for (partition, found) in partitions.iter().enumerate() {
             let name = format!("{}-{partition}", saved.name);
-            report.warnings.extend(found.caveats.iter().map(|caveat| format!("{name}: {caveat}")));
+            for caveat in &found.caveats {
+                let is_failure = self.is_fallback && caveat.omits_later_uploads();
+                let lines = if is_failure { &mut report.failures } else { &mut report.warnings };
+                lines.push(format!("{name}: {caveat}"));
+            }
             lines.extend(describe_losses(&name, found));
         }
         report.failures.extend_from_slice(&lines);

@@ -50,9 +50,9 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     monitored.until("drave_object_store_writable", |value| value > 0.0);
     monitored.until("drave_backup_last_complete_timestamp_seconds", |time| time > 0.0);
     monitored.until("drave_backup_last_verified_timestamp_seconds", |time| time > 0.0);
-    user.drave("topic create cache -p 1").ok();
+    user.drave("topic create cache -p 1 -c drave.backup.enable=false").ok();
     monitored.until("drave_backup_uncovered_topics", |count| count == 1.0);
-    assert!(user.drave("status").err.contains("drave topic set cache remote.storage.enable=true"));
+    assert!(user.drave("status").err.contains("records of cache"));
     user.drave("topic empty t --yes").ok();
     wait_until("only backups hold the records", || {
         user.drave("backup create").ok();

@@ -112,7 +112,7 @@ impl TieringTask {
             None if unanswered.is_none() && self.headless_in == Some(epoch) => return Ok(()),
             None => {
                 log.store.check_writable()?;
-                let stored = log.load_head().await?;
+                let stored = log.load_or_discard_head().await?;
                 self.headless_in = (stored.is_none() && unanswered.is_none()).then_some(epoch);
                 if self.headless_in.is_some() {
                     return Ok(());

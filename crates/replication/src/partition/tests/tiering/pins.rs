@@ -178,10 +178,11 @@ async fn an_idle_partition_costs_no_request_for_a_backup_its_verification_or_its
     cluster.expire(1);
     assert_eq!((cluster.sweep().await, cluster.bucket.requests()), (2, requests));
     cluster.compare(manifest).await;
+    let segments = cluster.bucket.objects().keys().filter(|name| name.contains("/00000")).count() as u64;
     assert_eq!(
         cluster.bucket.requests_of(BucketRequest::Get),
-        reads + 2,
-        "the announcement and the probe for archiving"
+        reads + 1 + segments,
+        "the announcement and the probes for archiving"
     );
 }
 

@@ -86,6 +86,28 @@ async fn a_lost_store_changes_nothing_and_the_next_backup_fills_it_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_archived_head_is_replaced() {
+    let mut cluster = BackedUp::untiered("").await;
+    cluster.leader.produce("abcde");
+    let first = cluster.back_up(1).await;
+    cluster.bucket.archive(cluster.bucket.objects().keys().find(|name| name.ends_with("head")).unwrap());
+    cluster.leader.learn(1, 1, "");
+    let second = cluster.back_up(2).await;
+    cluster.sweep().await;
+    assert_eq!([cluster.records(first).await, cluster.records(second).await], ["abcde", "abcde"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_archived_segment_is_found_although_the_oldest_one_is_readable() {
+    let mut cluster = BackedUp::untiered("").await;
+    cluster.leader.produce("abcde");
+    let manifest = cluster.back_up(1).await;
+    cluster.bucket.archive(cluster.bucket.objects().keys().rfind(|name| name.contains("/00000")).unwrap());
+    let found = cluster.compare(manifest).await;
+    assert_eq!((found.archived.len(), found.faults.len()), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_jobs_that_a_queue_finishes_during_a_backup_are_in_it_and_earlier_ones_are_not() {
     let mut cluster = BackedUp::untiered("").await;
     cluster.leader.produce("ab");
