@@ -50,8 +50,8 @@ impl ObservedSchedule {
             format!("schedule {topic} delivers to only {used} of the {all} partitions of {target}"),
             "the load is skewed, and scheduled records are not partitioned by key like other records",
             format!(
-                "drave topic set {topic} --partitions {all}; this moves keys, so a client that cancels a pending \
-                 record must then send its tombstone to every partition, as drave produce does"
+                "run `drave topic set {topic} --partitions {all}`; this moves keys, so a client that cancels a \
+                 pending record must then send its tombstone to every partition, as drave produce does"
             ),
         );
         Some(problem.topic(target).warning())

@@ -132,6 +132,7 @@ const LOCAL: &[(&str, i32)] = &[
     ("drave completion bash", 0),
     ("drave mirror check --from-bootstrap 127.0.0.1:1", 1),
     ("drave schema verify --against ://", 2),
+    ("drave node mark restored nowhere", 3),
     ("drave manual pages", 0),
     ("drave links links", 0),
     ("drave dev -- /bin/true", 0),
