@@ -11,14 +11,14 @@ fn a_backup_shows_its_coverage_and_fails_its_verification_without_its_records() 
     let own = [&settings(&url, "")[..], &[("drave.backup.interval.ms", "0")]].concat();
     let mut site = Site::of(with_console(1, &own));
     site.drave("topic set orders remote.storage.enable=true");
-    site.drave("topic create cache");
+    site.drave("topic create cache --config drave.backup.enable=false");
     site.produce(&["a"]);
     site.go("backups");
     site.browser.wait_for("No complete backup");
     site.browser.choose("Back up now");
     site.confirm("Done");
     site.browser.wait_for("1 of 2 topics");
-    site.browser.wait_for("drave topic set cache remote.storage.enable=true");
+    site.browser.wait_for("backups lack the records of cache");
     site.await_row("", &[("State", "lacks records"), ("Uncovered topics", "cache")]);
     site.browser.choose("Verify");
     site.confirm("no faults found");
