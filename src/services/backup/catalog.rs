@@ -94,26 +94,36 @@ pub(super) async fn begin(
     if !has_format_5(&broker.metadata.image()) {
         return Ok(None);
     }
-    while let Some(other) = running_elsewhere(cx).filter(|_| Instant::now() < deadline) {
-        on_progress(format!("waiting for the backup that broker {} is taking", other.broker));
-        sleep(RETRY_INTERVAL).await;
+    loop {
+        match running_elsewhere(cx) {
+            Some(other) if Instant::now() < deadline => {
+                on_progress(format!("waiting for the backup that broker {} is taking", other.broker));
+                sleep(RETRY_INTERVAL).await;
+            }
+            Some(other) => retry_during_failover(|| cx.record(BackupEvent::Abandoned(other.number))).await?,
+            None => {
+                adopt(cx).await?;
+                if let Some(running) = retry_during_failover(|| take_number(cx)).await? {
+                    return Ok(Some(running));
+                }
+            }
+        }
     }
-    adopt(cx).await?;
-    Ok(Some(retry_during_failover(|| take_number(cx)).await?))
 }
 
-/// Fails if an erasure or another backup has taken the number first.
-async fn take_number(cx: BackupContext<'_>) -> Result<RunningBackup, TierError> {
+/// `None` if the backup of another broker has begun first. Fails if an erasure has taken the number.
+async fn take_number(cx: BackupContext<'_>) -> Result<Option<RunningBackup>, TierError> {
     let (broker, number) = (&cx.services.broker, RemoteStore::backup_number_after(cx.catalog().last_number));
     let running = RunningBackup { number, broker: broker.id, is_pinned: broker.backup_retention().is_some() };
     cx.record(BackupEvent::Begun(running)).await?;
-    let is_taken = cx.catalog().running == Some(running);
-    is_taken.then_some(running).ok_or(TierError::Controller(ErrorCode::OperationNotAttempted))
+    if cx.catalog().running == Some(running) {
+        return Ok(Some(running));
+    }
+    running_elsewhere(cx).map(|_| None).ok_or(TierError::Controller(ErrorCode::OperationNotAttempted))
 }
 
 fn running_elsewhere(cx: BackupContext<'_>) -> Option<RunningBackup> {
-    let (me, image) = (cx.services.broker.id, cx.services.broker.metadata.image());
-    image.backups.running.filter(|running| running.broker != me && image.brokers.is_alive(running.broker))
+    cx.services.broker.metadata.image().backup_beside(cx.services.broker.id)
 }
 
 /// The caller must ensure that this broker is taking no backup.

@@ -76,6 +76,13 @@ impl Command for RecordBackupEvent {
         if !has_format_5(image) {
             return Err(ErrorCode::UnsupportedVersion);
         }
+        // Two brokers can find at the same time that no backup is running. Earlier releases never abandon a rival.
+        if let BackupEvent::Begun(new) = &self.0
+            && has_format_6(image)
+            && image.backup_beside(new.broker).is_some()
+        {
+            return Ok((vec![], ()));
+        }
         let change = edit_backups(image, |catalog| {
             catalog.apply(self.0.clone());
             catalog.formerly_tiered.retain(|topic| image.topics.is_kept(*topic));
@@ -227,10 +234,15 @@ fn with_remedy(mut error: ApiError) -> ApiError {
 mod tests {
     use super::super::Policy;
     use super::*;
-    use crate::change::DRAVE_VERSION;
+    use crate::change::{BrokerRegistration, DRAVE_VERSION};
+    use common::backup_catalog::RunningBackup;
     use common::types::Now;
 
     fn renew(image: &mut MetadataImage, stored: Option<Uuid>) -> Option<Uuid> {
+        submit(image, RenewStoreToken { broker: BrokerId(1), stored })
+    }
+
+    fn submit<C: Command>(image: &mut MetadataImage, command: C) -> C::Answer {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
         let mut inputs = Inputs {
             now: Now::default(),
@@ -240,10 +252,29 @@ mod tests {
             fresh_id: &mut Uuid::new_v4,
             policy: &policy,
         };
-        let (changes, next) =
-            RenewStoreToken { broker: BrokerId(1), stored }.decide(image, &mut inputs).unwrap();
+        let (changes, answer) = command.decide(image, &mut inputs).unwrap();
         image.apply_all(&changes).unwrap();
-        next
+        answer
+    }
+
+    #[test]
+    fn a_backup_does_not_interrupt_that_of_a_live_broker() {
+        let mut image = MetadataImage::default();
+        let first = BrokerRegistration { fenced: false, ..BrokerRegistration::example(1) };
+        image.apply_all(&[Change::feature_level(DRAVE_VERSION, 8), Change::BrokerRegistered(first)]).unwrap();
+        let begun = |number, broker| {
+            BackupEvent::Begun(RunningBackup { number, broker: BrokerId(broker), is_pinned: true })
+        };
+        for (event, running) in [
+            (begun(1, 1), Some(1)),
+            (begun(2, 2), Some(1)),
+            (BackupEvent::Abandoned(1), None),
+            (begun(3, 2), Some(3)),
+            (begun(4, 1), Some(4)),
+        ] {
+            submit(&mut image, RecordBackupEvent(event));
+            assert_eq!(image.backups.running.map(|running| running.number), running);
+        }
     }
 
     #[test]

@@ -32,7 +32,7 @@ use super::change::{
     BackupPauses, BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorMemory, MirrorMemorySet, MirrorSet,
     StoreToken,
 };
-use common::backup_catalog::BackupCatalog;
+use common::backup_catalog::{BackupCatalog, RunningBackup};
 use common::quota::QuotaRules;
 use common::store_lease::StoreLease;
 use common::types::{BrokerId, TopicPartition, Uuid};
@@ -122,6 +122,13 @@ impl MetadataImage {
     /// `None` after a takeover, until the backups of the other cluster are adopted.
     pub fn known_backups(&self) -> Option<Arc<BackupCatalog>> {
         (self.backups.takeover == self.store_lease.takeovers.last().copied()).then(|| self.backups.clone())
+    }
+
+    /// The backup that a live broker other than `broker` is taking.
+    pub fn backup_beside(&self, broker: BrokerId) -> Option<RunningBackup> {
+        self.backups
+            .running
+            .filter(|running| running.broker != broker && self.brokers.is_alive(running.broker))
     }
 
     /// The partitions of the topics whose own settings are `wanted`.
