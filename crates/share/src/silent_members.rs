@@ -106,6 +106,12 @@ impl SilentMembers {
         self.0.iter().filter(|(_, silence)| silence.timeouts >= STUCK_FROM).map(|(member, _)| member.as_str())
     }
 
+    /// The members that have acknowledged nothing since they got a lock which ends by `time`.
+    pub fn with_lock_until(&self, time: Mono) -> impl Iterator<Item = &str> {
+        let due = self.0.iter().filter(move |(_, silence)| silence.next_timeout <= time);
+        due.map(|(member, _)| member.as_str())
+    }
+
     fn of(&self, member: &str) -> &Silence {
         self.0.get(member).unwrap_or(&NONE)
     }

@@ -48,7 +48,9 @@ fn readable_topic(cx: &Context, image: &MetadataImage, id: Uuid) -> Result<Local
 fn connection_sessions(cx: &Context) -> Result<&ConnectionSessions, ErrorCode> {
     // A worker sends nothing to the leader while it runs its jobs.
     cx.peer.keep_open_while(|peer| peer.state().is_some_and(ConnectionSessions::has_locks));
-    cx.peer.state().ok_or(ErrorCode::UnknownServerError)
+    let sessions: &ConnectionSessions = cx.peer.state().ok_or(ErrorCode::UnknownServerError)?;
+    sessions.set_client_software(cx.peer.software().unwrap_or_default().0);
+    Ok(sessions)
 }
 
 fn continue_session(

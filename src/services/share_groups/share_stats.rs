@@ -100,6 +100,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
             ),
             ShareProblem::Stalled(stall) => stalled(&subject, stall),
             ShareProblem::ExpiredLocks(count) => expired_locks(&subject, &group, topic, count),
+            ShareProblem::SlowMember(member) => slow_member(&subject, &group, topic, &member),
             ShareProblem::UnmatchedFilter(count) => unmatched_filter(&group, topic, count),
             ShareProblem::OpenBreaker => open_breaker(&subject, &group),
             ShareProblem::StuckMember(member) => Problem::new(
@@ -144,6 +145,19 @@ fn expired_locks(subject: &str, group: &str, topic: &str, count: i64) -> Problem
         format!(
             "fix the worker if it hangs; otherwise lower its max.poll.records, or lengthen the lock: `drave queue \
              create {topic} --group {} --lock DURATION`",
+            shell_word(group)
+        ),
+    )
+    .warning()
+}
+
+fn slow_member(subject: &str, group: &str, topic: &str, member: &str) -> Problem {
+    Problem::new(
+        format!("{subject}: member {member} has used half of its lock without finishing a job"),
+        "no other worker receives these jobs until the lock expires",
+        format!(
+            "restart the worker if it hangs, or if it sleeps while subscribed; if its jobs take this long, lengthen \
+             the lock: `drave queue create {topic} --group {} --lock DURATION`",
             shell_word(group)
         ),
     )

@@ -17,7 +17,7 @@ use metadata::{MetadataImage, features};
 use peer::{SessionTurns, ShareTurnsClient};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::Semaphore;
@@ -74,18 +74,33 @@ pub struct SessionMember<'a> {
 
 /// The sessions of a connection. They end with it, unless the client has closed it for being idle.
 #[derive(Default)]
-pub struct ConnectionSessions(Mutex<Vec<(Arc<ShareLeader>, Arc<ShareSession>)>>);
+pub struct ConnectionSessions {
+    sessions: Mutex<Vec<(Arc<ShareLeader>, Arc<ShareSession>)>>,
+    client_keeps_it_open: AtomicBool,
+}
 
 impl Drop for ConnectionSessions {
     fn drop(&mut self) {
-        self.0.get_mut().drain(..).for_each(|(leader, session)| leader.connection_closed(session));
+        for (leader, session) in self.sessions.get_mut().drain(..) {
+            if *self.client_keeps_it_open.get_mut() {
+                leader.end_session(&session);
+            } else {
+                leader.connection_closed(session);
+            }
+        }
     }
 }
 
 impl ConnectionSessions {
+    /// librdkafka closes no idle connection, so the loss of one always means that its worker has failed.
+    pub fn set_client_software(&self, name: &str) {
+        let is_librdkafka = name == "librdkafka" || name.starts_with("confluent-kafka-");
+        self.client_keeps_it_open.store(is_librdkafka, Ordering::Relaxed);
+    }
+
     /// Whether closing the connection would take records from a member.
     pub fn has_locks(&self) -> bool {
-        let sessions = self.0.lock().clone();
+        let sessions = self.sessions.lock().clone();
         sessions.iter().any(|(_, session)| session.has_locks())
     }
 
@@ -97,7 +112,7 @@ impl ConnectionSessions {
     }
 
     fn add(&self, leader: Arc<ShareLeader>, session: Arc<ShareSession>) {
-        let mut sessions = self.0.lock();
+        let mut sessions = self.sessions.lock();
         sessions.retain(|(_, session)| session.check().is_ok());
         sessions.push((leader, session));
     }

@@ -172,6 +172,13 @@ impl SharePartition {
         self.silent.stuck()
     }
 
+    /// The members that have used half of a long lock without any acknowledgement.
+    pub(crate) fn slow_members(&self, now: Mono) -> impl Iterator<Item = &str> {
+        let half = self.limits.lock_duration / 2;
+        let slow = self.silent.with_lock_until(now.plus(half));
+        slow.filter(move |member| half >= Duration::from_secs(60) && self.has_locks_of(member))
+    }
+
     pub fn is_breaker_open(&self) -> bool {
         self.breaker.is_open()
     }

@@ -24,6 +24,8 @@ pub type Output<'a> = &'a TcpStream;
 
 /// Idle time before the first keepalive probe, which detects a peer that vanished without closing the connection.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
+/// The kernel gives up after nine probes. With its default of 75 s, a failed worker would keep its jobs for 12 minutes.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub fn output<'a>(half: &'a WriteHalf<'_>) -> Output<'a> {
     half.as_ref()
@@ -72,7 +74,7 @@ pub fn tune(stream: &TcpStream, send_buffer: Option<usize>, receive_buffer: Opti
     let socket = SockRef::from(stream);
     send_buffer.map_or(Ok(()), |bytes| socket.set_send_buffer_size(bytes))?;
     receive_buffer.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes))?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME))
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME).with_interval(KEEPALIVE_INTERVAL))
 }
 
 /// Lets each call on the socket wait for about `limit` before it fails with `WouldBlock`, if the present task has a

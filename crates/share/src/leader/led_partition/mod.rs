@@ -72,6 +72,8 @@ pub enum ShareProblem {
     Stalled(Stall),
     /// The locks of so many records of a queue have expired since the state was loaded.
     ExpiredLocks(i64),
+    /// The member has used half of a long lock without any acknowledgement.
+    SlowMember(String),
 }
 
 /// The owner of a share partition's state on its leader.
@@ -216,7 +218,8 @@ impl LedPartition {
             timed_out.map(ShareProblem::ExpiredLocks),
         ];
         let stuck = state.stuck_members().map(|member| ShareProblem::StuckMember(member.to_owned()));
-        problems.into_iter().flatten().chain(stuck).collect()
+        let slow = state.slow_members(now).map(|member| ShareProblem::SlowMember(member.to_owned()));
+        problems.into_iter().flatten().chain(stuck).chain(slow).collect()
     }
 
     /// See [`SharePartition::unmatched_records`].

@@ -146,6 +146,7 @@ impl Runner {
                 tokio::spawn(async move { leader.expire_oldest(GROUP, log, finished).await });
             }
             "disconnect" => _ = self.members.remove(&first),
+            "librdkafka" => self.members[&first].sessions.set_client_software("confluent-kafka-python"),
             "session-timeout" => self.leader.release_member(SessionMember { group: GROUP, member: &first }),
             "locks" => self.say(format!("{first} has locks: {}", self.members[&first].sessions.has_locks())),
             "lose" => log.lose(number()),
