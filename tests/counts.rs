@@ -103,7 +103,8 @@ const KINDS: &[RequestKind] = &[
         frame: fetch_many,
         ahead: 1,
         is_burst: false,
-        allocations: 19.0,
+        // It ends in a block of the offset index that is only in the file, which takes four allocations and a read.
+        allocations: 23.0,
         wakes: 1.0,
         calls: &[
             ("recvfrom", 1.0),
@@ -111,7 +112,7 @@ const KINDS: &[RequestKind] = &[
             ("epoll_wait", 1.0),
             ("sendfile", 1.0),
             ("setsockopt", 2.0),
-            ("preadv2", 3.0),
+            ("preadv2", 4.0),
             ("mincore", 2.0),
         ],
     },

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{Stream, TryStreamExt};
+use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use parking_lot::Mutex;
@@ -16,38 +16,59 @@ use crate::eraser::DroppedSecrets;
 use crate::machine::{FrozenState, LogPosition, StateMachine};
 use crate::settings::DiskExecutor;
 use crate::snapshot::{Data, Snapshots, Stored};
-use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
+use crate::types::{LogId, SnapshotMeta, StoredMembership, Types};
 
 pub(crate) type RaftSnapshot = openraft::type_config::alias::SnapshotOf<Types, Data>;
 
-/// The state machine and the last applied entry. They live in memory: a restart begins with the newest snapshot.
+/// The most entries that are handed to another thread at a time.
+const ENTRIES_PER_TURN: usize = 64;
+
+/// Passes openraft's calls to the [`AppliedState`], on another thread if they can take long.
 pub(crate) struct Applier {
-    /// Never contended. The lock only makes the machine `Sync`.
-    machine: Mutex<Box<dyn StateMachine>>,
-    applied: Option<LogId>,
-    membership: StoredMembership,
+    /// Never contended, because openraft awaits each call.
+    state: Arc<Mutex<AppliedState>>,
     snapshots: Arc<Snapshots>,
     executor: DiskExecutor,
+}
+
+/// The state machine and the last applied entry. They live in memory: a restart begins with the newest snapshot.
+struct AppliedState {
+    machine: Box<dyn StateMachine>,
+    applied: Option<LogId>,
+    membership: StoredMembership,
     dropped: watch::Sender<DroppedSecrets>,
 }
 
 impl Applier {
     pub fn new(machine: Box<dyn StateMachine>, snapshots: Arc<Snapshots>, executor: DiskExecutor) -> Applier {
         let (membership, dropped) = Default::default();
-        Applier { machine: Mutex::new(machine), applied: None, membership, snapshots, executor, dropped }
+        let state = Arc::new(Mutex::new(AppliedState { machine, applied: None, membership, dropped }));
+        Applier { state, snapshots, executor }
     }
 
     pub fn dropped_secrets(&self) -> watch::Receiver<DroppedSecrets> {
-        self.dropped.subscribe()
+        self.state.lock().dropped.subscribe()
     }
 
+    fn builder(&mut self) -> Builder {
+        let state = self.state.lock();
+        Builder {
+            meta: SnapshotMeta { last_log_id: state.applied, last_membership: state.membership.clone() },
+            frozen: Mutex::new(Some(state.machine.freeze())),
+            snapshots: self.snapshots.clone(),
+            executor: self.executor.clone(),
+        }
+    }
+}
+
+impl AppliedState {
     fn note_dropped_secret(&mut self, index: u64) {
-        if self.machine.get_mut().has_dropped_secret() {
+        if self.machine.has_dropped_secret() {
             self.dropped.send_modify(|dropped| dropped.dropped_at = Some(index));
         }
     }
 
-    fn apply_one(&mut self, entry: Entry) -> io::Result<Bytes> {
+    fn apply(&mut self, (entry, proposer): EntryResponder<Types>) -> io::Result<()> {
         let log_id = entry.log_id;
         let answer = match entry.payload {
             EntryPayload::Blank => Bytes::new(),
@@ -56,23 +77,28 @@ impl Applier {
                 Bytes::new()
             }
             EntryPayload::Normal(command) => {
-                let machine = self.machine.get_mut();
-                let answer = catch_panic(|| machine.apply(at(log_id), &command.0))?;
+                let answer = catch_panic(|| self.machine.apply(at(log_id), &command.0))?;
                 self.note_dropped_secret(log_id.index);
                 answer
             }
         };
         self.applied = Some(log_id);
-        Ok(answer)
+        if let Some(proposer) = proposer {
+            proposer.send(answer);
+        }
+        Ok(())
     }
 
-    fn builder(&mut self) -> Builder {
-        Builder {
-            meta: SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
-            frozen: Mutex::new(Some(self.machine.get_mut().freeze())),
-            snapshots: self.snapshots.clone(),
-            executor: self.executor.clone(),
+    fn restore(&mut self, meta: SnapshotMeta, snapshot: &[u8]) -> io::Result<()> {
+        let position = meta.last_log_id.map(at).unwrap_or_default();
+        let restored = catch_panic(|| self.machine.restore(position, snapshot))?;
+        restored.map_err(|e| malformed(format!("the snapshot up to {position:?} cannot be read: {e}")))?;
+        self.note_dropped_secret(position.index);
+        if let Some(filter) = self.machine.dropped_secrets() {
+            self.dropped.send_modify(|dropped| dropped.restored = Some((position.index, filter)));
         }
+        (self.applied, self.membership) = (meta.last_log_id, meta.last_membership);
+        Ok(())
     }
 }
 
@@ -92,24 +118,26 @@ impl RaftStateMachine<Types> for Applier {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.applied, self.membership.clone()))
+        let state = self.state.lock();
+        Ok((state.applied, state.membership.clone()))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        while let Some((entry, proposer)) = entries.try_next().await? {
-            let answer = self.apply_one(entry)?;
-            if let Some(proposer) = proposer {
-                proposer.send(answer);
-            }
+        let mut turns = entries.ready_chunks(ENTRIES_PER_TURN);
+        while let Some(turn) = turns.next().await {
+            let state = self.state.clone();
+            self.executor
+                .compute(move || turn.into_iter().try_for_each(|entry| state.lock().apply(entry?)))
+                .await?;
         }
         Ok(())
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        (force || self.applied.is_some()).then(|| self.builder())
+        (force || self.state.lock().applied.is_some()).then(|| self.builder())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -122,18 +150,8 @@ impl RaftStateMachine<Types> for Applier {
             let meta = meta.clone();
             move || store(&snapshots, meta, &data)
         });
-        let bytes = bytes.await?;
-        let position = meta.last_log_id.map(at).unwrap_or_default();
-        let machine = self.machine.get_mut();
-        let restored = catch_panic(|| machine.restore(position, &bytes))?;
-        restored.map_err(|e| malformed(format!("the snapshot up to {position:?} cannot be read: {e}")))?;
-        self.note_dropped_secret(position.index);
-        if let Some(filter) = self.machine.get_mut().dropped_secrets() {
-            self.dropped.send_modify(|dropped| dropped.restored = Some((position.index, filter)));
-        }
-        self.applied = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
-        Ok(())
+        let (bytes, state, meta) = (bytes.await?, self.state.clone(), meta.clone());
+        self.executor.compute(move || state.lock().restore(meta, &bytes)).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {

@@ -42,6 +42,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// members' disks, because they respond after their writes.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// Longest wait for another voter to take over the leadership. Four messages between the two come on top.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// A member of a quorum that orders opaque commands. Clones are the same member.
 #[derive(Clone)]
 pub struct Quorum {
@@ -354,6 +357,27 @@ impl Quorum {
     /// On the leader: asks the member `to` to take over. The status shows the result.
     pub async fn transfer_leadership(&self, to: u64) {
         let _gone = self.raft.trigger().transfer_leader(to).await;
+    }
+
+    /// If this member leads, transfers the leadership to another voter that takes it in time.
+    pub async fn hand_over(&self) {
+        let mut status = self.status();
+        let me = status.borrow().node_id;
+        for successor in self.progress().map_or(vec![], |progress| progress.successors(me)) {
+            if !status.borrow().is_leader() {
+                return;
+            }
+            self.transfer_leadership(successor).await;
+            // A voter that lags does not take over.
+            let limit = HAND_OVER_TIMEOUT + self.round_trip(successor) * 2;
+            let is_taken = |status: &QuorumStatus| status.leader.is_some_and(|leader| leader != me);
+            let _ = timeout(limit, status.wait_for(is_taken)).await;
+        }
+    }
+
+    /// Runs long work of the leader, so that no heartbeat waits for it. `None` after a panic, or during a shutdown.
+    pub async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        self.network.executor.compute(|| Ok(work())).await.ok()
     }
 
     /// Handles a request of another member, for the transport. `None` if there is no response: the connection should be

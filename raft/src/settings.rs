@@ -45,6 +45,14 @@ impl fmt::Debug for DiskPace {
 }
 
 impl DiskExecutor {
+    /// Runs work that grows with the size of the state, so that no heartbeat waits for it. It does not wait for a disk.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        if matches!(self, DiskExecutor::Threads) { self.run(work).await } else { work() }
+    }
+
     #[expect(clippy::disallowed_methods, reason = "simulations use another executor")]
     pub(crate) async fn run<T: Send + 'static>(
         &self,

@@ -72,7 +72,7 @@ impl Api for DescribeAclsRequest {
         };
         let image = cx.image();
         let mut resources: BTreeMap<AclPattern, Vec<AclDescription>> = BTreeMap::new();
-        for acl in image.acls.iter().filter(|acl| filter.selects(acl)) {
+        for acl in filter.select(&image) {
             let tag = image.acls.is_activated(&acl).then(|| (ACTIVATED_ACL_TAG, bytes::Bytes::new()));
             let described = description(acl.rule).with_unknown_tagged_fields(tag.into_iter().into_btree());
             resources.entry(acl.pattern).or_default().push(described);

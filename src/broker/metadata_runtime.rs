@@ -22,8 +22,6 @@ use tokio::time::{sleep, timeout};
 
 /// Between two attempts to form the cluster.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Longest wait for another voter to take over the leadership. Four messages between the two come on top.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(300);
 /// Longest wait of a stop for the disk. Acknowledged entries are on it already.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two log lines about a missing controller.
@@ -108,20 +106,7 @@ impl MetadataRuntime {
 
     /// If this node leads the quorum, transfers the leadership to another voter that takes it in time.
     pub async fn hand_over(&self) {
-        let quorum = &self.handles.quorum;
-        let mut status = self.handles.metadata.status();
-        let now = status.borrow().clone();
-        for successor in quorum.progress().map_or(vec![], |progress| progress.successors(now.node_id)) {
-            if !status.borrow().is_leader() {
-                return;
-            }
-            quorum.transfer_leadership(successor).await;
-            let is_taken =
-                |status: &QuorumStatus| status.leader.is_some_and(|leader| leader != status.node_id);
-            // A voter that lags does not take over.
-            let limit = HAND_OVER_TIMEOUT + quorum.round_trip(successor) * 2;
-            let _ = timeout(limit, status.wait_for(is_taken)).await;
-        }
+        self.handles.quorum.hand_over().await;
     }
 
     /// Stops the thread once its log is on disk, or after `STOP_TIMEOUT`.

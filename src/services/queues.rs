@@ -16,7 +16,6 @@ use super::Services;
 use common::problems::{Problem, shell_word};
 use common::seam;
 use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateSummary};
-use config::is_queue;
 pub use dead_letters::{count_dead_letters, letters_start};
 pub use expiry::expire_records;
 use futures_util::future::join_all;
@@ -174,7 +173,10 @@ async fn make_room(services: &Services, replica: Arc<Replica>) {
 
 fn led_queues(services: &Services) -> Vec<Arc<Replica>> {
     let image = services.broker.metadata.image();
-    let replicas = image.partitions_with(is_queue).filter_map(|at| services.broker.replicas.get(at).ok());
+    let replicas = image
+        .queues()
+        .flat_map(|(topic, _)| topic.partition_ids())
+        .flat_map(|at| services.broker.replicas.get(at));
     replicas.filter(|replica| replica.published_offsets().leads && !replica.is_read_only()).collect()
 }
 

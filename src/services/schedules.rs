@@ -13,7 +13,7 @@ use config::schedule_target;
 use led_schedule::LedSchedule;
 pub use led_schedule::ObservedSchedule;
 use metadata::MetadataImage;
-use metadata::image::ConfigResource;
+use metadata::image::{ConfigResource, TopicImage};
 use schedule::ReadAheadBudget;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -86,7 +86,11 @@ impl Scheduler {
         }
     }
 
-    /// The settings of some resources have changed.
+    pub fn topic_settings_changed(&self, topic: &TopicImage, image: &MetadataImage) {
+        topic.partition_ids().for_each(|at| self.role_changed(at, image));
+    }
+
+    /// The settings of any resource may have changed.
     pub fn settings_changed(&self, image: &MetadataImage) {
         let mut partitions: Vec<_> = image.partitions_with(|own| schedule_target(own).is_some()).collect();
         partitions.extend(self.running.lock().keys());

@@ -22,7 +22,7 @@ use storage::sync::Mutex;
 use tiered::{Downloads, RemoteStore, TierError, TierFailure};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of task intervals between two looks for the deletions that a restart has interrupted.
@@ -42,6 +42,8 @@ pub struct Tiering {
     deleted: Mutex<BTreeSet<Uuid>>,
     has_deletions: Notify,
     has_changes: Notify,
+    /// The topics whose replicas have changed. `None` stands for all.
+    changed: Mutex<BTreeSet<Option<Uuid>>>,
     has_lease_news: Notify,
     pub(super) was_taken_over: Notify,
 }
@@ -61,8 +63,11 @@ impl Tiering {
     }
 
     /// Roles or topic settings have changed.
-    pub(super) fn replicas_changed(&self) {
-        self.has_changes.notify_one();
+    pub(super) fn replicas_changed(&self, topic: Option<Uuid>) {
+        if self.store.is_some() {
+            self.changed.lock().insert(topic);
+            self.has_changes.notify_one();
+        }
     }
 
     /// Backups need fewer objects of deleted topics.
@@ -81,7 +86,11 @@ impl Tiering {
 impl LocalBroker {
     /// The replicas whose topics use the object store, or have used it.
     pub fn tiered_replicas(&self) -> Vec<Arc<Replica>> {
-        let (catalog, mut replicas) = (self.metadata.image().backups.clone(), self.replicas.all());
+        self.tiered_among(self.replicas.all())
+    }
+
+    fn tiered_among(&self, mut replicas: Vec<Arc<Replica>>) -> Vec<Arc<Replica>> {
+        let catalog = self.metadata.image().backups.clone();
         replicas.retain(|replica| {
             replica.tiering().backup_copy() != BackupCopy::Discarded
                 || catalog.formerly_tiered.contains(&replica.id().topic)
@@ -143,14 +152,31 @@ async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, stor
     let mut tasks = JoinSet::new();
     let disks =
         Arc::new(PeerDisks { me: broker.id, metadata: broker.metadata.clone(), brokers: brokers.clone() });
+    let mut next_pass = Instant::now();
     loop {
-        store.set_rates(&configs::effective(&broker.config, &broker.metadata.image()).remote_storage);
+        let mut changed = std::mem::take(&mut *tiering.changed.lock());
+        if next_pass <= Instant::now() {
+            changed.insert(None);
+            next_pass = Instant::now() + store.settings.task_interval;
+        }
         // The table may not have caught up with the metadata yet.
         let is_settled = broker.replicas.applied() >= broker.metadata.image().applied.index;
-        running
-            .retain(|id, (replica, _)| broker.replicas.get(*id).is_ok_and(|now| Arc::ptr_eq(&now, replica)));
+        let replicas = if changed.contains(&None) {
+            store.set_rates(&configs::effective(&broker.config, &broker.metadata.image()).remote_storage);
+            broker.tiered_replicas()
+        } else {
+            let topics = Vec::from_iter(changed.iter().filter_map(|id| broker.replicas.of_topic((*id)?)));
+            broker.tiered_among(topics.iter().flat_map(|topic| topic.iter()).cloned().collect())
+        };
+        for topic in &changed {
+            let at = |or, partition| TopicPartition { topic: topic.unwrap_or(or), partition };
+            let is_closed = |id: &TopicPartition, (replica, _): &mut (Arc<Replica>, _)| {
+                !broker.replicas.get(*id).is_ok_and(|now| Arc::ptr_eq(&now, replica))
+            };
+            running.extract_if(at(Uuid::nil(), 0)..=at(Uuid::max(), i32::MAX), is_closed).for_each(drop);
+        }
         while tasks.try_join_next().is_some() {}
-        for replica in broker.tiered_replicas() {
+        for replica in replicas {
             let (epoch, own) = (replica.published_offsets().leader_epoch, replica.tiering());
             let state = (epoch, own.is_tiered(), own.backup_copy());
             match running.insert(replica.id(), (replica.clone(), state)) {
@@ -165,7 +191,9 @@ async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, stor
                 }
             }
         }
-        let wait = if is_settled { store.settings.task_interval } else { CHECK_INTERVAL };
+        tiering.changed.lock().extend(changed.into_iter().filter(|_| !is_settled));
+        let wait =
+            if is_settled { next_pass.saturating_duration_since(Instant::now()) } else { CHECK_INTERVAL };
         let _ = timeout(wait, tiering.has_changes.notified()).await;
     }
 }

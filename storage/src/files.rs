@@ -1,8 +1,9 @@
 //! A cache of open files. A broker has more files than descriptors, so files are opened on demand.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::ops::Bound;
+use std::path::Path;
 use std::sync::Arc;
 
 use crate::disk::{Disk, File, Open, out_of_descriptors};
@@ -28,9 +29,11 @@ struct State {
     /// The capacity includes the held descriptors.
     is_budgeted: bool,
     has_warned: bool,
-    files: HashMap<PathBuf, Slot>,
+    files: HashMap<Arc<Path>, Slot>,
+    /// The same paths in an order in which the files of a directory are adjacent.
+    sorted: BTreeSet<Arc<Path>>,
     /// Path by time of last use, the oldest first.
-    uses: BTreeMap<u64, PathBuf>,
+    uses: BTreeMap<u64, Arc<Path>>,
     clock: u64,
     /// Number of `forget` calls. A file that was opened before a call must not be cached after it.
     forgets: u64,
@@ -113,17 +116,17 @@ impl FileCache {
     pub fn forget(&self, path: &Path) {
         let mut state = self.state.lock();
         state.forgets += 1;
-        state.files.retain(|at, _| !at.starts_with(path));
-        state.uses.retain(|_, at| !at.starts_with(path));
+        let following = state.sorted.range::<Path, _>((Bound::Included(path), Bound::Unbounded));
+        let below = Vec::from_iter(following.take_while(|at| at.starts_with(path)).cloned());
+        let closed = Vec::from_iter(below.iter().map(|path| state.remove(path)));
+        // Closing a deleted file frees its blocks, which can take long.
+        drop(state);
+        drop(closed);
     }
 
-    /// Removes the file at `path` from the cache. Cheaper than [`Self::forget`], which looks at every path.
+    /// Removes the file at `path` from the cache.
     pub fn forget_file(&self, path: &Path) {
-        let mut state = self.state.lock();
-        state.forgets += 1;
-        if let Some(slot) = state.files.remove(path) {
-            state.uses.remove(&slot.used);
-        }
+        self.forget(path);
     }
 
     /// Number of files in the cache.
@@ -162,18 +165,26 @@ impl State {
     fn put(&mut self, path: &Path, slot: Slot) {
         self.clock += 1;
         let used = self.clock;
-        self.uses.insert(used, path.to_owned());
-        if let Some(old) = self.files.insert(path.to_owned(), Slot { used, ..slot }) {
-            self.uses.remove(&old.used);
-        }
+        self.remove(path);
+        let path = Arc::<Path>::from(path);
+        self.uses.insert(used, path.clone());
+        self.sorted.insert(path.clone());
+        self.files.insert(path, Slot { used, ..slot });
         self.close_surplus();
+    }
+
+    fn remove(&mut self, path: &Path) -> Option<Slot> {
+        let slot = self.files.remove(path)?;
+        self.sorted.remove(path);
+        self.uses.remove(&slot.used);
+        Some(slot)
     }
 
     fn close_surplus(&mut self) {
         while self.files.len() > self.capacity.saturating_sub(self.held()).max(1)
             && let Some((_, path)) = self.uses.pop_first()
         {
-            self.files.remove(&path);
+            self.remove(&path);
         }
     }
 
@@ -181,12 +192,10 @@ impl State {
     fn close_idle(&mut self) -> bool {
         const FILES_PER_CALL: usize = 16;
         let idle =
-            |path: &&PathBuf| self.files.get(*path).is_some_and(|slot| Arc::strong_count(&slot.file) == 1);
-        let idle: Vec<PathBuf> = self.uses.values().filter(idle).take(FILES_PER_CALL).cloned().collect();
+            |path: &&Arc<Path>| self.files.get(*path).is_some_and(|slot| Arc::strong_count(&slot.file) == 1);
+        let idle: Vec<Arc<Path>> = self.uses.values().filter(idle).take(FILES_PER_CALL).cloned().collect();
         for path in &idle {
-            if let Some(slot) = self.files.remove(path) {
-                self.uses.remove(&slot.used);
-            }
+            self.remove(path);
         }
         !idle.is_empty()
     }

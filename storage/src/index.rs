@@ -1,13 +1,17 @@
 //! The indexes of a segment in Kafka's format: offset to position, timestamp to offset, and aborted transactions.
 //!
 //! Positions and offsets grow from entry to entry. A lookup is a binary search for the last entry that does not exceed
-//! its target, and the log file is scanned from there. The index of the active segment is in memory ([`Index`]) and is
-//! written in groups. The index of a sealed segment is searched in its file ([`find`]). Every index can be rebuilt from
-//! the log, so an implausible one is not repaired but reported as [`IndexError::Corrupt`].
+//! its target, and the log file is scanned from there. The active segment keeps the newest entries in memory
+//! ([`Index`]), and moves earlier ones to the file in blocks. The index of a sealed segment is searched in its file
+//! ([`find`]). Every index can be rebuilt from the log, so an implausible one is not repaired but reported as
+//! [`IndexError::Corrupt`].
 
+mod blocks;
 mod entry;
 mod txn;
 
+pub(crate) use blocks::IndexExcerpt;
+use blocks::{BLOCK_ENTRIES, StoredBlocks};
 pub use entry::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
 pub use txn::{Aborted, collect_aborted};
 
@@ -28,26 +32,38 @@ pub enum IndexError {
     Corrupt(&'static str),
 }
 
-/// An index in memory. The log's writer changes it while readers look up entries.
+/// The number of entries in memory at which the active segment moves a block of them to the file.
+const MAX_IN_MEMORY: usize = 128;
+
+/// An index in memory. The log's writer changes it while readers look up entries. After [`Index::evict`], the public
+/// lookups see only the newest entries, and the index cannot be truncated.
 #[derive(Debug)]
 pub struct Index<E> {
     base: i64,
     /// Maximum number of entries. A full index requires a new segment.
     capacity: usize,
-    state: RwLock<State<E>>,
+    state: RwLock<IndexState<E>>,
 }
 
 #[derive(Debug)]
-struct State<E> {
+struct IndexState<E> {
+    evicted: StoredBlocks<E>,
+    /// The entries after the evicted ones. The last entry is never evicted.
     entries: Vec<E>,
-    /// Number of leading entries that the file contains.
+    /// Number of leading `entries` that the file contains.
     written: usize,
+}
+
+impl<E: IndexEntry> IndexState<E> {
+    fn len(&self) -> usize {
+        self.evicted.entries() + self.entries.len()
+    }
 }
 
 impl<E: IndexEntry> Index<E> {
     /// Creates an empty index. `max_bytes` is `segment.index.bytes`.
     pub fn new(base_offset: i64, max_bytes: usize) -> Self {
-        let state = State { entries: Vec::new(), written: 0 };
+        let state = IndexState { evicted: StoredBlocks::default(), entries: Vec::new(), written: 0 };
         Self { base: base_offset, capacity: max_bytes / E::SIZE, state: RwLock::new(state) }
     }
 
@@ -56,14 +72,14 @@ impl<E: IndexEntry> Index<E> {
         let entries = read_all(file, base_offset)?;
         let written = entries.len();
         let index = Self::new(base_offset, max_bytes);
-        *index.state.write() = State { entries, written };
+        *index.state.write() = IndexState { evicted: StoredBlocks::default(), entries, written };
         Ok(index)
     }
 
     /// Appends an entry. Skips an entry that does not exceed the last one. Returns `false` if the index is full.
     pub fn push(&self, entry: E) -> bool {
         let mut state = self.state.write();
-        if state.entries.len() >= self.capacity {
+        if state.len() >= self.capacity {
             return false;
         }
         if state.entries.last().is_none_or(|last| entry.follows(last)) {
@@ -78,10 +94,10 @@ impl<E: IndexEntry> Index<E> {
         if state.entries.last().is_some_and(|last| !entry.follows(last)) {
             return;
         }
-        if state.entries.len() >= self.capacity {
+        if state.len() >= self.capacity {
             state.entries.pop();
         }
-        if state.entries.len() < self.capacity {
+        if state.len() < self.capacity {
             state.written = state.written.min(state.entries.len());
             state.entries.push(entry);
         }
@@ -99,19 +115,54 @@ impl<E: IndexEntry> Index<E> {
         state.entries[..at].last().copied()
     }
 
-    /// The first entries after the prefix that `within` accepts.
-    pub(crate) fn entries_after(&self, within: impl Fn(&E) -> bool) -> Vec<E> {
+    /// The entries in which the accepted prefix ends, and about `more` after them.
+    pub(crate) fn excerpt_around(&self, within: impl Fn(&E) -> bool, more: usize) -> IndexExcerpt<E> {
         let state = self.state.read();
-        state.entries[state.entries.partition_point(within)..]
-            .iter()
-            .take(READ_AHEAD_ENTRIES)
-            .copied()
-            .collect()
+        let (at, blocks) = (state.entries.partition_point(&within), state.evicted.entries() / BLOCK_ENTRIES);
+        let begun = if at > 0 { blocks + 1 } else { state.evicted.begun(within) };
+        let (first, end) = (begun.saturating_sub(1), blocks.min(begun + more / BLOCK_ENTRIES));
+        let newest =
+            state.entries[at.saturating_sub(1)..].iter().take(if end == blocks { more + 1 } else { 0 });
+        state.evicted.excerpt(first..end, 0, newest.copied().collect())
+    }
+
+    /// All entries after the first `skipped`.
+    pub(crate) fn excerpt_from(&self, skipped: usize) -> IndexExcerpt<E> {
+        let state = self.state.read();
+        let blocks = state.evicted.entries() / BLOCK_ENTRIES;
+        let first = blocks.min(skipped / BLOCK_ENTRIES);
+        state.evicted.excerpt(first..blocks, skipped - first * BLOCK_ENTRIES, state.entries.clone())
     }
 
     /// The CRC of the complete file.
     pub(crate) fn checksum(&self) -> u32 {
-        checksum(&self.state.read().entries, self.base)
+        let state = self.state.read();
+        crc32c::crc32c_append(state.evicted.crc(), &encode(&state.entries, self.base))
+    }
+
+    /// Drops all but the newest entries from memory, if there are many. `write` must call [`Index::flush`].
+    pub(crate) fn evict(&self, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let state = self.state.read();
+        let (len, written) = (state.entries.len(), state.written);
+        drop(state);
+        if len < MAX_IN_MEMORY {
+            return Ok(());
+        }
+        let count = (len - (MAX_IN_MEMORY - BLOCK_ENTRIES)) / BLOCK_ENTRIES * BLOCK_ENTRIES;
+        if written < count {
+            write()?;
+        }
+        let state = &mut *self.state.write();
+        state.entries[..count].chunks(BLOCK_ENTRIES).for_each(|block| state.evicted.push(block, self.base));
+        state.entries.drain(..count);
+        state.written -= count;
+        if state.entries.capacity() > MAX_IN_MEMORY {
+            // The allocator may keep a large block that is shrunk in place.
+            let mut newest = Vec::with_capacity(MAX_IN_MEMORY);
+            newest.append(&mut state.entries);
+            state.entries = newest;
+        }
+        Ok(())
     }
 
     pub fn last(&self) -> Option<E> {
@@ -120,7 +171,7 @@ impl<E: IndexEntry> Index<E> {
 
     /// Number of entries.
     pub fn len(&self) -> usize {
-        self.state.read().entries.len()
+        self.state.read().len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -139,6 +190,7 @@ impl<E: IndexEntry> Index<E> {
     /// Removes the entries at `offset` and above. The file contains them until the next [`Self::flush`].
     pub fn truncate(&self, offset: i64) {
         let mut state = self.state.write();
+        debug_assert_eq!(state.evicted.entries(), 0);
         let keep = state.entries.partition_point(|entry| entry.offset() < offset);
         state.entries.truncate(keep);
         state.written = state.written.min(keep);
@@ -146,25 +198,22 @@ impl<E: IndexEntry> Index<E> {
 
     /// Appends missing entries to the file and truncates removed ones. Does not sync.
     pub fn flush(&self, file: &dyn File) -> io::Result<()> {
-        let written = self.state.read().written;
-        let (from, bytes) = (written * E::SIZE, self.encode_from(written));
-        if file.len()? > from as u64 {
-            file.set_len(from as u64)?;
+        let state = self.state.read();
+        let from = ((state.evicted.entries() + state.written) * E::SIZE) as u64;
+        let (len, bytes) = (state.entries.len(), encode(&state.entries[state.written..], self.base));
+        drop(state);
+        if file.len()? > from {
+            file.set_len(from)?;
         }
         if !bytes.is_empty() {
-            file.write_at(&[IoSlice::new(&bytes)], from as u64)?;
+            file.write_at(&[IoSlice::new(&bytes)], from)?;
         }
-        self.state.write().written = (from + bytes.len()) / E::SIZE;
+        self.state.write().written = len;
         Ok(())
-    }
-
-    /// The entries after the first `skipped`, in the format of the file.
-    pub(crate) fn encode_from(&self, skipped: usize) -> Vec<u8> {
-        encode(self.state.read().entries.get(skipped..).unwrap_or_default(), self.base)
     }
 }
 
-fn encode<E: IndexEntry>(entries: &[E], base_offset: i64) -> Vec<u8> {
+pub(crate) fn encode<E: IndexEntry>(entries: &[E], base_offset: i64) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
     entries.iter().for_each(|entry| entry.put(base_offset, &mut bytes));
     bytes
@@ -209,7 +258,7 @@ fn entry_count<E: IndexEntry>(file: &dyn File) -> Result<usize, IndexError> {
 /// Number of entries in the last read of a search: half a page of the larger kind.
 const LAST_READ_ENTRIES: usize = 128;
 /// Number of entries that a sequential reader takes at a time.
-const READ_AHEAD_ENTRIES: usize = 512;
+pub(crate) const READ_AHEAD_ENTRIES: usize = 512;
 
 /// Finds the last entry of a sealed index file with a key of at most `key`, in a few small reads.
 pub fn find<E: IndexEntry>(file: &dyn File, base_offset: i64, key: i64) -> Result<Option<E>, IndexError> {
@@ -226,7 +275,7 @@ pub fn find_where<E: IndexEntry>(
     Ok(entries[..entries.partition_point(within)].last().copied())
 }
 
-/// Like [`Index::entries_after`], for a sealed index file.
+/// Finds the first entries of a sealed index file after the prefix that `within` accepts.
 pub(crate) fn find_after<E: IndexEntry>(
     file: &dyn File,
     base_offset: i64,

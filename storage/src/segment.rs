@@ -200,6 +200,12 @@ impl Segment {
             && (aborted == AbortedIndex::Unknown || Some(aborted) == loaded_aborted()))
     }
 
+    /// Bounds the memory of the active segment's indexes.
+    pub(crate) fn evict_index_entries(&self) {
+        self.offsets.evict(&self.dir);
+        self.times.evict(&self.dir);
+    }
+
     /// Removes entries at `offset` and above from the indexes in memory.
     pub(crate) fn truncate_indexes(&self, offset: Offset) {
         self.offsets.in_memory(|index| index.truncate(offset));

@@ -8,6 +8,7 @@ use std::io::Write;
 
 thread_local! {
     static BYTES: Cell<isize> = const { Cell::new(0) };
+    static COUNT: Cell<usize> = const { Cell::new(0) };
     static LARGEST: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -19,6 +20,7 @@ pub struct MeasuringAllocator;
 unsafe impl GlobalAlloc for MeasuringAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         BYTES.set(BYTES.get() + layout.size() as isize);
+        COUNT.set(COUNT.get() + 1);
         LARGEST.set(LARGEST.get().max(layout.size()));
         // SAFETY: the caller's guarantees apply to the system's allocator too.
         unsafe { System.alloc(layout) }
@@ -35,6 +37,13 @@ impl MeasuringAllocator {
     /// The bytes that this thread has allocated, less those that it has freed.
     pub fn bytes(&self) -> isize {
         BYTES.get()
+    }
+
+    /// The number of allocations of `work` on this thread.
+    pub fn allocations(&self, work: impl FnOnce()) -> usize {
+        let before = COUNT.get();
+        work();
+        COUNT.get() - before
     }
 
     /// The size of the largest single allocation of `work` on this thread.

@@ -12,6 +12,7 @@ mod held_stream;
 mod in_doubt;
 mod late_requests;
 mod lost_log;
+mod lost_rack;
 mod lost_vote;
 mod mirroring;
 mod own_tail;
@@ -122,6 +123,7 @@ pub const SCENARIOS: [Scenario; 32] = [
     ("slow_links", slow_links::run),
     ("timing", timing::run),
     ("controllers", timing::run_controllers),
+    ("lost_rack", lost_rack::run),
     ("silent_broker", silent_broker::run),
     ("sustained_load", sustained_load::run),
 ];

@@ -35,6 +35,8 @@ pub struct Setup {
     pub nodes: usize,
     /// The id of the first node.
     pub first: Machine,
+    /// The nodes are in so many racks in turn, or in none.
+    pub racks: usize,
     /// Records are synced before they are acknowledged.
     pub syncs: bool,
     /// The operator removes live voters. Otherwise controllers may lose their directories.
@@ -72,6 +74,7 @@ impl Setup {
         Setup {
             nodes,
             first: 1,
+            racks: 0,
             syncs,
             takes_votes,
             is_secured,
@@ -91,6 +94,7 @@ impl Setup {
         Setup {
             nodes,
             first: 1,
+            racks: 0,
             syncs,
             takes_votes: false,
             is_secured: false,
@@ -147,6 +151,8 @@ impl Setup {
             ("auto.create.topics.enable", "false".to_owned()),
             ("log.segment.delete.delay.ms", "2000".to_owned()),
         ];
+        overrides
+            .extend(usize::from(id).checked_rem(self.racks).map(|rack| ("broker.rack", rack.to_string())));
         if self.syncs {
             overrides.push(("log.flush.interval.messages", "1".to_owned()));
         }

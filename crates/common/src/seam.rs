@@ -16,6 +16,7 @@ mod panics;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod steady_clock;
+mod task_threads;
 mod work;
 pub mod workers;
 
@@ -26,6 +27,7 @@ pub use isolated::IsolatingDisk;
 pub use machine::{boot_id, device, disk, write_back_chunk};
 pub use panics::{CatchPanic, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;
+pub use task_threads::TaskThreads;
 pub use work::{
     BlockingHandle, Thread, YIELD_BYTES, background, blocking, can_block, read_file_data, run_blocking, spawn,
 };

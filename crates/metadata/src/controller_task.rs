@@ -3,6 +3,9 @@
 //! One entry is in flight at a time. Commands that arrive meanwhile share the next one. So each decision is based on
 //! applied state, and a lost entry needs no repair: if it is committed late, its predecessor is no longer the last
 //! entry, and it has no effect.
+//!
+//! Deciding and applying happen on other threads, so the quorum's heartbeats go on meanwhile. They do not show that the
+//! controller is stuck; it resigns instead.
 
 use super::controller::Inputs;
 use super::controller_env::ControllerEnv;
@@ -18,11 +21,16 @@ use raft::{ProposeError, Quorum, QuorumStatus};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+use storage::sync::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// Commands that may wait for a decision.
 const MAX_PENDING: usize = 1024;
+/// A batch that takes longer is stuck. The loss of a rack takes about a second in the largest clusters.
+const MAX_BATCH_TIME: Duration = Duration::from_secs(10);
+const RESIGNATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A command that waits for its decision or commit.
 pub(super) struct PendingCommand {
@@ -61,7 +69,8 @@ impl PendingCommand {
 
 /// The task's state. It has no metadata of its own: each batch starts from the newest image.
 struct ControllerTask {
-    env: ControllerEnv,
+    /// Never contended: the lock lends it to the thread that decides.
+    env: Arc<Mutex<ControllerEnv>>,
     quorum: Quorum,
     images: PublishedImages,
     status: watch::Receiver<QuorumStatus>,
@@ -80,7 +89,7 @@ pub(super) fn start(
 ) -> mpsc::Sender<PendingCommand> {
     let (sender, commands) = mpsc::channel(MAX_PENDING);
     let status = quorum.status();
-    let waiting = VecDeque::new();
+    let (env, waiting) = (Arc::new(Mutex::new(env)), VecDeque::new());
     let task =
         ControllerTask { env, quorum, images, status, waiting, announced: None, is_outcome_unknown: false };
     seam::spawn(task.run(commands));
@@ -89,10 +98,14 @@ pub(super) fn start(
 
 impl ControllerTask {
     async fn run(mut self, mut commands: mpsc::Receiver<PendingCommand>) {
-        let mut arrived = Vec::new();
+        let (mut arrived, quorum) = (Vec::new(), self.quorum.clone());
         while self.wait_for_work(&mut commands, &mut arrived).await {
             self.waiting.extend(arrived.drain(..));
-            self.process_batch().await;
+            tokio::select! {
+                biased;
+                () = self.process_batch() => {}
+                () = resign_while_stuck(&quorum) => {}
+            }
         }
     }
 
@@ -117,42 +130,18 @@ impl ControllerTask {
             self.waiting.drain(..).for_each(|command| command.finish(Err(ErrorCode::NotController)));
             return;
         };
-        let image = self.images.images.load_full();
-        let mut batch = DecisionBatch::new(image.clone(), term);
-        if self.announced != Some(term) {
-            batch.announce(self.env.node);
-        }
-        let decided = self.decide_waiting(&mut batch);
-        let unclean_elections = batch.unclean_elections(&image);
-        let outcome = commit(&self.quorum, batch).await;
+        let (image, announces) = (self.images.images.load_full(), self.announced != Some(term));
+        let (env, waiting) = (self.env.clone(), std::mem::take(&mut self.waiting));
+        let decide = move || DecidedBatch::new(&mut env.lock(), image, term, announces, waiting);
+        let Some(batch) = self.quorum.compute(decide).await else { return };
+        self.waiting = batch.left;
+        let outcome = commit(&self.quorum, term, batch.base_index, batch.entry).await;
         if outcome.is_ok() {
             self.announced = Some(term);
-            UNCLEAN_ELECTIONS.fetch_add(unclean_elections as u64, Ordering::Relaxed);
+            UNCLEAN_ELECTIONS.fetch_add(batch.unclean_elections as u64, Ordering::Relaxed);
         }
         self.is_outcome_unknown = outcome == Err(ErrorCode::RequestTimedOut);
-        decided.into_iter().for_each(|command| command.finish(outcome));
-    }
-
-    /// A decision that does not fit after others waits for the next entry. It is refused only if it does not fit there
-    /// either.
-    fn decide_waiting(&mut self, batch: &mut DecisionBatch) -> Vec<PendingCommand> {
-        let mut decided = Vec::new();
-        while !batch.is_full()
-            && let Some(mut command) = self.waiting.pop_front()
-        {
-            match batch.decide(&mut self.env, |image, inputs| command.decide(image, inputs)) {
-                Ok(()) => decided.push(command),
-                Err(RejectedDecision::TooLarge(_)) if !decided.is_empty() => {
-                    self.waiting.push_front(command);
-                    break;
-                }
-                Err(error) => {
-                    tracing::error!("controller dropped a decision: {error}");
-                    command.finish(Err(error_code(&error)));
-                }
-            }
-        }
-        decided
+        batch.decided.into_iter().for_each(|command| command.finish(outcome));
     }
 
     /// The term in which this node may decide. Waits until a new leader has caught up. If the outcome of the last entry
@@ -170,6 +159,64 @@ impl ControllerTask {
     }
 }
 
+/// Never returns. A sole voter has no successor, and goes on leading.
+async fn resign_while_stuck(quorum: &Quorum) {
+    sleep(MAX_BATCH_TIME).await;
+    tracing::warn!(
+        "the controller has not finished a decision in {MAX_BATCH_TIME:?}; another voter will take over if possible"
+    );
+    loop {
+        quorum.hand_over().await;
+        sleep(RESIGNATION_INTERVAL).await;
+    }
+}
+
+/// The decisions that share an entry.
+struct DecidedBatch {
+    /// `None` without changes.
+    entry: Option<Bytes>,
+    base_index: u64,
+    unclean_elections: usize,
+    decided: Vec<PendingCommand>,
+    /// The commands that wait for the next entry.
+    left: VecDeque<PendingCommand>,
+}
+
+impl DecidedBatch {
+    /// A decision that does not fit after others waits for the next entry. It is refused only if it does not fit there
+    /// either.
+    fn new(
+        env: &mut ControllerEnv,
+        image: Arc<MetadataImage>,
+        term: u64,
+        announces: bool,
+        mut left: VecDeque<PendingCommand>,
+    ) -> DecidedBatch {
+        let (mut batch, mut decided) = (DecisionBatch::new(image.clone(), term), Vec::new());
+        if announces {
+            batch.announce(env.node);
+        }
+        while !batch.is_full()
+            && let Some(mut command) = left.pop_front()
+        {
+            match batch.decide(env, |image, inputs| command.decide(image, inputs)) {
+                Ok(()) => decided.push(command),
+                Err(RejectedDecision::TooLarge(_)) if !decided.is_empty() => {
+                    left.push_front(command);
+                    break;
+                }
+                Err(error) => {
+                    tracing::error!("controller dropped a decision: {error}");
+                    command.finish(Err(error_code(&error)));
+                }
+            }
+        }
+        let (base_index, unclean_elections) = (batch.base_index(), batch.unclean_elections(&image));
+        let entry = batch.into_entry().map(|entry| Bytes::from(entry.encode()));
+        DecidedBatch { entry, base_index, unclean_elections, decided, left }
+    }
+}
+
 fn error_code(dropped: &RejectedDecision) -> ErrorCode {
     match dropped {
         RejectedDecision::Inconsistent(_) => ErrorCode::UnknownServerError,
@@ -179,15 +226,13 @@ fn error_code(dropped: &RejectedDecision) -> ErrorCode {
 
 /// Returns the index of the first image with the batch's changes. NOT_CONTROLLER if they will never have an effect;
 /// REQUEST_TIMED_OUT if that is unknown.
-async fn commit(quorum: &Quorum, batch: DecisionBatch) -> Result<u64, ErrorCode> {
-    let base_index = batch.base_index();
-    let term = batch.term();
-    let Some(entry) = batch.into_entry() else {
+async fn commit(quorum: &Quorum, term: u64, base_index: u64, entry: Option<Bytes>) -> Result<u64, ErrorCode> {
+    let Some(entry) = entry else {
         // An answer without changes is valid only if no other leader has changed the image meanwhile.
         return quorum.confirm(term).await.map(|()| base_index).map_err(|_| ErrorCode::NotController);
     };
     let begun = Instant::now();
-    let committed = quorum.propose(Bytes::from(entry.encode())).await;
+    let committed = quorum.propose(entry).await;
     METADATA_COMMITS.record(begun.elapsed());
     match committed {
         Ok(committed) if committed.answer == APPLIED => Ok(committed.at.index),

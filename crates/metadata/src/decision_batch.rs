@@ -91,11 +91,6 @@ impl DecisionBatch {
         self.scratch.applied.index
     }
 
-    /// The term of the decisions.
-    pub fn term(&self) -> u64 {
-        self.entry.term
-    }
-
     pub fn is_full(&self) -> bool {
         self.bytes >= FULL_BYTES
     }

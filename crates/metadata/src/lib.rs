@@ -22,6 +22,8 @@ pub mod features;
 mod forward;
 #[cfg(test)]
 mod golden;
+#[cfg(test)]
+mod growth;
 pub mod image;
 mod machine;
 pub mod merge;

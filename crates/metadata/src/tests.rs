@@ -25,12 +25,12 @@ struct Node {
 
 impl Node {
     async fn start(disk: Arc<dyn Disk>) -> Node {
-        Node::member(1, disk, NoPeers).await
+        Node::member(1, disk, NoPeers, DiskExecutor::Inline).await
     }
 
-    async fn member(id: u64, disk: Arc<dyn Disk>, transport: impl Transport) -> Node {
+    async fn member(id: u64, disk: Arc<dyn Disk>, transport: impl Transport, executor: DiskExecutor) -> Node {
         let settings = QuorumSettings {
-            executor: DiskExecutor::Inline,
+            executor,
             snapshot_entries: 40,
             keep_entries: 5,
             ..QuorumSettings::new(id, "/meta")
@@ -119,10 +119,10 @@ impl Transport for Network {
 }
 
 /// Starts two voters, of which the first is the leader.
-async fn lead_two_voters(network: &Network) -> Node {
+async fn lead_two_voters(network: &Network, executor: DiskExecutor) -> Node {
     let mut nodes = vec![];
     for id in [1, 2] {
-        let node = Node::member(id, Arc::new(FaultDisk::new(id)), network.clone()).await;
+        let node = Node::member(id, Arc::new(FaultDisk::new(id)), network.clone(), executor.clone()).await;
         network.ends.lock().insert(id, node.quorum.clone());
         nodes.push(node);
     }
@@ -257,7 +257,7 @@ async fn a_decision_that_panics_fails_alone() {
 #[tokio::test(start_paused = true)]
 async fn an_isolated_controller_gives_no_answers() {
     let network = Network::default();
-    let node = lead_two_voters(&network).await;
+    let node = lead_two_voters(&network, DiskExecutor::Inline).await;
     node.join(1).await;
     node.create("t").await.expect("a majority");
     let elect =
@@ -266,4 +266,39 @@ async fn an_isolated_controller_gives_no_answers() {
     assert_eq!(elect().await, Ok(vec![("t".into(), 0, not_needed)]));
     network.cut();
     assert_eq!(elect().await, Err(ErrorCode::NotController));
+}
+
+/// Its decision waits while [`STUCK`] is locked.
+#[derive(Clone, Serialize, Deserialize)]
+struct Stuck;
+
+static STUCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+impl super::controller::CommandKind for Stuck {
+    const KIND: u16 = 60_002;
+    const VERSION: u8 = 1;
+}
+
+impl Command for Stuck {
+    type Answer = ();
+
+    fn decide(&self, _: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
+        // It panics on the thread of the quorum.
+        drop(STUCK.blocking_lock());
+        Ok((vec![], ()))
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_controller_sends_heartbeats_during_a_long_decision_and_resigns_if_it_is_stuck() {
+    let network = Network::default();
+    let node = lead_two_voters(&network, DiskExecutor::Threads).await;
+    let (term, _locked) = (node.quorum.status().borrow().term, STUCK.lock().await);
+    let (metadata, begun) = (node.metadata.clone(), tokio::time::Instant::now());
+    tokio::spawn(async move { metadata.submit_here(Stuck).await });
+    let mut successor = network.ends.lock()[&2].status();
+    let elected = successor.wait_for(|status| status.term > term && status.leader_ready);
+    tokio::time::timeout(common::testing::hang_limit(), elected).await.expect("a successor").unwrap();
+    assert!(begun.elapsed() >= Duration::from_secs(10), "the voter has missed heartbeats");
 }

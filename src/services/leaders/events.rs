@@ -8,6 +8,8 @@ use coordinator::group::command::TopicsDeleted;
 use coordinator::replica_log::ReplicaLog;
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use metadata::features::has_share_groups;
+use metadata::image::{ConfigResource, ResourceKind};
 use replication::partition::reconcile::{Role, RoleChange};
 use std::sync::Arc;
 
@@ -19,7 +21,7 @@ pub fn role_changed(services: &Arc<Services>, change: &RoleChange) {
     set_partition_counts(services, &services.broker.metadata.image());
     services.share_leader.role_changed(change.id);
     services.mirrors.roles_changed();
-    services.tiering.replicas_changed();
+    services.tiering.replicas_changed(Some(change.id.topic));
     services.scheduler.role_changed(change.id, &services.broker.metadata.image());
     let led_in = matches!(change.role, Role::Leads(_)).then_some(change.epoch);
     services.coordinator_tasks.role_changed(change.id, led_in);
@@ -58,16 +60,33 @@ pub fn role_changed(services: &Arc<Services>, change: &RoleChange) {
 /// for good, and the settings of share groups and schedule topics.
 pub fn topics_changed(services: &Services, older: &MetadataImage, newer: &MetadataImage) {
     set_partition_counts(services, newer);
-    services.share_leader.metadata_changed(newer);
-    if older.configs != newer.configs {
-        services.scheduler.settings_changed(newer);
-        services.tiering.replicas_changed();
+    if !has_share_groups(newer) {
+        services.share_leader.metadata_changed(newer);
+    }
+    for resource in newer.configs.changed_since(&older.configs) {
+        settings_changed(services, resource, newer);
     }
     // A topic that can be restored keeps its offsets.
     let topics = newer.topics.lost_since(&older.topics);
     if !topics.is_empty() {
         services.tiering.topics_deleted(topics.iter().map(|(_, id)| *id));
         services.groups.topics_deleted(TopicsDeleted { topics });
+    }
+}
+
+fn settings_changed(services: &Services, resource: &ConfigResource, image: &MetadataImage) {
+    match resource.kind {
+        ResourceKind::Topic => {
+            let Some(topic) = image.topics.by_name(&resource.name) else { return };
+            services.scheduler.topic_settings_changed(topic, image);
+            services.tiering.replicas_changed(Some(topic.id));
+        }
+        ResourceKind::Broker => {
+            services.scheduler.settings_changed(image);
+            services.tiering.replicas_changed(None);
+        }
+        ResourceKind::Group => services.share_leader.group_settings_changed(&resource.name, image),
+        ResourceKind::ClientMetrics => {}
     }
 }
 

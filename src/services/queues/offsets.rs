@@ -16,7 +16,7 @@ use futures_util::future::{join_all, try_join_all};
 use metadata::MetadataImage;
 use metadata::controller::OFFSETS_TOPIC;
 use metadata::features::has_share_groups;
-use metadata::image::{ConfigResource, ResourceKind, TopicImage};
+use metadata::image::{ConfigResource, TopicImage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::sleep_until;
@@ -58,12 +58,8 @@ pub async fn start_listed_groups(services: Arc<Services>) {
 /// A mirror sets the offsets in its topics itself.
 fn listed_groups(image: &MetadataImage) -> ListedGroups {
     let mut listed = ListedGroups::new();
-    let topics = image.configs.iter().filter(|(resource, _)| resource.kind == ResourceKind::Topic);
-    for (resource, own) in topics.filter(|_| has_share_groups(image)) {
-        let Some((groups, topic)) = own.get(QUEUE_GROUPS).zip(image.topics.by_name(&resource.name)) else {
-            continue;
-        };
-        for group in groups.split(',').filter(|_| !topic.is_read_only()) {
+    for (topic, own) in image.queues().filter(|(topic, _)| has_share_groups(image) && !topic.is_read_only()) {
+        for group in own.get(QUEUE_GROUPS).into_iter().flat_map(|groups| groups.split(',')) {
             listed.entry(group.trim().to_owned()).or_default().push(topic.clone());
         }
     }

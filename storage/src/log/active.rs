@@ -40,6 +40,7 @@ pub(super) struct Addition {
 impl Active {
     /// The indexes of `segment` must be in memory. For `bytes_since_index` see [`Segment::add_batch`].
     pub fn new(segment: Arc<Segment>, bytes_since_index: u64, created: Wall) -> Active {
+        segment.evict_index_entries();
         Active {
             segment,
             file: None,

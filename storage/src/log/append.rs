@@ -169,6 +169,7 @@ impl LogWriter {
             self.apply(batch);
         }
         self.publish();
+        self.active.segment.evict_index_entries();
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use super::Offset;
 use super::writer::LogWriter;
 use crate::batch::BatchHeader;
 use crate::disk::{FileSlice, Open};
-use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
+use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry, encode};
 use crate::producers::Producers;
 use crate::segment::Segment;
 use crate::segment::slot::IndexSlot;
@@ -116,9 +116,9 @@ impl LogWriter {
         let mut body = Vec::new();
         mark.put(&mut body);
         let indexed = [
-            put_entries(&segment.offsets, saved.indexed[0], &mut body),
-            put_entries(&segment.times, saved.indexed[1], &mut body),
-            put_entries(&segment.aborted, saved.indexed[2], &mut body),
+            put_entries(segment, &segment.offsets, saved.indexed[0], &mut body)?,
+            put_entries(segment, &segment.times, saved.indexed[1], &mut body)?,
+            put_entries(segment, &segment.aborted, saved.indexed[2], &mut body)?,
         ];
         self.producers.advance_to(self.log_end_offset);
         body.extend(self.producers.encode_complete_snapshot());
@@ -131,11 +131,17 @@ impl LogWriter {
 }
 
 /// Appends the entries after the first `saved`, and returns the number of all.
-fn put_entries<E: IndexEntry>(slot: &IndexSlot<E>, saved: usize, out: &mut Vec<u8>) -> usize {
-    let bytes = slot.in_memory(|index| index.encode_from(saved)).unwrap_or_default();
+fn put_entries<E: IndexEntry>(
+    segment: &Segment,
+    slot: &IndexSlot<E>,
+    saved: usize,
+    out: &mut Vec<u8>,
+) -> io::Result<usize> {
+    let entries = slot.read(segment.dir(), |index| index.excerpt_from(saved)).map_err(io::Error::other)?;
+    let bytes = encode(&entries.unwrap_or_default(), segment.base_offset());
     out.put_u32(bytes.len() as u32);
     out.extend(&bytes);
-    saved + bytes.len() / E::SIZE
+    Ok(saved + bytes.len() / E::SIZE)
 }
 
 fn take_entries<E: IndexEntry>(bytes: &mut &[u8], base_offset: Offset) -> Option<Vec<E>> {

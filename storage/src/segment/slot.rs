@@ -1,10 +1,10 @@
-//! An index of a segment: in memory while the segment grows, in its file afterwards.
+//! An index of a segment: partly in memory while the segment grows, in its file afterwards.
 
 use std::io;
 use std::sync::Arc;
 
 use crate::disk::{File, Open, evict};
-use crate::index::{self, Index, IndexEntry, IndexError};
+use crate::index::{self, Index, IndexEntry, IndexError, IndexExcerpt, READ_AHEAD_ENTRIES};
 use crate::log::Offset;
 use crate::sync::RwLock;
 
@@ -55,8 +55,11 @@ impl<E: IndexEntry> IndexSlot<E> {
 
     /// The last entry of the prefix that `within` accepts.
     pub fn last_where(&self, dir: &Directory, within: impl Fn(&E) -> bool) -> Result<Option<E>, IndexError> {
-        if let Some(found) = self.in_memory(|index| index.last_where(&within)) {
-            return Ok(found);
+        if let Some(Some(newest)) = self.in_memory(|index| index.last_where(&within)) {
+            return Ok(Some(newest));
+        }
+        if let Some(entries) = self.read(dir, |index| index.excerpt_around(&within, 0))? {
+            return Ok(entries[..entries.partition_point(within)].last().copied());
         }
         match if_exists(dir.open_file(&self.name, Open::Read))? {
             Some(file) => index::find_where(&*file, self.base, within),
@@ -66,8 +69,11 @@ impl<E: IndexEntry> IndexSlot<E> {
 
     /// The first entries after the prefix that `within` accepts.
     pub fn entries_after(&self, dir: &Directory, within: impl Fn(&E) -> bool) -> Result<Vec<E>, IndexError> {
-        if let Some(found) = self.in_memory(|index| index.entries_after(&within)) {
-            return Ok(found);
+        if let Some(mut entries) =
+            self.read(dir, |index| index.excerpt_around(&within, READ_AHEAD_ENTRIES))?
+        {
+            entries.drain(..entries.partition_point(within));
+            return Ok(entries);
         }
         match if_exists(dir.open_file(&self.name, Open::Read))? {
             Some(file) => index::find_after(&*file, self.base, within),
@@ -77,8 +83,8 @@ impl<E: IndexEntry> IndexSlot<E> {
 
     /// Like [`Self::entries`], but neither an open descriptor nor the page cache hides damage of the file.
     pub fn entries_on_device(&self, dir: &Directory) -> Result<Vec<E>, IndexError> {
-        if let Some(entries) = self.in_memory(Index::entries) {
-            return Ok(entries);
+        if self.in_memory(|index| index.entries().len() == index.len()) == Some(true) {
+            return self.entries(dir);
         }
         dir.files().forget_file(&dir.join(&self.name));
         if let Some(file) = if_exists(dir.open_file(&self.name, Open::Read))? {
@@ -88,13 +94,29 @@ impl<E: IndexEntry> IndexSlot<E> {
     }
 
     pub fn entries(&self, dir: &Directory) -> Result<Vec<E>, IndexError> {
-        if let Some(entries) = self.in_memory(Index::entries) {
+        if let Some(entries) = self.read(dir, |index| index.excerpt_from(0))? {
             return Ok(entries);
         }
         match if_exists(dir.open_file(&self.name, Open::Read))? {
             Some(file) => index::read_all(&*file, self.base),
             None => Ok(Vec::new()),
         }
+    }
+
+    /// `None` if the segment is sealed.
+    pub fn read(
+        &self,
+        dir: &Directory,
+        select: impl FnOnce(&Index<E>) -> IndexExcerpt<E>,
+    ) -> Result<Option<Vec<E>>, IndexError> {
+        let open = || dir.open_file(&self.name, Open::Read);
+        self.in_memory(select).map(|excerpt| excerpt.read(self.base, open)).transpose()
+    }
+
+    /// Moves all but the newest entries to the file, without a sync. After an error they stay in memory; the roll or
+    /// the shutdown, which needs the file, reports it.
+    pub fn evict(&self, dir: &Directory) {
+        self.in_memory(|index| index.evict(|| index.flush(&*dir.open_file(&self.name, Open::Create)?)));
     }
 
     /// Writes missing entries and returns the file, which must be synced. With `even_empty` an empty index gets a file

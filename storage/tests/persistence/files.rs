@@ -106,3 +106,15 @@ fn other_calls_can_free_descriptors_of_idle_files() {
     cache.with_free_descriptors(sync).unwrap();
     assert_eq!(cache.open_files(), 0);
 }
+
+#[test]
+fn forgetting_a_directory_keeps_the_files_of_its_neighbours() {
+    let disk = FaultDisk::new(1);
+    let cache = cache(&disk, 100);
+    for dir in ["/t", "/t-1", "/t-1/old", "/t-1.a", "/t-10"] {
+        disk.create_dir(Path::new(dir)).unwrap();
+        cache.get(&Path::new(dir).join("0.log"), Open::Create).unwrap();
+    }
+    cache.forget(Path::new("/t-1"));
+    assert_eq!(cache.open_files(), 3);
+}

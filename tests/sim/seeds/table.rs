@@ -58,6 +58,7 @@ seeds! {
         controllers: seed_0, seed_1;
         lost_vote: seed_0, seed_1;
         in_doubt: seed_0, seed_1;
+        lost_rack: seed_0, seed_1;
         silent_broker: seed_0, seed_1, seed_2;
         balancing: seed_0, seed_1, seed_2, seed_3, seed_4;
     }

@@ -1,13 +1,14 @@
 //! Tasks with a thread of their own. They may wait in system calls without delaying other tasks.
 
 use super::Thread;
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 
 thread_local! {
     /// On a dedicated thread: the runtime that has started it.
     static PARENT: OnceCell<Handle> = const { OnceCell::new() };
+    static IS_SHARED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Spawns a task on a thread of its own. Like any task, it ends with the present runtime. It is an ordinary task if
@@ -50,7 +51,17 @@ pub async fn run_dedicated<F: Future<Output = ()> + Send + 'static>(name: &'stat
     }
 }
 
-/// The runtime that has spawned the present task, if that task has a thread of its own.
+/// Declares that other tasks run on this dedicated thread too.
+pub(super) fn share_this_thread() {
+    IS_SHARED.set(true);
+}
+
+/// Whether the present task may wait in a system call without delaying another one.
+pub(super) fn has_own_thread() -> bool {
+    parent_runtime().is_some() && !IS_SHARED.get()
+}
+
+/// The runtime that has spawned the present thread, if that is a dedicated one.
 pub(super) fn parent_runtime() -> Option<Handle> {
     PARENT.with(|parent| parent.get().cloned())
 }

@@ -65,18 +65,13 @@ impl AclFilter {
             && fits(&self.permission, &rule.permission)
     }
 
-    /// The part of `sorted` that the filter may select. The ACLs are sorted by their [`texts`].
-    fn candidates<'a>(&self, sorted: &'a [AclBinding]) -> &'a [AclBinding] {
-        // Patterns with other names may apply to the resource.
-        if self.pattern == AclPatternFilter::Match {
-            return sorted;
-        }
-        let wanted = [&self.name, &self.principal, &self.host].into_iter().map_while(Option::as_deref);
-        wanted.enumerate().fold(sorted, |found, (place, text)| {
-            let first = found.partition_point(|acl| texts(acl)[place] < text);
-            let end = found.partition_point(|acl| texts(acl)[place] <= text);
-            &found[first..end]
-        })
+    /// The ACLs of `image` that the filter selects.
+    pub fn select<'a>(&'a self, image: &'a MetadataImage) -> impl Iterator<Item = AclBinding> + 'a {
+        let [name, principal, host] = [&self.name, &self.principal, &self.host].map(Option::as_deref);
+        image
+            .acls
+            .find(name, self.pattern == AclPatternFilter::Match, principal, host)
+            .filter(|acl| self.selects(acl))
     }
 
     fn selects_pattern(&self, pattern: &AclPattern) -> bool {
@@ -93,11 +88,6 @@ impl AclFilter {
             },
         }
     }
-}
-
-/// The texts of an ACL by which [`AclFilter::candidates`] searches.
-fn texts(acl: &AclBinding) -> [&str; 3] {
-    [&acl.pattern.name, &acl.rule.principal, &acl.rule.host]
 }
 
 impl CreateAcls {
@@ -137,13 +127,9 @@ impl Command for DeleteAcls {
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<Self::Answer> {
         check_level(image)?;
         let mut draft = Draft::new(image);
-        let mut known: Vec<AclBinding> = image.acls.iter().collect();
-        known.sort_by(|a, b| texts(a).cmp(&texts(b)));
         let mut deleted = Vec::with_capacity(self.filters.len());
         for filter in &self.filters {
-            let candidates = filter.candidates(&known).iter();
-            let mut selected: Vec<AclBinding> =
-                candidates.filter(|acl| filter.selects(acl)).cloned().collect();
+            let mut selected = Vec::from_iter(filter.select(image));
             selected.sort();
             let present = selected.iter().filter(|acl| draft.image().acls.contains(acl));
             let changes = present.map(|acl| Change::AclRemoved(acl.clone())).collect();

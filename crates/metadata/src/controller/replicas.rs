@@ -41,15 +41,14 @@ pub(super) fn check_brokers(
 pub(super) struct Directories {
     topics: TopicsImage,
     brokers: Brokers,
-    /// The number of replicas in each directory. Counted only if a broker has several, as it takes a pass over all
-    /// partitions.
-    load: Option<BTreeMap<Uuid, usize>>,
+    /// The number of replicas that this decision has added to each directory.
+    added: BTreeMap<Uuid, usize>,
 }
 
 impl Directories {
     /// For a decision on the basis of `image`.
     pub fn new(image: &MetadataImage) -> Directories {
-        Directories { topics: image.topics.clone(), brokers: image.brokers.clone(), load: None }
+        Directories { topics: image.topics.clone(), brokers: image.brokers.clone(), added: BTreeMap::new() }
     }
 
     /// A directory of `broker` for a new replica. Nil if it has none, and cordoned only if all are.
@@ -58,23 +57,14 @@ impl Directories {
         if let [] | [_] = directories {
             return directories.first().copied().unwrap_or_default();
         }
-        let load = self.load.get_or_insert_with(|| count(&self.topics));
         let cordoned = broker.map(|broker| self.brokers.cordoned_dirs(broker.id)).unwrap_or_default();
-        let rank =
-            |directory: &Uuid| (cordoned.contains(directory), load.get(directory).copied().unwrap_or(0));
+        let load =
+            |directory: &Uuid| self.topics.replicas_in(*directory) + self.added.get(directory).unwrap_or(&0);
+        let rank = |directory: &Uuid| (cordoned.contains(directory), load(directory));
         let chosen = directories.iter().copied().min_by_key(rank).unwrap_or_default();
-        *load.entry(chosen).or_default() += 1;
+        *self.added.entry(chosen).or_default() += 1;
         chosen
     }
-}
-
-fn count(topics: &TopicsImage) -> BTreeMap<Uuid, usize> {
-    let mut load = BTreeMap::new();
-    let partitions = topics.iter().flat_map(|topic| topic.partitions());
-    for replica in partitions.flat_map(|partition| &partition.replicas) {
-        *load.entry(replica.directory).or_default() += 1;
-    }
-    load
 }
 
 /// Moves replicas from lost directories to others of their brokers, where they start empty. As a lost directory may

@@ -7,6 +7,7 @@ use common::types::{AclHost, HostRange, unmatchable_acl};
 use rpds::HashTrieMapSync;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// The name that stands for all resources of a type.
@@ -141,6 +142,24 @@ impl AclsImage {
         })
     }
 
+    /// The ACLs with these texts. An absent text matches all. With `applying`, `name` is that of a resource, and
+    /// selects all patterns that apply to it.
+    pub fn find<'a>(
+        &'a self,
+        name: Option<&'a str>,
+        applying: bool,
+        principal: Option<&'a str>,
+        host: Option<&'a str>,
+    ) -> impl Iterator<Item = AclBinding> + 'a {
+        AclResourceType::ALL.iter().flat_map(move |&resource| {
+            self.of(resource).patterns(name, applying).into_iter().flat_map(move |(kind, name, rules)| {
+                let pattern = move || AclPattern { resource, kind, name: name.clone() };
+                rules_of(rules, principal, host)
+                    .map(move |rule| AclBinding { pattern: pattern(), rule: rule.clone() })
+            })
+        })
+    }
+
     pub fn contains(&self, acl: &AclBinding) -> bool {
         self.get(acl).is_some()
     }
@@ -220,6 +239,24 @@ fn rules_for<'a>(requester: AclRequester<'a>, rules: &'a PatternRules) -> impl I
     })
 }
 
+fn rules_of<'a>(
+    rules: &'a PatternRules,
+    principal: Option<&'a str>,
+    host: Option<&'a str>,
+) -> impl Iterator<Item = &'a AclRule> {
+    let bound = principal.map_or(Bound::Unbounded, Bound::Included);
+    rules.range::<str, _>((bound, bound)).flat_map(move |(principal, own)| {
+        let first = host.map(|host| AclRule {
+            principal: principal.clone(),
+            host: host.to_owned(),
+            operation: Operation::ALL[0],
+            permission: AclPermission::ALL[0],
+        });
+        let following = own.range((first.map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded));
+        following.map(|(rule, _)| rule).take_while(move |rule| host.is_none_or(|host| rule.host == host))
+    })
+}
+
 fn place(resource: AclResourceType) -> usize {
     resource as usize - AclResourceType::Topic as usize
 }
@@ -238,6 +275,28 @@ impl ResourceRules {
         let lengths = self.prefix_lengths.keys().take_while(move |len| **len <= name.len());
         let prefixed = lengths.filter_map(move |len| self.prefixed.get(name.get(..*len)?));
         literal.into_iter().chain(&self.wildcard).chain(prefixed)
+    }
+
+    /// See [`AclsImage::find`].
+    fn patterns(
+        &self,
+        name: Option<&str>,
+        applying: bool,
+    ) -> Vec<(AclPatternType, &String, &Arc<PatternRules>)> {
+        let kinds = [AclPatternType::Literal, AclPatternType::Prefixed].into_iter();
+        let Some(name) = name else {
+            let all = |kind| self.of_kind(kind).iter().map(move |(name, rules)| (kind, name, rules));
+            return kinds.flat_map(all).collect();
+        };
+        let mut wanted = Vec::from_iter(kinds.map(|kind| (kind, name)));
+        if applying {
+            wanted.extend((name != ANY_NAME).then_some((AclPatternType::Literal, ANY_NAME)));
+            let lengths = self.prefix_lengths.keys().take_while(|len| **len < name.len());
+            wanted.extend(lengths.filter_map(|len| Some((AclPatternType::Prefixed, name.get(..*len)?))));
+        }
+        let get =
+            |(kind, name)| self.of_kind(kind).get_key_value(name).map(|(name, rules)| (kind, name, rules));
+        wanted.into_iter().filter_map(get).collect()
     }
 
     fn count_prefix(&mut self, len: usize, was_known: bool, is_known: bool) {

@@ -1,12 +1,13 @@
 //! Dynamic configuration. It overrides static configuration and defaults.
 
+use super::changed_keys::ChangedKeys;
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use config::{
     GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, ShareGroupDefaults, ShareGroupSettings,
-    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings,
+    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue,
 };
-use rpds::RedBlackTreeMapSync;
-use std::collections::BTreeMap;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The setting of a topic that must not be deleted or emptied.
@@ -14,12 +15,17 @@ const PROTECTION: &str = "drave.deletion.protection";
 
 /// Values by resource and key. Resources without values are absent.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ConfigsImage(RedBlackTreeMapSync<ConfigResource, Arc<BTreeMap<String, String>>>);
+pub struct ConfigsImage {
+    values: RedBlackTreeMapSync<ConfigResource, Arc<BTreeMap<String, String>>>,
+    /// The topics that are queues.
+    queues: RedBlackTreeSetSync<ConfigResource>,
+    changed: ChangedKeys<ConfigResource>,
+}
 
 impl ConfigsImage {
     /// All values of `resource`, sorted by key. `None` if there are none.
     pub fn of(&self, resource: &ConfigResource) -> Option<&Arc<BTreeMap<String, String>>> {
-        self.0.get(resource)
+        self.values.get(resource)
     }
 
     pub fn get(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
@@ -79,52 +85,82 @@ impl ConfigsImage {
 
     /// Every resource that has values.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<BTreeMap<String, String>>)> {
-        self.0.iter()
+        self.values.iter()
     }
 
     /// The name and the values of every group that has values.
     pub fn groups(&self) -> impl Iterator<Item = (&str, &BTreeMap<String, String>)> {
-        let following = self.0.range(ConfigResource::group("")..);
+        let following = self.values.range(ConfigResource::group("")..);
         let groups = following.take_while(|(resource, _)| resource.kind == ResourceKind::Group);
         groups.map(|(resource, values)| (resource.name.as_str(), &**values))
     }
 
     /// The dynamic values of all brokers together, and of each broker that has its own.
     pub fn brokers(&self) -> impl Iterator<Item = &BTreeMap<String, String>> {
-        let following = self.0.range(ConfigResource::all_brokers()..);
+        let following = self.values.range(ConfigResource::all_brokers()..);
         following
             .take_while(|(resource, _)| resource.kind == ResourceKind::Broker)
             .map(|(_, values)| &**values)
     }
 
-    pub(super) fn set(&mut self, change: &ConfigSet) {
-        let key = change.key.clone();
-        let value = change.value.clone();
-        match self.0.get_mut(&change.resource) {
-            Some(values) => _ = Arc::make_mut(values).insert(key, value),
-            None => self.0.insert_mut(change.resource.clone(), Arc::new(BTreeMap::from([(key, value)]))),
-        }
+    /// The name and the values of every topic that is a queue.
+    pub(super) fn queues(&self) -> impl Iterator<Item = (&str, &BTreeMap<String, String>)> {
+        self.queues.iter().filter_map(|topic| Some((topic.name.as_str(), &**self.of(topic)?)))
+    }
+
+    /// The resources that have other values than in `older`.
+    pub fn changed_since<'a>(&'a self, older: &'a ConfigsImage) -> BTreeSet<&'a ConfigResource> {
+        self.touched_since(older)
+            .into_iter()
+            .filter(|resource| self.of(resource) != older.of(resource))
+            .collect()
+    }
+
+    pub(crate) fn touched_since<'a>(&'a self, older: &'a ConfigsImage) -> Vec<&'a ConfigResource> {
+        let all = || self.values.keys().chain(older.values.keys()).collect();
+        self.changed.since(&older.changed).unwrap_or_else(all)
+    }
+
+    pub(super) fn set(&mut self, ConfigSet { resource, key, value }: &ConfigSet) {
+        self.edit(resource, |values| Arc::make_mut(values).insert(key.clone(), value.clone()));
     }
 
     /// Removes all values of `resource`, and returns them.
     pub(super) fn take(&mut self, resource: &ConfigResource) -> Arc<BTreeMap<String, String>> {
-        let values = self.of(resource).cloned().unwrap_or_default();
-        self.0.remove_mut(resource);
-        values
+        self.edit(resource, std::mem::take)
     }
 
     /// Sets all values of a resource that has none.
     pub(super) fn put(&mut self, resource: ConfigResource, values: Arc<BTreeMap<String, String>>) {
         if !values.is_empty() {
-            self.0.insert_mut(resource, values);
+            self.edit(&resource, |none| *none = values);
         }
     }
 
     pub(super) fn remove(&mut self, change: &ConfigRemoved) {
-        let Some(values) = self.0.get_mut(&change.resource).map(Arc::make_mut) else { return };
-        values.remove(&change.key);
-        if values.is_empty() {
-            self.0.remove_mut(&change.resource);
+        if self.of(&change.resource).is_some() {
+            self.edit(&change.resource, |values| Arc::make_mut(values).remove(&change.key));
         }
+    }
+
+    fn edit<T>(
+        &mut self,
+        resource: &ConfigResource,
+        edit: impl FnOnce(&mut Arc<BTreeMap<String, String>>) -> T,
+    ) -> T {
+        let mut values = self.values.get_mut(resource).map(std::mem::take).unwrap_or_default();
+        let result = edit(&mut values);
+        match (resource.kind == ResourceKind::Topic && is_queue(&values), self.queues.contains(resource)) {
+            (true, false) => self.queues.insert_mut(resource.clone()),
+            (false, true) => _ = self.queues.remove_mut(resource),
+            _ => {}
+        }
+        if values.is_empty() {
+            self.values.remove_mut(resource);
+        } else {
+            self.values.insert_mut(resource.clone(), values);
+        }
+        self.changed.push(resource.clone());
+        result
     }
 }

@@ -15,23 +15,24 @@ pub struct TopicsDelta {
 }
 
 impl TopicsImage {
-    /// The changes since `older`. Costs a pointer comparison for each topic.
+    /// The changes since `older`.
     pub fn delta_since(&self, older: &TopicsImage) -> TopicsDelta {
         let mut delta = TopicsDelta::default();
-        for (id, topic) in self.ids() {
-            if !older.by_id(id).is_some_and(|old| Arc::ptr_eq(old, topic)) {
-                delta.changed.push(topic.clone());
+        for id in self.touched_since(older) {
+            match (older.by_id(id), self.by_id(id)) {
+                (Some(old), Some(new)) if Arc::ptr_eq(old, new) => {}
+                (_, Some(new)) => delta.changed.push(new.clone()),
+                (Some(_), None) => delta.gone.push(id),
+                (None, None) => {}
             }
         }
-        delta.gone = older.ids().map(|(id, _)| id).filter(|id| self.by_id(*id).is_none()).collect();
         delta
     }
 
     /// The names and ids of topics that cannot even be restored any more.
     pub fn lost_since(&self, older: &TopicsImage) -> Vec<(String, Uuid)> {
-        let existing = older.ids().map(|(_, topic)| topic);
-        let known = existing.chain(older.restorable().map(|deleted| &deleted.topic));
-        let lost = known.filter(|topic| !self.is_kept(topic.id));
-        lost.map(|topic| (topic.name.clone(), topic.id)).collect()
+        let lost = self.touched_since(older).into_iter().filter(|id| !self.is_kept(*id));
+        let known = |id| older.by_id(id).or_else(|| Some(&older.restorable_by_id(id)?.topic));
+        lost.filter_map(known).map(|topic| (topic.name.clone(), topic.id)).collect()
     }
 }

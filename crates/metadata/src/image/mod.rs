@@ -1,12 +1,13 @@
 //! The metadata image: the immutable state at one index of the metadata log.
 //!
 //! Images share their unchanged parts, so that a clone costs a few reference counts, and a change costs one path of a
-//! tree. There are no locks: readers hold an `Arc<MetadataImage>` during one decision, and reconcilers compare two
-//! images.
+//! tree. There are no locks: readers hold an `Arc<MetadataImage>` during one decision, and reconcilers ask an
+//! image what has changed since an earlier one.
 
 mod acls;
 mod apply;
 mod brokers;
+mod changed_keys;
 mod configs;
 mod diff;
 mod snapshot;
@@ -141,10 +142,12 @@ impl MetadataImage {
         };
         let resources = self.configs.iter().filter(is_wanted);
         let topics = resources.filter_map(move |(resource, _)| self.topics.by_name(&resource.name));
-        topics.flat_map(|topic| {
-            let partition = move |partition| TopicPartition { topic: topic.id, partition };
-            (0..topic.partition_count()).map(partition)
-        })
+        topics.flat_map(|topic| topic.partition_ids())
+    }
+
+    /// The topics with `drave.queue.groups`, each with its own settings.
+    pub fn queues(&self) -> impl Iterator<Item = (&Arc<TopicImage>, &Overrides)> {
+        self.configs.queues().filter_map(|(name, own)| Some((self.topics.by_name(name)?, own)))
     }
 }
 

@@ -6,6 +6,7 @@
 //!      └────────── TopicRestored ─────┘
 //! ```
 
+use super::changed_keys::ChangedKeys;
 use crate::change::{
     PartitionImage, PartitionMirrorSet, TopicLoad, TopicLoadSet, TopicMirrorSet, TopicOrigin, UncleanElection,
 };
@@ -13,7 +14,7 @@ use common::mirror::TopicMirror;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid, coordinator_partition};
 use rpds::{RedBlackTreeMapSync, VectorSync};
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// All topics.
@@ -26,6 +27,10 @@ pub struct TopicsImage {
     /// Deleted topics, each with the brokers that may still have directories of it.
     deleted: RedBlackTreeMapSync<Uuid, Arc<Vec<BrokerId>>>,
     partition_count: usize,
+    /// The number of replicas of existing topics, by log directory. None is 0.
+    directory_loads: RedBlackTreeMapSync<Uuid, usize>,
+    /// The topics that have changed in `by_id`, or have left `restorable`.
+    changed: ChangedKeys<Uuid>,
 }
 
 /// One topic. Partitions are numbered from 0 without gaps.
@@ -82,6 +87,11 @@ impl TopicImage {
 
     pub fn partition_count(&self) -> i32 {
         self.partitions.len() as i32
+    }
+
+    pub fn partition_ids(&self) -> impl Iterator<Item = TopicPartition> + use<> {
+        let topic = self.id;
+        (0..self.partition_count()).map(move |partition| TopicPartition { topic, partition })
     }
 
     /// The first leader epoch of a partition after the last restore of the topic. `None` if it was never deleted.
@@ -172,6 +182,17 @@ impl TopicsImage {
         self.by_id.iter().map(|(id, topic)| (*id, topic))
     }
 
+    /// The topics that may differ in `older`.
+    pub(crate) fn touched_since(&self, older: &TopicsImage) -> BTreeSet<Uuid> {
+        let all = || self.by_id.keys().chain(older.by_id.keys()).chain(older.restorable.keys()).collect();
+        self.changed.since(&older.changed).unwrap_or_else(all).into_iter().copied().collect()
+    }
+
+    /// The number of replicas in a log directory.
+    pub fn replicas_in(&self, directory: Uuid) -> usize {
+        self.directory_loads.get(&directory).copied().unwrap_or(0)
+    }
+
     pub fn len(&self) -> usize {
         self.by_id.size()
     }
@@ -232,40 +253,57 @@ impl TopicsImage {
         }
         self.by_id.insert_mut(id, Arc::new(TopicImage::new(id, name.to_owned())));
         self.by_name.insert_mut(name.to_owned(), id);
+        self.changed.push(id);
         true
+    }
+
+    fn edit(&mut self, id: Uuid) -> Option<&mut TopicImage> {
+        self.changed.push(id);
+        self.by_id.get_mut(&id).map(Arc::make_mut)
+    }
+
+    /// Adds `sign`, 1 or -1, to the counts that include this partition.
+    fn count(&mut self, partition: &PartitionImage, sign: isize) {
+        self.partition_count = self.partition_count.wrapping_add_signed(sign);
+        for directory in partition.replicas.iter().map(|replica| replica.directory) {
+            match self.replicas_in(directory).wrapping_add_signed(sign) {
+                0 => _ = self.directory_loads.remove_mut(&directory),
+                load => self.directory_loads.insert_mut(directory, load),
+            }
+        }
     }
 
     /// False if the topic is unknown.
     pub(super) fn set_unclean_election(&mut self, election: &UncleanElection) -> bool {
-        let Some(topic) = self.by_id.get_mut(&election.topic).map(Arc::make_mut) else { return false };
+        let Some(topic) = self.edit(election.topic) else { return false };
         topic.last_unclean_election = Some(election.index);
         true
     }
 
     /// False if the topic is unknown.
     pub(super) fn set_origin(&mut self, origin: &TopicOrigin) -> bool {
-        let Some(topic) = self.by_id.get_mut(&origin.topic).map(Arc::make_mut) else { return false };
+        let Some(topic) = self.edit(origin.topic) else { return false };
         topic.origin = Some(Arc::new(origin.clone()));
         true
     }
 
     /// False if the topic is unknown.
     pub(super) fn set_load(&mut self, set: &TopicLoadSet) -> bool {
-        let Some(topic) = self.by_id.get_mut(&set.topic).map(Arc::make_mut) else { return false };
+        let Some(topic) = self.edit(set.topic) else { return false };
         topic.load = Some(set.load);
         true
     }
 
     /// False if the topic is unknown.
     pub(super) fn set_mirror(&mut self, set: &TopicMirrorSet) -> bool {
-        let Some(topic) = self.by_id.get_mut(&set.topic).map(Arc::make_mut) else { return false };
+        let Some(topic) = self.edit(set.topic) else { return false };
         topic.mirror = set.link.clone().map(Arc::new);
         true
     }
 
     /// `None` if the topic is unknown, or not mirrored.
     pub(super) fn set_partition_mirror(&mut self, set: &PartitionMirrorSet) -> Option<()> {
-        let link = Arc::make_mut(self.by_id.get_mut(&set.at.topic)?).mirror.as_mut()?;
+        let link = self.edit(set.at.topic)?.mirror.as_mut()?;
         Arc::make_mut(link).partitions.insert(set.at.partition, set.state.clone());
         Some(())
     }
@@ -276,10 +314,15 @@ impl TopicsImage {
         if let Some(deleted) = self.restorable.get_mut(&topic).map(Arc::make_mut) {
             return Arc::make_mut(&mut deleted.topic).put_partition(partition);
         }
-        let Some(topic) = self.by_id.get_mut(&topic).map(Arc::make_mut) else { return false };
-        let before = topic.partitions.len();
+        let Some(topic) = self.edit(topic) else { return false };
+        let (index, old) = (partition.index, topic.partition(partition.index).cloned());
         let is_valid = topic.put_partition(partition);
-        self.partition_count += topic.partitions.len() - before;
+        let is_moved =
+            |new: &&Arc<PartitionImage>| old.as_ref().is_none_or(|old| old.replicas != new.replicas);
+        if let Some(new) = topic.partition(index).filter(is_moved).cloned() {
+            self.count(&new, 1);
+            old.inspect(|old| self.count(old, -1));
+        }
         is_valid
     }
 
@@ -316,7 +359,8 @@ impl TopicsImage {
         }
         self.restorable.remove_mut(&id);
         self.by_name.insert_mut(name.clone(), id);
-        self.partition_count += kept.topic.partitions.len();
+        kept.topic.partitions().for_each(|partition| self.count(partition, 1));
+        self.changed.push(id);
         let topic = TopicImage { restored_in: leader_epochs.into(), ..TopicImage::clone(&kept.topic) };
         self.by_id.insert_mut(id, Arc::new(topic));
         Some(kept)
@@ -324,10 +368,11 @@ impl TopicsImage {
 
     /// Removes a topic that clients see.
     fn take(&mut self, id: Uuid) -> Option<Arc<TopicImage>> {
+        self.changed.push(id);
         let topic = self.by_id.get(&id).cloned()?;
         self.by_id.remove_mut(&id);
         self.by_name.remove_mut(&topic.name);
-        self.partition_count -= topic.partitions.len();
+        topic.partitions().for_each(|partition| self.count(partition, -1));
         Some(topic)
     }
 

@@ -7,7 +7,6 @@
 //! two take turns: after a voided round, retention waits for the next one.
 
 use super::changes::BackgroundTask;
-use super::checkpoint;
 use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
 use common::quota::{Throttle, disk_turn};
@@ -18,7 +17,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::checkpoint::OffsetFile;
 use storage::disk::{DiskShare, MeasuredSpace, WritePriority};
 use storage::log::{Compacted, CompactionError, OffsetMap};
 use tokio::runtime::Handle;
@@ -38,6 +36,9 @@ pub struct LogCleaner {
     context: RoundContext,
     /// Logs with the cleanup policy `compact`. The others, often nearly all, are never visited.
     compacted: BTreeSet<TopicPartition>,
+    /// The logs that were due at `ranked_at`, the dirtiest last.
+    ranked: Vec<TopicPartition>,
+    ranked_at: Mono,
     /// Logs in a running round.
     running: HashSet<TopicPartition>,
     /// Logs whose last round failed, with the time of the next one. `Mono::MAX` for logs that cannot be read.
@@ -78,8 +79,8 @@ type Rounds = JoinSet<(Arc<Replica>, Result<RoundEnd, JoinError>)>;
 impl LogCleaner {
     pub fn new(table: Arc<PartitionTable>, clock: Clock, stopping: watch::Receiver<bool>) -> LogCleaner {
         let context = RoundContext { table, clock, throttle: Arc::default(), stopping };
-        let (compacted, running, skipped, voided) = Default::default();
-        LogCleaner { context, compacted, running, skipped, voided }
+        let (compacted, ranked, ranked_at, running, skipped, voided) = Default::default();
+        LogCleaner { context, compacted, ranked, ranked_at, running, skipped, voided }
     }
 
     /// Runs until the broker stops, and lets running rounds end.
@@ -106,7 +107,7 @@ impl LogCleaner {
     async fn start_rounds(&mut self, rounds: &mut Rounds, config: &CleanerSettings) {
         self.context.throttle.set_rate(config.max_bytes_per_second as i64, self.context.clock.mono());
         while config.enabled && rounds.len() < config.threads {
-            let Some(replica) = self.dirtiest().await else { return };
+            let Some(replica) = self.dirtiest(config.backoff).await else { return };
             self.running.insert(replica.id());
             let context = self.context.clone();
             let map_bytes = config.map_bytes();
@@ -117,16 +118,27 @@ impl LogCleaner {
         }
     }
 
-    async fn dirtiest(&mut self) -> Option<Arc<Replica>> {
+    /// A ranking lasts for one pass, or for `max_age`: a busy log must not wait for a pass that takes hours.
+    async fn dirtiest(&mut self, max_age: Duration) -> Option<Arc<Replica>> {
         let now = self.context.clock.for_expiry(self.context.clock.now());
+        if now.mono.since(self.ranked_at) < max_age
+            && let Some(replica) = self.next_ranked()
+        {
+            return Some(replica);
+        }
         self.skipped.retain(|_, until| *until > now.mono);
         let mut replicas = self.compacted_logs();
         replicas.retain(|replica| {
             !self.running.contains(&replica.id()) && !self.skipped.contains_key(&replica.id())
         });
+        (self.ranked, self.ranked_at) = (seam::run_blocking(move || rank(&replicas, now)).await, now.mono);
+        self.next_ranked()
+    }
+
+    fn next_ranked(&mut self) -> Option<Arc<Replica>> {
+        let mut open = std::iter::from_fn(|| self.ranked.pop()).flat_map(|at| self.context.table.get(at));
         // A round first needs space for its copy.
-        replicas.retain(|replica| !replica.dir().space().is_full());
-        seam::run_blocking(move || dirtiest_of(replicas, now)).await
+        open.find(|replica| !replica.dir().space().is_full())
     }
 
     fn compacted_logs(&mut self) -> Vec<Arc<Replica>> {
@@ -155,6 +167,7 @@ impl LogCleaner {
             RoundEnd::Finished => return,
             RoundEnd::Voided if !has_paused_retention => {
                 self.voided.insert(id);
+                self.ranked.push(id);
                 return;
             }
             // The log is still the dirtiest, and would keep the others waiting.
@@ -165,12 +178,13 @@ impl LogCleaner {
     }
 }
 
-/// Blocks.
-fn dirtiest_of(replicas: Vec<Arc<Replica>>, now: Now) -> Option<Arc<Replica>> {
+/// The logs that are due, the dirtiest last. Blocks.
+fn rank(replicas: &[Arc<Replica>], now: Now) -> Vec<TopicPartition> {
     // An unreadable index is reported by the readers of the log.
-    let dirty = replicas.into_iter().filter_map(|replica| Some((replica.compactable(now).ok()??, replica)));
-    let dirtiest = dirty.max_by(|(a, _), (b, _)| a.dirty_ratio().total_cmp(&b.dirty_ratio()));
-    dirtiest.map(|(_, replica)| replica)
+    let ratio = |replica: &Arc<Replica>| Some((replica.compactable(now).ok()??.dirty_ratio(), replica.id()));
+    let mut due = Vec::from_iter(replicas.iter().filter_map(ratio));
+    due.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+    due.into_iter().map(|(_, id)| id).collect()
 }
 
 /// Whether a log must not grow further: it could fill the disk, or delay the failover of a coordinator.
@@ -256,13 +270,10 @@ impl Round {
         }
     }
 
+    /// Log maintenance checkpoints the steps of all logs together.
     fn install(&self, step: Compacted) -> Result<(), CompactionError> {
-        let Round { context, replica, .. } = self;
         // An error was logged, and has taken the log offline.
-        if !replica.install_compacted(step).unwrap_or(false) {
-            return Err(CompactionError::Outdated);
-        }
-        checkpoint::write(&context.table, &replica.dir(), &[OffsetFile::Cleaner]).map_err(CompactionError::Io)
+        self.replica.install_compacted(step).unwrap_or(false).then_some(()).ok_or(CompactionError::Outdated)
     }
 }
 

@@ -7,17 +7,23 @@ use storage::log::LogView;
 /// Limits for the unsynced part of one log, which recovery reads after a crash: its size, and the age of its oldest
 /// record.
 pub(super) const MAX_UNSYNCED_BYTES: u64 = 64 << 20;
-const MAX_UNSYNCED_AGE: Duration = Duration::from_secs(60);
+pub(super) const MAX_UNSYNCED_AGE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct LogDurability {
     /// `None` after a sync of the whole log.
     unsynced: Option<UnsyncedTail>,
-    /// Bytes synced since log maintenance last took the count. It writes the recovery points after enough of them.
-    synced_bytes: u64,
+    progress: UncheckpointedProgress,
     checkpointed_log_start: Offset,
     max_recovery_point: Offset,
     recovered_end: Offset,
+}
+
+/// The reasons to write checkpoints ahead of schedule, since log maintenance last took them.
+#[derive(Debug, Default)]
+pub(super) struct UncheckpointedProgress {
+    pub synced_bytes: u64,
+    pub has_compacted: bool,
 }
 
 /// The records that a power failure would lose.
@@ -34,7 +40,7 @@ impl LogDurability {
         let is_synced = log.synced_end_offset >= log.log_end_offset;
         LogDurability {
             unsynced: (!is_synced).then(|| UnsyncedTail { since: Mono::default(), bytes: 0 }),
-            synced_bytes: 0,
+            progress: UncheckpointedProgress::default(),
             checkpointed_log_start: log.log_start_offset,
             max_recovery_point: Offset::MAX,
             recovered_end: log.log_end_offset,
@@ -55,7 +61,11 @@ impl LogDurability {
     }
 
     pub fn synced(&mut self, bytes: u64) {
-        self.synced_bytes += bytes;
+        self.progress.synced_bytes += bytes;
+    }
+
+    pub fn compacted(&mut self) {
+        self.progress.has_compacted = true;
     }
 
     /// Makes the next sync due at once.
@@ -63,8 +73,8 @@ impl LogDurability {
         self.unsynced = Some(UnsyncedTail { since: Mono::default(), bytes: MAX_UNSYNCED_BYTES });
     }
 
-    pub fn take_synced_bytes(&mut self) -> u64 {
-        std::mem::take(&mut self.synced_bytes)
+    pub fn take_progress(&mut self) -> UncheckpointedProgress {
+        std::mem::take(&mut self.progress)
     }
 
     /// The time at which the unsynced records exceed `max_age` or `max_bytes`.

@@ -6,6 +6,7 @@ use super::deletion::directories::remove_marked;
 use super::parallel::{self, SYNCING_THREADS};
 use super::reconcile::PendingDeletion;
 use super::replica::{LogFault, Replica};
+use super::sync_lane::{SyncLane, SyncRequest};
 use super::table::PartitionTable;
 use common::seam::{self, Clock, DeletionHold};
 use common::types::{BrokerEpoch, Mono, Now, TopicPartition};
@@ -28,6 +29,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes synced in a directory after which its recovery points are written ahead of schedule.
 const MAX_SYNCED_BYTES: u64 = 64 << 20;
 
+/// The syncs of one directory that run at a time. Periodic ones are few, so that they leave the disk to requests.
+const MAX_PERIODIC_SYNCS: usize = 4;
+const MAX_DEADLINE_SYNCS: usize = 16;
+
 /// Runs the maintenance of all log directories.
 pub struct LogMaintenance {
     table: Arc<PartitionTable>,
@@ -35,6 +40,8 @@ pub struct LogMaintenance {
     requests: mpsc::UnboundedReceiver<PendingDeletion>,
     /// Directories without a running round.
     idle: Vec<DirMaintenance>,
+    /// Two for each directory, until they are started.
+    lanes: Vec<SyncLane>,
     /// Changed partitions and deletions of the other directories.
     changed: BTreeMap<TopicPartition, Arc<Replica>>,
     deletions: Vec<PendingDeletion>,
@@ -47,6 +54,9 @@ struct DirMaintenance {
     table: Arc<PartitionTable>,
     config: Arc<BrokerConfig>,
     changed: Vec<Arc<Replica>>,
+    /// For logs with `flush.ms`, and for all others.
+    deadline_syncs: mpsc::UnboundedSender<SyncRequest>,
+    periodic_syncs: mpsc::UnboundedSender<SyncRequest>,
     retention_due: Mono,
     high_watermarks_due: Mono,
     recovery_points_due: Mono,
@@ -60,6 +70,8 @@ struct DirMaintenance {
     outdated: HashSet<&'static str>,
     /// Bytes synced since the recovery points were last written ahead of schedule.
     synced_bytes: u64,
+    /// A log was compacted since the cleaner's checkpoint was written.
+    has_compacted: bool,
 }
 
 impl LogMaintenance {
@@ -70,17 +82,18 @@ impl LogMaintenance {
         clock: Clock,
         requests: mpsc::UnboundedReceiver<PendingDeletion>,
     ) -> LogMaintenance {
-        let idle =
-            dirs.all().iter().map(|dir| DirMaintenance::new(dir.clone(), table.clone(), config.clone()));
-        let idle = idle.collect();
-        LogMaintenance { table, clock, requests, idle, changed: BTreeMap::new(), deletions: vec![] }
+        let new = |dir: &Arc<DirHandle>| DirMaintenance::new(dir.clone(), table.clone(), config.clone());
+        let (idle, lanes): (_, Vec<_>) = dirs.all().iter().map(new).unzip();
+        let lanes = lanes.into_iter().flatten().collect();
+        LogMaintenance { table, clock, requests, idle, lanes, changed: BTreeMap::new(), deletions: vec![] }
     }
 
     /// Runs until `stop` is set, and lets running rounds finish unless they hang. Starts when all partitions are open:
     /// until then the checkpoints on disk have rows that the table lacks.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         self.table.caught_up(1).await;
-        let mut rounds = JoinSet::new();
+        let (mut rounds, clock) = (JoinSet::new(), self.clock);
+        let mut lanes = JoinSet::from_iter(self.lanes.drain(..).map(|lane| lane.run(clock)));
         while timeout_at(self.clock.next_tick(ROUND_INTERVAL), stop.wait_for(|stop| *stop)).await.is_err() {
             while let Some(ended) = rounds.try_join_next() {
                 self.idle.extend(finished_round(ended));
@@ -96,6 +109,7 @@ impl LogMaintenance {
                 }));
             }
         }
+        lanes.shutdown().await;
         let finished = async { while rounds.join_next().await.is_some() {} };
         if timeout(STOP_TIMEOUT, finished).await.is_err() {
             tracing::warn!("log directory is not responding; skipped its final maintenance");
@@ -118,9 +132,11 @@ impl LogMaintenance {
         }
     }
 
-    /// Runs one round of each directory in turn.
+    /// Runs the due syncs, and then one round of each directory in turn.
     #[cfg(test)]
     pub(super) fn round(&mut self, now: Now) {
+        self.idle.iter().for_each(|dir| dir.request_syncs(&dir.replicas(), now));
+        self.lanes.iter_mut().for_each(|lane| lane.sync_due(now));
         self.distribute();
         let (now, hold) = (self.clock.for_expiry(now), self.clock.hold(now));
         self.idle.iter_mut().for_each(|dir| dir.skip_unchanged_checkpoint(now));
@@ -138,12 +154,20 @@ fn finished_round(ended: Result<Result<DirMaintenance, JoinError>, JoinError>) -
 }
 
 impl DirMaintenance {
-    fn new(dir: Arc<DirHandle>, table: Arc<PartitionTable>, config: Arc<BrokerConfig>) -> DirMaintenance {
-        DirMaintenance {
+    fn new(
+        dir: Arc<DirHandle>,
+        table: Arc<PartitionTable>,
+        config: Arc<BrokerConfig>,
+    ) -> (DirMaintenance, [SyncLane; 2]) {
+        let (deadline_syncs, deadlines) = SyncLane::new(table.clone(), MAX_DEADLINE_SYNCS);
+        let (periodic_syncs, periodic) = SyncLane::new(table.clone(), MAX_PERIODIC_SYNCS);
+        let maintenance = DirMaintenance {
             dir,
             table,
             config,
             changed: vec![],
+            deadline_syncs,
+            periodic_syncs,
             retention_due: Mono::default(),
             high_watermarks_due: Mono::default(),
             recovery_points_due: Mono::default(),
@@ -153,7 +177,9 @@ impl DirMaintenance {
             next_upkeep: Mono::MAX,
             outdated: HashSet::new(),
             synced_bytes: 0,
-        }
+            has_compacted: false,
+        };
+        (maintenance, [deadlines, periodic])
     }
 
     /// Ends the interval of the most frequent checkpoint without a round, if the round would not write it.
@@ -171,6 +197,7 @@ impl DirMaintenance {
         !self.changed.is_empty()
             || !self.deletions.is_empty()
             || self.synced_bytes >= MAX_SYNCED_BYTES
+            || self.has_compacted
             || self.dir.space().is_low()
             || self.next_upkeep <= now
             || periodic.iter().any(|due| *due <= now)
@@ -182,9 +209,11 @@ impl DirMaintenance {
             self.dir.fail_if_deleted();
         }
         let replicas = self.take_due(now.mono);
-        flush_due(&replicas, now);
+        self.request_syncs(&replicas, now);
         self.note_changes(&replicas);
         self.checkpoint_synced();
+        self.has_compacted =
+            self.has_compacted && self.dir.is_online() && !self.write(&[OffsetFile::Cleaner]);
         // The producers of a queue may wait for the room.
         let is_urgent = |replica: &&Arc<Replica>| {
             replica.tiering().take_retention_request() || replica.queue().is_enabled()
@@ -224,11 +253,27 @@ impl DirMaintenance {
         replicas
     }
 
+    /// A deadline is passed on before it is reached, because it may lie between two rounds.
+    fn request_syncs(&self, replicas: &[Arc<Replica>], now: Now) {
+        for replica in replicas {
+            let Some(due) = replica.next_flush() else { continue };
+            // The lanes end only with the maintenance.
+            if replica.has_flush_deadline() {
+                let _ = self.deadline_syncs.send((due, replica.id()));
+            } else if due <= now.mono {
+                let _ = self.periodic_syncs.send((due, replica.id()));
+            }
+        }
+    }
+
     fn note_changes(&mut self, replicas: &[Arc<Replica>]) {
         if !replicas.is_empty() {
             self.outdated.extend(checkpoint::ALL.iter().map(|file| file.name()));
         }
-        self.synced_bytes += replicas.iter().map(|replica| replica.take_synced_bytes()).sum::<u64>();
+        for progress in replicas.iter().map(|replica| replica.take_progress()) {
+            self.synced_bytes += progress.synced_bytes;
+            self.has_compacted |= progress.has_compacted;
+        }
     }
 
     /// Bounds the records that recovery reads: all beyond the recovery points on disk.
@@ -323,14 +368,6 @@ fn retain(replica: &Replica, now: Now) {
         Ok(_) => {}
         Err(error) => {
             tracing::warn!(partition = %replica.name(), %error, "retention failed")
-        }
-    }
-}
-
-fn flush_due(replicas: &[Arc<Replica>], now: Now) {
-    for replica in replicas.iter().filter(|replica| replica.is_flush_due(now)) {
-        if replica.request_flush() {
-            replica.flush();
         }
     }
 }

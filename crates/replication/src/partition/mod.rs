@@ -9,7 +9,8 @@
 //! - `deletion`: every deletion from a log, with its reason and its guards
 //! - `truncation`: drops records that a follower's leader does not have
 //! - `truncated`: expires the copies of committed records that were truncated
-//! - `log_maintenance`: once a second, syncs, retention, checkpoints and deletions
+//! - `log_maintenance`: once a second, retention, checkpoints and deletions
+//! - `sync_lane`: the syncs that maintenance finds due
 //! - `cleaner`: compacts logs by key
 //! - `repair`: replaces damaged records by those of other replicas
 //! - `tiering`: uploads segments to the object store, and lets followers skip them
@@ -35,6 +36,7 @@ pub mod replica;
 mod retained;
 pub mod session_changes;
 pub mod state;
+mod sync_lane;
 pub mod table;
 pub mod tiering;
 pub mod topic_replicas;

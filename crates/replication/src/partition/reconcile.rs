@@ -222,7 +222,7 @@ impl Reconciler {
         self.note_released(&delta);
         self.note_elections(&delta, image, now.mono);
         self.note_deleted_names(&delta.gone, last, image, now.mono);
-        self.note_restored(last, image);
+        self.note_restored(&delta, last, image);
         self.add_unfinished(image, &mut delta.changed);
         for topic in delta.gone.iter().filter_map(|id| last.topics.by_id(*id)) {
             self.remove_topic(topic, image, now);

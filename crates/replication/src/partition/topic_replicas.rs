@@ -17,7 +17,7 @@ impl TopicReplicas {
         self.0.get(index / CHUNK_LEN)?.get(index % CHUNK_LEN)?.as_ref()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<Replica>> {
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.0.iter().flat_map(|chunk| chunk.iter().flatten())
     }
 

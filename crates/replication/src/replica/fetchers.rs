@@ -6,14 +6,18 @@ use super::leader_reachability::LeaderReachability;
 use crate::partition::reconcile::{Role, RoleChange};
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
-use common::seam::{self, Clock};
+use common::seam::{Clock, TaskThreads};
 use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
 use config::ReplicationSettings;
 use metadata::image::ReplicaPlacement;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use tokio::sync::mpsc;
+
+/// For each local log directory and each of `num.replica.fetchers`. In a cluster of three brokers with one disk each,
+/// every fetcher has a thread of its own.
+const DEDICATED_THREADS: usize = 2;
 
 /// Shared by all fetchers.
 pub struct FetcherContext<L> {
@@ -29,11 +33,18 @@ pub struct FetcherContext<L> {
     pub catches_up_in_bulk: bool,
 }
 
-/// The fetchers of this broker, each with a thread of its own. They stop when it is dropped.
+/// The fetchers of this broker. They stop when it is dropped.
 pub struct Fetchers<L> {
     context: Arc<FetcherContext<L>>,
-    fetchers: HashMap<FetcherKey, mpsc::UnboundedSender<FetcherCommand>>,
+    fetchers: HashMap<FetcherKey, RunningFetcher>,
     assigned: HashMap<TopicPartition, FetcherKey>,
+    /// By local log directory: a fetcher waits for that disk on its thread, but never for a peer.
+    threads: HashMap<Uuid, TaskThreads>,
+}
+
+struct RunningFetcher {
+    commands: mpsc::UnboundedSender<FetcherCommand>,
+    partitions: HashSet<TopicPartition>,
 }
 
 /// A log directory that hangs, on either side, blocks the connections of its partitions, so others use their own.
@@ -50,7 +61,8 @@ struct FetcherKey {
 
 impl<L: LeaderConnections> Fetchers<L> {
     pub fn new(context: FetcherContext<L>) -> Fetchers<L> {
-        Fetchers { context: Arc::new(context), fetchers: HashMap::new(), assigned: HashMap::new() }
+        let (fetchers, assigned, threads) = Default::default();
+        Fetchers { context: Arc::new(context), fetchers, assigned, threads }
     }
 
     /// Assigns the partition to the fetcher of its new leader, if it follows one. Role changes must arrive in order.
@@ -78,7 +90,7 @@ impl<L: LeaderConnections> Fetchers<L> {
     /// A fetcher without partitions is kept for the return of its leader. If the leader needs a new one, a disk may
     /// have been replaced.
     fn stop_unused(&mut self, leader: BrokerId) {
-        self.fetchers.retain(|key, _| key.leader != leader || self.assigned.values().any(|used| used == key));
+        self.fetchers.retain(|key, fetcher| key.leader != leader || !fetcher.partitions.is_empty());
     }
 
     fn fetcher_of(&self, leader: &ReplicaPlacement, replica: &Replica) -> FetcherKey {
@@ -95,12 +107,19 @@ impl<L: LeaderConnections> Fetchers<L> {
 
     /// Sends a command to a fetcher, and starts it if necessary.
     fn send(&mut self, key: FetcherKey, command: FetcherCommand) {
-        let start = || {
-            let (sender, commands) = mpsc::unbounded_channel();
-            seam::spawn_dedicated("fetcher", Fetcher::new(self.context.clone(), key.leader, commands).run());
-            sender
+        let fetcher = self.fetchers.entry(key).or_insert_with(|| {
+            let (commands, received) = mpsc::unbounded_channel();
+            let limit = DEDICATED_THREADS * self.context.settings.fetchers;
+            let threads =
+                self.threads.entry(key.own_dir).or_insert_with(|| TaskThreads::new("fetcher", limit));
+            threads.spawn(Fetcher::new(self.context.clone(), key.leader, received).run());
+            RunningFetcher { commands, partitions: HashSet::new() }
+        });
+        match &command {
+            FetcherCommand::Follow { replica, .. } => fetcher.partitions.insert(replica.id()),
+            FetcherCommand::Unfollow(id) => fetcher.partitions.remove(id),
         };
         // Cannot fail: a fetcher runs as long as its sender exists.
-        let _ = self.fetchers.entry(key).or_insert_with(start).send(command);
+        let _ = fetcher.commands.send(command);
     }
 }

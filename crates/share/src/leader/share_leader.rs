@@ -394,11 +394,7 @@ impl ShareLeader {
         let mut groups = self.groups.lock();
         if features::has_share_groups(image) {
             for (name, group) in &mut groups.by_name {
-                let settings = self.settings(image, name);
-                if group.settings != settings {
-                    group.partitions.values().for_each(|led| led.set_settings(settings.clone()));
-                    group.settings = settings;
-                }
+                group.set_settings(self.settings(image, name));
             }
             return;
         }
@@ -407,6 +403,12 @@ impl ShareLeader {
         for group in ended.by_name.into_values() {
             group.sessions.values().for_each(|session| session.end());
             group.partitions.values().for_each(|led| led.end(ErrorCode::NotLeaderOrFollower));
+        }
+    }
+
+    pub fn group_settings_changed(&self, name: &str, image: &MetadataImage) {
+        if let Some(group) = self.groups.lock().by_name.get_mut(name) {
+            group.set_settings(self.settings(image, name));
         }
     }
 
@@ -421,6 +423,13 @@ fn failures_of(led: &LedPartition) -> Option<(SharePartitionKey, FailureCounts)>
 }
 
 impl LedGroup {
+    fn set_settings(&mut self, settings: ShareGroupSettings) {
+        if self.settings != settings {
+            self.partitions.values().for_each(|led| led.set_settings(settings.clone()));
+            self.settings = settings;
+        }
+    }
+
     /// A correct filter may match nothing in some partitions. The problem names the one with the most records.
     fn unmatched_filter(&self) -> Option<(SharePartitionKey, ShareProblem)> {
         self.settings.filter.as_ref()?;

@@ -485,7 +485,7 @@ impl Load<'_> {
         Ok(kept)
     }
 
-    /// Writes rebuilt indexes of sealed segments. Those of the last segment stay in memory.
+    /// Writes rebuilt indexes of sealed segments. Those of the last segment stay open.
     fn close_segments(&mut self) -> Result<(), LogError> {
         let Some((_, closed)) = self.segments.split_last() else { return Ok(()) };
         for segment in closed {

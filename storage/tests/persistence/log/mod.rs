@@ -1,5 +1,6 @@
 //! Tests of the partition log through its public interface.
 
+mod active_index;
 mod append;
 mod compact;
 mod expiry;

@@ -14,7 +14,7 @@ use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, send, sendmsg
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::Interest;
 
-use crate::seam::dedicated::parent_runtime;
+use crate::seam::dedicated::has_own_thread;
 
 pub use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, WriteHalf};
 pub use tokio::net::{TcpListener, TcpStream};
@@ -81,7 +81,7 @@ pub fn tune(stream: &TcpStream, send_buffer: Option<usize>, receive_buffer: Opti
 /// thread of its own. Returns whether they do.
 pub fn allow_blocking(input: &OwnedReadHalf, limit: Duration) -> bool {
     let socket = SockRef::from(input.as_ref());
-    parent_runtime().is_some()
+    has_own_thread()
         && socket.set_read_timeout(Some(limit)).is_ok()
         && socket.set_write_timeout(Some(limit)).is_ok()
         && socket.set_nonblocking(false).is_ok()

@@ -4,13 +4,14 @@ use super::SharedSettings;
 use crate::partition::replica::{BackupCopy, ReplicaSettings, target_rules};
 use crate::partition::table::PartitionTable;
 use common::timing::TargetRules;
-use common::types::Mono;
+use common::types::{Mono, TopicPartition};
 use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
 use metadata::MetadataImage;
 use metadata::features::{backs_up_all_topics, has_format_4, has_format_6};
-use metadata::image::ConfigResource;
-use std::collections::HashMap;
+use metadata::image::{ConfigResource, ResourceKind, TopicsDelta};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use storage::sync::Mutex;
 
 /// Keys that decide what an acknowledgement guarantees.
 const DURABILITY_KEYS: [&str; 2] = ["min.insync.replicas", "log.flush.interval.messages"];
@@ -19,51 +20,113 @@ const DURABILITY_KEYS: [&str; 2] = ["min.insync.replicas", "log.flush.interval.m
 pub(super) struct TopicSettings {
     fixed: Arc<BrokerConfig>,
     effective: Arc<BrokerConfig>,
-    image: Arc<metadata::image::ConfigsImage>,
-    /// Settings of topics with overrides, by topic name.
-    overridden: HashMap<String, SharedSettings>,
-    /// Settings of all other topics.
+    /// `None` before the first image.
+    image: Option<Arc<MetadataImage>>,
+    /// The lock is for the threads that open logs.
+    resolved: Mutex<ResolvedTopics>,
+    /// Settings of topics without overrides.
     defaults: SharedSettings,
-    /// Partitions may still require more in-sync replicas than configured, until [`TopicSettings::relax`].
-    has_stricter: bool,
-    drave_version: i16,
-    /// The targets of schedule topics, and whether each exists.
-    targets: HashMap<String, bool>,
+    /// Partitions that may still require more in-sync replicas than configured, until [`TopicSettings::relax`].
+    stricter: Vec<TopicPartition>,
+}
+
+/// Topics with overrides. One is resolved when a local replica needs its settings.
+#[derive(Default)]
+struct ResolvedTopics {
+    by_name: HashMap<String, SharedSettings>,
+    /// The schedule topics among them, by their target. An entry may be outdated.
+    sources: HashMap<String, BTreeSet<String>>,
 }
 
 impl TopicSettings {
     pub fn new(fixed: Arc<BrokerConfig>) -> TopicSettings {
-        let defaults = Arc::new(settings(&fixed, &Overrides::new()));
-        let effective = fixed.clone();
-        let overridden = HashMap::new();
+        let (defaults, effective) = (Arc::new(settings(&fixed, &Overrides::new())), fixed.clone());
         TopicSettings {
             fixed,
             effective,
-            image: Arc::default(),
-            overridden,
+            image: None,
+            resolved: Mutex::default(),
             defaults,
-            has_stricter: false,
-            drave_version: 0,
-            targets: HashMap::new(),
+            stricter: vec![],
         }
     }
 
     pub fn settings(&self, topic: &str) -> SharedSettings {
-        self.overridden.get(topic).unwrap_or(&self.defaults).clone()
+        let own = |image: &MetadataImage| image.configs.of(&ConfigResource::topic(topic)).cloned();
+        let Some((image, own)) = self.image.as_deref().and_then(|image| Some((image, own(image)?))) else {
+            return self.defaults.clone();
+        };
+        let mut resolved = self.resolved.lock();
+        if let Some(known) = resolved.by_name.get(topic) {
+            return known.clone();
+        }
+        let mut settings = self.resolve(image, &own);
+        if stays_on_disk(topic) {
+            settings.keep_on_disk();
+        }
+        if let Some(timing) = &mut settings.timing {
+            timing.may_rewrite = has_format_4(image);
+            if let Some(target) = schedule_target(&own) {
+                timing.target = self.rules_of_target(image, target);
+                resolved.sources.entry(target.to_owned()).or_default().insert(topic.to_owned());
+            }
+        }
+        resolved.by_name.entry(topic.to_owned()).or_insert(Arc::new(settings)).clone()
     }
 
     pub fn balancer_rate(&self) -> i64 {
         self.effective.balancer.max_bytes_per_second
     }
 
-    /// Resolves the configuration in the image, and gives open partitions their new settings.
-    pub fn update(&mut self, image: &MetadataImage, table: &PartitionTable, now: Mono) {
-        let has_same_targets =
-            self.targets.iter().all(|(name, exists)| image.topics.by_name(name).is_some() == *exists);
-        if *self.image == image.configs && self.drave_version == image.drave_version() && has_same_targets {
-            return;
+    /// Gives open partitions the settings that have changed in the image.
+    pub fn update(&mut self, image: &Arc<MetadataImage>, table: &PartitionTable, now: Mono) {
+        let last = self.image.replace(image.clone());
+        let mut replicas = vec![];
+        match last.and_then(|last| self.forget_changed(&last, image)) {
+            Some(names) => {
+                let topics = names.iter().filter_map(|name| table.of_topic(image.topics.by_name(name)?.id));
+                topics.for_each(|topic| replicas.extend(topic.iter().cloned()));
+            }
+            None => {
+                self.update_broker(image, table, now);
+                replicas = table.all();
+            }
         }
-        self.image = Arc::new(image.configs.clone());
+        // Deleted topics keep their last settings, such as `file.delete.delay.ms`.
+        for replica in replicas.iter().filter(|replica| image.topics.by_id(replica.id().topic).is_some()) {
+            replica.configure(self.settings(replica.topic()));
+            self.stricter.push(replica.id());
+        }
+    }
+
+    /// Applies a lower `min.insync.replicas`, once the partitions have their roles in the same image.
+    pub fn relax(&mut self, table: &PartitionTable) {
+        let replicas = std::mem::take(&mut self.stricter).into_iter().flat_map(|at| table.get(at));
+        replicas.for_each(|replica| replica.lower_min_insync());
+    }
+
+    /// Returns the names of the topics whose settings may have changed. `None` if those of all topics may have.
+    fn forget_changed(&mut self, last: &MetadataImage, image: &MetadataImage) -> Option<BTreeSet<String>> {
+        let changed = image.configs.changed_since(&last.configs);
+        let own = [ConfigResource::all_brokers(), ConfigResource::broker(self.fixed.node_id)];
+        if last.drave_version() != image.drave_version() || own.iter().any(|layer| changed.contains(layer)) {
+            return None;
+        }
+        let topics = changed.iter().filter(|resource| resource.kind == ResourceKind::Topic);
+        let mut names = BTreeSet::from_iter(topics.map(|topic| topic.name.clone()));
+        // A schedule topic follows the settings of its target, and whether that exists.
+        let TopicsDelta { changed, gone } = image.topics.delta_since(&last.topics);
+        let created = changed.iter().filter(|topic| last.topics.by_id(topic.id).is_none());
+        let replaced = created.chain(gone.iter().filter_map(|id| last.topics.by_id(*id)));
+        let resolved = self.resolved.get_mut();
+        let targets = replaced.map(|topic| &topic.name).chain(&names);
+        let sources = Vec::from_iter(targets.filter_map(|name| resolved.sources.remove(name)).flatten());
+        names.extend(sources);
+        names.iter().for_each(|name| _ = resolved.by_name.remove(name));
+        Some(names)
+    }
+
+    fn update_broker(&mut self, image: &MetadataImage, table: &PartitionTable, now: Mono) {
         let me = ConfigResource::broker(self.fixed.node_id);
         let set = |resource: &ConfigResource| {
             image.configs.of(resource).map(|set| (**set).clone()).unwrap_or_default()
@@ -77,50 +140,16 @@ impl TopicSettings {
         throttles.follower.set_rate(rates.follower, now);
         table.moves().throttle.set_rate(rates.log_dir_moves, now);
         table.cleaner_config().send_replace(self.effective.cleaner.clone());
-        self.resolve(image);
-        // Deleted topics keep their last settings, such as `file.delete.delay.ms`.
-        let replicas = table.all().into_iter();
-        for replica in replicas.filter(|replica| image.topics.by_id(replica.id().topic).is_some()) {
-            replica.configure(self.settings(replica.topic()));
-        }
-        self.has_stricter = true;
+        self.defaults = Arc::new(self.resolve(image, &Overrides::new()));
+        self.resolved = Mutex::default();
     }
 
-    /// Applies a lower `min.insync.replicas`, once the partitions have their roles in the same image.
-    pub fn relax(&mut self, table: &PartitionTable) {
-        if std::mem::take(&mut self.has_stricter) {
-            table.all().iter().for_each(|replica| replica.lower_min_insync());
-        }
-    }
-
-    fn resolve(&mut self, image: &MetadataImage) {
-        let resolved = |set: &Overrides| {
-            let topic = TopicConfig::resolve(&self.effective, set);
-            let mut settings =
-                ReplicaSettings::of(&topic, self.effective.log_maintenance.producer_id_expiration);
-            settings.backup_copy = BackupCopy::of(&topic, backs_up_all_topics(image, &self.effective));
-            settings.log.has_complete_snapshots = has_format_6(image);
-            settings
-        };
-        self.defaults = Arc::new(resolved(&Overrides::new()));
-        self.drave_version = image.drave_version();
-        self.overridden.clear();
-        self.targets.clear();
-        for topic in image.topics.iter() {
-            let Some(set) = image.configs.of(&ConfigResource::topic(&topic.name)) else { continue };
-            let mut settings = resolved(set);
-            if stays_on_disk(&topic.name) {
-                settings.keep_on_disk();
-            }
-            if let Some(timing) = &mut settings.timing {
-                timing.may_rewrite = has_format_4(image);
-                if let Some(target) = schedule_target(set) {
-                    timing.target = self.rules_of_target(image, target);
-                    self.targets.insert(target.to_owned(), timing.target.is_some());
-                }
-            }
-            self.overridden.insert(topic.name.clone(), Arc::new(settings));
-        }
+    fn resolve(&self, image: &MetadataImage, own: &Overrides) -> ReplicaSettings {
+        let topic = TopicConfig::resolve(&self.effective, own);
+        let mut settings = ReplicaSettings::of(&topic, self.effective.log_maintenance.producer_id_expiration);
+        settings.backup_copy = BackupCopy::of(&topic, backs_up_all_topics(image, &self.effective));
+        settings.log.has_complete_snapshots = has_format_6(image);
+        settings
     }
 
     fn rules_of_target(&self, image: &MetadataImage, name: &str) -> Option<TargetRules> {

@@ -45,11 +45,9 @@ impl Reconciler {
     pub(super) fn note_released(&mut self, delta: &TopicsDelta) {
         let me = self.parts.me;
         let known = &mut self.confirmation.released;
-        let is_of = |released: &Released, topic: Uuid| released.topic == topic;
-        known.retain(|released| {
-            !delta.gone.contains(&released.topic)
-                && !delta.changed.iter().any(|topic| is_of(released, topic.id))
-        });
+        let touched =
+            HashSet::<Uuid>::from_iter(delta.changed.iter().map(|topic| topic.id).chain(delta.gone.clone()));
+        known.retain(|released| !touched.contains(&released.topic));
         for topic in &delta.changed {
             for partition in topic.partitions() {
                 let here = partition.released.iter().filter(|replica| replica.broker == me);

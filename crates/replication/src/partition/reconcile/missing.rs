@@ -11,6 +11,7 @@ use crate::partition::table::{OfflinePartition, PartitionSlot};
 use common::types::{BrokerEpoch, BrokerId, TopicPartition};
 use metadata::MetadataImage;
 use metadata::controller::MissingLog;
+use metadata::image::TopicsDelta;
 use std::collections::BTreeMap;
 use std::path::Path;
 use storage::checkpoint::{CheckpointError, read_deletion_offsets, read_topic_id};
@@ -28,10 +29,10 @@ pub(super) struct AwaitedLog {
 
 impl Reconciler {
     /// Notes the complete replicas of the topics that were restored since the image `last`.
-    pub(super) fn note_restored(&mut self, last: &MetadataImage, image: &MetadataImage) {
+    pub(super) fn note_restored(&mut self, delta: &TopicsDelta, last: &MetadataImage, image: &MetadataImage) {
         let me = self.parts.me;
-        let deleted = last.topics.restorable().map(|deleted| &deleted.topic);
-        for topic in deleted.filter(|topic| image.topics.by_id(topic.id).is_some()) {
+        let restored = delta.changed.iter().filter_map(|topic| last.topics.restorable_by_id(topic.id));
+        for topic in restored.map(|deleted| &deleted.topic) {
             for partition in topic.partitions() {
                 let brokers =
                     partition.isr.iter().chain(&partition.elr).filter_map(|id| last.brokers.get(*id));

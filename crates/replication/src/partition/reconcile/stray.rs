@@ -44,8 +44,10 @@ impl Reconciler {
 
     /// Queues the directories of topics that could be restored in the image `last`, and are deleted for good now.
     pub(super) fn remove_expired(&mut self, last: &MetadataImage, image: &MetadataImage) {
-        let is_expired = |id: Uuid| image.topics.is_deleted(id);
-        for deleted in last.topics.restorable().filter(|deleted| is_expired(deleted.topic.id)) {
+        let lost = image.topics.lost_since(&last.topics).into_iter().map(|(_, id)| id);
+        for deleted in
+            lost.filter(|id| image.topics.is_deleted(*id)).flat_map(|id| last.topics.restorable_by_id(id))
+        {
             for partition in deleted.topic.partitions() {
                 let Some(replica) = partition.replica_on(self.parts.me) else { continue };
                 let offline = OfflinePartition {

@@ -4,7 +4,7 @@
 use super::deletion::{DeletionReason, LogDeletion};
 use super::{Inner, PinRequest, Replica};
 use crate::partition::changes::BackgroundTask;
-use crate::partition::durability::MAX_UNSYNCED_BYTES;
+use crate::partition::durability::{MAX_UNSYNCED_AGE, MAX_UNSYNCED_BYTES, UncheckpointedProgress};
 use crate::partition::state::Lifecycle;
 use common::metrics::LOG_FLUSHES;
 use common::seam;
@@ -96,17 +96,25 @@ impl Replica {
         Ok((inner.log.unsynced()?, bytes))
     }
 
-    /// Bytes synced since the last call.
-    pub(in crate::partition) fn take_synced_bytes(&self) -> u64 {
-        self.inner.lock().durability.take_synced_bytes()
+    pub(in crate::partition) fn take_progress(&self) -> UncheckpointedProgress {
+        self.inner.lock().durability.take_progress()
     }
 
     /// Whether the unsynced part of the log exceeds a limit of size or age.
     pub(in crate::partition) fn is_flush_due(&self, now: Now) -> bool {
-        // Otherwise all maintenance would wait until the disk has written a burst.
+        self.next_flush().is_some_and(|due| due <= now.mono)
+    }
+
+    /// Whether `flush.ms` asks for a sync before the periodic one.
+    pub(in crate::partition) fn has_flush_deadline(&self) -> bool {
+        millis(self.settings.load().flush_ms) <= MAX_UNSYNCED_AGE
+    }
+
+    pub(in crate::partition) fn next_flush(&self) -> Option<Mono> {
+        // Otherwise other syncs would wait until the disk has written a burst.
         let is_behind = self.dir.load().space().write_back().is_behind();
         let max_bytes = if is_behind { u64::MAX } else { MAX_UNSYNCED_BYTES };
-        self.flush_due(&self.inner.lock(), max_bytes).is_some_and(|due| due <= now.mono)
+        self.flush_due(&self.inner.lock(), max_bytes)
     }
 
     fn flush_due(&self, inner: &Inner, max_bytes: u64) -> Option<Mono> {

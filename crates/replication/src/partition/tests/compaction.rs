@@ -64,6 +64,10 @@ async fn the_cleaner_compacts_a_log_and_continues_after_a_restart() {
     assert_eq!(found[0], ("a".into(), "only".into()));
     assert_eq!(found.last(), Some(&("b".into(), "19".into())));
     assert!(found.len() < 10, "{found:?}");
+    let checkpointed = || life.dirs.all()[0].read_offsets(OffsetFile::Cleaner).unwrap().into_values();
+    assert_eq!(checkpointed().count(), 0, "one compaction does not visit all logs");
+    maintenance_of(&life).round(NOW);
+    assert!(checkpointed().eq([end]));
     close(&life);
     drop((replica, life));
 

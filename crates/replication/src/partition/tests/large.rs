@@ -61,3 +61,25 @@ fn a_power_cut_during_the_deletion_of_a_large_topic_restores_no_partition() {
         assert!(names.len() == 80 && names.iter().all(|name| name.ends_with("-delete")), "{names:?}");
     }
 }
+
+#[global_allocator]
+static ALLOCATOR: storage::testing::MeasuringAllocator = storage::testing::MeasuringAllocator;
+
+#[test]
+fn one_setting_costs_the_same_among_ten_times_the_topics() {
+    let retention = |name: &str, ms: &str| {
+        let resource = image::ConfigResource::topic(name);
+        Change::ConfigSet(ConfigSet { resource, key: "retention.ms".into(), value: ms.into() })
+    };
+    let [small, large] = [20, 200].map(|size| {
+        let topic =
+            |n| [placed(Uuid::from_u128(n), &format!("t{n}"), 1, 0), vec![retention(&format!("t{n}"), "9")]];
+        let before = image(1, &Vec::from_iter((1..=size).flat_map(topic)).concat());
+        let mut after = MetadataImage::clone(&before);
+        after.apply_all(&[retention("t1", "5")]).unwrap();
+        let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(50)));
+        life.reconciler.reconcile(before, NOW);
+        ALLOCATOR.allocations(|| drop(life.reconciler.reconcile(Arc::new(after), NOW)))
+    });
+    assert!(large <= small + small / 10, "{small} and {large} allocations");
+}

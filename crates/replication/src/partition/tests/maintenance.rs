@@ -155,3 +155,32 @@ fn an_emptied_directory_goes_offline_in_the_next_round() {
     maintenance_of(&life).round(NOW);
     assert!(!emptied.is_online() && other.is_online());
 }
+
+#[tokio::test]
+async fn flush_ms_does_not_wait_for_the_periodic_syncs_of_other_logs() {
+    let disk = Arc::new(FaultDisk::new(43));
+    let mut life = BrokerProcess::begin(&disk);
+    let resource = image::ConfigResource::all_brokers();
+    let keep = Change::ConfigSet(ConfigSet { resource, key: "log.retention.ms".into(), value: "-1".into() });
+    let changes =
+        [placed(OTHER, "others", 1, 0), created(TOPIC, 0), vec![keep, set("flush.ms", "1")]].concat();
+    life.reconciler.reconcile(image(1, &changes), NOW);
+    let (early, urgent) = (life.replica(OTHER), life.replica(TOPIC));
+    let start = Now { mono: Mono::MIN, ..NOW };
+    // A full log is due at once.
+    let records = record(&"x".repeat(1_000_000));
+    while !early.is_flush_due(start) {
+        early.append(LeaderAppend { records: records.clone(), acks: Acks::Leader }, start).unwrap();
+    }
+    let hang = disk.hang("/data/others-0/00000000000000000000.log");
+    let (stop, stopping) = watch::channel(false);
+    let running = tokio::spawn(maintenance_of(&life).run(stopping));
+    for end in 1..=2 {
+        urgent.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, start).unwrap();
+        until(|| urgent.marked().recovery_point == end).await;
+    }
+    drop(hang);
+    until(|| early.marked().recovery_point > 0).await;
+    stop.send_replace(true);
+    running.await.unwrap();
+}

@@ -385,6 +385,8 @@ impl Replica {
                 work(&mut inner.log);
             })
         });
+        self.inner.lock().durability.compacted();
+        self.marker.mark_dirty(BackgroundTask::LogMaintenance);
         match &installed {
             Ok(true) => DeletionReason::Compaction.count(),
             Ok(false) => {}
