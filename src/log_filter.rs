@@ -1,5 +1,7 @@
 //! Selects log lines by `RUST_LOG`. Filters name modules, so those that name a released path also apply to its new one.
 
+use common::audit::AUDIT_TARGET;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 /// `raft` logs the failures of openraft itself.
@@ -20,10 +22,29 @@ const MOVED: &[(&str, &str)] = &[
     ("drave_transport::tls::key_store", "drave_credentials::key_store"),
 ];
 
+/// Released targets whose lines are audit events now, and the fields that select those events.
+const AUDITED: &[(&str, &str)] =
+    &[("authorizer", "denied"), ("drave::api::topic_log", "topic"), ("drave::http::login", "login")];
+
 pub fn from_env() -> EnvFilter {
     let filter = std::env::var(EnvFilter::DEFAULT_ENV).ok();
-    let filter = filter.and_then(|filter| EnvFilter::try_new(translate(&filter, MOVED)).ok());
+    let filter = filter.and_then(|filter| EnvFilter::try_new(with_audit(&translate(&filter, MOVED))).ok());
     filter.unwrap_or_else(|| EnvFilter::new(DEFAULT))
+}
+
+/// Enables the audit log unless a directive names it, or turns off the whole log.
+fn with_audit(filter: &str) -> String {
+    let directives = || filter.split(',').map(str::trim);
+    let general = directives().rev().find_map(|directive| directive.parse::<LevelFilter>().ok());
+    // A general level such as `debug` does not add the accesses.
+    let mut added =
+        if general == Some(LevelFilter::OFF) { String::new() } else { format!("{AUDIT_TARGET}=info,") };
+    for (target, level) in directives().filter_map(|directive| directive.split_once('=')) {
+        if let Some((_, field)) = AUDITED.iter().find(|(old, _)| *old == target) {
+            added += &format!("{AUDIT_TARGET}[{{{field}}}]={level},");
+        }
+    }
+    added + filter
 }
 
 /// Repeats each directive, `target[span{field=value}]=level`, for the modules that have moved out of its target.
@@ -81,6 +102,35 @@ mod tests {
         ] {
             let parsed = EnvFilter::try_new(translate(filter, EXAMPLE)).unwrap().to_string().to_lowercase();
             assert!(parsed.contains("a::new=debug") && !parsed.contains("a::new=off"), "{filter}: {parsed}");
+        }
+    }
+
+    #[test]
+    fn only_a_filter_that_names_the_audit_log_or_its_predecessors_changes_it() {
+        use tracing::{Level, event_enabled};
+        use tracing_subscriber::layer::SubscriberExt;
+        // A change of a topic, a login, a denial, an access.
+        for (filter, expected) in [
+            ("info", [true, true, true, false]),
+            ("warn,drave=error", [true, true, true, false]),
+            ("trace", [true, true, true, false]),
+            ("info,audit=debug", [true; 4]),
+            ("info,audit=off", [false; 4]),
+            ("off", [false; 4]),
+            ("info,authorizer=off", [true, true, false, false]),
+            ("info,drave::api::topic_log=warn", [false, true, true, false]),
+            ("off,drave::http::login=info", [false, true, false, false]),
+        ] {
+            let subscriber = tracing_subscriber::registry().with(EnvFilter::new(with_audit(filter)));
+            let enabled = tracing::subscriber::with_default(subscriber, || {
+                [
+                    event_enabled!(target: AUDIT_TARGET, Level::INFO, change, topic),
+                    event_enabled!(target: AUDIT_TARGET, Level::INFO, login),
+                    event_enabled!(target: AUDIT_TARGET, Level::INFO, denied),
+                    common::audit::records_access(),
+                ]
+            });
+            assert_eq!(enabled, expected, "{filter}");
         }
     }
 

@@ -5,11 +5,13 @@
 //! ```
 
 use common::USER_ACTION;
+use common::audit::{AUDIT_TARGET, CHANGE_FIELD, LOST_AUDIT_LINES};
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsFd;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -20,6 +22,8 @@ use tracing_subscriber::fmt::{FormatFields, MakeWriter, format};
 
 /// Bytes of the lines that wait for stderr.
 const QUEUE_BYTES: usize = 1 << 20;
+/// The same for the audit log's changes, which no other line displaces.
+const CHANGE_BYTES: usize = 16 << 20;
 /// Bytes of the newest lines that stay in memory, for bug reports.
 const RECENT_BYTES: usize = 256 << 10;
 /// Between two attempts while stderr fails. A full disk may get space, a named pipe another reader.
@@ -37,7 +41,7 @@ pub fn start() -> io::Result<()> {
 
 /// Queues one event, or one message with its line feed. Does not wait for stderr.
 pub fn write(line: &[u8]) {
-    LOG.push(line, false);
+    LOG.push(line, LineKind::Plain);
 }
 
 /// The newest lines, also those that stderr has not accepted.
@@ -47,7 +51,7 @@ pub fn recent() -> String {
 
 /// Like [`recent`], without the events that are named [`USER_ACTION`].
 pub fn recent_without_user_actions() -> String {
-    LOG.recent(|line| !line.is_user_action)
+    LOG.recent(|line| line.kind == LineKind::Plain)
 }
 
 /// Waits until stderr has accepted or refused all lines, for at most `LAST_LINES_TIMEOUT`. Must be called before the
@@ -58,8 +62,16 @@ pub fn finish() {
 
 /// The writer for `tracing`, which writes each event in one call.
 #[derive(Default)]
-pub struct Events {
-    is_user_action: bool,
+pub struct Events(LineKind);
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum LineKind {
+    #[default]
+    Plain,
+    UserAction,
+    /// An event of the audit log, other than a change.
+    Audit,
+    Change,
 }
 
 impl MakeWriter<'_> for Events {
@@ -70,13 +82,18 @@ impl MakeWriter<'_> for Events {
     }
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> Events {
-        Events { is_user_action: event.name() == USER_ACTION }
+        Events(match event.target() {
+            AUDIT_TARGET if event.fields().field(CHANGE_FIELD).is_some() => LineKind::Change,
+            AUDIT_TARGET => LineKind::Audit,
+            _ if event.name() == USER_ACTION => LineKind::UserAction,
+            _ => LineKind::Plain,
+        })
     }
 }
 
 impl Write for Events {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        LOG.push(event, self.is_user_action);
+        LOG.push(event, self.0);
         Ok(event.len())
     }
 
@@ -135,31 +152,62 @@ struct Log {
 }
 
 struct Queue {
-    lines: VecDeque<Arc<[u8]>>,
-    /// Total length of `lines`.
-    bytes: usize,
-    recent: VecDeque<RecentLine>,
-    /// Total length of `recent`.
-    recent_bytes: usize,
-    /// Lines dropped since the last write. They preceded `lines`.
+    /// The lines that wait, except changes.
+    others: Lines,
+    changes: Lines,
+    /// The newest lines. User actions have their own room, so that they displace no line about a fault.
+    recent: Lines,
+    recent_actions: Lines,
+    /// The number of all lines so far.
+    count: u64,
+    /// Lines dropped since the last write.
     dropped: u64,
     is_writing: bool,
     /// The process is ending: a line that stderr refuses is not tried again.
     is_ending: bool,
 }
 
-struct RecentLine {
+#[derive(Clone)]
+struct Line {
     text: Arc<[u8]>,
-    is_user_action: bool,
+    kind: LineKind,
+    number: u64,
+}
+
+struct Lines {
+    lines: VecDeque<Line>,
+    /// Total length of `lines`.
+    bytes: usize,
+}
+
+impl Lines {
+    const fn new() -> Lines {
+        Lines { lines: VecDeque::new(), bytes: 0 }
+    }
+
+    fn push(&mut self, line: Line) {
+        self.bytes += line.text.len();
+        self.lines.push_back(line);
+    }
+
+    fn pop(&mut self) -> Option<Line> {
+        self.lines.pop_front().inspect(|line| self.bytes -= line.text.len())
+    }
+
+    /// Removes the oldest line if there are too many bytes. The newest line stays.
+    fn pop_beyond(&mut self, max_bytes: usize) -> Option<Line> {
+        (self.bytes > max_bytes && self.lines.len() > 1).then(|| self.pop())?
+    }
 }
 
 impl Log {
     const fn new() -> Log {
         let queue = Queue {
-            lines: VecDeque::new(),
-            bytes: 0,
-            recent: VecDeque::new(),
-            recent_bytes: 0,
+            others: Lines::new(),
+            changes: Lines::new(),
+            recent: Lines::new(),
+            recent_actions: Lines::new(),
+            count: 0,
             dropped: 0,
             is_writing: false,
             is_ending: false,
@@ -171,13 +219,17 @@ impl Log {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn recent(&self, is_wanted: fn(&&RecentLine) -> bool) -> String {
-        self.queue().recent.iter().filter(is_wanted).map(|line| String::from_utf8_lossy(&line.text)).collect()
+    fn recent(&self, is_wanted: fn(&&Line) -> bool) -> String {
+        let queue = self.queue();
+        let mut lines =
+            Vec::from_iter(queue.recent.lines.iter().chain(&queue.recent_actions.lines).filter(is_wanted));
+        lines.sort_by_key(|line| line.number);
+        lines.iter().map(|line| String::from_utf8_lossy(&line.text)).collect()
     }
 
-    fn push(&self, line: &[u8], is_user_action: bool) {
+    fn push(&self, line: &[u8], kind: LineKind) {
         let line = line.into();
-        self.queue().push(line, is_user_action);
+        self.queue().push(line, kind);
         self.changed.notify_all();
     }
 
@@ -185,7 +237,7 @@ impl Log {
         let mut queue = self.queue();
         queue.is_ending = true;
         self.changed.notify_all();
-        let unwritten = |queue: &mut Queue| queue.is_writing || !queue.lines.is_empty();
+        let unwritten = |queue: &mut Queue| queue.is_writing || !queue.is_empty();
         drop(self.changed.wait_timeout_while(queue, limit, unwritten));
     }
 
@@ -202,7 +254,7 @@ impl Log {
         if queue.is_ending {
             self.changed.notify_all();
         }
-        let waited = self.changed.wait_while(queue, |queue| queue.lines.is_empty());
+        let waited = self.changed.wait_while(queue, |queue| queue.is_empty());
         waited.unwrap_or_else(PoisonError::into_inner).pop()
     }
 
@@ -222,8 +274,7 @@ impl Log {
     fn may_retry(&self) -> bool {
         let mut queue = self.queue();
         if queue.is_ending {
-            queue.lines.clear();
-            queue.bytes = 0;
+            (queue.others, queue.changes) = (Lines::new(), Lines::new());
             return false;
         }
         drop(self.changed.wait_timeout_while(queue, RETRY_INTERVAL, |queue| !queue.is_ending));
@@ -232,29 +283,40 @@ impl Log {
 }
 
 impl Queue {
+    fn is_empty(&self) -> bool {
+        self.others.lines.is_empty() && self.changes.lines.is_empty()
+    }
+
     /// Drops the oldest lines if the queue is full. The newest ones show the present state, or the reason for the end.
-    fn push(&mut self, line: Arc<[u8]>, is_user_action: bool) {
-        self.recent_bytes += line.len();
-        self.recent.push_back(RecentLine { text: line.clone(), is_user_action });
-        while self.recent_bytes > RECENT_BYTES {
-            self.recent_bytes -= self.recent.pop_front().map_or(0, |line| line.text.len());
+    fn push(&mut self, text: Arc<[u8]>, kind: LineKind) {
+        self.count += 1;
+        let line = Line { text, kind, number: self.count };
+        let recent = if kind == LineKind::Plain { &mut self.recent } else { &mut self.recent_actions };
+        recent.push(line.clone());
+        while recent.bytes > RECENT_BYTES {
+            recent.pop();
         }
-        self.bytes += line.len();
-        self.lines.push_back(line);
-        while self.bytes > QUEUE_BYTES && self.lines.len() > 1 {
-            self.bytes -= self.lines.pop_front().map_or(0, |line| line.len());
+        let (lines, max_bytes) = if kind == LineKind::Change {
+            (&mut self.changes, CHANGE_BYTES)
+        } else {
+            (&mut self.others, QUEUE_BYTES)
+        };
+        lines.push(line);
+        while let Some(dropped) = lines.pop_beyond(max_bytes) {
             self.dropped += 1;
+            let is_audit = matches!(dropped.kind, LineKind::Audit | LineKind::Change);
+            LOST_AUDIT_LINES.fetch_add(is_audit.into(), Ordering::Relaxed);
         }
     }
 
-    /// The next line to write, or the number of lines that were dropped before it.
+    /// The next line to write, or the number of lines that were dropped since the last one.
     fn pop(&mut self) -> Arc<[u8]> {
         self.is_writing = true;
         match std::mem::take(&mut self.dropped) {
             0 => {
-                let line = self.lines.pop_front().unwrap_or_default();
-                self.bytes -= line.len();
-                line
+                let first = |lines: &&mut Lines| lines.lines.front().map_or(u64::MAX, |line| line.number);
+                let oldest = [&mut self.others, &mut self.changes].into_iter().min_by_key(first);
+                oldest.and_then(Lines::pop).map(|line| line.text).unwrap_or_default()
             }
             dropped => dropped_line(dropped),
         }
@@ -311,12 +373,12 @@ mod tests {
     #[test]
     fn a_full_queue_drops_the_oldest_lines_and_reports_their_number() {
         let (log, allow, lines) = log();
-        log.push(b"first\n", false);
+        log.push(b"first\n", LineKind::Plain);
         allow.send(Ok(1)).unwrap();
         assert_eq!(lines.recv().unwrap(), b"f", "the thread is writing the line");
         let long = vec![b'x'; QUEUE_BYTES / 4];
-        (0..10).for_each(|_| log.push(&long, false));
-        log.push(b"last\n", false);
+        (0..10).for_each(|_| log.push(&long, LineKind::Plain));
+        log.push(b"last\n", LineKind::Plain);
         (0..6).for_each(|_| allow.send(ALL).unwrap());
         assert_eq!(lines.recv().unwrap(), b"irst\n");
         let count = String::from_utf8(lines.recv().unwrap()).unwrap();
@@ -326,9 +388,25 @@ mod tests {
     }
 
     #[test]
+    fn other_lines_displace_no_change() {
+        let (log, allow, lines) = log();
+        log.push(b"first\n", LineKind::Plain);
+        allow.send(Ok(1)).unwrap();
+        assert_eq!(lines.recv().unwrap(), b"f", "the thread is writing the line");
+        log.push(b"a change\n", LineKind::Change);
+        let login = vec![b'x'; QUEUE_BYTES];
+        (0..20).for_each(|_| log.push(&login, LineKind::Audit));
+        log.push(b"another change\n", LineKind::Change);
+        (0..5).for_each(|_| allow.send(ALL).unwrap());
+        let written = Vec::from_iter(lines.iter().take(5).skip(2));
+        assert!(written == [&b"a change\n"[..], &login, b"another change\n"]);
+        assert_eq!(LOST_AUDIT_LINES.load(Ordering::Relaxed), 19);
+    }
+
+    #[test]
     fn a_line_is_continued_after_an_error() {
         let (log, allow, lines) = log();
-        log.push(b"one line\n", false);
+        log.push(b"one line\n", LineKind::Plain);
         for allowed in [Ok(4), Err(ErrorKind::StorageFull), ALL] {
             allow.send(allowed).unwrap();
         }
@@ -339,18 +417,18 @@ mod tests {
     fn finish_waits_for_the_last_line_unless_stderr_fails_or_hangs() {
         const NO_TIMEOUT: Duration = Duration::from_secs(3600);
         let (working, allow, lines) = log();
-        working.push(b"the reason\n", false);
+        working.push(b"the reason\n", LineKind::Plain);
         allow.send(ALL).unwrap();
         working.finish(NO_TIMEOUT);
         assert_eq!(lines.try_recv().unwrap(), b"the reason\n");
 
         let (failing, allow, _lines) = log();
         drop(allow);
-        (0..100).for_each(|_| failing.push(b"the reason\n", false));
+        (0..100).for_each(|_| failing.push(b"the reason\n", LineKind::Plain));
         failing.finish(NO_TIMEOUT);
 
         let (hanging, _allow, _lines) = log();
-        hanging.push(b"the reason\n", false);
+        hanging.push(b"the reason\n", LineKind::Plain);
         hanging.finish(Duration::from_millis(1));
     }
 }

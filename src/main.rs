@@ -10,6 +10,7 @@ mod systemd;
 
 use clap::Parser;
 use cli::{CommandError, DevArgs, KafkaTool, Program, ProgramCommand, kafka_tool, unknown_word};
+use common::audit;
 use config::{Args, Loaded};
 use dev::DevOptions;
 use dev::node::DevNodeTask;
@@ -134,9 +135,17 @@ fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error),
     };
+    audit::set_node(loaded.config.node_id.0);
+    runtime.spawn(async {
+        loop {
+            tokio::time::sleep(audit::REPEAT_PERIOD).await;
+            audit::write_repeats();
+        }
+    });
     let outcome = runtime.block_on(run(loaded, dev_task));
     // Does not wait for a disk that is not responding.
     runtime.shutdown_background();
+    audit::write_repeats();
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(line) => failed(&line),

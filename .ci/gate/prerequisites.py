@@ -172,6 +172,7 @@ DEBIAN_PROGRAMS = [
     "curl",
     "debootstrap",
     "git",
+    "jq",
     "kcat",
     "make",
     "openssl",

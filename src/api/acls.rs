@@ -102,7 +102,7 @@ impl Api for CreateAclsRequest {
         // The controller may still run a release that accepts every host.
         let checked = |acl: AclBinding| CreateAcls::check_host(&cx.image(), &acl.rule.host).map(|()| acl);
         let read: Vec<Result<AclBinding, ApiError>> = match check(&cx, Operation::Alter) {
-            Ok(()) => self.creations.into_iter().map(|it| binding(it).and_then(checked)).collect(),
+            Ok(()) => self.creations.iter().map(|it| binding(it).and_then(checked)).collect(),
             Err(refusal) => vec![Err(refusal); self.creations.len()],
         };
         let acls: Vec<AclBinding> = read.iter().filter_map(|acl| acl.as_ref().ok().cloned()).collect();
@@ -130,7 +130,7 @@ fn creation_result(outcome: Result<(), ApiError>) -> AclCreationResult {
     }
 }
 
-fn binding(requested: AclCreation) -> Result<AclBinding, ApiError> {
+pub(super) fn binding(requested: &AclCreation) -> Result<AclBinding, ApiError> {
     let invalid = |what: &str| ApiError::new(ErrorCode::InvalidRequest, format!("Invalid {what}."));
     Ok(AclBinding {
         pattern: AclPattern {
@@ -194,6 +194,19 @@ fn deleted_acl(AclBinding { pattern, rule }: AclBinding) -> DeleteAclsMatchingAc
         .with_host(text(rule.host))
         .with_operation(rule.operation as i8)
         .with_permission_type(rule.permission as i8)
+}
+
+/// The inverse of [`deleted_acl`].
+pub(super) fn removed_binding(acl: &DeleteAclsMatchingAcl) -> Option<AclBinding> {
+    let creation = AclCreation::default()
+        .with_resource_type(acl.resource_type)
+        .with_resource_name(acl.resource_name.clone())
+        .with_resource_pattern_type(acl.pattern_type)
+        .with_principal(acl.principal.clone())
+        .with_host(acl.host.clone())
+        .with_operation(acl.operation)
+        .with_permission_type(acl.permission_type);
+    binding(&creation).ok()
 }
 
 /// The fields that filters of both requests have.

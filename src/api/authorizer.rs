@@ -3,14 +3,16 @@
 //! Super users may do everything. Others need an ACL, unless `allow.everyone.if.no.acl.found` is set and the resource
 //! has none. Until this node has received the ACLs, only super users are permitted.
 
-use super::ROUTES;
+use super::audit::audited_client;
 use super::context::{Context, ControllerContext, ServingNode};
+use super::routes::route;
 use crate::services::access::acls;
 use common::types::ErrorCode;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::CLUSTER_NAME;
 use metadata::image::{AclRequester, AclVerdict};
+use std::fmt;
 use transport::wire::ClientInfo;
 
 /// A resource that a request concerns.
@@ -37,7 +39,7 @@ impl Resource<'_> {
         }
     }
 
-    fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         match self {
             Resource::Topic(name)
             | Resource::Group(name)
@@ -74,6 +76,13 @@ impl Resource<'_> {
             Resource::DelegationToken(_) => &[Describe],
             Resource::User(_) => &[CreateTokens, DescribeTokens],
         }
+    }
+}
+
+/// The form in the audit log, such as `Topic:orders`.
+impl fmt::Display for Resource<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{:?}:{}", self.kind(), self.name())
     }
 }
 
@@ -184,9 +193,7 @@ impl<N: ServingNode> Context<N> {
     }
 
     fn log_denial(&self, operation: Operation, resource: Resource<'_>, verdict: AclVerdict) {
-        let api = ROUTES.iter().find(|route| route.key == self.header.api_key).map_or("", |route| route.name);
-        let principal = self.peer.principal();
-        let requester = AclRequester { principal: &principal, host: self.peer.host(), operation };
-        acls::log_refusal(requester, resource.kind(), resource.name(), api, verdict);
+        let api = route(self.header.api_key).map_or("", |route| route.name);
+        acls::log_refusal(audited_client(self), operation, resource.kind(), resource.name(), api, verdict);
     }
 }

@@ -1,9 +1,10 @@
 //! Auto creation: creates topics when clients first use them.
 
+use super::audit::{change_event, topic_details};
 use super::authorizer::Resource;
 use super::context::Context;
-use super::topic_log::{TopicChange, log_topic_change};
 use crate::services::topics::auto_create::{internal_topic, submit, topic_with_defaults};
+use common::audit::{AuditEvent, AuditOutcome};
 use kafka_protocol::messages::TopicName;
 use metadata::MetadataImage;
 use metadata::change::Operation;
@@ -51,7 +52,17 @@ async fn create(cx: &Context, topics: Vec<NewTopic>) {
     if topics.is_empty() {
         return;
     }
-    let log = |topic: &str| log_topic_change(cx, topic, TopicChange::CreatedByFirstUse);
+    // Only successes are events: many clients ask for the same topic, and retry if it cannot be created.
+    let log = |name: &str| {
+        let image = cx.image();
+        let topic = image.topics.by_name(name);
+        let replicas = topic.and_then(|topic| topic.partition(0)).map_or(0, |first| first.replicas.len());
+        let partitions = topic.map_or(-1, |topic| topic.partition_count());
+        let mut details = topic_details(partitions, replicas as i16, std::iter::empty());
+        details["auto_create"] = true.into();
+        let event = change_event(cx, Some(Resource::Topic(name).to_string()), details);
+        AuditEvent { request: "CreateTopics".into(), ..event }.record(&AuditOutcome::Success);
+    };
     if submit(&cx.node.services.broker, topics, log).await {
         cx.reconciled().await;
     }

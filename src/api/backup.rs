@@ -1,5 +1,6 @@
 //! The private calls of backups and restores.
 
+use super::audit::private_change;
 use super::authorizer::Resource;
 use super::configs::requester;
 use super::context::Context;
@@ -9,7 +10,8 @@ use crate::services::private_call::{Encoded, WithBatches, to_json};
 use crate::services::steps::BackupStep;
 use crate::services::tiering::backup_broker;
 use metadata::change::Operation;
-use transport::wire::backup::{BackupOverview, BackupReport, BackupRequest};
+use serde_json::{Value, json};
+use transport::wire::backup::{BackupOperation, BackupOverview, BackupReport, BackupRequest, EraseOptions};
 
 /// A poll needs no permission, because the restored ACLs may take it from the user who has started the job.
 pub(super) fn is_change(request: &BackupRequest) -> bool {
@@ -23,7 +25,11 @@ pub(super) async fn serve(cx: &Context, request: BackupRequest) -> CallResult<En
     let services = &cx.node.services;
     let jobs = &services.backups.jobs;
     Ok(Encoded(to_json(match request {
-        BackupRequest::Start(operation) => jobs.start(operation, requester(cx))?,
+        BackupRequest::Start(operation) => {
+            let change = audited(&operation)
+                .map(|(resource, details)| private_change(cx, "Backup", resource, details));
+            jobs.start(operation, requester(cx), change)?
+        }
         BackupRequest::Overview => return Ok(Encoded(to_json(visible_overview(cx)))),
         BackupRequest::FindBroker => {
             let broker = backup_broker(&cx.image()).map(|id| id.0);
@@ -33,6 +39,52 @@ pub(super) async fn serve(cx: &Context, request: BackupRequest) -> CallResult<En
             .poll(job, &cx.peer.principal())
             .unwrap_or_else(|| ended("the node has restarted: run the command again")),
     })))
+}
+
+/// The resource and the details of an operation that changes something.
+fn audited(operation: &BackupOperation) -> Option<(String, Value)> {
+    let cluster = || Resource::Cluster.to_string();
+    Some(match operation {
+        BackupOperation::Create => (cluster(), json!({ "action": "create" })),
+        BackupOperation::TakeOver => (cluster(), json!({ "action": "take-over" })),
+        BackupOperation::Delete { backup, is_dry_run: false } => {
+            (format!("Backup:{backup}"), json!({ "action": "delete" }))
+        }
+        BackupOperation::DeleteCluster { store_id, is_dry_run: false } => {
+            (format!("Store:{store_id}"), json!({ "action": "delete" }))
+        }
+        BackupOperation::Erase(EraseOptions { topic, before, is_dry_run: false }) => {
+            (Resource::Topic(topic).to_string(), json!({ "action": "erase", "before_offset": before }))
+        }
+        BackupOperation::Restore(options) if !options.is_dry_run => {
+            let target = options.new_name.as_ref().or(options.topic.as_ref());
+            let details = json!({
+                "action": "restore",
+                "from": options.from.as_deref().map(without_credentials),
+                "topic": options.topic,
+                "backup": options.plan.as_ref().map(|plan| plan.backup).or(options.backup),
+                "accept_loss": options.accepts_loss,
+            });
+            (target.map_or_else(cluster, |name| Resource::Topic(name).to_string()), details)
+        }
+        BackupOperation::Delete { .. }
+        | BackupOperation::DeleteCluster { .. }
+        | BackupOperation::Erase(_)
+        | BackupOperation::Restore(_)
+        | BackupOperation::List
+        | BackupOperation::ListAll
+        | BackupOperation::ListFrom { .. }
+        | BackupOperation::Verify(_) => return None,
+    })
+}
+
+/// A URL without its user and its query.
+fn without_credentials(url: &str) -> String {
+    let url = url.split('?').next().unwrap_or_default();
+    match (url.split_once("://"), url.rsplit_once('@')) {
+        (Some((scheme, _)), Some((_, place))) => format!("{scheme}://{place}"),
+        _ => url.to_owned(),
+    }
 }
 
 pub(super) async fn perform_step(cx: &Context, step: BackupStep) -> CallResult<Encoded> {

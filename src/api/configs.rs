@@ -28,7 +28,7 @@ const GROUP: i8 = 32;
 type Refused = (ErrorCode, String);
 
 /// Converts a resource type and name of the protocol.
-fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refused> {
+pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refused> {
     let kind = match kind {
         TOPIC => ResourceKind::Topic,
         BROKER => ResourceKind::Broker,

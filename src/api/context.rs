@@ -1,5 +1,6 @@
 //! The context of a request: the node that serves it, the client, and the request's header.
 
+use crate::api::audit::record_access;
 use crate::api::authorizer::Resource;
 use crate::api::fetch::session::{FetchSessionCache, TopicKey};
 use crate::api::telemetry::TelemetryQueue;
@@ -7,6 +8,7 @@ use crate::services::Services;
 use crate::services::access::node_security::NodeSecurity;
 use crate::services::topics::metadata_wait::MetadataWait;
 use crate::services::transactions::producer_ids::ProducerIdBlock;
+use common::audit;
 use common::btree::IntoBTree;
 use common::metrics::RequestTimer;
 use common::problems::ProblemRegistry;
@@ -269,16 +271,25 @@ impl Context {
         key: &TopicKey,
         operation: Operation,
     ) -> TopicLookup<'a> {
-        match key {
+        let topic = match key {
             TopicKey::Name(name) => {
                 self.check_topic(image, name, operation)?;
-                image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)
+                image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?
             }
             TopicKey::Id(id) => {
                 let topic = image.topics.by_id(*id).ok_or(ErrorCode::UnknownTopicId)?;
-                self.check_topic(image, &topic.name, operation).map(|()| topic)
+                self.check_topic(image, &topic.name, operation).map(|()| topic)?
             }
+        };
+        Ok(self.accessed(topic, operation))
+    }
+
+    #[inline]
+    fn accessed<'a>(&self, topic: &'a Arc<TopicImage>, operation: Operation) -> &'a Arc<TopicImage> {
+        if audit::records_access() {
+            record_access(self, topic, operation);
         }
+        topic
     }
 
     fn check_topic(&self, image: &MetadataImage, name: &str, operation: Operation) -> Result<(), ErrorCode> {
@@ -300,7 +311,7 @@ impl Context {
         topics.filter(move |topic| self.may(image, operation, Resource::Topic(&topic.name)))
     }
 
-    /// Like [`Context::topic`], without the reason if there is none. Nothing is logged.
+    /// Like [`Context::topic`], without the reason if there is none. No denial is logged.
     pub fn permitted_topic<'a>(
         &self,
         image: &'a MetadataImage,
@@ -311,7 +322,7 @@ impl Context {
             TopicKey::Name(name) => image.topics.by_name(name)?,
             TopicKey::Id(id) => image.topics.by_id(*id)?,
         };
-        self.may(image, operation, Resource::Topic(&topic.name)).then_some(topic)
+        self.may(image, operation, Resource::Topic(&topic.name)).then(|| self.accessed(topic, operation))
     }
 
     /// The topic that a client named, for a hint beside the response.

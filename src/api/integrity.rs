@@ -1,5 +1,7 @@
 //! The private call for checks of stored data, the acceptance of lost records, and the confirmation of the clock.
 
+use super::audit::private_change;
+use super::authorizer::Resource;
 use super::context::{Context, Node};
 use super::fetch::session::TopicKey;
 use super::metadata::topic_name;
@@ -9,14 +11,18 @@ use crate::services::scrub::checks::{
     ABANDONED_AFTER, CheckJob, MAX_CHECKS, check_metadata_log, unrepaired_damage,
 };
 use bytes::Bytes;
+use common::audit::AuditOutcome;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Uuid};
 use metadata::change::Operation;
 use replication::partition::replica::Replica;
+use serde_json::{Value, json};
 use transport::wire::integrity::{
     CheckReport, CheckState, IntegrityRequest, IntegrityResponse, LossConsent, UnrepairedDamage,
 };
 
+/// The name of the request in the audit log.
+const CALL: &str = "Integrity";
 const MAX_LISTED_TRANSACTIONS: usize = 100;
 
 /// A message in the encoding of [`transport::wire::integrity`].
@@ -46,6 +52,25 @@ pub(super) async fn serve(
     cx: &Context<Node>,
     Binary(request): Binary<IntegrityRequest>,
 ) -> CallResult<Binary<IntegrityResponse>> {
+    // A check repairs the files that it finds damaged.
+    let check = match &request {
+        IntegrityRequest::StartCheck { topic } => {
+            let node = format!("Node:{}", cx.node.config.node_id);
+            Some(private_change(cx, CALL, node, json!({ "action": "check", "topic": topic })).begin())
+        }
+        _ => None,
+    };
+    let response = respond(cx, request).await;
+    if let Some(check) = check {
+        check.finish(&match &response {
+            Err(CallError::Failed(code, _)) => AuditOutcome::failure(code),
+            _ => AuditOutcome::Success,
+        });
+    }
+    response
+}
+
+async fn respond(cx: &Context<Node>, request: IntegrityRequest) -> CallResult<Binary<IntegrityResponse>> {
     match (cx.at_broker(), request) {
         (Some(cx), request) => serve_as_broker(&cx, request).await.map(Binary),
         (None, IntegrityRequest::StartCheck { topic: None }) => {
@@ -73,8 +98,12 @@ async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> CallResult<
             loss(cx, topic, partition, accept).await.map(IntegrityResponse::Loss)
         }
         IntegrityRequest::ConfirmClock => {
-            tracing::warn!(user = ?cx.peer.principal(), "a user confirms the system clock");
-            Ok(IntegrityResponse::ClockConfirmed(cx.node.quorum.clock().confirm()))
+            let is_confirmed = cx.node.quorum.clock().confirm();
+            let outcome =
+                if is_confirmed { AuditOutcome::Success } else { AuditOutcome::failure("outvoted") };
+            let node = format!("Node:{}", cx.node.id);
+            private_change(cx, CALL, node, json!({ "action": "confirm-clock" })).record(&outcome);
+            Ok(IntegrityResponse::ClockConfirmed(is_confirmed))
         }
     }
 }
@@ -123,18 +152,11 @@ async fn loss(
         let code = if is_running { ErrorCode::LeaderNotAvailable } else { ErrorCode::InvalidRequest };
         return Err(CallError::Failed(code, Some(why)));
     }
-    let offsets: Vec<String> =
-        consent.ranges.iter().map(|range| format!("{}-{}", range.start, range.end - 1)).collect();
-    tracing::warn!(
-        user = ?cx.peer.principal(),
-        address = cx.peer.host(),
-        client = ?cx.header.client_id.as_deref().unwrap_or_default(),
-        force = consent.force,
-        "accepted the loss of offsets {} of partition {}",
-        offsets.join(", "),
-        replica.partition_name(),
-    );
+    let offsets = Value::from_iter(consent.ranges.iter().map(|range| json!([range.start, range.end - 1])));
+    let details = json!({ "action": "accept-loss", "partition": partition, "offsets": offsets, "force": consent.force });
+    let change = private_change(cx, CALL, Resource::Topic(&topic.name).to_string(), details).begin();
     repairs.accept_loss(replica.id(), consent);
+    change.finish(&AuditOutcome::Success);
     Ok(Some(damage))
 }
 

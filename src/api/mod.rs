@@ -5,6 +5,7 @@
 
 mod acls;
 mod activity;
+mod audit;
 pub mod authorizer;
 mod auto_create;
 mod backup;
@@ -48,12 +49,12 @@ mod scram_users;
 mod share;
 mod telemetry;
 mod tokens;
-mod topic_log;
 mod topics;
 mod transactions;
 mod versions;
 mod voters;
 
+pub use audit::AuditClass;
 pub use config::is_coordinator_topic as is_internal;
 pub use context::{BrokerContext, Context, ControllerContext, Node, ServingNode};
 pub use fetch::{serve_progress, serve_stream};

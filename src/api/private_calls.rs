@@ -1,5 +1,6 @@
 //! The table of private calls, and their dispatch. Each call is a tagged field of DescribeCluster, which Kafka ignores.
 
+use super::audit::AuditClass;
 use super::authorizer::Resource;
 use super::clients::ClientCount;
 use super::context::{Context, Node};
@@ -36,11 +37,11 @@ const UNLIMITED: usize = usize::MAX;
 /// Defines [`PRIVATE_CALLS`]. A row reads:
 ///
 /// ```text
-/// TAG: Request => Response, nodes(handler), reply,
+/// TAG: Request => Response, nodes(handler), reply, audit class,
 ///     permission on the cluster [, Alter if is_change], size limit, first drave.version;
 /// ```
 macro_rules! private_calls {
-    ($($tag:ident: $request:ty => $response:ty, $nodes:ident($handler:path), $reply:ident,
+    ($($tag:ident: $request:ty => $response:ty, $nodes:ident($handler:path), $reply:ident, $audit:ident,
         $permission:expr $(, Alter if $is_change:path)?, max $max_bytes:expr, since $since:literal;)*) => {
         /// All private calls, by tag.
         pub static PRIVATE_CALLS: &[PrivateCallRow] = &[$(PrivateCallRow {
@@ -51,6 +52,7 @@ macro_rules! private_calls {
             max_bytes: $max_bytes,
             since: $since,
             is_on_controllers: private_calls!(@is_on_controllers $nodes),
+            audit: AuditClass::$audit,
             reply: Reply::$reply,
             serve: |row, cx, field| async move {
                 let cx = private_calls!(@context $nodes cx);
@@ -75,44 +77,44 @@ macro_rules! private_calls {
 }
 
 private_calls! {
-    CLIENTS: ClientCount => Encoded, any_node(clients::busiest), Beside,
+    CLIENTS: ClientCount => Encoded, any_node(clients::busiest), Beside, NoEvent,
         Some(Describe), max KIB, since 5;
-    REPORT: ReportName => Encoded, any_node(reports::report), Beside,
+    REPORT: ReportName => Encoded, any_node(reports::report), Beside, NoEvent,
         Some(Describe), max KIB, since 5;
-    NODE_ID: NodeIdRequest => Encoded, any_node(reports::node_id), Beside,
+    NODE_ID: NodeIdRequest => Encoded, any_node(reports::node_id), Beside, NoEvent,
         None, max KIB, since 6;
     // A check needs Alter too: it keeps the disks busy, and rewrites files.
-    INTEGRITY: Binary<IntegrityRequest> => Binary<IntegrityResponse>, any_node(integrity::serve), Alone,
+    INTEGRITY: Binary<IntegrityRequest> => Binary<IntegrityResponse>, any_node(integrity::serve), Alone, Handler,
         Some(Alter), max UNLIMITED, since 6;
-    ACTIVITY: ActivityQuery => ActivityReport, broker(activity::report), Beside,
+    ACTIVITY: ActivityQuery => ActivityReport, broker(activity::report), Beside, NoEvent,
         None, max MIB, since 6;
     // A restore can create any ACL and any user, but so can a user with Alter. Its plan can name every partition.
-    BACKUP: BackupRequest => Encoded, broker(backup::serve), Alone,
+    BACKUP: BackupRequest => Encoded, broker(backup::serve), Alone, Handler,
         None, Alter if backup::is_change, max 8 * MIB, since 6;
-    BACKUP_STEP: BackupStep => Encoded, broker(backup::perform_step), Alone,
+    BACKUP_STEP: BackupStep => Encoded, broker(backup::perform_step), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 6;
     // Listing and altering reassignments need the same permissions.
-    BALANCER: Option<BalancerRequest> => BalancerReport, broker(balancer::serve), Alone,
+    BALANCER: Option<BalancerRequest> => BalancerReport, broker(balancer::serve), Alone, Handler,
         Some(Describe), Alter if Option::is_some, max KIB, since 6;
-    BROKER_LOAD: LoadRequest => BrokerLoad, broker(balancer::measure), Alone,
+    BROKER_LOAD: LoadRequest => BrokerLoad, broker(balancer::measure), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 6;
     // The limit fits a large trust store.
-    MIRROR: MirrorRequest => MirrorReport, broker(mirrors::serve), Alone,
+    MIRROR: MirrorRequest => MirrorReport, broker(mirrors::serve), Alone, Handler,
         Some(Describe), Alter if mirrors::is_change, max 512 * KIB, since 6;
-    MIRROR_POSITIONS: PositionsRequest => LedPositions, broker(mirrors::positions), Alone,
+    MIRROR_POSITIONS: PositionsRequest => LedPositions, broker(mirrors::positions), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 6;
     // The limit fits the registry's largest body with every character escaped.
-    SCHEMA_REQUEST: RegistryRequest => RegistryResponse, broker(schemas::serve), Alone,
+    SCHEMA_REQUEST: RegistryRequest => RegistryResponse, broker(schemas::serve), Alone, Handler,
         None, max 32 * MIB, since 6;
-    SCHEMA_CHANGE: UserRequest => RegistryResponse, broker(schemas::write), Alone,
+    SCHEMA_CHANGE: UserRequest => RegistryResponse, broker(schemas::write), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 6;
-    SCHEMA_LOG: SchemaLogPosition => WithBatches<SchemaLogChunk>, broker(schemas::read_log), Alone,
+    SCHEMA_LOG: SchemaLogPosition => WithBatches<SchemaLogChunk>, broker(schemas::read_log), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 6;
-    MIRROR_RECORDS: RecordsRequest => WithBatches<LocalChunk>, broker(mirrors::records), Alone,
+    MIRROR_RECORDS: RecordsRequest => WithBatches<LocalChunk>, broker(mirrors::records), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 7;
-    RESTORE_RECORDS: WithBatches<LoadStep> => LoadPosition, broker(backup::load), Alone,
+    RESTORE_RECORDS: WithBatches<LoadStep> => LoadPosition, broker(backup::load), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 8;
-    TRANSACTION: TransactionCall => Encoded, broker(transactions::serve_broker_call), Pipelined,
+    TRANSACTION: TransactionCall => Encoded, broker(transactions::serve_broker_call), Pipelined, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 7;
 }
 
@@ -128,6 +130,7 @@ pub struct PrivateCallRow {
     /// The first level of `drave.version` whose nodes serve the call.
     pub since: i16,
     pub is_on_controllers: bool,
+    pub audit: AuditClass,
     reply: Reply,
     serve: fn(&'static PrivateCallRow, Context<Node>, Bytes) -> BoxFuture<'static, CallResult<Bytes>>,
 }

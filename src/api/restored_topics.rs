@@ -5,7 +5,6 @@ use super::configs;
 use super::context::Context;
 use super::limits::MutationQuota;
 use super::metadata::topic_name;
-use super::topic_log::{TopicChange, log_topic_change};
 use super::topics::{created, failed};
 use bytes::Bytes;
 use common::types::{ErrorCode, Uuid};
@@ -46,7 +45,6 @@ pub(super) async fn restore_topics(
                     quota.put_back(partitions(topic));
                     return result;
                 }
-                log_topic_change(cx, &name, TopicChange::Restored);
                 result.with_unknown_tagged_field(tagged::RESTORE, Bytes::new())
             });
             restored.collect()

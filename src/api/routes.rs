@@ -1,5 +1,6 @@
 //! The table of APIs, and the dispatch of requests.
 
+use super::audit::{AuditClass, AuditedChanges, Auditor, Unaudited};
 use super::context::{BrokerContext, Context, Node, ServingNode};
 use super::groups::serve_bare_heartbeat;
 use super::limits::RequestMeter;
@@ -20,111 +21,124 @@ use transport::wire::frame::{BARE_TOKEN, RequestFrame};
 use transport::wire::response::Outgoing;
 use transport::wire::txn_markers;
 
-/// Defines [`ROUTES`]. A row has a request, the nodes that serve it, and the fields of its response with error codes.
-/// The response to an `unthrottled` request cannot say how long the client has to wait because of its quotas.
+/// Defines [`ROUTES`]. A row has a request, its [`AuditClass`], the nodes that serve it, and the fields of its response
+/// with error codes. The response to an `unthrottled` request cannot say how long the client has to wait because of its
+/// quotas.
 macro_rules! routes {
-    ($($request:ident => $response:ident, $served_by:ident $(, $unthrottled:ident)?: $($($field:ident).+),+;)*) => {
+    ($($request:ident => $response:ident, $audit:ident, $served_by:ident $(, $unthrottled:ident)?:
+        $($($field:ident).+),+;)*) => {
         /// All public APIs, by key. Controllers serve the rows `any_node` on their own listeners too.
-        pub static ROUTES: &[Route] = &[$(routes!(@route $served_by $request)),*];
+        pub static ROUTES: &[Route] = &[$(routes!(@route $served_by $audit $request)),*];
         $(response_fields!($response $($unthrottled)?: $($($field).+),+);)*
     };
-    (@route own_codec WriteTxnMarkersRequest) => { WRITE_TXN_MARKERS };
-    (@route $served_by:ident $request:ident) => { Route::$served_by::<$request>(api_name(stringify!($request))) };
+    (@route own_codec $audit:ident WriteTxnMarkersRequest) => {
+        Route { audit: AuditClass::$audit, ..WRITE_TXN_MARKERS }
+    };
+    (@route $served_by:ident Change $request:ident) => {
+        Route::$served_by::<$request, AuditedChanges>(api_name(stringify!($request)), AuditClass::Change)
+    };
+    (@route $served_by:ident $audit:ident $request:ident) => {
+        Route::$served_by::<$request, Unaudited>(api_name(stringify!($request)), AuditClass::$audit)
+    };
 }
 
 routes! {
-    ProduceRequest => ProduceResponse, broker: responses.partition_responses.error_code;
-    FetchRequest => FetchResponse, broker: error_code, responses.partitions.error_code;
-    ListOffsetsRequest => ListOffsetsResponse, broker: topics.partitions.error_code;
-    MetadataRequest => MetadataResponse, broker: topics.error_code;
-    OffsetCommitRequest => OffsetCommitResponse, broker: topics.partitions.error_code;
-    OffsetFetchRequest => OffsetFetchResponse, broker:
+    ProduceRequest => ProduceResponse, Access, broker: responses.partition_responses.error_code;
+    FetchRequest => FetchResponse, Access, broker: error_code, responses.partitions.error_code;
+    ListOffsetsRequest => ListOffsetsResponse, NoEvent, broker: topics.partitions.error_code;
+    MetadataRequest => MetadataResponse, Handler, broker: topics.error_code;
+    OffsetCommitRequest => OffsetCommitResponse, Change, broker: topics.partitions.error_code;
+    OffsetFetchRequest => OffsetFetchResponse, NoEvent, broker:
         error_code,
         topics.partitions.error_code,
         groups.error_code,
         groups.topics.partitions.error_code;
-    FindCoordinatorRequest => FindCoordinatorResponse, broker: error_code, coordinators.error_code;
-    JoinGroupRequest => JoinGroupResponse, broker: error_code;
-    HeartbeatRequest => HeartbeatResponse, broker: error_code;
-    LeaveGroupRequest => LeaveGroupResponse, broker: error_code, members.error_code;
-    SyncGroupRequest => SyncGroupResponse, broker: error_code;
-    DescribeGroupsRequest => DescribeGroupsResponse, broker: groups.error_code;
-    ListGroupsRequest => ListGroupsResponse, broker: error_code;
-    SaslHandshakeRequest => SaslHandshakeResponse, any_node, unthrottled: error_code;
-    ApiVersionsRequest => ApiVersionsResponse, any_node: error_code;
-    CreateTopicsRequest => CreateTopicsResponse, broker: topics.error_code;
-    DeleteTopicsRequest => DeleteTopicsResponse, broker: responses.error_code;
-    DeleteRecordsRequest => DeleteRecordsResponse, broker: topics.partitions.error_code;
-    InitProducerIdRequest => InitProducerIdResponse, broker: error_code;
-    OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse, broker: topics.partitions.error_code;
-    AddPartitionsToTxnRequest => AddPartitionsToTxnResponse, broker:
+    FindCoordinatorRequest => FindCoordinatorResponse, Handler, broker: error_code, coordinators.error_code;
+    JoinGroupRequest => JoinGroupResponse, NoEvent, broker: error_code;
+    HeartbeatRequest => HeartbeatResponse, NoEvent, broker: error_code;
+    LeaveGroupRequest => LeaveGroupResponse, Change, broker: error_code, members.error_code;
+    SyncGroupRequest => SyncGroupResponse, NoEvent, broker: error_code;
+    DescribeGroupsRequest => DescribeGroupsResponse, NoEvent, broker: groups.error_code;
+    ListGroupsRequest => ListGroupsResponse, NoEvent, broker: error_code;
+    SaslHandshakeRequest => SaslHandshakeResponse, NoEvent, any_node, unthrottled: error_code;
+    ApiVersionsRequest => ApiVersionsResponse, NoEvent, any_node: error_code;
+    CreateTopicsRequest => CreateTopicsResponse, Change, broker: topics.error_code;
+    DeleteTopicsRequest => DeleteTopicsResponse, Change, broker: responses.error_code;
+    DeleteRecordsRequest => DeleteRecordsResponse, Change, broker: topics.partitions.error_code;
+    InitProducerIdRequest => InitProducerIdResponse, NoEvent, broker: error_code;
+    OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse, NoEvent, broker: topics.partitions.error_code;
+    AddPartitionsToTxnRequest => AddPartitionsToTxnResponse, NoEvent, broker:
         error_code,
         results_by_topic_v3_and_below.results_by_partition.partition_error_code,
         results_by_transaction.topic_results.results_by_partition.partition_error_code;
-    AddOffsetsToTxnRequest => AddOffsetsToTxnResponse, broker: error_code;
-    EndTxnRequest => EndTxnResponse, broker: error_code;
-    WriteTxnMarkersRequest => WriteTxnMarkersResponse, own_codec, unthrottled: markers.topics.partitions.error_code;
-    TxnOffsetCommitRequest => TxnOffsetCommitResponse, broker: topics.partitions.error_code;
-    DescribeAclsRequest => DescribeAclsResponse, broker: error_code;
-    CreateAclsRequest => CreateAclsResponse, broker: results.error_code;
-    DeleteAclsRequest => DeleteAclsResponse, broker: filter_results.error_code;
-    DescribeConfigsRequest => DescribeConfigsResponse, any_node: results.error_code;
-    AlterConfigsRequest => AlterConfigsResponse, any_node: responses.error_code;
-    AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse, broker: results.partitions.error_code;
-    DescribeLogDirsRequest => DescribeLogDirsResponse, broker: error_code, results.error_code;
-    SaslAuthenticateRequest => SaslAuthenticateResponse, any_node, unthrottled: error_code;
-    CreatePartitionsRequest => CreatePartitionsResponse, broker: results.error_code;
-    CreateDelegationTokenRequest => CreateDelegationTokenResponse, broker: error_code;
-    RenewDelegationTokenRequest => RenewDelegationTokenResponse, broker: error_code;
-    ExpireDelegationTokenRequest => ExpireDelegationTokenResponse, broker: error_code;
-    DescribeDelegationTokenRequest => DescribeDelegationTokenResponse, broker: error_code;
-    DeleteGroupsRequest => DeleteGroupsResponse, broker: results.error_code;
-    ElectLeadersRequest => ElectLeadersResponse, broker:
+    AddOffsetsToTxnRequest => AddOffsetsToTxnResponse, Handler, broker: error_code;
+    EndTxnRequest => EndTxnResponse, NoEvent, broker: error_code;
+    WriteTxnMarkersRequest => WriteTxnMarkersResponse, Handler, own_codec, unthrottled:
+        markers.topics.partitions.error_code;
+    TxnOffsetCommitRequest => TxnOffsetCommitResponse, NoEvent, broker: topics.partitions.error_code;
+    DescribeAclsRequest => DescribeAclsResponse, NoEvent, broker: error_code;
+    CreateAclsRequest => CreateAclsResponse, Change, broker: results.error_code;
+    DeleteAclsRequest => DeleteAclsResponse, Change, broker: filter_results.error_code;
+    DescribeConfigsRequest => DescribeConfigsResponse, NoEvent, any_node: results.error_code;
+    AlterConfigsRequest => AlterConfigsResponse, Change, any_node: responses.error_code;
+    AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse, Change, broker: results.partitions.error_code;
+    DescribeLogDirsRequest => DescribeLogDirsResponse, NoEvent, broker: error_code, results.error_code;
+    SaslAuthenticateRequest => SaslAuthenticateResponse, Login, any_node, unthrottled: error_code;
+    CreatePartitionsRequest => CreatePartitionsResponse, Change, broker: results.error_code;
+    CreateDelegationTokenRequest => CreateDelegationTokenResponse, Change, broker: error_code;
+    RenewDelegationTokenRequest => RenewDelegationTokenResponse, Handler, broker: error_code;
+    ExpireDelegationTokenRequest => ExpireDelegationTokenResponse, Handler, broker: error_code;
+    DescribeDelegationTokenRequest => DescribeDelegationTokenResponse, NoEvent, broker: error_code;
+    DeleteGroupsRequest => DeleteGroupsResponse, Change, broker: results.error_code;
+    ElectLeadersRequest => ElectLeadersResponse, Change, broker:
         error_code,
         replica_election_results.partition_result.error_code;
-    IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, any_node: responses.error_code;
-    AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse, broker:
+    IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, Change, any_node: responses.error_code;
+    AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse, Change, broker:
         error_code,
         responses.partitions.error_code;
-    ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse, broker: error_code;
-    OffsetDeleteRequest => OffsetDeleteResponse, broker: error_code, topics.partitions.error_code;
-    DescribeClientQuotasRequest => DescribeClientQuotasResponse, broker: error_code;
-    AlterClientQuotasRequest => AlterClientQuotasResponse, broker: entries.error_code;
-    DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse, broker: error_code, results.error_code;
-    AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse, broker: results.error_code;
-    DescribeQuorumRequest => DescribeQuorumResponse, any_node, unthrottled: error_code, topics.partitions.error_code;
-    UpdateFeaturesRequest => UpdateFeaturesResponse, any_node: error_code, results.error_code;
-    DescribeClusterRequest => DescribeClusterResponse, any_node: error_code;
-    DescribeProducersRequest => DescribeProducersResponse, broker: topics.partitions.error_code;
-    UnregisterBrokerRequest => UnregisterBrokerResponse, any_node: error_code;
-    DescribeTransactionsRequest => DescribeTransactionsResponse, broker: transaction_states.error_code;
-    ListTransactionsRequest => ListTransactionsResponse, broker: error_code;
-    ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse, broker: error_code;
-    ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse, broker: groups.error_code;
-    GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse, broker: error_code;
-    PushTelemetryRequest => PushTelemetryResponse, broker: error_code;
-    ListConfigResourcesRequest => ListConfigResourcesResponse, broker: error_code;
-    DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse, broker: topics.error_code;
-    ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse, broker: error_code;
-    ShareGroupDescribeRequest => ShareGroupDescribeResponse, broker: groups.error_code;
-    ShareFetchRequest => ShareFetchResponse, broker:
+    ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse, NoEvent, broker: error_code;
+    OffsetDeleteRequest => OffsetDeleteResponse, Change, broker: error_code, topics.partitions.error_code;
+    DescribeClientQuotasRequest => DescribeClientQuotasResponse, NoEvent, broker: error_code;
+    AlterClientQuotasRequest => AlterClientQuotasResponse, Change, broker: entries.error_code;
+    DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse, NoEvent, broker:
+        error_code, results.error_code;
+    AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse, Change, broker: results.error_code;
+    DescribeQuorumRequest => DescribeQuorumResponse, NoEvent, any_node, unthrottled:
+        error_code, topics.partitions.error_code;
+    UpdateFeaturesRequest => UpdateFeaturesResponse, Change, any_node: error_code, results.error_code;
+    DescribeClusterRequest => DescribeClusterResponse, Handler, any_node: error_code;
+    DescribeProducersRequest => DescribeProducersResponse, NoEvent, broker: topics.partitions.error_code;
+    UnregisterBrokerRequest => UnregisterBrokerResponse, Change, any_node: error_code;
+    DescribeTransactionsRequest => DescribeTransactionsResponse, NoEvent, broker: transaction_states.error_code;
+    ListTransactionsRequest => ListTransactionsResponse, NoEvent, broker: error_code;
+    ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse, NoEvent, broker: error_code;
+    ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse, NoEvent, broker: groups.error_code;
+    GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse, NoEvent, broker: error_code;
+    PushTelemetryRequest => PushTelemetryResponse, NoEvent, broker: error_code;
+    ListConfigResourcesRequest => ListConfigResourcesResponse, NoEvent, broker: error_code;
+    DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse, NoEvent, broker: topics.error_code;
+    ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse, NoEvent, broker: error_code;
+    ShareGroupDescribeRequest => ShareGroupDescribeResponse, NoEvent, broker: groups.error_code;
+    ShareFetchRequest => ShareFetchResponse, Access, broker:
         error_code,
         responses.partitions.error_code,
         responses.partitions.acknowledge_error_code;
-    ShareAcknowledgeRequest => ShareAcknowledgeResponse, broker: error_code, responses.partitions.error_code;
-    AddRaftVoterRequest => AddRaftVoterResponse, any_node: error_code;
-    RemoveRaftVoterRequest => RemoveRaftVoterResponse, any_node: error_code;
-    StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, broker: error_code;
-    StreamsGroupDescribeRequest => StreamsGroupDescribeResponse, broker: groups.error_code;
-    DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse, broker:
+    ShareAcknowledgeRequest => ShareAcknowledgeResponse, Handler, broker: error_code, responses.partitions.error_code;
+    AddRaftVoterRequest => AddRaftVoterResponse, Change, any_node: error_code;
+    RemoveRaftVoterRequest => RemoveRaftVoterResponse, Change, any_node: error_code;
+    StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, Handler, broker: error_code;
+    StreamsGroupDescribeRequest => StreamsGroupDescribeResponse, NoEvent, broker: groups.error_code;
+    DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse, NoEvent, broker:
         groups.error_code,
         groups.topics.partitions.error_code;
-    AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, broker:
+    AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, Change, broker:
         error_code,
         responses.partitions.error_code;
-    DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, broker: error_code, responses.error_code;
-    StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse, broker: error_code;
-    UnregisterControllerRequest => UnregisterControllerResponse, any_node: error_code;
+    DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, Change, broker: error_code, responses.error_code;
+    StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse, NoEvent, broker:
+        error_code;
+    UnregisterControllerRequest => UnregisterControllerResponse, Change, any_node: error_code;
 }
 
 /// Has a codec of its own.
@@ -134,6 +148,7 @@ const WRITE_TXN_MARKERS: Route = Route {
     min: txn_markers::VERSIONS.0,
     max: txn_markers::VERSIONS.1,
     advertised_min: txn_markers::VERSIONS.0,
+    audit: AuditClass::Handler,
     handler: Handler::Broker(transactions::write_markers),
 };
 
@@ -149,6 +164,7 @@ pub struct Route {
     pub min: i16,
     pub max: i16,
     pub advertised_min: i16,
+    pub audit: AuditClass,
     handler: Handler,
 }
 
@@ -160,21 +176,21 @@ enum Handler {
 }
 
 impl Route {
-    const fn broker<A: Api>(name: &'static str) -> Route
+    const fn broker<A: Api, W: Auditor<A>>(name: &'static str, audit: AuditClass) -> Route
     where
         A::Response: Send + Default + ResponseFields,
     {
-        Route::new::<A, _>(name, Handler::Broker(|cx, body| Box::pin(run::<A, _>(cx, body))))
+        Route::new::<A, _>(name, audit, Handler::Broker(|cx, body| Box::pin(run::<A, _, W>(cx, body))))
     }
 
-    const fn any_node<A: Api<Node>>(name: &'static str) -> Route
+    const fn any_node<A: Api<Node>, W: Auditor<A>>(name: &'static str, audit: AuditClass) -> Route
     where
         A::Response: Send + Default + ResponseFields,
     {
-        Route::new::<A, _>(name, Handler::AnyNode(|cx, body| Box::pin(run::<A, _>(cx, body))))
+        Route::new::<A, _>(name, audit, Handler::AnyNode(|cx, body| Box::pin(run::<A, _, W>(cx, body))))
     }
 
-    const fn new<A: Api<N>, N: ServingNode>(name: &'static str, handler: Handler) -> Route
+    const fn new<A: Api<N>, N: ServingNode>(name: &'static str, audit: AuditClass, handler: Handler) -> Route
     where
         A::Response: Send + Default + ResponseFields,
     {
@@ -185,13 +201,17 @@ impl Route {
             );
         }
         let (min, max) = A::SERVED;
-        Route { key: A::KEY, name, min, max, advertised_min: A::ADVERTISED_MIN, handler }
+        Route { key: A::KEY, name, min, max, advertised_min: A::ADVERTISED_MIN, audit, handler }
     }
 
     /// Whether controllers serve the API on their own listeners.
     pub fn is_on_controllers(&self) -> bool {
         matches!(self.handler, Handler::AnyNode(_))
     }
+}
+
+pub(super) fn route(key: i16) -> Option<&'static Route> {
+    ROUTES.binary_search_by_key(&key, |route| route.key).ok().map(|row| &ROUTES[row])
 }
 
 /// Serves the most frequent requests in their usual form, without decoding them into messages. `None` if the request is
@@ -219,10 +239,9 @@ pub async fn serve(node: Node, peer: Arc<ClientInfo>, frame: RequestFrame) -> Ou
     if header.version == BARE_TOKEN {
         return sasl::serve_bare_token(Context::new(node, peer, header, received), body).await;
     }
-    let Ok(row) = ROUTES.binary_search_by_key(&header.api_key, |route| route.key) else {
+    let Some(route) = route(header.api_key) else {
         return Outgoing::Close("this node does not serve the API");
     };
-    let route = &ROUTES[row];
     if !(route.min..=route.max).contains(&header.version) {
         return match route.key {
             ApiVersionsRequest::KEY => versions::unsupported_version(&node, header.correlation_id),
@@ -243,7 +262,7 @@ pub async fn serve(node: Node, peer: Arc<ClientInfo>, frame: RequestFrame) -> Ou
 }
 
 /// Decodes and handles one request.
-async fn run<A: Api<N>, N: ServingNode>(cx: Context<N>, body: Bytes) -> Outgoing
+async fn run<A: Api<N>, N: ServingNode, W: Auditor<A>>(cx: Context<N>, body: Bytes) -> Outgoing
 where
     A::Response: Send + Default + ResponseFields,
 {
@@ -255,9 +274,10 @@ where
         Err(closing) => return closing,
     };
     let mut meter = cx.limits().map(|limits| RequestMeter::new(limits, cx.peer.clone()));
+    let changes = W::begin(&cx, &request);
     let mut handler = pin!(request.handle(cx));
     let handled = poll_fn(|task| RequestMeter::time(&mut meter, || handler.as_mut().poll(task))).await;
-    let mut reply = handled.unwrap_or_else(|code| ApiReply::Now(A::refuse(code)));
+    let mut reply = W::follow(changes, handled).unwrap_or_else(|code| ApiReply::Now(A::refuse(code)));
     if let Some(wait) = meter.and_then(|meter| meter.charge(A::KEY, request_bytes)) {
         reply = reply.throttled(wait);
     }

@@ -3,29 +3,31 @@
 use super::context::{Context, Node};
 use super::{Api, ApiReply, Handled, tokens};
 use bytes::Bytes;
-use common::metrics::{CONNECTIONS, LogThrottle};
+use common::audit::{AuditEvent, AuditOutcome};
+use common::metrics::CONNECTIONS;
 use common::seam::{self, Clock};
 use common::types::{ErrorCode, millis};
 use config::Secret;
 use config::security::{Mechanism, NodeLogin};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
-use std::sync::LazyLock;
+use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
-use transport::sasl::{ClientExchange, KerberosError, LoginStep, MechanismChoice};
+use transport::sasl::{ClientExchange, KerberosError, LoginAttempt, LoginStep, MechanismChoice};
 use transport::wire::response::{Outgoing, ResponseChunk, ResponseFrame};
 use transport::wire::{ClientInfo, RequestHeader};
 
 /// First version of SaslHandshake after which tokens have a request header.
 const HEADERS_SINCE: i16 = 1;
+/// The name of the request in the audit log.
+const SASL: &str = "SaslAuthenticate";
 /// Logged when a connection closes.
 const NOT_LOGGED_IN: &str = "the client has not authenticated, or its session has expired";
 const LOGIN_FAILED: &str = "authentication failed";
 const KEYS_UNKNOWN: &str = "the signing key for an OAUTHBEARER token is still being fetched";
 const REPLAYED: &str = "the client sent a Kerberos token that has been used before";
 
-static REFUSED_TOKENS: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 /// Checks one password of a browser at a time. Its hash costs milliseconds, which strangers must not multiply.
 static PASSWORD_CHECKS: Semaphore = Semaphore::const_new(1);
 
@@ -120,15 +122,15 @@ pub async fn serve_bare_token(cx: Context<Node>, token: Bytes) -> Outgoing {
 
 async fn respond(cx: &Context<Node>, token: &[u8]) -> LoginStep {
     let Some(login) = &cx.peer.login else { return LoginStep::IllegalState };
-    let (client, listener) = (cx.peer.remote, &cx.peer.listener);
     let report = |why: &KerberosError| {
-        CONNECTIONS.login(listener, false);
-        REFUSED_TOKENS.warn(format_args!("rejected the Kerberos login from {client} ({listener}): {why}"));
+        CONNECTIONS.login(&cx.peer.listener, false);
+        record_login(cx, SASL, &AuditOutcome::failure(why));
     };
-    login.accept_ticket(token, report).await.unwrap_or_else(|| step(cx, token))
+    login.accept_ticket(token, report).await.unwrap_or_else(|| step(cx, SASL, token))
 }
 
-fn step(cx: &Context<Node>, token: &[u8]) -> LoginStep {
+/// `request` is the name of the interface in the audit log.
+fn step(cx: &Context<Node>, request: &'static str, token: &[u8]) -> LoginStep {
     let Some(login) = &cx.peer.login else { return LoginStep::IllegalState };
     let image = cx.node.metadata.image();
     let now = Clock::wall();
@@ -136,17 +138,30 @@ fn step(cx: &Context<Node>, token: &[u8]) -> LoginStep {
     match &step {
         LoginStep::Done { .. } => {
             CONNECTIONS.login(&cx.peer.listener, true);
-            tracing::debug!(client = %cx.peer.remote, "{} authenticated", cx.peer.principal());
+            record_login(cx, request, &AuditOutcome::Success);
         }
-        LoginStep::RefusedToken { why, .. } => {
-            let client = cx.peer.remote;
-            let listener = &cx.peer.listener;
-            REFUSED_TOKENS.warn(format_args!("rejected the token from {client} ({listener}): {why}"));
+        LoginStep::RefusedToken { why, .. } => record_login(cx, request, &AuditOutcome::failure(why)),
+        LoginStep::Failed(why) => {
+            CONNECTIONS.login(&cx.peer.listener, false);
+            record_login(cx, request, &AuditOutcome::failure(why));
         }
-        LoginStep::Failed(_) => CONNECTIONS.login(&cx.peer.listener, false),
         _ => {}
     }
     step
+}
+
+/// Records the outcome of the client's login, once.
+fn record_login(cx: &Context<Node>, request: &'static str, outcome: &AuditOutcome) {
+    let Some(login) = &cx.peer.login else { return };
+    let Some(LoginAttempt { mechanism, claimed_name }) = login.take_attempt() else { return };
+    let mut client = cx.peer.audited(cx.header.client_id.as_deref());
+    let mut details = json!({ "mechanism": mechanism.name() });
+    if *outcome != AuditOutcome::Success {
+        client.principal = claimed_name.map(|name| format!("User:{name}"));
+    } else if login.is_by_token() {
+        details["token_id"] = claimed_name.into();
+    }
+    AuditEvent::login(client, request, details).record(outcome);
 }
 
 /// Logs in a client that has sent its password instead of SASL messages: a browser. The listener may know the user by
@@ -166,12 +181,12 @@ pub async fn log_in(cx: &Context<Node>, user: String, password: Secret) -> bool 
     seam::run_blocking(try_mechanisms).await
 }
 
-/// Logs in an HTTP client by its OAuth token (RFC 7628).
+/// Logs in a client of the schema registry by its OAuth token (RFC 7628).
 pub fn log_in_by_token(cx: &Context<Node>, token: &str) -> bool {
     let choice = cx.peer.login.as_ref().map(|login| login.begin(Mechanism::OauthBearer.name(), false));
     choice == Some(MechanismChoice::Accepted)
         && matches!(
-            step(cx, format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()),
+            step(cx, "SchemaRegistry", format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()),
             LoginStep::Done { .. }
         )
 }

@@ -1,6 +1,6 @@
 //! The private calls of the schema registry.
 
-use super::configs::requester;
+use super::audit::audited_client;
 use super::context::Context;
 use super::private_calls::CallResult;
 use crate::services::private_call::WithBatches;
@@ -8,7 +8,7 @@ use crate::services::schemas::{SchemaLogChunk, SchemaLogPosition, UserRequest};
 use schema::registry::{RegistryRequest, RegistryResponse};
 
 pub(super) async fn serve(cx: &Context, request: RegistryRequest) -> CallResult<RegistryResponse> {
-    Ok(cx.node.services.schemas.serve((request, requester(cx))).await)
+    Ok(cx.node.services.schemas.serve(request, audited_client(cx)).await)
 }
 
 pub(super) async fn write(cx: &Context, request: UserRequest) -> CallResult<RegistryResponse> {

@@ -1,9 +1,11 @@
 //! Delegation tokens (KIP-48): CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken and
 //! DescribeDelegationToken, and the login with a token.
 
+use super::audit::change_event;
 use super::authorizer::Resource;
 use super::context::{Context, ServingNode};
 use super::{Api, ApiReply, Handled};
+use common::audit::AuditOutcome;
 use common::types::{ErrorCode, Wall};
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -12,6 +14,7 @@ use kafka_protocol::messages::*;
 use metadata::MetadataImage;
 use metadata::change::{DelegationToken, Operation};
 use metadata::controller::{CreateDelegationToken, SetTokenExpiry};
+use serde_json::json;
 use std::collections::HashSet;
 use transport::sasl::{ANONYMOUS, DelegationTokenKey, ScramAccount, ScramLogin, TokenOwner};
 use transport::wire::text;
@@ -57,10 +60,7 @@ fn token_key(cx: &Context) -> Result<&DelegationTokenKey, ErrorCode> {
 impl Api for CreateDelegationTokenRequest {
     async fn handle(self, cx: Context) -> Handled<CreateDelegationTokenResponse> {
         let requester = cx.peer.principal().to_string();
-        let owner = match self.owner_principal_name.as_deref() {
-            None | Some("") => requester.clone(),
-            Some(name) => format!("{}:{name}", self.owner_principal_type.as_deref().unwrap_or(USER)),
-        };
+        let owner = owner(&self, &requester);
         Ok(ApiReply::Now(match create(&cx, self, owner.clone(), requester.clone()).await {
             Ok((token, hmac)) => creation_response(cx.version(), &token.owner, &token.requester)
                 .with_issue_timestamp_ms(token.issued_at)
@@ -74,6 +74,14 @@ impl Api for CreateDelegationTokenRequest {
 
     fn refuse(code: ErrorCode) -> CreateDelegationTokenResponse {
         CreateDelegationTokenResponse::default().with_error_code(code.code())
+    }
+}
+
+/// The principal for whom a token is requested.
+pub(super) fn owner(request: &CreateDelegationTokenRequest, requester: &str) -> String {
+    match request.owner_principal_name.as_deref() {
+        None | Some("") => requester.to_owned(),
+        Some(name) => format!("{}:{name}", request.owner_principal_type.as_deref().unwrap_or(USER)),
     }
 }
 
@@ -132,7 +140,11 @@ async fn set_expiry(cx: &Context, hmac: &[u8], lifetime_ms: Option<i64>) -> Resu
     if !token.is_managed_by(&cx.peer.principal()) {
         return Err(ErrorCode::DelegationTokenOwnerMismatch);
     }
-    cx.node.metadata.submit(SetTokenExpiry { id: token.id.clone(), lifetime_ms }).await
+    let details = json!({ "owner": token.owner, "lifetime_ms": lifetime_ms });
+    let change = change_event(cx, Some(Resource::DelegationToken(&token.id).to_string()), details).begin();
+    let outcome = cx.node.metadata.submit(SetTokenExpiry { id: token.id.clone(), lifetime_ms }).await;
+    change.finish(&AuditOutcome::of_result(&outcome));
+    outcome
 }
 
 impl Api for RenewDelegationTokenRequest {

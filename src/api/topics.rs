@@ -9,7 +9,6 @@ use super::limits::MutationQuota;
 use super::metadata::{requested_brokers, topic_name};
 use super::reply::message;
 use super::restored_topics::{asks_for_restore, restore_topics};
-use super::topic_log::{TopicChange, log_topic_change};
 use super::{Api, ApiReply, Handled, configs};
 use common::types::ErrorCode;
 use config::Overrides;
@@ -88,7 +87,6 @@ pub(super) async fn create_topics(
                 if outcome.is_err() {
                     quota.put_back(counted.get(&name).copied().unwrap_or_default());
                 } else if !validate_only {
-                    log_topic_change(cx, &name, TopicChange::Created);
                     let set = overrides.get(&name).into_iter().flat_map(Overrides::keys);
                     without_effect(&ConfigResource::topic(&name), set).into_iter().for_each(log_ignored);
                 }
@@ -193,10 +191,7 @@ impl Api for DeleteTopicsRequest {
             cx.node.metadata.submit(DeleteTopics { topics: refs.clone(), is_final }).await
         };
         match outcome {
-            Ok(deleted) => {
-                log_deletions(&cx, &image, &deleted);
-                results.extend(deleted);
-            }
+            Ok(deleted) => results.extend(deleted),
             Err(code) => {
                 quota.put_back(refs.iter().map(partitions).sum());
                 results.extend(refs.into_iter().map(|topic| not_deleted(topic, code)));
@@ -224,14 +219,6 @@ fn partition_count(image: &MetadataImage, topic: &TopicRef) -> usize {
         TopicRef::Id(id) => image.topics.by_id(*id),
     };
     found.map_or(0, |topic| topic.partition_count().max(0) as usize)
-}
-
-/// `before` has the names of topics that were deleted by their id.
-fn log_deletions(cx: &Context, before: &MetadataImage, topics: &[DeletedTopic]) {
-    for topic in topics.iter().filter(|topic| topic.outcome.is_ok()) {
-        let by_id = || topic.id.and_then(|id| before.topics.by_id(id)).map(|found| found.name.as_str());
-        log_topic_change(cx, topic.name.as_deref().or_else(by_id).unwrap_or_default(), TopicChange::Deleted);
-    }
 }
 
 /// The topics to delete, and the refused ones. A request must name each topic either by name or by id: the two could

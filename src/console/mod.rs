@@ -152,7 +152,7 @@ impl Console {
             && let Some(host) = link_host(self.0.access, address.ip())
         {
             let local = Visitor::plain(([127, 0, 0, 1], 0).into());
-            let has_certificate = http::certified_listener(&broker.config).is_some();
+            let has_certificate = http::tls_for_browsers(node).is_some();
             let (scheme, key) = match LoginMethod::for_visitor(&broker.config, &local) {
                 LoginMethod::Key => ("http", format!("#key={}", self.0.key)),
                 LoginMethod::Certificate => ("https", String::new()),

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 /// For a start or a stop. Only a node without a quorum takes this long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const LISTEN_INTERVAL: Duration = Duration::from_millis(1);
-const QUIET_LOG: &str = "warn,openraft=off";
+const QUIET_LOG: &str = "warn,openraft=off,audit=off";
 
 /// Dropping it kills the nodes, and then removes their data.
 pub struct DevCluster<'a> {

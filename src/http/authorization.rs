@@ -1,8 +1,8 @@
 //! Logins of programs, which send the header `Authorization` or a certificate with each request.
 
 use super::login::{
-    FAILED_LOGINS, HttpLoginError, LoginMethod, UserListener, Visitor, VisitorCertificate, by_certificate,
-    by_password, client_auth, client_listeners, connect,
+    HttpLoginError, LoginMethod, UserListener, Visitor, VisitorCertificate, by_certificate, by_password,
+    client_auth, client_listeners, connect,
 };
 use super::sessions::HttpUser;
 use crate::api::{self, BrokerContext};
@@ -54,24 +54,32 @@ impl HeaderLogins {
         let first = listeners.iter().min_by_key(|it| it.method).ok_or(HttpLoginError::NoCredentials)?;
         let (scheme, secret) = header.split_once(' ').unwrap_or_default();
         let remember = |user| self.remember(key, user);
-        let outcome = match first.method {
+        let basic = basic_credentials(secret).filter(|_| scheme.eq_ignore_ascii_case("basic"));
+        let (mechanism, outcome) = match first.method {
             LoginMethod::Key => {
-                Ok(remember(HttpUser { client: connect(node, visitor, &first.name).peer, password: None }))
+                return Ok(remember(HttpUser {
+                    client: connect(node, visitor, &first.name).peer,
+                    password: None,
+                }));
             }
-            _ if exposes_secret(node, visitor, header) => Err(HttpLoginError::Unencrypted),
-            _ if scheme.eq_ignore_ascii_case("bearer") => by_token(node, visitor, &listeners, secret),
-            LoginMethod::Password if scheme.eq_ignore_ascii_case("basic") => {
-                by_basic(node, visitor, &listeners, secret).await.map(remember)
-            }
+            _ if exposes_secret(node, visitor, header) => ("password", Err(HttpLoginError::Unencrypted)),
+            // The mechanism records this login.
+            _ if scheme.eq_ignore_ascii_case("bearer") => return by_token(node, visitor, &listeners, secret),
+            LoginMethod::Password if scheme.eq_ignore_ascii_case("basic") => match &basic {
+                Some((user, password)) => {
+                    ("password", by_password(node, visitor, &listeners, user, password).await)
+                }
+                None => ("password", Err(HttpLoginError::NoCredentials)),
+            },
             _ if first.method == LoginMethod::Certificate || visitor.certificate.is_some() => {
-                by_certificate(node, visitor, &listeners).map(remember)
+                ("certificate", by_certificate(node, visitor, &listeners))
             }
             // Some clients send their credentials only after this response.
             _ => return Err(HttpLoginError::NoCredentials),
         };
-        outcome.inspect_err(|error| {
-            FAILED_LOGINS.warn(format_args!("HTTP login from {} failed: {error}", visitor.remote.ip()))
-        })
+        let name = basic.as_ref().map(|(user, _)| user.as_str());
+        visitor.record_login("SchemaRegistry", mechanism, name, outcome.as_ref().map(|user| &*user.client));
+        outcome.map(remember)
     }
 
     fn remember(&self, key: LoginKey, user: HttpUser) -> Arc<ClientInfo> {
@@ -131,15 +139,10 @@ fn exposes_secret(node: &BrokerContext, visitor: &Visitor, header: &str) -> bool
     !header.is_empty() && !visitor.may_send_secrets(&node.config)
 }
 
-async fn by_basic(
-    node: &Arc<BrokerContext>,
-    visitor: &Visitor,
-    listeners: &[UserListener],
-    secret: &str,
-) -> Result<HttpUser, HttpLoginError> {
-    let text = String::from_utf8(BASE64_STANDARD.decode(secret).unwrap_or_default()).unwrap_or_default();
-    let (user, password) = text.split_once(':').ok_or(HttpLoginError::NoCredentials)?;
-    by_password(node, visitor, listeners, user, password).await
+/// The user and the password.
+fn basic_credentials(secret: &str) -> Option<(String, String)> {
+    let text = String::from_utf8(BASE64_STANDARD.decode(secret).ok()?).ok()?;
+    text.split_once(':').map(|(user, password)| (user.into(), password.into()))
 }
 
 fn by_token(

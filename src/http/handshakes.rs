@@ -10,15 +10,20 @@ use transport::tls::ServerTls;
 /// Also returns the listener for which a client certificate is then valid.
 pub type HttpsSelector = fn(&Node) -> Option<(Arc<ServerTls>, &str)>;
 
-/// Asks for a certificate only if the login needs one, because browsers prompt for it.
+/// Asks for a certificate only if the login needs one, or if only a listener with mutual TLS has a key store: browsers
+/// prompt for it.
 pub fn tls_for_browsers(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
+    usual_tls(node).or_else(|| tls_for_programs(node))
+}
+
+fn usual_tls(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
     let listener = certified_listener(&node.config)?;
     Some((node.security().of(listener).tls()?, listener))
 }
 
 /// Beside passwords and tokens, also admits the clients of the first listener with mutual TLS and without SASL.
 pub fn tls_for_programs(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
-    let (config, usual) = (&node.config, tls_for_browsers(node));
+    let (config, usual) = (&node.config, usual_tls(node));
     let listeners = &config.security.listeners;
     let is_mutual = |name: &str| listeners.get(name).and_then(client_auth) == Some(ClientAuth::Required);
     let for_clients = login_listeners(config);

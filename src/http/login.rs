@@ -3,21 +3,22 @@
 use super::sessions::{HttpUser, PasswordState};
 use crate::api::{self, BrokerContext, Context, Node};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use common::metrics::{CONNECTIONS, LogThrottle};
+use common::audit::{AuditEvent, AuditOutcome, AuditedClient};
+use common::metrics::CONNECTIONS;
 use config::security::{ClientAuth, ListenerSecurity, Mechanism};
 use config::{BrokerConfig, Secret};
 use hyper::StatusCode;
 use kafka_protocol::messages::ApiKey;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
 use tokio::time::Instant;
 use transport::wire::{ClientInfo, RequestHeader};
 
 /// The id of the next client. It counts down, because the ids of Kafka connections count up.
 static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
-pub(super) static FAILED_LOGINS: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpLoginError {
@@ -119,6 +120,29 @@ impl Visitor {
             || config.monitoring.remote_console.accepts_plaintext_passwords
     }
 
+    /// Records a login in the audit log.
+    pub(super) fn record_login(
+        &self,
+        request: &'static str,
+        mechanism: &str,
+        claimed_name: Option<&str>,
+        outcome: Result<&ClientInfo, &HttpLoginError>,
+    ) {
+        let (client, outcome) = match outcome {
+            Ok(client) => (client.audited(None), AuditOutcome::Success),
+            Err(error) => {
+                let name = claimed_name.or(self.certificate.as_ref().map(|certificate| &*certificate.name));
+                let (principal, address) =
+                    (name.map(|name| format!("User:{name:.256}")), self.remote.ip().to_string());
+                (
+                    AuditedClient { principal, address, ..AuditedClient::default() },
+                    AuditOutcome::failure(error),
+                )
+            }
+        };
+        AuditEvent::login(client, request, json!({ "mechanism": mechanism })).record(&outcome);
+    }
+
     /// The name in the certificate, if this listener accepts it.
     pub(super) fn certificate_for(&self, listener: &str) -> Option<String> {
         let certificate = self.certificate.as_ref().filter(|certificate| certificate.listener == listener);
@@ -193,7 +217,7 @@ pub(super) fn client_auth(listener: &ListenerSecurity) -> Option<ClientAuth> {
 
 /// The listener with the certificate that browsers get: the one whose users apply to HTTP, or else one that needs no
 /// certificate of them. `None` if there is no such listener.
-pub fn certified_listener(config: &BrokerConfig) -> Option<&str> {
+pub(super) fn certified_listener(config: &BrokerConfig) -> Option<&str> {
     let listeners = &config.security.listeners;
     let own = UserListener::of(config, &Visitor::plain(([127, 0, 0, 1], 0).into())).name;
     let own = listeners.get_key_value(&own).filter(|(_, listener)| listener.tls.is_some());
@@ -209,15 +233,12 @@ pub async fn log_in(
     expected_key: &str,
 ) -> Result<HttpUser, HttpLoginError> {
     let outcome = check(node, visitor, &credentials, expected_key).await;
-    let address = visitor.remote.ip();
-    match (&outcome, &credentials) {
-        (Ok(user), _) => tracing::info!("console login of {:?} from {address}", user.client.principal()),
-        (Err(error), HttpCredentials::Password { user, .. }) => {
-            let user = &user[..user.floor_char_boundary(100)];
-            FAILED_LOGINS.warn(format_args!("console login of {user:?} from {address} failed: {error}"));
-        }
-        (Err(error), _) => FAILED_LOGINS.warn(format_args!("console login from {address} failed: {error}")),
-    }
+    let (mechanism, name) = match &credentials {
+        HttpCredentials::Password { user, .. } => ("password", Some(user.as_str())),
+        HttpCredentials::Key { .. } => ("key", None),
+        HttpCredentials::Certificate { .. } => ("certificate", None),
+    };
+    visitor.record_login("Console", mechanism, name, outcome.as_ref().map(|user| &*user.client));
     outcome
 }
 

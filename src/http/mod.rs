@@ -19,7 +19,7 @@ mod sessions;
 pub use authorization::admits_anonymous;
 pub use body::{HttpBodyError, read_body};
 pub use handshakes::tls_for_browsers;
-pub use login::{HttpLoginError, LoginMethod, Visitor, certified_listener, context, log_in};
+pub use login::{HttpLoginError, LoginMethod, Visitor, context, log_in};
 pub use query::query_parameter;
 pub use routes::{HttpRequest, HttpResponse, HttpRoutes, plain_text, with_type};
 pub use schema_registry::serve_registry;

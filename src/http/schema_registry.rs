@@ -12,7 +12,6 @@ use hyper::header::{
     AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::{Method, StatusCode};
-use metadata::principals::ConfigRequester;
 use schema::registry::*;
 use std::sync::{Arc, OnceLock};
 
@@ -63,9 +62,7 @@ impl Endpoint {
             body,
             accepts_new_fields: header(&NEW_FIELDS).eq_ignore_ascii_case("true"),
         };
-        let user =
-            ConfigRequester { principal: String::from(&*client.principal()), host: client.host().into() };
-        Ok(node.services.schemas.serve((request, user)).await)
+        Ok(node.services.schemas.serve(request, client.audited(None).into()).await)
     }
 }
 

@@ -2,6 +2,7 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
+pub mod audit;
 pub mod backup_catalog;
 pub mod btree;
 pub mod metrics;

@@ -175,7 +175,8 @@ impl BrokerConfig {
         default: &Overrides,
         own: &Overrides,
     ) -> Result<(SecurityConfig, NameChanges), InvalidSetting> {
-        let layers = self.layers_with(default, own);
+        let resolved = |dynamic| crate::load::with_resolved_secrets(&self.layers.fixed, dynamic);
+        let layers = self.layers_with(&resolved(default)?, &resolved(own)?);
         let read = ConfigReader::of(&layers);
         let allowed = NameChanges {
             distinguished_name: read.flag("ssl.allow.dn.changes"),

@@ -173,26 +173,27 @@ fn table_default(key: &Key) -> Option<ConfigSynonym> {
 
 /// Whether the value of a broker setting is a password, or may be one.
 pub fn is_sensitive(name: &str) -> bool {
-    keys::find(Scope::Broker, name).is_none_or(|key| key.kind == ValueType::Password)
+    keys::broker_key(name).is_none_or(|key| key.kind == ValueType::Password)
 }
 
-/// Unknown settings, with their values hidden, as they may be secret.
+/// The settings outside the table of keys: those of single listeners, and unknown ones, whose values may be secret.
 fn unknown(layers: &Layers) -> impl Iterator<Item = ConfigEntry> {
     let mut sources = BTreeMap::new();
     for (layer, source) in layers.weakest_first() {
-        sources.extend(layer.keys().map(|name| (name.clone(), source)));
+        sources.extend(layer.iter().map(|(name, value)| (name, (value, source))));
     }
     sources.retain(|name, _| keys::find(Scope::Broker, name).is_none());
-    sources.into_iter().map(|(name, source)| hidden(&name, source))
+    sources.into_iter().map(|(name, (value, source))| outside_table(name, value, source))
 }
 
-fn hidden(name: &str, source: ConfigSource) -> ConfigEntry {
-    let synonyms = vec![ConfigSynonym { name: name.into(), value: None, source }];
+fn outside_table(name: &str, value: &str, source: ConfigSource) -> ConfigEntry {
+    let sensitive = is_sensitive(name);
+    let value = (!sensitive).then(|| value.to_owned());
+    let synonyms = vec![ConfigSynonym { name: name.into(), value: value.clone(), source }];
     let read_only = true;
-    let sensitive = true;
     ConfigEntry {
         name: name.into(),
-        value: None,
+        value,
         source,
         read_only,
         sensitive,

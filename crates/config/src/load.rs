@@ -9,11 +9,11 @@ use std::path::Path;
 
 use super::broker::{BrokerConfig, HostEnvironment};
 use super::check::{InvalidSetting, check, split_list};
-use super::key::Scope;
+use super::key::{Scope, ValueType};
 use super::layers::{Layers, Overrides};
 use super::sources::{
-    PROVIDERS, Providers, Setting, add_image_defaults, cluster_id, from_command_line, from_environment,
-    from_file, jaas_file,
+    Origin, PROVIDERS, Providers, Setting, add_image_defaults, cluster_id, from_command_line,
+    from_environment, from_file, ignored_java_properties, jaas_file,
 };
 use super::{Args, host, keys, unenforced};
 
@@ -106,7 +106,7 @@ fn resolve_settings(
     let fixed = settings.values().map(|setting| (setting.key.clone(), setting.value.clone())).collect();
     let layers = Layers { fixed: with_both_ids(fixed), ..Layers::default() };
     let config = BrokerConfig::new(layers, host_environment).map_err(|why| explain(&settings, &why))?;
-    let warnings = warnings(&settings).into_iter().chain(temporary_dirs(&settings)).collect();
+    let warnings = warnings(&settings, variables).into_iter().chain(temporary_dirs(&settings)).collect();
     Ok(Loaded { config, cluster_id: None, warnings })
 }
 
@@ -122,6 +122,38 @@ fn temporary_dirs(settings: &BTreeMap<String, Setting>) -> Option<String> {
     let names = found.into_iter().collect::<Vec<_>>().join(", ");
     let text = "records may be lost, because the operating system can delete files in temporary directories:";
     (!names.is_empty()).then(|| format!("{text} {names}"))
+}
+
+/// Replaces the references in dynamic passwords. Only the providers of the static configuration are used, so that an
+/// administrator of the cluster reads no more of a node's files than its operator has allowed.
+pub(crate) fn with_resolved_secrets(
+    fixed: &Overrides,
+    dynamic: &Overrides,
+) -> Result<Overrides, InvalidSetting> {
+    let mut resolved = dynamic.clone();
+    for (name, value) in resolved.iter_mut().filter(|(name, value)| is_password(name) && value.contains("${"))
+    {
+        let setting = |key: &String, value: &String| Setting {
+            key: key.clone(),
+            value: value.clone(),
+            origin: Origin::Dynamic,
+        };
+        let providers = fixed.iter().filter(|(key, _)| key.starts_with(PROVIDERS));
+        let providers = providers.map(|(key, value)| (key.clone(), setting(key, value))).collect();
+        let text =
+            |(name, value): (OsString, OsString)| Some((name.into_string().ok()?, value.into_string().ok()?));
+        let variables = Vec::from_iter(std::env::vars_os().filter_map(text));
+        let providers = Providers::new(&providers, &variables).map_err(|wrong| wrong.join("; "));
+        let outcome = providers.and_then(|providers| providers.resolve(&setting(name, value)));
+        let without_name = |why: String| why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned();
+        *value =
+            outcome.map_err(|why| InvalidSetting::Security { name: name.clone(), why: without_name(why) })?;
+    }
+    Ok(resolved)
+}
+
+pub(crate) fn is_password(name: &str) -> bool {
+    keys::broker_key(name).is_some_and(|key| key.kind == ValueType::Password)
 }
 
 /// Replaces the variables in the values of known keys.
@@ -192,8 +224,9 @@ fn explain(settings: &BTreeMap<String, Setting>, why: &InvalidSetting) -> Config
     ConfigError(vec![format!("{why}{origin}")])
 }
 
-fn warnings(settings: &BTreeMap<String, Setting>) -> Vec<String> {
-    let without_effect: Vec<_> = settings.keys().filter(|name| has_no_effect(name)).cloned().collect();
+fn warnings(settings: &BTreeMap<String, Setting>, variables: &[(String, String)]) -> Vec<String> {
+    let without_effect = settings.keys().filter(|name| has_no_effect(name)).cloned();
+    let without_effect: Vec<_> = without_effect.chain(ignored_java_properties(variables)).collect();
     let is_unknown = |s: &&Setting| {
         let is_in_table = keys::find(Scope::Broker, &s.key).is_some();
         !is_in_table && !keys::is_prefixed(&s.key) && !unenforced::is_outside_table(&s.key)
@@ -206,7 +239,6 @@ fn warnings(settings: &BTreeMap<String, Setting>) -> Vec<String> {
 }
 
 pub(super) fn has_no_effect(name: &str) -> bool {
-    let base = unenforced::listener_key(name).map_or(name, |(_, base)| keys::without_mechanism(base));
-    let known = keys::find(Scope::Broker, base);
-    known.map_or(keys::is_prefixed(name), |key| !key.has_effect()) && !name.starts_with(PROVIDERS)
+    keys::broker_key(name).map_or(keys::is_prefixed(name), |key| !key.has_effect())
+        && !name.starts_with(PROVIDERS)
 }

@@ -1,8 +1,9 @@
 //! Secrets whose value says where the secret is. Any text is a valid secret, so these are only warnings.
 
 use crate::broker::BrokerConfig;
-use crate::key::{Scope, ValueType};
-use crate::{keys, unenforced};
+use crate::layers::Overrides;
+use crate::load::{is_password, with_resolved_secrets};
+use crate::security::JAAS_FILE;
 
 pub const BACKUP_KEY: &str = "drave.backup.encryption.key";
 
@@ -19,12 +20,19 @@ impl BrokerConfig {
     pub fn secret_mistakes(&self) -> impl Iterator<Item = (&str, SecretMistake)> {
         self.layers.fixed.iter().filter_map(|(name, value)| Some((name.as_str(), mistake(name, value)?)))
     }
+
+    /// The names of the dynamic passwords with a reference that no provider of this node resolves.
+    pub fn unresolved_secrets(&self, dynamic: &Overrides) -> Vec<String> {
+        // A provider's failure is a problem of its own: the settings are not applied.
+        let resolved = with_resolved_secrets(&self.layers.fixed, dynamic).unwrap_or_default();
+        let is_unresolved =
+            |(name, value): &(String, String)| mistake(name, value) == Some(SecretMistake::Reference);
+        resolved.into_iter().filter(is_unresolved).map(|(name, _)| name).collect()
+    }
 }
 
 fn mistake(name: &str, value: &str) -> Option<SecretMistake> {
-    let base = unenforced::listener_key(name).map_or(name, |(_, base)| keys::without_mechanism(base));
-    keys::find(Scope::Broker, base).filter(|key| key.kind == ValueType::Password)?;
-    if has_reference(value) {
+    if (is_password(name) || name == JAAS_FILE) && has_reference(value) {
         return Some(SecretMistake::Reference);
     }
     (name == BACKUP_KEY && is_path(value.trim())).then_some(SecretMistake::Path)

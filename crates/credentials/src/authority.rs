@@ -41,6 +41,24 @@ pub(crate) fn is_unlimited(certificate: &X509Certificate<'_>) -> bool {
     check_authority(certificate).is_ok() && matches!(certificate.name_constraints(), Ok(None))
 }
 
+/// Whether a certificate that is not trusted itself may be an issuer with `below` other authorities below it. It must
+/// say so, or the owner of any certificate of version 1 could sign others.
+pub(crate) fn is_intermediate(der: &CertificateDer<'_>, below: usize) -> bool {
+    let Ok((_, certificate)) = X509Certificate::from_der(der) else { return false };
+    let is_understood = |extension: &X509Extension<'_>| {
+        !extension.critical
+            || matches!(
+                extension.parsed_extension(),
+                ParsedExtension::BasicConstraints(_) | ParsedExtension::KeyUsage(_)
+            )
+    };
+    let permits = |constraints: &BasicConstraints| {
+        constraints.ca && constraints.path_len_constraint.is_none_or(|max| below <= max as usize)
+    };
+    certificate.basic_constraints().ok().flatten().is_some_and(|constraints| permits(constraints.value))
+        && certificate.extensions().iter().all(is_understood)
+}
+
 /// Whether the encoded certificate may sign others.
 pub(crate) fn is_authority(der: &CertificateDer<'_>) -> bool {
     X509Certificate::from_der(der).is_ok_and(|(_, parsed)| check_authority(&parsed).is_ok())

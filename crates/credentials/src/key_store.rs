@@ -11,6 +11,7 @@ use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::io;
 use std::path::{Path, PathBuf};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The first bytes of a variant of JKS with another key encryption.
 const JCEKS: [u8; 4] = [0xce; 4];
@@ -60,6 +61,24 @@ pub struct KeyAndChain {
     pub chain: Vec<CertificateDer<'static>>,
 }
 
+/// The side of a connection for which a key is needed.
+#[derive(Clone, Copy, Debug)]
+pub enum TlsRole {
+    Server,
+    Client,
+}
+
+impl TlsRole {
+    /// A certificate without an extended key usage permits any role.
+    fn is_permitted_by(self, certificate: &[u8]) -> bool {
+        let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return false };
+        parsed.extended_key_usage().ok().flatten().is_none_or(|usage| match self {
+            TlsRole::Server => usage.value.server_auth,
+            TlsRole::Client => usage.value.client_auth,
+        })
+    }
+}
+
 enum Content {
     Jks(Vec<u8>),
     Pkcs12(Vec<u8>),
@@ -74,17 +93,21 @@ pub fn name_of(store: &StoreSettings) -> String {
     }
 }
 
-pub fn read_key(store: &StoreSettings) -> Result<KeyAndChain, StoreError> {
+/// Of several keys, the first one by its alias whose certificate permits the role is used, or else the first of all.
+pub fn read_key(store: &StoreSettings, role: TlsRole) -> Result<KeyAndChain, StoreError> {
     let name = name_of(store);
     match content(store)? {
-        Content::Jks(bytes) => jks_key(&bytes, store),
+        Content::Jks(bytes) => jks_key(&bytes, store, role),
         Content::Pkcs12(bytes) if is_certificate(&bytes) => Err(StoreError::NoKey(name)),
         Content::Pkcs12(bytes) => {
             let opened = open(&bytes, store, Pkcs12ImportPolicy::Relaxed)?;
-            let (_, found) = opened.private_key_chain().ok_or_else(|| StoreError::NoKey(name.clone()))?;
-            let chain: Vec<_> = found.certs().iter().map(certificate).collect();
-            let key = PrivatePkcs8KeyDer::from(found.key().as_der().to_vec()).into();
-            if chain.is_empty() { Err(StoreError::NoKey(name)) } else { Ok(KeyAndChain { key, chain }) }
+            let keys = opened.entries().filter_map(|(_, entry)| {
+                let KeyStoreEntry::PrivateKeyChain(found) = entry else { return None };
+                let chain: Vec<_> = found.certs().iter().map(certificate).collect();
+                let key = PrivatePkcs8KeyDer::from(found.key().as_der().to_vec()).into();
+                (!chain.is_empty()).then_some(KeyAndChain { key, chain })
+            });
+            keys.min_by_key(|key| !role.is_permitted_by(&key.chain[0])).ok_or(StoreError::NoKey(name))
         }
         Content::Pem(text) => {
             let sections = pem::sections(&text).ok_or_else(|| StoreError::UnknownFormat(name.clone()))?;
@@ -101,20 +124,17 @@ pub fn read_key(store: &StoreSettings) -> Result<KeyAndChain, StoreError> {
     }
 }
 
-/// Of several keys, the one with the first alias is used, as for PKCS#12.
-fn jks_key(bytes: &[u8], store: &StoreSettings) -> Result<KeyAndChain, StoreError> {
+/// Each key can have a password of its own, so keys that `ssl.key.password` does not open come last.
+fn jks_key(bytes: &[u8], store: &StoreSettings, role: TlsRole) -> Result<KeyAndChain, StoreError> {
     let name = name_of(store);
-    let entries = open_jks(bytes, store)?.into_iter().filter(|entry| !entry.chain.is_empty());
-    let mut keys = entries.filter_map(|entry| Some((entry.key?, entry)));
-    let (key, JksEntry { alias, chain, .. }) = keys.next().ok_or_else(|| StoreError::NoKey(name.clone()))?;
-    if keys.next().is_some() {
-        tracing::info!("{name} contains several private keys; using the one with the alias {alias:?}");
-    }
     let password = store.key_password.as_ref().or(store.password.as_ref()).map_or("", Secret::expose);
-    match jks::decrypt_key(key, password) {
-        Ok(key) => Ok(KeyAndChain { key: PrivatePkcs8KeyDer::from(key).into(), chain }),
-        Err(JksError::Locked) => Err(StoreError::LockedKey(name)),
-        Err(JksError::Malformed) => Err(StoreError::MalformedJks(name)),
+    let entries = open_jks(bytes, store)?.into_iter().filter(|entry| !entry.chain.is_empty());
+    let keys = entries.filter_map(|entry| Some((jks::decrypt_key(entry.key?, password), entry.chain)));
+    match keys.min_by_key(|(key, chain)| (key.is_err(), !role.is_permitted_by(&chain[0]))) {
+        Some((Ok(key), chain)) => Ok(KeyAndChain { key: PrivatePkcs8KeyDer::from(key).into(), chain }),
+        Some((Err(JksError::Locked), _)) => Err(StoreError::LockedKey(name)),
+        Some((Err(JksError::Malformed), _)) => Err(StoreError::MalformedJks(name)),
+        None => Err(StoreError::NoKey(name)),
     }
 }
 
@@ -153,9 +173,9 @@ pub fn export_trusted(store: &StoreSettings) -> Result<String, StoreError> {
     Ok(certificates_as_pem(&read_trusted(store)?))
 }
 
-/// The unencrypted private key of a key store, and its chain, as PEM.
+/// The unencrypted private key of a client's key store, and its chain, as PEM.
 pub fn export_key(store: &StoreSettings) -> Result<(String, String), StoreError> {
-    let KeyAndChain { key, chain } = read_key(store)?;
+    let KeyAndChain { key, chain } = read_key(store, TlsRole::Client)?;
     let label = match key {
         PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
         PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",

@@ -4,7 +4,7 @@
 //! trusted ones that have signed themselves. This module verifies both itself. It also checks which of the trusted
 //! certificates may sign others: rustls takes each of them for an authority.
 
-use crate::authority::{NoAuthority, check_authority, is_authority, is_unlimited};
+use crate::authority::{NoAuthority, check_authority, is_authority, is_intermediate, is_unlimited};
 use crate::certificate::distinguished_name;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -24,6 +24,9 @@ use rustls::{
 use std::fmt;
 use std::sync::Arc;
 use x509_parser::prelude::*;
+
+/// Limits the signatures that a peer can have verified.
+const MAX_INTERMEDIATES: usize = 6;
 
 /// Verifies the certificates of clients and of other nodes.
 #[derive(Debug)]
@@ -94,24 +97,32 @@ impl CertificateVerifier {
         })
     }
 
-    /// Accepts a certificate that is trusted itself, or that an authority has signed directly.
+    /// Accepts a certificate that is trusted itself, or that a trusted authority has signed, perhaps through
+    /// `intermediates`.
     fn verify_directly(
         &self,
-        certificate: &X509Certificate<'_>,
-        der: &[u8],
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
         let time =
             ASN1Time::from_timestamp(now.as_secs() as i64).map_err(|_| CertificateError::BadEncoding)?;
-        if !certificate.validity().is_valid_at(time) {
-            return Err(CertificateError::Expired.into());
+        let intermediates = &intermediates[..intermediates.len().min(MAX_INTERMEDIATES)];
+        let mut signed = der;
+        for below in 0..=intermediates.len() {
+            let certificate = parse(signed)?;
+            if !certificate.validity().is_valid_at(time) {
+                return Err(CertificateError::Expired.into());
+            }
+            let is_issuer = |issuer: &CertificateDer<'_>| self.has_issued(issuer, &certificate, signed);
+            if self.is_trusted_itself(der) || self.trusted.iter().any(is_issuer) {
+                return Ok(());
+            }
+            let issuer =
+                intermediates.iter().find(|issuer| is_intermediate(issuer, below) && is_issuer(issuer));
+            signed = issuer.ok_or_else(|| self.unknown_issuer(&certificate))?;
         }
-        let mut trusted = self.trusted.iter();
-        if trusted.any(|trusted| trusted.as_ref() == der || self.has_issued(trusted, certificate, der)) {
-            Ok(())
-        } else {
-            Err(self.unknown_issuer(certificate))
-        }
+        Err(CertificateError::UnknownIssuer.into())
     }
 
     /// Whether `trusted` has signed the certificate, whose encoding is `der`, and may do so. Issuers with name
@@ -251,7 +262,7 @@ impl ClientCertVerifier for CertificateVerifier {
             let verified = signed.verify_client_cert(certificate, &authorities, now);
             return verified.map_err(|error| self.explained(error, &parsed));
         }
-        self.verify_directly(&parsed, certificate, now).map(|()| ClientCertVerified::assertion())
+        self.verify_directly(certificate, intermediates, now).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -317,7 +328,7 @@ impl ServerCertVerifier for CertificateVerifier {
             Ok(HostName::Alternative)
         };
         if parsed.version() == X509Version::V1 || self.is_trusted_itself(certificate) {
-            self.verify_directly(&parsed, certificate, now)?;
+            self.verify_directly(certificate, intermediates, now)?;
         } else {
             // Name constraints apply to alternative names only.
             let needs_unlimited = matches!(named, Ok(HostName::Common));

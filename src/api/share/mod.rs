@@ -3,16 +3,19 @@
 mod acknowledge;
 mod fetch;
 
+use super::audit::private_change;
 use super::authorizer::Resource;
 use super::context::Context;
 use super::fetch::session::TopicKey;
 use super::leaders::CurrentLeaders;
 use super::local_topic::LocalTopic;
+use common::audit::{AuditOutcome, PendingChange};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::{MetadataImage, features};
 use replication::partition::replica::Replica;
+use serde_json::{Value, json};
 use share::leader::{ConnectionSessions, MAX_PARTITIONS, SessionMember, ShareSession, WriteOutcome};
 use share::{Acknowledgement, OffsetRange, Redrive, RedriveReply};
 use std::collections::BTreeMap;
@@ -121,7 +124,23 @@ impl<'a> PartitionAcknowledgements<'a> {
 type AcknowledgeOutcome = Result<Option<RedriveReply>, ErrorCode>;
 
 /// Acknowledgements that have taken effect, but may not be written yet.
-struct StagedAcknowledgements(Vec<(TopicPartition, Result<Option<WriteOutcome>, ErrorCode>)>);
+struct StagedAcknowledgements {
+    writes: Vec<(TopicPartition, Result<Option<WriteOutcome>, ErrorCode>)>,
+    redrives: BTreeMap<TopicPartition, PendingChange>,
+}
+
+/// Records in the audit log that a redrive begins, unless it only lists records.
+fn begin_redrive(cx: &Context, group: &str, replica: &Replica, request: &Redrive) -> Option<PendingChange> {
+    let (action, ranges) = match request {
+        Redrive::Reopen(ranges) => ("redrive", ranges),
+        Redrive::Discard(ranges) => ("discard", ranges),
+        Redrive::List(_) => return None,
+    };
+    let offsets = Value::from_iter(ranges.iter().map(|range| json!([range.first, range.last])));
+    let (topic, partition) = (replica.topic().to_string(), replica.id().partition);
+    let details = json!({ "action": action, "topic": topic, "partition": partition, "offsets": offsets });
+    Some(private_change(cx, "Redrive", Resource::Group(group).to_string(), details).begin())
+}
 
 impl StagedAcknowledgements {
     fn stage(
@@ -133,6 +152,7 @@ impl StagedAcknowledgements {
         let image = cx.image();
         // The partitions are sorted, so each topic is looked up and authorized once.
         let mut current = None;
+        let mut redrives = BTreeMap::new();
         let mut stage = |at: TopicPartition, acknowledgements: &[Acknowledgement<'_>]| {
             current.take_if(|(id, _)| *id != at.topic);
             let (_, topic) = current.get_or_insert_with(|| (at.topic, readable_topic(cx, &image, at.topic)));
@@ -141,35 +161,35 @@ impl StagedAcknowledgements {
                 if !features::has_redrive(&image) {
                     return Err(ErrorCode::UnsupportedVersion);
                 }
-                return cx
-                    .node
-                    .services
-                    .share_leader
-                    .open_partition(session, replica)?
-                    .redrive(request)
-                    .map(Some);
+                redrives
+                    .extend(begin_redrive(cx, &session.group, &replica, &request).map(|change| (at, change)));
+                let led = cx.node.services.share_leader.open_partition(session, replica)?;
+                return led.redrive(request).map(Some);
             }
             // The member has no records of a partition that it has not fetched.
             let led = session.led(at).ok_or(ErrorCode::InvalidRecordState)?;
             led.acknowledge(session, acknowledgements, is_renewal)
         };
-        let staged = acknowledgements.0.into_iter().map(|(at, all)| (at, stage(at, &all)));
-        StagedAcknowledgements(staged.collect())
+        let writes = acknowledgements.0.into_iter().map(|(at, all)| (at, stage(at, &all))).collect();
+        StagedAcknowledgements { writes, redrives }
     }
 
     fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.writes.is_empty()
     }
 
     /// Waits until all are written, or have failed.
-    async fn outcomes(self) -> Vec<(TopicPartition, AcknowledgeOutcome)> {
-        let mut outcomes = Vec::with_capacity(self.0.len());
-        for (at, staged) in self.0 {
+    async fn outcomes(mut self) -> Vec<(TopicPartition, AcknowledgeOutcome)> {
+        let mut outcomes = Vec::with_capacity(self.writes.len());
+        for (at, staged) in self.writes {
             let outcome = match staged {
                 Ok(Some(written)) => written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
                 Ok(None) => Ok(None),
                 Err(code) => Err(code),
             };
+            if let Some(change) = self.redrives.remove(&at) {
+                change.finish(&AuditOutcome::of_result(&outcome));
+            }
             outcomes.push((at, outcome));
         }
         outcomes

@@ -7,6 +7,7 @@ use common::problems::Problem;
 use config::{BACKUP_KEY, SecretMistake};
 use metadata::change::AclBinding;
 use metadata::features::has_format_5;
+use metadata::image::ConfigResource;
 
 /// The number of ACLs that a problem names.
 const NAMED: usize = 5;
@@ -49,7 +50,12 @@ pub(super) fn mistaken_secrets(node: &ControllerContext) -> Vec<Problem> {
             .key(name)
             .warning()
     };
-    node.config.secret_mistakes().map(problem).collect()
+    let image = node.metadata.image();
+    let resources = [ConfigResource::all_brokers(), ConfigResource::broker(node.config.node_id)];
+    let dynamic = resources.iter().filter_map(|resource| image.configs.of(resource));
+    let dynamic = Vec::from_iter(dynamic.flat_map(|values| node.config.unresolved_secrets(values)));
+    let dynamic = dynamic.iter().map(|name| (name.as_str(), SecretMistake::Reference));
+    node.config.secret_mistakes().chain(dynamic).map(problem).collect()
 }
 
 pub(super) fn inactive_acls(node: &BrokerContext) -> Vec<Problem> {

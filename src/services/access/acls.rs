@@ -1,11 +1,15 @@
 //! The permission check, both for requests and for work that the broker does on behalf of a principal.
 
+use common::audit::{AuditEvent, AuditKind, AuditOutcome, AuditedClient};
 use config::BrokerConfig;
 use metadata::MetadataImage;
-use metadata::change::{AclBinding, AclResourceType};
+use metadata::change::{AclBinding, AclResourceType, Operation};
 use metadata::image::{AclRequester, AclVerdict};
+use metadata::principals::ConfigRequester;
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::fmt::Arguments;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -34,25 +38,52 @@ pub fn describe(AclBinding { pattern, rule }: &AclBinding) -> String {
     format!("{action}:{} for {} from {:?}", pattern.name, rule.principal, rule.host)
 }
 
-/// Logs a refused request, in one form for all interfaces.
-pub fn log_denial(principal: &str, host: &str, action: Arguments<'_>, request: &str, why: &str) {
-    tracing::info!(
-        name: common::USER_ACTION, target: "authorizer",
-        "{principal} is denied {action} from {host}, request {request}: {why}"
-    );
+/// A refused request, in one form for all interfaces.
+pub struct Denial<'a> {
+    pub client: Arc<AuditedClient>,
+    pub request: &'a str,
+    pub operation: &'a str,
+    /// In the form of the audit log.
+    pub resource: String,
+    /// The operation and the resource in the form of Kafka's authorizer.
+    pub action: Arguments<'a>,
+    pub why: &'a str,
+}
+
+impl Denial<'_> {
+    /// Writes the line that collectors of Kafka's authorizer log expect, and the audit event.
+    pub fn log(self) {
+        let Denial { client, request, operation, resource, action, why } = self;
+        let (principal, host) = (client.principal.as_deref().unwrap_or_default(), &client.address);
+        tracing::info!(
+            name: common::USER_ACTION, target: "authorizer",
+            "{principal} is denied {action} from {host}, request {request}: {why}"
+        );
+        let (request, details) = (request.to_owned().into(), json!({ "operation": operation }));
+        AuditEvent { kind: AuditKind::Denied, client, request, resource: Some(resource), details }
+            .record(&AuditOutcome::failure(why));
+    }
+}
+
+/// A user on whose behalf the broker works.
+pub fn absent_client(ConfigRequester { principal, host }: &ConfigRequester) -> Arc<AuditedClient> {
+    AuditedClient { principal: Some(principal.clone()), address: host.clone(), ..AuditedClient::default() }
+        .into()
 }
 
 /// Logs the result of [`refusal`].
 pub fn log_refusal(
-    requester: AclRequester<'_>,
+    client: Arc<AuditedClient>,
+    operation: Operation,
     kind: AclResourceType,
     name: &str,
     request: &str,
     verdict: AclVerdict,
 ) {
-    let AclRequester { principal, host, operation } = requester;
     let why = if verdict == AclVerdict::Denied { "an ACL denies it" } else { "no ACL allows it" };
-    log_denial(principal, host, format_args!("{operation:?} on {kind:?}:LITERAL:{name}"), request, why);
+    let (operation, resource) = (&format!("{operation:?}"), format!("{kind:?}:{name}"));
+    let action = format_args!("{operation} on {kind:?}:LITERAL:{name}");
+    Denial { client, request, operation, resource, action, why }.log();
 }
 
 /// Keeps the retries of background work from flooding the log with the same denial.

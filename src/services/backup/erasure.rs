@@ -54,7 +54,14 @@ fn authorize(cx: BackupContext<'_>, job: &Job, topic: &str) -> BackupResult<()> 
     let Some(verdict) = acls::refusal(&broker.config, &image, asking(), AclResourceType::Topic, topic) else {
         return Ok(());
     };
-    acls::log_refusal(asking(), AclResourceType::Topic, topic, "EraseBackup", verdict);
+    acls::log_refusal(
+        acls::absent_client(&job.user),
+        Operation::Delete,
+        AclResourceType::Topic,
+        topic,
+        "EraseBackup",
+        verdict,
+    );
     refuse(format!("removing its records from backups requires the Delete permission on topic {topic:.249}"))
 }
 
@@ -88,7 +95,6 @@ pub(super) async fn delete(
         return Ok(());
     }
     retry_during_failover(|| catalog::remove(cx, number)).await?;
-    tracing::warn!(user = ?job.user.principal, backup = number, "deleted a backup");
     retry_during_failover(|| catalog::release(cx)).await?;
     if cx.catalog().stage(number).is_some() {
         job.warn("its records remain until its restore has ended, or for an hour after a partial one".into());
@@ -139,7 +145,6 @@ pub(super) async fn delete_cluster(
     }
     await_stop(cx, job, id, if has_lease { SILENCE_WITH_LEASE } else { SILENCE_WITHOUT_LEASE }, silence)
         .await?;
-    tracing::warn!(user = ?job.user.principal, store_id = name, "deleting the directory of another cluster");
     Ok(cx.store.delete_cluster(id, &|left| job.set_progress(format!("deleting {left} objects"))).await?)
 }
 
@@ -225,7 +230,6 @@ pub(super) async fn erase(cx: BackupContext<'_>, job: &Job, options: &EraseOptio
         let erasures =
             Vec::from_iter(topics.keys().map(|&topic| BackupErasure { topic, through, before: end }));
         retry_during_failover(|| catalog::erase(cx, erasures.clone())).await?;
-        tracing::warn!(user = ?job.user.principal, topic = %name, ?before, "erased records from all backups");
     }
     job.report.lock().backups.extend(topics.into_values().flatten());
     Ok(())

@@ -7,6 +7,7 @@ use super::source::BackupSource;
 use super::store_access::{await_store, take_over};
 use super::{BackupContext, BackupServices, create, erasure, restore, verify};
 use crate::services::steps::RETRY_INTERVAL;
+use common::audit::{AuditEvent, AuditOutcome};
 use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -32,6 +33,8 @@ pub struct BackupJobs {
 pub(super) struct Job {
     operation: BackupOperation,
     pub user: ConfigRequester,
+    /// `None` if the operation changes nothing.
+    change: Option<AuditEvent>,
     pub report: Mutex<BackupReport>,
 }
 
@@ -41,6 +44,7 @@ impl BackupJobs {
         &self,
         operation: BackupOperation,
         user: ConfigRequester,
+        change: Option<AuditEvent>,
     ) -> Result<BackupReport, ErrorCode> {
         let mut all = self.all.lock();
         let is_same = |job: &&Arc<Job>| {
@@ -61,7 +65,7 @@ impl BackupJobs {
             progress: "reading the object store".into(),
             ..BackupReport::default()
         };
-        let job = Arc::new(Job { operation, user, report: Mutex::new(report.clone()) });
+        let job = Arc::new(Job { operation, user, change, report: Mutex::new(report.clone()) });
         all.push(job.clone());
         self.new.lock().push(job);
         self.has_new.notify_one();
@@ -170,12 +174,20 @@ impl Job {
     }
 
     async fn run(self: Arc<Job>, services: BackupServices<'_>) {
+        let change = self.change.clone().map(AuditEvent::begin);
         let outcome = self.perform(services).await;
         let mut report = self.report.lock();
         (report.error, report.is_done) = (outcome.err().map(|error| error.to_string()), true);
         if matches!(&self.operation, BackupOperation::Restore(options) if !options.is_dry_run) {
             let BackupReport { partitions, warnings, failures, error, .. } = &*report;
-            tracing::info!(user = ?self.user.principal, partitions = partitions.len(), ?warnings, ?failures, ?error, "a restore has ended");
+            tracing::info!(name: common::USER_ACTION, partitions = partitions.len(), ?warnings, ?failures, ?error, "a restore has ended");
+        }
+        if let Some(change) = change {
+            change.finish(&match (&report.error, &report.failures[..]) {
+                (Some(_), _) => AuditOutcome::Failure(None),
+                (None, [_, ..]) => AuditOutcome::Partial(None),
+                (None, []) => AuditOutcome::Success,
+            });
         }
     }
 

@@ -76,7 +76,6 @@ pub(super) async fn take_over(cx: BackupContext<'_>, job: &Job) -> BackupResult<
     }
     let metadata = cx.services.tiering.lease_metadata(cx.services.broker);
     retry_during_failover(|| cx.store.take_over(&metadata)).await?;
-    tracing::warn!(user = ?job.user.principal, "took over the object store; other clusters with this store id can only read it");
     if lease.is_lost {
         let warning = "another cluster has written to the store since this copy was made: stop it if it still runs. \
                        Compacted topics may lack keys that it has changed; `drave backup restore --topic` restores them";

@@ -45,7 +45,7 @@ pub use requests::serve;
 use link::check_cluster;
 
 use super::LocalBroker;
-use super::access::acls::{RecentDenials, log_refusal, refusal};
+use super::access::acls::{RecentDenials, absent_client, log_refusal, refusal};
 use super::schemas::SchemaRegistry;
 use super::steps::{StepError, Steps};
 use super::tiering::lowest_broker;
@@ -234,7 +234,7 @@ impl Mirror {
                 );
                 let request = format!("Mirror {}", self.name);
                 if self.services.state.denials.lock().is_new(format!("{request}: {why}"), Instant::now()) {
-                    log_refusal(requester, kind, name, &request, verdict);
+                    log_refusal(absent_client(user), operation, kind, name, &request, verdict);
                 }
                 return Err(why);
             }

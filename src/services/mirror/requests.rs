@@ -52,7 +52,6 @@ pub async fn serve(
             report.errors.extend(outcome.err().map(|error| error.to_string()));
         }
         MirrorRequest::Change { name, order: request } => {
-            tracing::info!(mirror = ?name, ?request, principal = ?user.principal, "a mirror has received a request");
             let outcome = mirror(name).change(*request, user, &mut report).await;
             report.errors.extend(outcome.err().map(|error| error.to_string()));
         }

@@ -6,6 +6,7 @@
 //! A known id needs no catching up. Without a leader, a broker still serves what it knows, but never says "not found".
 //! The same holds while a producer has an open transaction in the topic.
 
+mod audit;
 mod log;
 mod parse;
 mod problems;
@@ -19,6 +20,7 @@ pub use problems::RegistryStatus;
 use super::LocalBroker;
 use super::access::acls;
 use super::topics::metadata_wait::MetadataWait;
+use common::audit::AuditedClient;
 use common::btree::IntoBTree;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, TopicPartition, Uuid};
@@ -108,16 +110,26 @@ impl SchemaRegistry {
         Ok(self.replayed.read().await.state.ids().into_btree())
     }
 
-    pub async fn serve(self: &Arc<Self>, request: UserRequest) -> RegistryResponse {
-        let response = self.try_serve(&request).await.unwrap_or_else(Into::into);
+    pub async fn serve(
+        self: &Arc<Self>,
+        request: RegistryRequest,
+        client: Arc<AuditedClient>,
+    ) -> RegistryResponse {
+        let principal = client.principal.clone().unwrap_or_default();
+        let request = (request, ConfigRequester { principal, host: client.address.clone() });
+        let response = self.try_serve(&request, &client).await.unwrap_or_else(Into::into);
         if response.status == FORBIDDEN {
-            log_denial(&request, &response);
+            audit::log_denial(client, &request.0, &response);
         }
         self.status.lock().count(&response);
         response
     }
 
-    async fn try_serve(self: &Arc<Self>, request: &UserRequest) -> Result<RegistryResponse, RegistryError> {
+    async fn try_serve(
+        self: &Arc<Self>,
+        request: &UserRequest,
+        client: &Arc<AuditedClient>,
+    ) -> Result<RegistryResponse, RegistryError> {
         if !self.is_enabled() {
             return Err(RegistryCode::NotPermitted.because(DISABLED));
         }
@@ -136,19 +148,20 @@ impl SchemaRegistry {
                 return Ok(response);
             }
         }
-        Box::pin(self.serve_current(request)).await
+        Box::pin(self.serve_current(request, client)).await
     }
 
     async fn serve_current(
         self: &Arc<Self>,
         request: &UserRequest,
+        client: &Arc<AuditedClient>,
     ) -> Result<RegistryResponse, RegistryError> {
         let caught_up = self.catch_up().await;
         let Decision { response, records, position } = self.decide(request).await.map_err(unavailable)?;
         match caught_up {
             _ if records.is_empty() && position.is_some() && response.is_success() => Ok(response),
             Ok(()) if records.is_empty() && position.is_some() => Ok(response),
-            _ if !records.is_empty() => self.change(request).await,
+            _ if !records.is_empty() => audit::record_change(client, &request.0, self.change(request)).await,
             outcome => Err(unavailable(outcome.err().unwrap_or(ErrorCode::CoordinatorLoadInProgress))),
         }
     }
@@ -214,20 +227,6 @@ impl SchemaRegistry {
         let cluster_id = image.cluster_id.as_deref().unwrap_or_default();
         work(&RegistryContext { cluster_id, copy: copy_id(&image), permits })
     }
-}
-
-/// A request is decided several times, and a list checks many permissions, so only the response shows a denial.
-fn log_denial((request, user): &UserRequest, response: &RegistryResponse) {
-    let error = serde_json::from_str::<RegistryError>(&response.body);
-    // Clients choose the length of these texts.
-    let why = error.map(|error| format!("{:.1000}", error.message)).unwrap_or_default();
-    acls::log_denial(
-        &user.principal,
-        &user.host,
-        format_args!("{:.10} {:.1000}", request.method, request.target),
-        "SchemaRegistry",
-        &why,
-    );
 }
 
 fn leader(image: &MetadataImage) -> Option<BrokerId> {

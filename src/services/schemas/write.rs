@@ -93,8 +93,6 @@ impl SchemaRegistry {
             return Ok(refusal.into());
         }
         self.commit(&log, records, position).await?;
-        let (request, user) = request;
-        tracing::info!(principal = ?user.principal, "schema registry: {} {:?}", request.method, request.target);
         Ok(response)
     }
 

@@ -289,9 +289,13 @@ fn sessions_end_with_their_password_and_everything_is_logged() {
         assert_eq!(proxy.status("POST /api/v1/session", r#"{"user":"al","password":"bad-secret"}"#), status);
     }
     let node = cluster.node(1);
-    node.await_log("begins: user delete sam");
-    node.await_log(r#"change by "User:node" from 127.0.0.1 succeeded: drave user delete sam"#);
-    node.await_log(r#"console login of "al" from 192.0.2.7 failed: incorrect"#);
+    let deletion = json!({"credentials": {"SCRAM-SHA-512": "delete"}});
+    for event in [
+        json!({"principal": "User:node", "resource": "User:sam", "details": deletion, "outcome": "success"}),
+        json!({"event": "login", "request": "Console", "principal": "User:al", "address": "192.0.2.7", "outcome": "failure"}),
+    ] {
+        crate::fixtures::audit::await_event(node, event);
+    }
     assert!(!node.log().contains("-secret"), "{}", node.log());
 }
 

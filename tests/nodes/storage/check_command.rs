@@ -103,7 +103,8 @@ fn accepting_a_loss_needs_a_confirmation_and_is_logged() {
     }
     user.drave(&format!("{ACCEPT} --yes")).ok();
     assert_eq!(user.drave("consume orders --from start --exit").ok(), "apples\nplums\n");
-    broker.await_log("accepted the loss of offsets 1-1 of partition orders-0 user=\"User:ANONYMOUS\"");
+    let loss = serde_json::json!({"resource": "Topic:orders", "details": {"action": "accept-loss", "offsets": [[1, 1]]}});
+    crate::fixtures::audit::await_event(&broker, loss);
     user.drave("check").ok();
 }
 

@@ -48,6 +48,14 @@ pub fn find(scope: Scope, name: &str) -> Option<&'static Key> {
     index.get(&(scope, name)).copied()
 }
 
+/// The key of a broker setting, which may have the prefix of a listener.
+pub fn broker_key(name: &str) -> Option<&'static Key> {
+    find(
+        Scope::Broker,
+        crate::unenforced::listener_key(name).map_or(name, |(_, base)| without_mechanism(base)),
+    )
+}
+
 /// The unit that the table declares, or else the one at the end of the name. The name may be unknown, or have a prefix.
 pub fn unit(name: &str) -> Option<SettingUnit> {
     let named = [SettingUnit::Milliseconds, SettingUnit::Bytes, SettingUnit::BytesPerSecond];

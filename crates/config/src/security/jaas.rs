@@ -78,11 +78,53 @@ impl JaasFile {
 /// The first module for clients in the text of a JAAS file, as a value of `sasl.jaas.config`. The error is a message.
 pub(crate) fn client_module(file: &str) -> Result<Option<String>, String> {
     let sections = parse_file(file).map_err(|error| format!("{FILE_KEY}: {error}"))?;
-    let option = |(key, value): (&String, &String)| {
-        format!(r#" {key}="{}""#, value.replace('\\', r"\\").replace('"', r#"\""#))
-    };
+    let option = |(key, value): (&String, &String)| format!(" {key}={}", in_quotes(value));
     let module = sections.get(CLIENT_SECTION).and_then(|modules| modules.first());
     Ok(module.map(|it| format!("{} required{};", it.class, String::from_iter(it.options.iter().map(option)))))
+}
+
+fn in_quotes(text: &str) -> String {
+    let escaped = text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n").replace('\r', r"\r");
+    format!("\"{escaped}\"")
+}
+
+/// The text of a JAAS file with each `${name}` in the value of an option replaced by that system property, as Java does
+/// it. The error is a name for which `property` has no value. References with a colon are left to the providers.
+pub(crate) fn expand_properties<'a>(
+    file: &str,
+    property: impl Fn(&str) -> Option<&'a str>,
+) -> Result<String, String> {
+    if !file.contains("${") {
+        return Ok(file.into());
+    }
+    let (mut expanded, mut is_value) = (String::new(), false);
+    for token in Tokens(file.chars().peekable()) {
+        expanded += &match &token {
+            Token::Text(text) if is_value => in_quotes(&expand(text, &property)?),
+            Token::Text(text) => in_quotes(text),
+            Token::Number => "0".into(),
+            Token::Sign(sign) => sign.to_string(),
+        };
+        expanded.push(' ');
+        is_value = token == Token::Sign('=');
+    }
+    Ok(expanded)
+}
+
+fn expand<'a>(mut rest: &str, property: impl Fn(&str) -> Option<&'a str>) -> Result<String, String> {
+    let mut expanded = String::new();
+    while let Some((before, after)) = rest.split_once("${")
+        && let Some((name, after)) = after.split_once('}')
+    {
+        expanded += before;
+        if name.contains(':') || name.starts_with('{') {
+            expanded += &format!("${{{name}}}");
+        } else {
+            expanded += property(name).filter(|value| !value.is_empty()).ok_or(name)?;
+        }
+        rest = after;
+    }
+    Ok(expanded + rest)
 }
 
 /// Whether `sasl.jaas.config` may have this text.
@@ -297,6 +339,23 @@ mod tests {
             let escaped = password.replace('\\', "\\\\").replace('"', "\\\"");
             let read = options(&format!("a.B required password=\"{escaped}\";"));
             prop_assert_eq!(read, Ok(vec![("password".to_owned(), password)]));
+        }
+    }
+
+    #[test]
+    fn system_properties_are_expanded_in_the_values_of_a_file() {
+        let value = |value: &str| {
+            let file = format!("// ${{unset}}\nKafkaServer {{ a.Module required user_al=\"{value}\"; }};");
+            let expanded = expand_properties(&file, |name| (name == "al.password").then_some("se\"cret\\"))?;
+            Ok::<_, String>(parse_file(&expanded).unwrap()[SECTION][0].options["user_al"].clone())
+        };
+        for (text, expected) in [
+            ("a${al.password}b", Ok("ase\"cret\\b")),
+            ("${file:/secrets:al}", Ok("${file:/secrets:al}")),
+            ("a${b", Ok("a${b")),
+            ("${al.pasword}", Err("al.pasword")),
+        ] {
+            assert_eq!(value(text), expected.map(Into::into).map_err(Into::into));
         }
     }
 }

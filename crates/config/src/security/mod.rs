@@ -13,7 +13,7 @@ mod tls;
 mod tokens;
 
 pub use authorizer::AuthorizerSettings;
-pub(super) use jaas::{FILE_KEY as JAAS_FILE, client_module, is_jaas};
+pub(super) use jaas::{FILE_KEY as JAAS_FILE, client_module, expand_properties, is_jaas};
 pub use kerberos::{KerberosKeys, KerberosLogin, KerberosService};
 pub use kerberos_rules::KerberosRules;
 pub use principal_rules::PrincipalRules;

@@ -9,11 +9,12 @@
 
 use super::{Origin, Setting};
 use crate::decode_text;
-use crate::security::JAAS_FILE;
+use crate::security::{JAAS_FILE, expand_properties};
 use std::fs;
 
 const DIRECTORY: &str = "/etc/kafka/secrets";
 const OPTIONS: &str = "KAFKA_OPTS";
+const KERBEROS_FILE: &str = "java.security.krb5.conf";
 
 /// The key and value that the variable stands for. `None` for other variables; the error is a message.
 pub(super) fn setting(name: &str, value: &str) -> Option<Result<(String, String), String>> {
@@ -38,22 +39,53 @@ fn read_text(path: &str) -> Result<String, String> {
     decode_text(&bytes).map_err(str::to_owned)
 }
 
-/// The value of `-Dname=value` among the options of a JVM.
+/// The names and values of `-Dname=value` among the options of a JVM.
+fn java_properties(options: &str) -> impl Iterator<Item = (&str, &str)> {
+    let properties = options.split_whitespace().filter_map(|word| word.strip_prefix("-D"));
+    properties
+        .map(|text| text.split_once('=').unwrap_or((text, "")))
+        .map(|(name, value)| (name, value.trim_matches(['"', '\''])))
+}
+
+/// As in Java, the last value counts.
 fn java_property<'a>(options: &'a str, name: &str) -> Option<&'a str> {
-    let option = format!("-D{name}=");
-    let value = options.split_whitespace().find_map(|word| word.strip_prefix(&option))?;
-    Some(value.trim_matches(['"', '\'']))
+    java_properties(options).filter(|(known, _)| *known == name).last().map(|(_, value)| value)
+}
+
+fn variable<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
 /// The Kerberos configuration file that `KAFKA_OPTS` names.
 pub fn kerberos_file() -> Option<String> {
-    java_property(&std::env::var(OPTIONS).ok()?, "java.security.krb5.conf").map(str::to_owned)
+    java_property(&std::env::var(OPTIONS).ok()?, KERBEROS_FILE).map(str::to_owned)
 }
 
-/// The content of the JAAS file, as a setting of its own.
+/// The content of the JAAS file, as a setting of its own, with the values of the system properties that it refers to.
 pub(crate) fn jaas_file(variables: &[(String, String)]) -> Result<Option<Setting>, String> {
-    let mut options = variables.iter().filter(|(name, _)| name == OPTIONS);
-    let Some(path) = options.find_map(|(_, value)| java_property(value, JAAS_FILE)) else { return Ok(None) };
-    let value = read_text(path).map_err(|error| format!("{OPTIONS}: cannot read {path}: {error}"))?;
+    let options = variable(variables, OPTIONS).unwrap_or_default();
+    let Some(path) = java_property(options, JAAS_FILE) else { return Ok(None) };
+    let text = read_text(path).map_err(|error| format!("{OPTIONS}: cannot read {path}: {error}"))?;
+    let built_in = |name: &str| match name {
+        "/" | "file.separator" => Some("/"),
+        "user.home" => variable(variables, "HOME"),
+        "user.name" => variable(variables, "USER"),
+        "user.dir" => variable(variables, "PWD"),
+        _ => None,
+    };
+    let value = expand_properties(&text, |name| java_property(options, name).or_else(|| built_in(name)));
+    let value = value.map_err(|name| {
+        format!("the JAAS file {path} refers to the system property {name}, which is not set: add -D{name}=VALUE to {OPTIONS}")
+    })?;
     Ok(Some(Setting { key: JAAS_FILE.into(), value, origin: Origin::Environment(OPTIONS.into()) }))
+}
+
+/// The system properties in `KAFKA_OPTS` that nothing uses, without their values.
+pub(crate) fn ignored_java_properties(variables: &[(String, String)]) -> Vec<String> {
+    let options = variable(variables, OPTIONS).unwrap_or_default();
+    let logins = java_property(options, JAAS_FILE).and_then(|path| read_text(path).ok()).unwrap_or_default();
+    let is_used =
+        |name: &str| [JAAS_FILE, KERBEROS_FILE].contains(&name) || logins.contains(&format!("${{{name}}}"));
+    let ignored = java_properties(options).filter(|(name, _)| !is_used(name));
+    ignored.map(|(name, _)| format!("-D{name} in {OPTIONS}")).collect()
 }

@@ -13,8 +13,8 @@ use properties::Property;
 
 pub(super) use environment::{cluster_id, from_environment};
 pub(super) use image_defaults::add_image_defaults;
-pub(super) use image_secrets::jaas_file;
 pub use image_secrets::kerberos_file;
+pub(super) use image_secrets::{ignored_java_properties, jaas_file};
 pub(super) use providers::{PROVIDERS, Providers};
 
 /// The place of a setting.
@@ -23,6 +23,7 @@ pub(super) enum Origin {
     File { path: PathBuf, line: usize },
     Environment(String),
     CommandLine,
+    Dynamic,
 }
 
 /// A setting before it is checked.
@@ -39,6 +40,7 @@ impl fmt::Display for Origin {
             Origin::File { path, line } => write!(f, "{}, line {line}", path.display()),
             Origin::Environment(name) => write!(f, "environment variable {name}"),
             Origin::CommandLine => write!(f, "--override"),
+            Origin::Dynamic => write!(f, "dynamic configuration"),
         }
     }
 }

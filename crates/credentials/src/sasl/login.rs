@@ -3,7 +3,7 @@
 use super::client::nonce;
 use super::kerberos::{KerberosAcceptor, KerberosError, KerberosExchange};
 use super::oauth::{TokenError, TokenKeys, TokenUser, TokenVerifier};
-use super::plain::PlainUsers;
+use super::plain::{self, PlainUsers};
 use super::scram::{ClientFirst, ScramCredential, ScramHash, ServerExchange};
 use common::types::Wall;
 use config::security::{ListenerSecurity, Mechanism};
@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 /// The shortest time between two logins on one connection, as in Kafka.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// Of the name that a client claims, as it is kept for the audit log.
+const MAX_CLAIMED_BYTES: usize = 256;
 /// No end of the login is set.
 const UNLIMITED: u64 = u64::MAX;
 /// The client has not logged in, or is logging in again.
@@ -133,6 +135,16 @@ struct Phase {
     last_begun: Option<Instant>,
     /// Whether tokens arrive without a request header, after version 0 of SaslHandshake.
     has_bare_tokens: bool,
+    /// The login whose outcome has not been recorded yet.
+    attempt: Option<LoginAttempt>,
+}
+
+/// A login as the client has requested it.
+#[derive(Debug)]
+pub struct LoginAttempt {
+    pub mechanism: Mechanism,
+    /// The name of a user, or the id of a delegation token. It is not verified.
+    pub claimed_name: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -177,6 +189,17 @@ impl SaslServer {
 
     pub fn mechanisms(&self) -> impl Iterator<Item = &'static str> {
         self.mechanisms.iter().map(|(mechanism, _)| mechanism.name())
+    }
+
+    /// The name in the first token of a client. A malformed token has none: it could be mistaken for the password.
+    fn claimed_name(&self, mechanism: Mechanism, token: &[u8]) -> Option<String> {
+        let name = match mechanism {
+            Mechanism::Plain => plain::parts(token).ok()?[1].to_owned(),
+            Mechanism::OauthBearer => self.tokens.as_ref()?.claimed_name(token)?,
+            Mechanism::Gssapi => return None,
+            _ => ClientFirst::parse(token).ok()?.user,
+        };
+        Some(name[..name.floor_char_boundary(MAX_CLAIMED_BYTES)].to_owned())
     }
 
     fn max_session(&self, mechanism: Mechanism) -> Option<Duration> {
@@ -271,8 +294,14 @@ impl Login {
         }
         phase.step = Step::Chosen(mechanism);
         phase.has_bare_tokens = has_bare_tokens;
+        phase.attempt = Some(LoginAttempt { mechanism, claimed_name: None });
         self.ends.store(LOGGED_OUT, Ordering::Relaxed);
         MechanismChoice::Accepted
+    }
+
+    /// The current login, for the audit log. `None` from the second call on.
+    pub fn take_attempt(&self) -> Option<LoginAttempt> {
+        self.phase.lock().attempt.take()
     }
 
     /// Whether the login is by GSSAPI, whose last bare token gets no response.
@@ -310,6 +339,10 @@ impl Login {
         find: impl FnOnce(ScramLogin<'_>) -> Option<ScramAccount>,
     ) -> LoginStep {
         let mut phase = self.phase.lock();
+        if let Step::Chosen(mechanism) = phase.step {
+            phase.attempt =
+                Some(LoginAttempt { mechanism, claimed_name: self.server.claimed_name(mechanism, token) });
+        }
         let (mechanism, outcome) = match std::mem::take(&mut phase.step) {
             Step::Chosen(mechanism) => match (ScramHash::of(mechanism), &self.server.tokens) {
                 (Some(hash), _) => match self.challenge(hash, token, find) {

@@ -198,22 +198,17 @@ impl TokenVerifier {
         TokenVerifier { settings, keys }
     }
 
-    /// Verifies the message of a client, `n,[a=authorization id],` and fields that end with 0x01 each. The token is in
-    /// the field `auth`.
+    /// The subject of the token in a message, which is not verified.
+    pub(super) fn claimed_name(&self, message: &[u8]) -> Option<String> {
+        let payload = message_parts(message).ok()?.1.split('.').nth(1)?;
+        let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(payload).ok()?).ok()?;
+        claims.get(&self.settings.subject_claim)?.as_str().map(str::to_owned)
+    }
+
+    /// Verifies the message of a client.
     pub fn authenticate(&self, message: &[u8], now: Wall) -> Result<TokenUser, LoginFailure> {
-        let text = std::str::from_utf8(message).map_err(|_| LoginFailure::Malformed)?;
-        let (header, fields) = text.split_once('\u{1}').ok_or(LoginFailure::Malformed)?;
-        let authorization_id = header
-            .strip_prefix("n,")
-            .and_then(|rest| rest.strip_suffix(','))
-            .ok_or(LoginFailure::Malformed)?;
-        let fields = fields.strip_suffix("\u{1}\u{1}").ok_or(LoginFailure::Malformed)?;
-        let auth = fields.split('\u{1}').find_map(|field| field.strip_prefix("auth="));
-        let (scheme, token) = auth.and_then(|auth| auth.split_once(' ')).ok_or(LoginFailure::Malformed)?;
-        if !scheme.eq_ignore_ascii_case("bearer") {
-            return Err(LoginFailure::Malformed);
-        }
-        let user = self.verify(token.trim(), now)?;
+        let (authorization_id, token) = message_parts(message)?;
+        let user = self.verify(token, now)?;
         match authorization_id.strip_prefix("a=") {
             None if authorization_id.is_empty() => Ok(user),
             Some(id) if unescaped(id).is_some_and(|id| id == user.name) => Ok(user),
@@ -282,6 +277,22 @@ impl TokenVerifier {
         let lifetime = Duration::from_secs_f64((expires_at - now).clamp(0.001, 1e9));
         Ok(TokenUser { name: name.ok_or_else(|| wrong(subject))?.to_owned(), lifetime })
     }
+}
+
+/// The authorization id and the token in a message: `n,[a=authorization id],` and fields that end with 0x01 each. The
+/// token is in the field `auth`.
+fn message_parts(message: &[u8]) -> Result<(&str, &str), LoginFailure> {
+    let text = std::str::from_utf8(message).map_err(|_| LoginFailure::Malformed)?;
+    let (header, fields) = text.split_once('\u{1}').ok_or(LoginFailure::Malformed)?;
+    let authorization_id =
+        header.strip_prefix("n,").and_then(|rest| rest.strip_suffix(',')).ok_or(LoginFailure::Malformed)?;
+    let fields = fields.strip_suffix("\u{1}\u{1}").ok_or(LoginFailure::Malformed)?;
+    let auth = fields.split('\u{1}').find_map(|field| field.strip_prefix("auth="));
+    let (scheme, token) = auth.and_then(|auth| auth.split_once(' ')).ok_or(LoginFailure::Malformed)?;
+    if !scheme.eq_ignore_ascii_case("bearer") {
+        return Err(LoginFailure::Malformed);
+    }
+    Ok((authorization_id, token.trim()))
 }
 
 /// Whether tokens that this key signs can be verified. jsonwebtoken reads keys for ES512, but not their tokens.

@@ -22,12 +22,7 @@ impl PlainUsers {
 
     /// The user that has sent `message`: `[authorization id] NUL user NUL password`.
     pub fn authenticate(&self, message: &[u8]) -> Result<String, LoginFailure> {
-        let text = std::str::from_utf8(message).map_err(|_| LoginFailure::Malformed)?;
-        let parts: Vec<&str> = text.split('\0').collect();
-        let [authorization_id, user, password] = parts[..] else { return Err(LoginFailure::Malformed) };
-        if user.is_empty() || password.is_empty() {
-            return Err(LoginFailure::Malformed);
-        }
+        let [authorization_id, user, password] = parts(message)?;
         // An unknown user takes as long as a wrong password.
         let sent = hash(password);
         let known = self.0.get(user);
@@ -39,6 +34,17 @@ impl PlainUsers {
         } else {
             Ok(user.to_owned())
         }
+    }
+}
+
+/// The authorization id, the user and the password.
+pub(super) fn parts(message: &[u8]) -> Result<[&str; 3], LoginFailure> {
+    let text = std::str::from_utf8(message).map_err(|_| LoginFailure::Malformed)?;
+    match Vec::from_iter(text.splitn(4, '\0'))[..] {
+        [authorization_id, user, password] if !user.is_empty() && !password.is_empty() => {
+            Ok([authorization_id, user, password])
+        }
+        _ => Err(LoginFailure::Malformed),
     }
 }
 

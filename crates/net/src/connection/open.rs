@@ -16,6 +16,7 @@ use crate::registry::ConnectionSlot;
 use crate::replies::Replies;
 use crate::server::ConnectionContext;
 use crate::surplus::ConnectionClass;
+use common::audit::{AuditEvent, AuditOutcome, AuditedClient};
 use common::metrics::{CONNECTIONS, CountedConnection};
 use common::seam::net::TcpStream;
 use transport::tls::Stream;
@@ -43,6 +44,13 @@ pub(super) async fn open(
         Err(reason) => {
             if reason.is_fault() {
                 CONNECTIONS.login(&name, false);
+            }
+            if let CloseReason::Handshake(error) = &reason
+                && error.is_refused_client()
+            {
+                let (address, listener) = (remote.ip().to_string(), Some(name.to_string()));
+                let client = AuditedClient { address, listener, ..AuditedClient::default() };
+                AuditEvent::certificate_login(client).record(&AuditOutcome::failure(error));
             }
             log_close(&shared, remote, &name, &reason);
             None
@@ -74,7 +82,11 @@ async fn try_open(
     if tls.is_some() && sasl.is_none() {
         CONNECTIONS.login(&listener.name, true);
     }
+    let is_by_certificate = certificate.is_some() && sasl.is_none();
     let peer = ClientInfo::new(slot.id, remote, listener.name.clone()).identified_by(sasl, certificate);
+    if is_by_certificate {
+        AuditEvent::certificate_login(peer.audited(None)).record(&AuditOutcome::Success);
+    }
     let peer = Arc::new(peer);
     shared.clients.add(&peer);
     let max_idle = shared.settings.max_idle;

@@ -81,6 +81,13 @@ impl RegistryRequest {
         self.target.starts_with("/associations") || ["/", "/schemas/types"].contains(&&*self.target)
     }
 
+    /// The subject in the path of a request that can change it.
+    pub fn subject(&self) -> Option<String> {
+        let mut segments = self.target.split('?').next()?.split('/').filter(|segment| !segment.is_empty());
+        segments.next().filter(|first| ["subjects", "config", "mode"].contains(first))?;
+        Some(percent_encoding::percent_decode_str(segments.next()?).decode_utf8_lossy().into_owned())
+    }
+
     /// A registration or a compatibility check. Any other request at most parses schemas.
     pub fn may_compare(&self) -> bool {
         let path = self.target.split('?').next().unwrap_or_default();

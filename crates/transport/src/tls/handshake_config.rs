@@ -6,7 +6,7 @@ use common::seam::net::TcpStream;
 use common::types::Wall;
 use config::security::{ClientAuth, NameChanges, PrincipalRules, StoreSettings, TlsSettings, TlsVersion};
 use credentials::certificate::{distinguished_name, valid_until};
-use credentials::key_store::{StoreError, name_of, read_key, read_trusted};
+use credentials::key_store::{StoreError, TlsRole, name_of, read_key, read_trusted};
 use credentials::verifier::CertificateVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
@@ -105,8 +105,12 @@ fn versions(settings: &TlsSettings) -> Vec<&'static SupportedProtocolVersion> {
     settings.versions.iter().map(version).collect()
 }
 
-fn certified_key(store: &StoreSettings, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
-    let read = read_key(store)?;
+fn certified_key(
+    store: &StoreSettings,
+    role: TlsRole,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, TlsError> {
+    let read = read_key(store, role)?;
     let private = provider.key_provider.load_private_key(read.key);
     let key = CertifiedKey::new(read.chain, private.map_err(|_| StoreError::KeyKind(name_of(store)))?);
     match key.keys_match() {
@@ -139,7 +143,7 @@ impl ServerTls {
         let provider = provider(settings)?;
         let store = settings.key_store.as_ref();
         let store = store.ok_or_else(|| TlsError::Invalid("a TLS listener requires a key store".into()))?;
-        let key = certified_key(store, &provider)?;
+        let key = certified_key(store, TlsRole::Server, &provider)?;
         let certificate = key.cert[0].clone();
         ServerTls::with_key(settings, Arc::new(SingleCertAndKey::from(key)), certificate)
     }
@@ -248,7 +252,11 @@ fn system_authorities() -> Result<Vec<CertificateDer<'static>>, TlsError> {
 impl ClientTls {
     pub fn new(settings: &TlsSettings) -> Result<ClientTls, TlsError> {
         let provider = provider(settings)?;
-        let key = settings.key_store.as_ref().map(|store| certified_key(store, &provider)).transpose()?;
+        let key = settings
+            .key_store
+            .as_ref()
+            .map(|store| certified_key(store, TlsRole::Client, &provider))
+            .transpose()?;
         ClientTls::with_key(settings, key.map(Arc::new))
     }
 

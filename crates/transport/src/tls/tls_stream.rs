@@ -54,6 +54,14 @@ pub enum HandshakeError {
     Io(#[from] io::Error),
 }
 
+impl HandshakeError {
+    /// Whether the peer has sent no certificate, or one that is not accepted.
+    pub fn is_refused_client(&self) -> bool {
+        use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
+        matches!(self, HandshakeError::Tls(InvalidCertificate(_) | NoCertificatesPresented))
+    }
+}
+
 /// The outcome of a read from the session.
 enum Progress {
     /// The reader's buffer is full, or the session has ended.

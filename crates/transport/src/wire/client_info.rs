@@ -2,12 +2,16 @@
 
 use super::client_traffic::ClientTraffic;
 use crate::sasl::{ANONYMOUS, Login, SaslServer};
+use common::audit::AuditedClient;
 use common::metrics::{CONNECTIONS, ConnectionGroup, CountedConnection};
 use common::quota::ClientPace;
+use common::types::Uuid;
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use storage::disk::DiskShare;
+use storage::sync::Mutex;
 use tokio::time::Instant;
 
 /// The client of a connection.
@@ -32,7 +36,11 @@ pub struct ClientInfo {
     state: OnceLock<Box<dyn Any + Send + Sync>>,
     is_in_use: OnceLock<fn(&ClientInfo) -> bool>,
     software: OnceLock<Box<ClientSoftware>>,
+    accessed: OnceLock<Box<AccessedTopics>>,
 }
+
+/// The topics in the audit log, and whether they were written or read.
+type AccessedTopics = Mutex<BTreeSet<(Uuid, bool)>>;
 
 #[derive(Debug)]
 struct RepresentedUser {
@@ -65,6 +73,7 @@ impl ClientInfo {
             state: OnceLock::new(),
             is_in_use: OnceLock::new(),
             software: OnceLock::new(),
+            accessed: OnceLock::new(),
         }
     }
 
@@ -91,6 +100,21 @@ impl ClientInfo {
             return user.principal.clone();
         }
         self.login.as_deref().and_then(Login::principal).unwrap_or_else(|| self.unlogged.clone())
+    }
+
+    /// The client as the audit log names it.
+    pub fn audited(&self, client_id: Option<&str>) -> AuditedClient {
+        AuditedClient {
+            principal: Some(self.principal().to_string()),
+            address: self.host().to_owned(),
+            listener: Some(self.listener.to_string()),
+            client_id: client_id.map(str::to_owned),
+        }
+    }
+
+    /// Notes that the client reads or writes a topic. Returns whether it does so for the first time.
+    pub fn is_first_access(&self, topic: Uuid, is_write: bool) -> bool {
+        self.accessed.get_or_init(Box::default).lock().insert((topic, is_write))
     }
 
     /// Whether the client has logged in, or need not do so.

@@ -1,15 +1,18 @@
 //! Creates the topics that a streams application needs, in the name of the user who runs it.
 
+use crate::api::audit::begin_changes;
 use crate::api::context::Context;
 use crate::api::limits::MutationQuota;
 use crate::api::metadata::topic_name;
 use crate::api::topics::create_topics;
+use common::audit::AuditKind;
 use common::types::ErrorCode;
 use coordinator::group::streams::command::{StreamsHeartbeatAccepted, StreamsStatusCode};
 use coordinator::group::streams::topology::InternalTopic;
 use std::time::Duration;
 use transport::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use transport::messages::create_topics_response::CreatableTopicResult;
+use transport::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use transport::wire::text;
 
 /// The heartbeat interval of a member after its topics were created: the next response has its tasks.
@@ -24,8 +27,12 @@ pub(super) async fn create(cx: &Context, accepted: &mut StreamsHeartbeatAccepted
         return;
     }
     let topics = accepted.missing_topics.iter().map(topic).collect();
-    let results = create_topics(cx, topics, &MutationQuota::new(cx, 0), false).await;
-    let failures: Vec<String> = results.iter().filter_map(failure).take(NAMED_FAILURES).collect();
+    let request = CreateTopicsRequest::default().with_topics(topics);
+    let changes = begin_changes(cx, &request, AuditKind::RoutineChange);
+    let results = create_topics(cx, request.topics, &MutationQuota::new(cx, 0), false).await;
+    let response = CreateTopicsResponse::default().with_topics(results);
+    changes.conclude::<CreateTopicsRequest>(&response);
+    let failures: Vec<String> = response.topics.iter().filter_map(failure).take(NAMED_FAILURES).collect();
     if failures.is_empty() {
         accepted.interval = accepted.interval.min(READY_INTERVAL);
         return;

@@ -34,7 +34,14 @@ impl Restore<'_> {
             if let Some(verdict) =
                 acls::refusal(config, &image, asking(operation), AclResourceType::Topic, topic)
             {
-                acls::log_refusal(asking(operation), AclResourceType::Topic, topic, "Restore", verdict);
+                acls::log_refusal(
+                    acls::absent_client(user),
+                    operation,
+                    AclResourceType::Topic,
+                    topic,
+                    "Restore",
+                    verdict,
+                );
                 return refuse(format!(
                     "--config requires the {operation:?} permission on topic {topic:.249}"
                 ));

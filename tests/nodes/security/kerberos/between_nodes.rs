@@ -137,7 +137,9 @@ fn nodes_log_in_again_without_the_kdc_and_after_a_key_rotation() {
     run(realm.kdc.command("kinit").args(["-kt", &realm.kdc.keytab("admin"), "admin"]), b"").ok();
     // Node 2 still has a ticket for the removed key.
     realm.restart(1);
-    realm.cluster.node(1).await_log("rejected the Kerberos login");
+    let refusal =
+        serde_json::json!({"event": "login", "details": {"mechanism": "GSSAPI"}, "outcome": "failure"});
+    crate::fixtures::audit::await_event(realm.cluster.node(1), refusal);
     wait_until("node 2 has a new ticket", || realm.drave("topic create third", "").status.success());
     (0..2).for_each(|_| realm.write());
     realm.check_records();

@@ -4,6 +4,7 @@
 //! One user has no rights, and one has all of them. For each right, there is a user with only this one (`+`), and a
 //! user with all others (`-`).
 
+mod audit;
 mod private_calls;
 mod requests;
 
@@ -202,9 +203,15 @@ pub fn results(address: &str, has_kafka_4_4: bool) -> String {
 
 /// A broker with all users, and its ports.
 fn start_broker() -> (Broker, Vec<Port>) {
+    start_with(&[], "info,openraft=off")
+}
+
+fn start_with(further: &[(&str, &str)], log_filter: &str) -> (Broker, Vec<Port>) {
     let ports = Port::reserve_at(&[0, 1]);
     let keys = settings(ports[0].number()).into_iter().map(|(key, value)| format!("{key}={value}"));
-    let mut broker = Broker::prepare(ports[0].clone(), keys.collect());
+    let further = further.iter().map(|(key, value)| format!("{key}={value}"));
+    let mut broker = Broker::prepare(ports[0].clone(), keys.chain(further).collect());
+    broker.set_variables(&[("RUST_LOG", log_filter.into())]);
     broker.restart();
     (broker, ports)
 }

@@ -98,7 +98,7 @@ fn only_administrators_get_the_log_lines_about_other_users() {
     let shows_actions = |user| {
         let log = log_in(user).call(0, &request(REPORT, LOG.into())).unknown_tagged_fields[&REPORT].clone();
         let log = String::from_utf8_lossy(&log).into_owned();
-        ["topic_log", "User:none is denied", "INFO"].map(|text| log.contains(text))
+        ["Topic:salaries", "User:none is denied", "INFO"].map(|text| log.contains(text))
     };
     assert_eq!(shows_actions("+cluster:alter"), [true; 3]);
     assert_eq!(shows_actions("+cluster:describe"), [false, false, true]);

@@ -1,5 +1,6 @@
 //! The listener's side of a login. It never contacts the KDC.
 
+use super::keytab::{MemoryKeytab, keys_of};
 use super::library::{self, GssContext, GssCredential, GssUsage};
 use super::{KerberosError, NO_SECURITY_LAYER, in_turn};
 use config::security::KerberosService;
@@ -38,9 +39,23 @@ impl KerberosAcceptor {
         Ok(())
     }
 
-    /// Reads the keytab, so that a new key takes effect with the next login.
-    fn credential(&self) -> Result<GssCredential, KerberosError> {
-        key_of(&self.0.principal, &self.0.keytab, &self.0.keytab)
+    /// Reads the keytab, so that a new key takes effect with the next login. The credential needs the keytab that is
+    /// returned with it.
+    ///
+    /// For a named principal, the library looks up only the key version of the ticket. Without a name it tries each
+    /// key, as Java does, so it gets a keytab without the keys of other services.
+    fn credential(&self) -> Result<(GssCredential, Option<MemoryKeytab>), KerberosError> {
+        let KerberosService { principal, keytab, .. } = &*self.0;
+        let realm = if principal.contains('@') { None } else { library::default_realm() };
+        let full_name = realm.map_or_else(|| principal.clone(), |realm| format!("{principal}@{realm}"));
+        let own_keys = || {
+            let content = std::fs::read(keytab).ok()?;
+            let own = MemoryKeytab::new(&keys_of(&content, &full_name)?).ok()?;
+            let path = format!("FILE:{}", own.path());
+            Some((GssCredential::acquire(GssUsage::Accept, None, &[(c"keytab", &path)]).ok()?.0, Some(own)))
+        };
+        // The library explains what is wrong with the file.
+        own_keys().map_or_else(|| Ok((key_of(principal, keytab, keytab)?, None)), Ok)
     }
 
     /// Validates the first token. Returns the response too.
@@ -51,7 +66,8 @@ impl KerberosAcceptor {
 
     fn validate(&self, token: &[u8]) -> Result<(KerberosExchange, Vec<u8>), KerberosError> {
         let mut context = GssContext::new()?;
-        let (principal, proof) = context.accept(&self.credential()?, token)?;
+        let (credential, _keytab) = self.credential()?;
+        let (principal, proof) = context.accept(&credential, token)?;
         let user = self.0.rules.apply(&principal, library::default_realm().as_deref());
         let Some(user) = user.filter(|_| !principal.starts_with(ANONYMOUS)) else {
             return Err(KerberosError::NoUser(principal));

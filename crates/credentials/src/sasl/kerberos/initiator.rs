@@ -2,6 +2,7 @@
 //! host waits for the KDC.
 
 use super::acceptor::key_of;
+use super::keytab::MemoryKeytab;
 use super::library::{self, GssContext, GssCredential, GssProgress, GssService, GssUsage};
 use super::tickets::TicketSet;
 use super::{KerberosError, NO_SECURITY_LAYER, in_turn};
@@ -9,11 +10,9 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use common::seam;
 use config::Secret;
 use config::security::{KerberosKeys, KerberosLogin};
-use rustix::fs::{MemfdFlags, memfd_create};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::fd::AsRawFd;
+use std::io::{self, Read};
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -46,7 +45,7 @@ pub struct KerberosClient {
     /// The path of the keytab. `None` with a ticket cache.
     keytab: Option<String>,
     /// The file in memory to which that path leads, if the settings have the content.
-    _content: Option<File>,
+    _content: Option<MemoryKeytab>,
     /// One request at a time: a silent KDC holds a thread for many seconds.
     kdc_turn: Arc<Semaphore>,
     state: Mutex<State>,
@@ -83,13 +82,10 @@ pub fn read_keytab(path: &str) -> io::Result<String> {
     Ok(BASE64_STANDARD.encode(content))
 }
 
-/// The library reads keytabs only by name, and this one must not reach a disk.
-fn in_memory(content: &Secret) -> io::Result<File> {
-    let mut file = File::from(memfd_create("keytab", MemfdFlags::CLOEXEC)?);
+fn in_memory(content: &Secret) -> io::Result<MemoryKeytab> {
     let content =
         BASE64_STANDARD.decode(content.expose()).map_err(|_| io::Error::other("it is not Base64"))?;
-    file.write_all(&content)?;
-    Ok(file)
+    MemoryKeytab::new(&content)
 }
 
 impl KerberosClient {
@@ -101,7 +97,7 @@ impl KerberosClient {
             KerberosKeys::KeytabContent(content) => {
                 let file = in_memory(content)
                     .map_err(|error| KerberosError::Other(format!("cannot load the keytab: {error}")))?;
-                (Some(format!("/proc/self/fd/{}", file.as_raw_fd())), Some(file))
+                (Some(file.path()), Some(file))
             }
             KerberosKeys::TicketCache(_) => (None, None),
         };

@@ -12,6 +12,7 @@
 
 mod acceptor;
 mod initiator;
+mod keytab;
 mod library;
 mod tickets;
 

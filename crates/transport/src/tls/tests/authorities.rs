@@ -151,3 +151,16 @@ async fn a_common_name_counts_without_dns_names() {
         assert_eq!(connected.is_ok(), is_accepted, "{case}");
     }
 }
+
+/// Each chain ends at `chain-authority.pem`. The keys are in the files.
+#[tokio::test]
+async fn a_certificate_of_version_1_may_come_from_an_intermediate_authority_of_version_3() {
+    let authority = || super::stored("chain-authority.pem");
+    for (file, is_accepted) in
+        [("version-1-of-intermediate.pem", true), ("version-1-of-version-1.pem", false)]
+    {
+        let (_, connected) =
+            handshake(&settings(super::stored(file), None), &settings(None, authority())).await;
+        assert_eq!(connected.is_ok(), is_accepted, "{file}");
+    }
+}

@@ -52,3 +52,18 @@ fn wrong_passwords_and_damage_are_named() {
     }
     assert!(export_trusted(&with_passwords("trust.jks", Some("wrong"), None)).is_err());
 }
+
+#[test]
+fn each_role_gets_the_key_whose_certificate_permits_it() {
+    use credentials::certificate::distinguished_name;
+    use credentials::key_store::{TlsRole, read_key};
+    for file in ["two-roles.jks", "two-roles.p12"] {
+        let store = with_passwords(file, Some("secret"), None);
+        let name = |role| distinguished_name(&read_key(&store, role).unwrap().chain[0]).unwrap();
+        assert_eq!(
+            [name(TlsRole::Server), name(TlsRole::Client)],
+            ["CN=serverAuth", "CN=clientAuth"],
+            "{file}"
+        );
+    }
+}

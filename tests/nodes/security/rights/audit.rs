@@ -1,0 +1,180 @@
+//! The events in the audit log of a broker with users.
+
+use super::{ADMIN, ALL, NONE, grant, requests, start_broker, start_with};
+use crate::fixtures::audit::{await_event, events};
+use crate::fixtures::user::{User, documented, shell};
+use crate::support::broker::Broker;
+use crate::support::port::Port;
+use crate::support::process::require;
+use crate::support::wire::{Wire, text};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use drave::api::{AuditClass, PRIVATE_CALLS, ROUTES};
+use kafka_protocol::messages::*;
+use serde_json::json;
+use transport::wire::integrity::IntegrityRequest;
+use transport::wire::tagged::{BACKUP, BALANCER, INTEGRITY, MIRROR, SCHEMA_REQUEST};
+
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+
+/// Runs a command as a user whose password is its name.
+fn drave(broker: &Broker, name: &str, words: &str) -> String {
+    let login = format!(r#"sasl.jaas.config={PLAIN} required username="{name}" password="{name}";"#);
+    let properties = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{login}\n");
+    User::of(&broker.address()).with_properties(&properties, words).ok()
+}
+
+/// The requests of the table of permissions that change nothing, because they only validate or are empty, are
+/// repeated here in earnest.
+fn make_remaining_changes(broker: &Broker, wire: &mut Wire) {
+    for command in [
+        "topic create audited",
+        "topic set audited retention.ms=1d --yes",
+        "topic set audited --partitions 2 --yes",
+        "partition elect",
+        "acl add User:sam --operation read --topic audited",
+        "acl delete User:sam --operation read --topic audited",
+        "quota set --user sam producer_byte_rate=1MB",
+        "topic delete audited --now --yes",
+    ] {
+        drave(broker, ALL, command);
+    }
+    let topic = alter_configs_request::AlterConfigsResource::default().with_resource_type(2);
+    wire.call(
+        2,
+        &AlterConfigsRequest::default().with_resources(vec![topic.with_resource_name(text("absent"))]),
+    );
+    let removed = leave_group_request::MemberIdentity::default().with_group_instance_id(Some(text("one")));
+    wire.call(5, &LeaveGroupRequest::default().with_group_id(GroupId(text("g"))).with_members(vec![removed]));
+}
+
+#[test]
+fn each_permitted_change_has_an_event_with_its_user_and_resource() {
+    let (broker, _ports) = start_broker();
+    let mut admin = Wire::log_in(&broker.address(), ADMIN, ADMIN);
+    let setup = requests::Setup::create(&mut admin);
+    grant(&mut admin);
+    let mut wire = Wire::log_in(&broker.address(), ALL, ALL);
+    for (_, call) in requests::all(&setup).into_iter().chain(requests::of_kafka_4_4(&setup)) {
+        call(&mut wire);
+    }
+    make_remaining_changes(&broker, &mut wire);
+    let token = wire.call(3, &CreateDelegationTokenRequest::default());
+    wire.call(2, &RenewDelegationTokenRequest::default().with_hmac(token.hmac.clone()));
+    wire.call(2, &ExpireDelegationTokenRequest::default().with_hmac(token.hmac.clone()));
+    let on_token = format!("DelegationToken:{}", token.token_id);
+    await_event(
+        &broker,
+        json!({"request": "ExpireDelegationToken", "resource": on_token, "outcome": "success"}),
+    );
+
+    let in_handlers = ["RenewDelegationToken", "WriteTxnMarkers"];
+    let changes = ROUTES.iter().filter(|route| route.audit == AuditClass::Change).map(|route| route.name);
+    let outcomes = |name: &str| {
+        let own =
+            json!({"event": "change", "principal": "User:all", "address": "127.0.0.1", "request": name});
+        let found = events(&broker, &own).into_iter().filter(|event| event["resource"].is_string());
+        Vec::from_iter(found.map(|event| event["outcome"].as_str().unwrap().to_owned()))
+    };
+    let is_complete = |outcomes: &[String]| outcomes.len() >= 2 && !outcomes.iter().any(|it| it == "unknown");
+    let all = changes.chain(in_handlers).map(|name| (name, outcomes(name)));
+    assert_eq!(Vec::from_iter(all.filter(|(_, outcomes)| !is_complete(outcomes))), []);
+    for (request, details) in [
+        ("IncrementalAlterConfigs", json!({"set": {"retention.ms": "86400000"}})),
+        ("DeleteAcls", json!({"acl": {"principal": "User:sam", "operation": "Read"}})),
+        ("DeleteTopics", json!({"permanent": true})),
+    ] {
+        let event = json!({"request": request, "resource": "Topic:audited", "details": details, "outcome": "success"});
+        await_event(&broker, event);
+    }
+    assert!(!broker.log().contains(&BASE64_STANDARD.encode(&token.hmac)));
+}
+
+#[test]
+fn each_private_call_that_changes_something_has_an_event_without_secrets() {
+    let port = Port::reserve();
+    let registry = format!("127.0.0.1:{}", port.number());
+    let (broker, _ports) = start_with(&[("drave.schema.registry.listeners", &registry)], "info,openraft=off");
+    let mut wire = Wire::log_in(&broker.address(), ADMIN, ADMIN);
+    let source = json!({"bootstrap.servers": broker.address(), "ssl.key.password": "mirror-secret"});
+    let options = json!({"topics": {"include": [], "exclude": []}, "groups": {"include": [], "exclude": []}, "copies_acls": false});
+    let mirror = json!({"change": {"name": "m", "order": {"set": {"source": source, "options": options}}}});
+    let restore = json!({"from": "s3://key:url-secret@bucket/a", "configs": [], "omits_credentials": false, "is_dry_run": false});
+    let body = json!({"schema": r#"{"type": "string", "doc": "schema-secret"}"#}).to_string();
+    let schema = json!({"method": "POST", "target": "/subjects/a%2Fb/versions", "body": body, "accepts_new_fields": false});
+    let calls = [
+        (INTEGRITY, IntegrityRequest::ConfirmClock.encode(), "Node:1", "success"),
+        (
+            BACKUP,
+            json!({"start": {"restore": restore}}).to_string().into(),
+            "Cluster:kafka-cluster",
+            "failure",
+        ),
+        (BALANCER, json!({"undrain": 1}).to_string().into(), "Node:1", "success"),
+        (MIRROR, mirror.to_string().into(), "Mirror:m", "failure"),
+        (SCHEMA_REQUEST, schema.to_string().into(), "Subject:a/b", "success"),
+    ];
+    let audited = PRIVATE_CALLS.iter().filter(|row| row.audit != AuditClass::NoEvent);
+    assert!(audited.map(|row| row.tag).eq(calls.iter().map(|call| call.0)));
+    let names = ["Integrity", "Backup", "Balancer", "Mirror", "SchemaRegistry"];
+    for ((tag, field, resource, outcome), name) in calls.into_iter().zip(names) {
+        wire.call(0, &DescribeClusterRequest::default().with_unknown_tagged_field(tag, field));
+        let client = json!({"principal": "User:admin", "address": "127.0.0.1", "listener": "USERS", "client_id": "test"});
+        let event = await_event(&broker, json!({"request": name, "resource": resource, "outcome": outcome}));
+        assert!(crate::fixtures::audit::contains(&event, &client), "{event}");
+    }
+    assert!(!broker.log().contains("-secret"), "{}", broker.log());
+}
+
+#[test]
+fn failed_logins_and_denials_name_their_user_and_forge_no_line() {
+    let (mut broker, _ports) =
+        start_with(&[("connection.failed.authentication.delay.ms", "0")], "warn,drave=info");
+    let forged = "eve\n2027-01-01T00:00:00Z  INFO audit: {\"event\":\"forged\"}\u{2028}";
+    let names =
+        [forged, forged].map(str::to_owned).into_iter().chain((0..300).map(|number| number.to_string()));
+    for name in names {
+        Wire::connect(&broker.address()).authenticate(&name, "wrong-secret").unwrap_err();
+    }
+    let delete = DeleteTopicsRequest::default().with_topic_names(vec![TopicName(text("orders"))]);
+    Wire::log_in(&broker.address(), NONE, NONE).call(5, &delete);
+    assert!(broker.terminate().success());
+
+    let failures = events(&broker, &json!({"event": "login", "outcome": "failure"}));
+    assert_eq!(failures[0]["principal"], format!("User:{forged}"));
+    let total: u64 = failures.iter().map(|event| event["count"].as_u64().unwrap_or(1)).sum();
+    assert!(total == 302 && failures.len() <= 2 * 102, "{total} failures in {} lines", failures.len());
+    let of_none = events(&broker, &json!({"principal": "User:none"}));
+    assert_eq!(Vec::from_iter(of_none.iter().map(|event| &event["event"])), ["login", "denied"]);
+    assert!(events(&broker, &json!({"event": "forged"})).is_empty() && !broker.log().contains("-secret"));
+}
+
+#[test]
+fn the_manual_finds_who_deleted_a_topic_and_who_read_it() {
+    require(&["jq"]);
+    let users = format!(
+        "{PLAIN} required username=admin password=admin user_admin=admin user_alice=alice user_bob=bob;"
+    );
+    let settings = [
+        ("listener.name.users.plain.sasl.jaas.config", users.as_str()),
+        ("super.users", "User:admin;User:ANONYMOUS;User:alice;User:bob"),
+    ];
+    let (broker, _ports) = start_with(&settings, "info,openraft=off,audit=debug");
+    let mut alice = Wire::log_in(&broker.address(), "alice", "alice");
+    alice.create_topic("orders", 1);
+    alice.produce("orders", 0, crate::support::wire::batch()).unwrap();
+    drave(&broker, "bob", "consume orders --from start --exit");
+    drave(&broker, "alice", "topic delete orders --yes");
+    await_event(&broker, json!({"request": "DeleteTopics", "outcome": "success"}));
+    await_event(
+        &broker,
+        json!({"event": "access", "principal": "User:alice", "details": {"operation": "Write"}}),
+    );
+
+    std::fs::write(broker.scratch().join("drave.log"), broker.log()).unwrap();
+    let commands = Vec::from_iter(documented(include_str!("../../../../docs/operate/audit.md")));
+    assert_eq!(commands.len(), 2);
+    for (line, expected) in commands {
+        let script = format!("cd {}; {line}", broker.scratch().display());
+        assert_eq!(shell(&User::of(&broker.address()), &script), expected);
+    }
+}
