@@ -92,7 +92,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 32] = [
+pub const SCENARIOS: [Scenario; 33] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
