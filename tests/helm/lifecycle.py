@@ -37,7 +37,7 @@ def update_while_a_pod_is_down(release: Release) -> None:
     release.runner.unschedulable.clear()
     release.await_rollout()
     assert not release.pods().items() & before.items()
-    assert not any("may be out of sync" in worker.log.read_text() for worker in release.runner.workers.values())
+    assert not any("may be out of sync" in release.runner.workers[uid].log.read_text() for uid in before.values())
     assert "10000000000" in release.drave("config show node 0 -o json")
     release.check_records()
     assert release.nodes("rack") == ZONES
@@ -53,6 +53,16 @@ def roll_back_a_bad_setting(release: Release) -> None:
     assert {name for name, _ in release.pods().items() - before.items()} == {"drave-2"}
 
 
+def undo_a_failed_scale_up(release: Release) -> None:
+    release.runner.unschedulable.add("drave-3")
+    for undo in (lambda: run("helm", "rollback", "drave"), lambda: release.scale(3)):
+        refused("not ready", release.apply, {"replicas": 4}, "--wait", "--timeout=3s")
+        undo()
+        release.await_rollout()
+        until("three pods remain", lambda: len(release.pods()) == 3)
+    release.runner.unschedulable.clear()
+
+
 def scale_up(release: Release) -> None:
     before = release.pods()
     release.scale(4)
@@ -61,10 +71,20 @@ def scale_up(release: Release) -> None:
     assert "process.roles=broker\n" in run("kubectl", "exec", "drave-3", "--", "cat", "/tmp/server.properties")
 
 
+def refuse_to_remove_undrained_brokers(release: Release) -> None:
+    before = release.pods()
+    refused("kubectl --namespace default exec drave-0 -- drave node drain 3 --yes", release.scale, 3)
+    run("kubectl", "delete", "statefulset", "drave", "--cascade=orphan")
+    refused("broker 3 still hosts replicas: 3", release.scale, 3)
+    release.scale(4)
+    assert before.items() < release.pods().items()
+
+
 def recover_an_undrained_pod(release: Release) -> None:
     identity = ["kubectl", "exec", "drave-3", "--", "grep", "directory.id", "/var/lib/kafka/data/logs/meta.properties"]
     before = run(*identity)
-    assert "set replicas=4 again" in release.scale(3)
+    release.apply({"replicas": 3}, "--no-hooks")
+    release.await_rollout()
     refused("still hosts", release.drave, "node remove 3")
     release.produce()
     release.scale(4)
@@ -73,9 +93,14 @@ def recover_an_undrained_pod(release: Release) -> None:
 
 
 def drain_and_scale_down(release: Release) -> None:
-    release.drave("node drain 3 --yes")
-    release.scale(3)
+    release.scale(5)
+    drain = "partition balance --without 3 --without 4 --yes"
+    refused(drain, release.scale, 3)
+    release.drave(drain)
+    assert "drave node remove 4" in release.scale(3)
     release.drave("node remove 3")
+    release.drave("node remove 4")
+    until("three pods remain", lambda: len(release.pods()) == 3)
     until("three brokers remain", lambda: release.nodes("partitions") == [6, 6, 6])
     release.check_records()
 
@@ -93,7 +118,9 @@ STEPS = [
     install,
     update_while_a_pod_is_down,
     roll_back_a_bad_setting,
+    undo_a_failed_scale_up,
     scale_up,
+    refuse_to_remove_undrained_brokers,
     recover_an_undrained_pod,
     drain_and_scale_down,
     change_the_volume_size,

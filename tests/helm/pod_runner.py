@@ -9,6 +9,7 @@ from typing import Any
 
 from container import Container
 from control_plane import ZONES, ControlPlane
+from logs import serve_logs
 from processes import CommandFailed, attempt, run
 
 from services import Services
@@ -21,6 +22,7 @@ class PodRunner:
     def __init__(self, cleanup: ExitStack, api: ControlPlane, name: str) -> None:
         self.api, self.name = api, name
         self.services = Services(api)
+        serve_logs(cleanup, api)
         self.stopped = Event()
         self.pods: dict[str, Any] = {}
         self.workers: dict[str, PodWorker] = {}

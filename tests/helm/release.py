@@ -1,12 +1,15 @@
 """The release `drave` in the default namespace."""
 
 import json
+from pathlib import Path
 from typing import Any
 
 from pod_runner import PodRunner
-from processes import ROOT, run, until
+from processes import ROOT, CommandFailed, attempt, run, until
 
 CHART = ROOT / "packaging/helm/drave"
+# The commit of the chart from which an upgrade must work.
+RELEASED = "7fb1088"
 
 
 class Release:
@@ -19,11 +22,22 @@ class Release:
             "config": {"drave.balancer.interval.ms": 1000, "broker.session.timeout.ms": 4000},
         }
 
-    def apply(self, changes: dict[str, Any], *options: str) -> str:
+    def apply(self, changes: dict[str, Any], *options: str, chart: Path = CHART) -> str:
+        """Returns the notes, and the logs of the hooks."""
         values = self.values | changes
-        notes = run("helm", "upgrade", "--install", "drave", CHART, "--values=-", *options, stdin=json.dumps(values))
+        command = ["helm", "upgrade", "--install", "drave", str(chart), "--values=-", *options]
+        result = attempt(*command, stdin=json.dumps(values))
+        if result.returncode:
+            raise CommandFailed(f"{' '.join(command)}\n{result.stdout}", result.stderr)
         self.values = values
-        return notes
+        return result.stdout + result.stderr
+
+    def released_chart(self) -> Path:
+        archive, folder = self.api.folder / "released.tar", self.api.folder / "released"
+        folder.mkdir(exist_ok=True)
+        run("git", "-C", ROOT, "archive", f"--output={archive}", f"{RELEASED}:{CHART.relative_to(ROOT)}")
+        run("tar", "-C", folder, "-xf", archive)
+        return folder
 
     def await_rollout(self) -> None:
         def is_complete() -> bool:

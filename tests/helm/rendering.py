@@ -25,6 +25,7 @@ BAD_VALUES = {
     USER: "either existingSecret or password",
     f"{USER},auth.users[1].name=shop": "listed twice",
     f"{USER},auth.users[0].acls[0].operations[0]=read": "give each ACL",
+    f"{USER},auth.users[0].acls[0].operations[0]=read,auth.users[0].acls[0].group=a\tb": "group",
     "external.enabled=true": "unprotected",
     f"{SECURE},external.enabled=true,external.host=kafka": "its own address",
     f"{SECURE},external.enabled=true,external.hosts[0]=kafka": "each of the 3 pods",

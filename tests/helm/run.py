@@ -19,6 +19,7 @@ import manifests
 import pre_stop
 import rendering
 import security
+import users
 from control_plane import ControlPlane
 from pod_runner import PodRunner
 from processes import ROOT, attempt, run
@@ -58,7 +59,7 @@ def start(cleanup: ExitStack, binary: Path) -> PodRunner:
 
 def test(release: Release, begun: float) -> None:
     try:
-        for step in [*rendering.STEPS, *lifecycle.STEPS, *security.STEPS, *manifests.STEPS]:
+        for step in [*rendering.STEPS, *users.STEPS, *lifecycle.STEPS, *security.STEPS, *manifests.STEPS]:
             print(f"{time.monotonic() - begun:5.0f} s  {step.__name__.replace('_', ' ')}", flush=True)
             step(release)
     except Exception:

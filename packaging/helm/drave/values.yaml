@@ -9,7 +9,7 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# The number of brokers. Pods 0 to 2 are also the voters of the metadata quorum. Drain a broker before you remove it.
+# The number of brokers. Pods 0 to 2 are also the voters of the metadata quorum. Only drained brokers can be removed.
 replicas: 3
 
 # Broker settings. The chart itself sets identities, listeners, directories and security.
@@ -50,6 +50,7 @@ auth:
   # A Secret whose key `password` authenticates the brokers to each other. By default, the chart generates one.
   existingSecret: ""
   # Each has a name, either existingSecret (with passwordKey, by default `password`) or password, and acls or superUser.
+  # An upgrade deletes the users and ACLs that the chart has created and that are no longer listed.
   users: []
 
 # A listener for clients outside Kubernetes, with a Service for each pod.

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Functions for the brokers and for the Job that creates users. /tmp is in memory.
+# Functions for the brokers and for the Jobs. /tmp is in memory.
 
 fail() {
   echo "$1" >&2
@@ -18,17 +18,4 @@ save_context() {
 
 with_password() {
   printf '%s\n' "${1//@NODE_PASSWORD@/${NODE_PASSWORD:-}}"
-}
-
-# A broker can restart during a command.
-retry() {
-  for _ in {1..10}; do
-    "$@" && return
-    sleep 2
-  done
-  fail "failed: $*"
-}
-
-set_password() {
-  drave user set "$1" <"/etc/drave-users/$1"
 }

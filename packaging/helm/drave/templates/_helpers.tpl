@@ -37,7 +37,7 @@ metadata:
 {{ .Values.auth.existingSecret | default (print (include "drave.name" .) "-nodes") }}
 {{- end }}
 
-{{/* The fields that the pods of the brokers and of the Job share. */}}
+{{/* The fields that the pods of the brokers and of the Jobs share. */}}
 {{- define "drave.pod" -}}
 automountServiceAccountToken: false
 {{- /* A Service named kafka would inject environment variables that look like settings. */}}
@@ -68,6 +68,30 @@ env:
   - name: NODE_PASSWORD
     valueFrom: {secretKeyRef: {name: {{ include "drave.nodeSecret" . | quote }}, key: password}}
   {{- end }}
+{{- end }}
+
+{{/* Takes the root context, a script in jobs/ and its arguments. Changing such a script restarts no broker. */}}
+{{- define "drave.jobContainer" -}}
+{{- $root := first . -}}
+{{- $script := index . 1 -}}
+command:
+  - bash
+  - -c
+  - |
+    {{- $root.Files.Get (print "jobs/" $script) | trim | replace "$" "$$" | nindent 4 }}
+  - {{ $script }}
+  {{- range last . }}
+  - {{ toString . | replace "$" "$$" | quote }}
+  {{- end }}
+{{ include "drave.container" $root }}
+  - name: BROKER_EXEC
+    value: kubectl --namespace {{ $root.Release.Namespace }} exec {{ include "drave.name" $root }}-0 --
+resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {cpu: 500m, memory: 256Mi}}
+{{- end }}
+
+{{- define "drave.hookPolicies" -}}
+helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
 {{- end }}
 
 {{- define "drave.mounts" -}}

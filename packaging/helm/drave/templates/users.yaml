@@ -1,18 +1,30 @@
-{{- define "drave.aclOptions" -}}
---operation {{ join "," .operations }}
-{{- range $option, $name := dict "topic" .topic "group" .group "transactional-id" .transactionalId }}
-{{- with $name }} --{{ $option }}={{ replace "'" "'\\''" . | replace "$" "$$" | squote }}{{ if $.prefix }} --prefix{{ end }}{{ end }}
+{{- /* The entries for jobs/users.sh: each user, and an ACL for each resource and operation. */}}
+{{- $entries := list }}
+{{- range $user := .Values.auth.users }}
+{{- $entries = append $entries (print "user/" .name) }}
+{{- range $acl := .acls }}
+{{- $resources := .cluster | default false | ternary (list "cluster/literal/kafka-cluster") list }}
+{{- range $type, $name := dict "topic" .topic "group" .group "transactional-id" .transactionalId }}
+{{- if $name }}
+{{- $resources = append $resources (print $type "/" (empty $acl.prefix | ternary "literal" "prefix") "/" $name) }}
 {{- end }}
-{{- if .cluster }} --on-cluster{{ end }}
+{{- end }}
+{{- range $resource := $resources }}
+{{- range $acl.operations }}
+{{- $entries = append $entries (print "acl/" $user.name "/" . "/" $resource) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
-{{- if .Values.auth.users }}
+{{- /* Also without users, because the last one may have been removed. */}}
+{{- if .Values.auth.enabled }}
 apiVersion: batch/v1
 kind: Job
 {{ include "drave.metadata" (list . "-users") }}
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- include "drave.hookPolicies" . | nindent 4 }}
 spec:
   backoffLimit: 1
   template:
@@ -23,26 +35,15 @@ spec:
       restartPolicy: Never
       containers:
         - name: users
-          command:
-            - bash
-            - -euc
-            - |
-              . /etc/drave/common.sh
-              save_context
-              drave ready --wait 10m
-              {{- range $user := .Values.auth.users }}
-              retry set_password {{ .name }}
-              {{- range .acls }}
-              retry drave acl add User:{{ $user.name }} {{ include "drave.aclOptions" . }}
-              {{- end }}
-              {{- end }}
-          {{- include "drave.container" . | nindent 10 }}
-          resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {cpu: 500m, memory: 256Mi}}
+          {{- include "drave.jobContainer" (list . "users.sh" (uniq $entries)) | nindent 10 }}
           volumeMounts:
+            {{- if .Values.auth.users }}
             - {name: users, mountPath: /etc/drave-users, readOnly: true}
+            {{- end }}
             {{- include "drave.mounts" . | nindent 12 }}
       volumes:
         {{- include "drave.volumes" . | nindent 8 }}
+        {{- if .Values.auth.users }}
         - name: users
           projected:
             sources:
@@ -53,4 +54,5 @@ spec:
                     - key: {{ empty .existingSecret | ternary .name (.passwordKey | default "password") | quote }}
                       path: {{ quote .name }}
               {{- end }}
+        {{- end }}
 {{- end }}
