@@ -1,6 +1,7 @@
 #!/bin/sh
-# three-nodes.sh   runs three nodes on this machine until Ctrl-C: clients use localhost:9092,localhost:9093,localhost:9094. In the source
-# tree, it builds Drave first. See node.sh for the node configuration and the PORT and FOLDER variables.
+# three-nodes.sh   runs three nodes on this machine until Ctrl-C, and prints the links to their consoles.
+# Clients use localhost:9092,localhost:9093,localhost:9094. In the source tree, it builds Drave first.
+# See node.sh for the node configuration and the PORT and FOLDER variables.
 set -eu
 docs=$(dirname "$0")
 [ ! -f "$docs/../Cargo.toml" ] || cargo build --release --manifest-path "$docs/../Cargo.toml"
