@@ -26,6 +26,11 @@ def test_each_test_has_an_empty_topic(drave: Cluster, drave_topic: str, value: s
     drave.run("produce", drave_topic, input=f"{value}\n")
     assert consume(drave, drave_topic, 1) == [value.encode()]
 
+    # Text stays as it is next to a binary record.
+    binary = b"\x00\xff\xc3(".decode(errors="surrogateescape")
+    drave.run("produce", drave_topic, input=f"{binary}\n")
+    assert drave.run("consume", drave_topic, "--from=start", "--exit") == f"{value}\n{binary}\n"
+
 
 def test_no_record_is_lost_when_the_leader_is_killed(drave_cluster: Cluster) -> None:
     drave_cluster.create_topic("orders")

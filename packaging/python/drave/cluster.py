@@ -116,12 +116,21 @@ class Cluster:
         self._ask("start", nodes)
 
     def run(self, *arguments: str, input: str = "") -> str:
-        """Runs a `drave` command against this cluster, such as `run("topic", "list")`, and returns its output."""
+        """Runs a `drave` command against this cluster, such as `run("topic", "list")`, and returns its output.
+
+        In the input and the output, surrogate escapes stand for bytes that are not text, as in file names.
+        """
         environment = {**os.environ, "DRAVE_BOOTSTRAP": self.bootstrap_servers}
         # A context would take precedence.
         environment.pop("DRAVE_CONTEXT", None)
         done = subprocess.run(
-            [binary(), *arguments], input=input, env=environment, capture_output=True, text=True, check=False
+            [binary(), *arguments],
+            input=input,
+            env=environment,
+            capture_output=True,
+            text=True,
+            errors="surrogateescape",
+            check=False,
         )
         if done.returncode:
             raise DraveError(f"drave {' '.join(arguments)} exited with {done.returncode}: {done.stderr.strip()}")
