@@ -13,6 +13,7 @@ pub(super) const MAX_UNSYNCED_AGE: Duration = Duration::from_secs(60);
 pub(super) struct LogDurability {
     /// `None` after a sync of the whole log.
     unsynced: Option<UnsyncedTail>,
+    is_tail_new: bool,
     progress: UncheckpointedProgress,
     checkpointed_log_start: Offset,
     max_recovery_point: Offset,
@@ -40,6 +41,7 @@ impl LogDurability {
         let is_synced = log.synced_end_offset >= log.log_end_offset;
         LogDurability {
             unsynced: (!is_synced).then(|| UnsyncedTail { since: Mono::default(), bytes: 0 }),
+            is_tail_new: false,
             progress: UncheckpointedProgress::default(),
             checkpointed_log_start: log.log_start_offset,
             max_recovery_point: Offset::MAX,
@@ -48,7 +50,13 @@ impl LogDurability {
     }
 
     pub fn appended(&mut self, bytes: u64, now: Now) {
+        self.is_tail_new |= self.unsynced.is_none();
         self.unsynced.get_or_insert(UnsyncedTail { since: now.mono, bytes: 0 }).bytes += bytes;
+    }
+
+    /// Whether an append since the last call was the first one after a sync.
+    pub fn take_new_tail(&mut self) -> bool {
+        std::mem::take(&mut self.is_tail_new)
     }
 
     pub fn unsynced_bytes(&self) -> u64 {

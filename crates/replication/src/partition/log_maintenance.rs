@@ -160,6 +160,7 @@ impl DirMaintenance {
         config: Arc<BrokerConfig>,
     ) -> (DirMaintenance, [SyncLane; 2]) {
         let (deadline_syncs, deadlines) = SyncLane::new(table.clone(), MAX_DEADLINE_SYNCS);
+        table.dirty().send_deadlines_to(dir.id(), deadline_syncs.clone());
         let (periodic_syncs, periodic) = SyncLane::new(table.clone(), MAX_PERIODIC_SYNCS);
         let maintenance = DirMaintenance {
             dir,
@@ -253,7 +254,7 @@ impl DirMaintenance {
         replicas
     }
 
-    /// A deadline is passed on before it is reached, because it may lie between two rounds.
+    /// Appends announce their own deadlines. A new `flush.ms`, a restart and a failed sync lead to others.
     fn request_syncs(&self, replicas: &[Arc<Replica>], now: Now) {
         for replica in replicas {
             let Some(due) = replica.next_flush() else { continue };

@@ -1,10 +1,11 @@
 //! Sets of partitions that have changed.
 
-use common::types::TopicPartition;
-use std::collections::BTreeSet;
+use common::types::{Mono, TopicPartition, Uuid};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::sync::{AtomicU8, Mutex};
+use tokio::sync::mpsc::UnboundedSender;
 
 /// The partitions that have changed since their reader last took the set. `K` is the reader's key for a partition.
 #[derive(Debug)]
@@ -38,7 +39,11 @@ const TASKS: usize = 5;
 
 /// The dirty partitions of one broker, a set for each background task.
 #[derive(Debug, Default)]
-pub struct DirtyByTask([DirtyPartitions<TopicPartition>; TASKS]);
+pub struct DirtyByTask {
+    sets: [DirtyPartitions<TopicPartition>; TASKS],
+    /// By log directory: the receivers of the times at which `flush.ms` requires a sync.
+    deadlines: Mutex<BTreeMap<Uuid, UnboundedSender<(Mono, TopicPartition)>>>,
+}
 
 /// Marks one partition dirty for background tasks.
 #[derive(Debug)]
@@ -123,7 +128,11 @@ impl<K: Ord> DirtyPartitions<K> {
 
 impl DirtyByTask {
     pub fn of(&self, task: BackgroundTask) -> &DirtyPartitions<TopicPartition> {
-        &self.0[task as usize]
+        &self.sets[task as usize]
+    }
+
+    pub fn send_deadlines_to(&self, dir: Uuid, lane: UnboundedSender<(Mono, TopicPartition)>) {
+        self.deadlines.lock().insert(dir, lane);
     }
 }
 
@@ -146,6 +155,11 @@ impl DirtyMarker {
         if !self.is_dirty(task) && self.marked.fetch_or(bit(task), Ordering::AcqRel) & bit(task) == 0 {
             self.sets.of(task).mark_dirty(self.partition);
         }
+    }
+
+    pub fn request_sync(&self, dir: Uuid, due: Mono) {
+        // Before log maintenance starts, its first round finds the deadline. After it has stopped, the log is closed.
+        let _ = self.sets.deadlines.lock().get(&dir).map(|lane| lane.send((due, self.partition)));
     }
 
     /// The task has taken its set. To be called before the task reads the partition: only then is the next change

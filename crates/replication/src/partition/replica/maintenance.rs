@@ -110,6 +110,13 @@ impl Replica {
         millis(self.settings.load().flush_ms) <= MAX_UNSYNCED_AGE
     }
 
+    /// Does not leave it to log maintenance, whose next round may be later than the deadline.
+    pub(super) fn announce_deadline(&self, inner: &Inner) {
+        if let Some(due) = self.flush_due(inner, u64::MAX).filter(|_| self.has_flush_deadline()) {
+            self.marker.request_sync(self.dir.load().id(), due);
+        }
+    }
+
     pub(in crate::partition) fn next_flush(&self) -> Option<Mono> {
         // Otherwise other syncs would wait until the disk has written a burst.
         let is_behind = self.dir.load().space().write_back().is_behind();

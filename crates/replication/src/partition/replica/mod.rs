@@ -424,6 +424,9 @@ impl Replica {
             extent.promised_end = extent.promised_end.min(shadow.acknowledged_end());
         }
         self.marker.mark_dirty(BackgroundTask::LogMaintenance);
+        if inner.durability.take_new_tail() {
+            self.announce_deadline(inner);
+        }
         inner.state.promise(extent)
     }
 

@@ -184,3 +184,18 @@ async fn flush_ms_does_not_wait_for_the_periodic_syncs_of_other_logs() {
     stop.send_replace(true);
     running.await.unwrap();
 }
+
+#[test]
+fn the_first_append_after_a_sync_announces_its_flush_deadline() {
+    let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(44)));
+    life.reconciler.reconcile(image(1, &[created(TOPIC, 0), vec![set("flush.ms", "100")]].concat()), NOW);
+    let (replica, (lane, deadlines)) = (life.replica(TOPIC), tokio::sync::mpsc::unbounded_channel());
+    life.table.dirty().send_deadlines_to(life.dirs.all()[0].id(), lane);
+    for announced in 1..=2 {
+        replica.sync().unwrap();
+        for value in ["a", "b"] {
+            replica.append(LeaderAppend { records: record(value), acks: Acks::Leader }, NOW).unwrap();
+        }
+        assert_eq!(deadlines.len(), announced);
+    }
+}
