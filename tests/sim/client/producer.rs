@@ -42,6 +42,10 @@ pub struct Producer {
     /// producer often retries on the same connection, and sometimes gives up a refused batch.
     is_short_lived: bool,
     has_given_up: bool,
+    /// The leader epochs of the current connection, and the highest of any. Real clients ignore the metadata of a
+    /// deposed leader (KIP-320). This one also sends to such a leader, whose sequence numbers are outdated.
+    epoch: i32,
+    newest_epoch: i32,
     unacknowledged: VecDeque<Batch>,
     /// While false the producer sends no request.
     is_enabled: watch::Receiver<bool>,
@@ -95,6 +99,8 @@ impl Producer {
             batches_left: usize::MAX,
             is_short_lived: false,
             has_given_up: false,
+            epoch: 0,
+            newest_epoch: 0,
             unacknowledged: VecDeque::new(),
             is_enabled: watch::channel(true).1,
         }
@@ -134,7 +140,8 @@ impl Producer {
 
     /// Sends over one connection until an error.
     async fn send_some(&mut self) -> io::Result<()> {
-        let (mut wire, _) = self.client.leader(&self.topic, self.partition).await?;
+        let (mut wire, epoch) = self.client.leader(&self.topic, self.partition).await?;
+        (self.epoch, self.newest_epoch) = (epoch, epoch.max(self.newest_epoch));
         let mut under_way = 0;
         loop {
             while under_way < self.unacknowledged.len() {
@@ -207,6 +214,9 @@ impl Producer {
                     return Ok(());
                 }
                 Err(error @ ResponseError::InvalidTimestamp) => return Err(io::Error::other(error)),
+                Err(ResponseError::OutOfOrderSequenceNumber) if self.epoch < self.newest_epoch => {
+                    return Err(io::Error::other(ResponseError::NotLeaderOrFollower));
+                }
                 Err(error @ ResponseError::OutOfOrderSequenceNumber)
                     if refused == 0 && !self.has_given_up =>
                 {
