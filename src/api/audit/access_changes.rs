@@ -143,6 +143,6 @@ impl ChangeRequest for CreateDelegationTokenRequest {
 
     fn conclude(response: &CreateDelegationTokenResponse, changes: &mut BegunChanges) {
         changes.add_all_codes(response);
-        changes.add_detail("token_id", response.token_id.as_str());
+        changes.add_detail("", "token_id", response.token_id.as_str());
     }
 }

@@ -78,6 +78,7 @@ pub(super) struct BegunChanges {
     codes: Vec<i16>,
     /// The codes that belong to the changes with a key.
     codes_by_key: HashMap<String, Vec<i16>>,
+    details_by_key: HashMap<String, (&'static str, Value)>,
 }
 
 struct BegunChange {
@@ -134,11 +135,9 @@ impl BegunChanges {
         self.codes_by_key.entry(key.into()).or_default().extend(codes);
     }
 
-    /// Adds a detail that only the response shows to the request's first change.
-    pub fn add_detail(&mut self, name: &str, value: impl Into<Value>) {
-        if let Some(pending) = self.changes.first_mut().and_then(|change| change.pending.as_mut()) {
-            pending.add_detail(name, value);
-        }
+    /// Adds a detail that only the response shows.
+    pub fn add_detail(&mut self, key: &str, name: &'static str, value: impl Into<Value>) {
+        self.details_by_key.insert(key.into(), (name, value.into()));
     }
 
     /// Records a successful change that only the response shows.
@@ -150,7 +149,12 @@ impl BegunChanges {
         for BegunChange { key, pending, resource } in std::mem::take(&mut self.changes) {
             let own = self.codes_by_key.get(&key).into_iter().flatten();
             match (pending, AuditOutcome::of_codes(self.codes.iter().chain(own).copied())) {
-                (Some(pending), outcome) => pending.finish(&outcome),
+                (Some(mut pending), outcome) => {
+                    if let Some((name, value)) = self.details_by_key.remove(&key) {
+                        pending.add_detail(name, value);
+                    }
+                    pending.finish(&outcome);
+                }
                 (None, AuditOutcome::Failure(_) | AuditOutcome::Unknown) => {}
                 // The client has just got the permission.
                 (None, outcome) => self.event(&resource, json!({})).record(&outcome),
@@ -232,7 +236,8 @@ pub(super) fn begin_changes<A: ChangeRequest, N: ServingNode>(
         A::PERMISSION.is_none_or(may)
     };
     let template = AuditEvent { kind, ..change_event(cx, None, Value::Null) };
-    let begun = BegunChanges { template, changes: vec![], codes: vec![], codes_by_key: HashMap::new() };
+    let (changes, codes, codes_by_key, details_by_key) = Default::default();
+    let begun = BegunChanges { template, changes, codes, codes_by_key, details_by_key };
     let principal = &cx.peer.principal();
     let mut list = ChangeList { image: &image, principal, is_permitted: &is_permitted, begun };
     request.list(&mut list);

@@ -124,6 +124,9 @@ impl ChangeRequest for DeleteRecordsRequest {
     fn conclude(response: &DeleteRecordsResponse, changes: &mut BegunChanges) {
         for topic in &response.topics {
             changes.add_codes(&topic.name, topic.partitions.iter().map(|it| it.error_code));
+            let deleted = topic.partitions.iter().filter(|it| it.error_code == 0);
+            let starts = object(deleted.map(|it| (it.partition_index, it.low_watermark)));
+            changes.add_detail(&topic.name, "start_offsets", starts);
         }
     }
 }

@@ -8,10 +8,13 @@ use metadata::{Metadata, MetadataImage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use storage::sync::Mutex;
 use transport::dialer::Dialers;
 use transport::sasl::KerberosError;
 use transport::tls::{InvalidSecurity, ReloadError, ServerSecurity, TlsError, report_own_certificates};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Clones share their state.
 #[derive(Clone, Debug, Default)]
@@ -134,15 +137,21 @@ impl NodeSecurity {
             let new = [&resources[0], &resources[1]].map(|resource| image.configs.of(resource).cloned());
             let has_listener =
                 [&present, &new].into_iter().flatten().flatten().any(|values| has_listener(values));
-            if has_listener && !new.iter().zip(&present).all(|(new, present)| is_same(new, present)) {
+            let is_changed = !new.iter().zip(&present).all(|(new, present)| is_same(new, present));
+            if has_listener && is_changed || self.has_rejected_settings() {
                 let own = new[1].as_deref().cloned().unwrap_or_default();
                 if let Err(refusal) = self.reload(&config, &own, &image, false) {
-                    self.has_rejected_settings.store(true, Ordering::Relaxed);
-                    tracing::warn!("a listener's dynamic configuration was not applied: {refusal}");
+                    let was_rejected = self.has_rejected_settings.swap(true, Ordering::Relaxed);
+                    if is_changed || !was_rejected {
+                        tracing::warn!("a listener's dynamic configuration was not applied: {refusal}");
+                    }
                 }
             }
             present = new;
-            if images.changed().await.is_err() {
+            if self.has_rejected_settings() {
+                // A key store, or the file of a provider, may appear later.
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            } else if images.changed().await.is_err() {
                 return;
             }
         }

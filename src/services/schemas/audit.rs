@@ -31,7 +31,7 @@ pub(super) async fn record_change(
     let mut details = json!({ "method": request.method, "path": request.target });
     let body: Value = serde_json::from_str(&request.body).unwrap_or_default();
     for (name, value) in
-        ["compatibility", "mode"].iter().filter_map(|name| Some((name, body[name].as_str()?)))
+        ["compatibility", "mode", "alias"].iter().filter_map(|name| Some((name, body[name].as_str()?)))
     {
         details[name] = value.into();
     }

@@ -98,7 +98,8 @@ impl<'a> ListenerReader<'a> {
         let modules = parse_modules(text).map_err(|error| refused(&name, error.to_string()))?;
         match <[LoginModule; 1]>::try_from(modules) {
             Ok([module]) if module.class == class => Ok(Some(module)),
-            Ok([module]) => Err(refused(name, format!("the login module is {}, not {class}", module.class))),
+            // The text may come from a provider's secret.
+            Ok([_]) => Err(refused(name, format!("the login module must be {class}"))),
             Err(modules) => Err(refused(name, format!("expected 1 login module, found {}", modules.len()))),
         }
     }

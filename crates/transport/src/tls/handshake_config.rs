@@ -54,6 +54,8 @@ pub struct ServerTls {
     optional: Option<Arc<ServerConfig>>,
     rules: PrincipalRules,
     certificate: CertificateDer<'static>,
+    /// The certificate of the same key store with which the node connects to others. Usually it is the same one.
+    client_certificate: CertificateDer<'static>,
 }
 
 /// The TLS configuration of connections to other nodes.
@@ -134,9 +136,9 @@ fn has_unnamed_curve(key: &CertifiedKey) -> bool {
 }
 
 impl ServerTls {
-    /// The expiry of the certificate.
+    /// The first expiry among the certificates that the node uses from the key store.
     pub fn valid_until(&self) -> Option<Wall> {
-        valid_until(&self.certificate)
+        [&self.certificate, &self.client_certificate].into_iter().filter_map(|it| valid_until(it)).min()
     }
 
     pub fn new(settings: &TlsSettings) -> Result<ServerTls, TlsError> {
@@ -144,19 +146,20 @@ impl ServerTls {
         let store = settings.key_store.as_ref();
         let store = store.ok_or_else(|| TlsError::Invalid("a TLS listener requires a key store".into()))?;
         let key = certified_key(store, TlsRole::Server, &provider)?;
-        let certificate = key.cert[0].clone();
-        ServerTls::with_key(settings, Arc::new(SingleCertAndKey::from(key)), certificate)
+        let certificates = [key.cert[0].clone(), read_key(store, TlsRole::Client)?.chain.swap_remove(0)];
+        ServerTls::with_key(settings, Arc::new(SingleCertAndKey::from(key)), certificates)
     }
 
     /// Reads the trust store again, and keeps the certificate.
     pub(super) fn with_current_trust(&self, settings: &TlsSettings) -> Result<ServerTls, TlsError> {
-        ServerTls::with_key(settings, self.config.cert_resolver.clone(), self.certificate.clone())
+        let certificates = [self.certificate.clone(), self.client_certificate.clone()];
+        ServerTls::with_key(settings, self.config.cert_resolver.clone(), certificates)
     }
 
     fn with_key(
         settings: &TlsSettings,
         key: Arc<dyn ResolvesServerCert>,
-        certificate: CertificateDer<'static>,
+        [certificate, client_certificate]: [CertificateDer<'static>; 2],
     ) -> Result<ServerTls, TlsError> {
         let provider = provider(settings)?;
         let config = |client_auth| -> Result<_, TlsError> {
@@ -183,6 +186,7 @@ impl ServerTls {
             optional,
             rules: settings.principal_rules.clone(),
             certificate,
+            client_certificate,
         })
     }
 
@@ -212,13 +216,14 @@ impl ServerTls {
         Ok((Stream::Tls(Arc::new(stream)), principal))
     }
 
-    /// Whether the certificate of `new` has the same names, so that clients accept it like the present one.
+    /// Whether the certificates of `new` have the same names, so that clients and nodes accept them like these.
     pub fn compare(&self, new: &ServerTls, allowed: NameChanges) -> Result<(), IdentityChange> {
-        let name = |tls: &ServerTls| distinguished_name(&tls.certificate).unwrap_or_default();
-        let old_name = name(self);
-        let new_name = name(new);
-        if old_name != new_name && !allowed.distinguished_name {
-            return Err(IdentityChange::Name { old: old_name, new: new_name });
+        let names = |tls: &ServerTls| {
+            [&tls.certificate, &tls.client_certificate].map(|it| distinguished_name(it).unwrap_or_default())
+        };
+        let changed = names(self).into_iter().zip(names(new)).find(|(old, new)| old != new);
+        if let Some((old, new)) = changed.filter(|_| !allowed.distinguished_name) {
+            return Err(IdentityChange::Name { old, new });
         }
         let kept = alternative_names(&new.certificate);
         let lost: Vec<String> =
