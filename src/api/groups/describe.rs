@@ -64,26 +64,33 @@ pub(super) async fn describe<D: Description, T: Send + 'static>(
 struct Found<D> {
     name: String,
     group: Result<D, ErrorCode>,
+    /// A group of any type has this name.
+    exists: bool,
 }
 
 async fn find_all<D: Description>(groups: Arc<GroupCoordinator>, names: Vec<String>) -> Vec<Found<D>> {
     let find = async |name: String| {
         if name.is_empty() {
-            return Found { name, group: Err(ErrorCode::InvalidGroupId) };
+            return Found { name, group: Err(ErrorCode::InvalidGroupId), exists: false };
         }
-        let group = groups.query(&name, |machine| D::find(machine, &name)).await.flatten();
-        Found { name, group }
+        let found = groups.query(&name, |machine| (D::find(machine, &name), machine.has_group(&name))).await;
+        let (group, exists) = found.unwrap_or_else(|code| (Err(code), false));
+        Found { name, group, exists }
     };
     in_order(names.into_iter().map(find)).await
 }
 
 fn permitted<D: Description>(cx: &Context, has_operations: bool, found: Vec<Found<D>>) -> Vec<D::Group> {
     let image = cx.image();
-    let described = found.into_iter().map(|Found { name, group }| match group {
+    let described = found.into_iter().map(|Found { name, group, exists }| match group {
         Ok(group) if !group.is_visible(cx, &image) => failed::<D>(name, ErrorCode::TopicAuthorizationFailed),
         Ok(group) => {
             let operations = cx.authorized_operations(&image, has_operations, Resource::Group(&name));
             group.into_group(&image, GroupId(text(name)), operations)
+        }
+        Err(code @ ErrorCode::GroupIdNotFound) if !exists => {
+            let message = text(format!("Group {name} was not found."));
+            D::failed(GroupId(text(name)), code.code(), Some(message))
         }
         Err(code) => failed::<D>(name, code),
     });

@@ -258,6 +258,10 @@ impl GroupMachine {
         StepOutput { events: vec![ended], batch: BatchKind::Marker(marker), ..StepOutput::reply(ticket, ()) }
     }
 
+    pub fn has_group(&self, group: &str) -> bool {
+        self.groups.contains_key(group)
+    }
+
     /// ConsumerGroupDescribe.
     pub fn describe_consumer_group(&self, group: &str) -> DescribeConsumerGroupReply {
         let found = self.consumer(group).ok_or(ErrorCode::GroupIdNotFound)?;
