@@ -8,7 +8,6 @@ mod logging;
 mod signals;
 mod systemd;
 
-use clap::Parser;
 use cli::{CommandError, DevArgs, KafkaTool, Program, ProgramCommand, kafka_tool, unknown_word};
 use common::audit;
 use config::{Args, Loaded};
@@ -66,7 +65,7 @@ fn arguments_of_tool() -> Option<(KafkaTool, Vec<OsString>)> {
 
 fn run_program() -> ExitCode {
     cli::complete();
-    match Program::try_parse() {
+    match Program::from_words(std::env::args_os().collect()) {
         Ok(Program { command: None, server }) => match server.file.as_deref().and_then(unknown_word) {
             Some(error) => command_failed(&error),
             None => serve(&server),

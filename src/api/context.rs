@@ -167,6 +167,12 @@ impl ControllerContext {
         &self.protections
     }
 
+    /// Whether this node knows an active controller that a majority follows.
+    pub(crate) fn has_quorum(&self) -> bool {
+        let has_leader = self.metadata.status().borrow().leader.is_some();
+        has_leader && !self.quorum.leads_without_majority(common::problems::MAX_VOTER_SILENCE)
+    }
+
     /// The name of the listener on which controllers are reached.
     pub(super) fn controller_listener(&self) -> &str {
         self.config.controller_listener_names.first().unwrap_or(&self.config.inter_broker_listener_name)
@@ -194,7 +200,7 @@ impl ControllerContext {
     }
 
     /// All controllers in the quorum by node id, and the node id of the active one, or [`BrokerId::NONE`].
-    pub(super) fn controllers(&self) -> (BTreeMap<BrokerId, MemberAddress>, BrokerId) {
+    pub(crate) fn controllers(&self) -> (BTreeMap<BrokerId, MemberAddress>, BrokerId) {
         let status = self.metadata.status().borrow().clone();
         let address = |member: &u64| {
             let known = MemberAddress::parse(status.address(*member)?)?;

@@ -4,12 +4,13 @@ use super::authorizer::Resource;
 use super::context::{Context, Node};
 use common::problems::{Problem, ProblemSubject, Severity};
 use metadata::change::Operation;
+use peer::ReportedProblem;
 use serde_json::json;
 use transport::wire::tagged::{self, MAX_PROBLEMS};
 
-fn resources(problem: &Problem) -> impl Iterator<Item = Resource<'_>> {
-    let topics = problem.topics.iter().map(|name| Resource::Topic(name));
-    topics.chain(problem.groups.iter().map(|name| Resource::Group(name)))
+fn resources<'a>(topics: &'a [String], groups: &'a [String]) -> impl Iterator<Item = Resource<'a>> {
+    let topics = topics.iter().map(|name| Resource::Topic(name));
+    topics.chain(groups.iter().map(|name| Resource::Group(name)))
 }
 
 fn line(Problem { severity, summary, consequence, remedy, kind, subject, .. }: &Problem) -> String {
@@ -21,6 +22,27 @@ pub(super) fn report(cx: &Context<Node>) -> String {
     lines(visible(cx))
 }
 
+/// The problems of a node for the brokers, if it is only a controller.
+pub(crate) fn for_brokers(mut problems: Vec<Problem>) -> Vec<ReportedProblem> {
+    problems.sort();
+    let reported = |problem: Problem| ReportedProblem {
+        line: line(&problem),
+        topics: problem.topics,
+        groups: problem.groups,
+    };
+    problems.into_iter().take(MAX_PROBLEMS).map(reported).collect()
+}
+
+pub(super) async fn controller_report(cx: &Context<Node>) -> String {
+    let image = cx.node.metadata.image();
+    let is_visible = |problem: &ReportedProblem| {
+        resources(&problem.topics, &problem.groups)
+            .all(|resource| cx.may(&image, Operation::Describe, resource))
+    };
+    let problems = cx.node.quorum.controller_problems(&image.brokers).await;
+    problems.into_iter().filter(is_visible).map(|problem| problem.line).collect()
+}
+
 pub(super) fn damage_report(cx: &Context<Node>) -> String {
     damaged_partitions(&visible(cx))
 }
@@ -29,8 +51,10 @@ pub(super) fn damage_report(cx: &Context<Node>) -> String {
 fn visible(cx: &Context<Node>) -> Vec<Problem> {
     let image = cx.node.metadata.image();
     let mut problems = cx.node.problems.check();
-    problems
-        .retain(|problem| resources(problem).all(|resource| cx.may(&image, Operation::Describe, resource)));
+    problems.retain(|problem| {
+        resources(&problem.topics, &problem.groups)
+            .all(|resource| cx.may(&image, Operation::Describe, resource))
+    });
     problems
 }
 

@@ -42,6 +42,7 @@ pub(super) async fn node_id(cx: &Context<Node>, _: NodeIdRequest) -> CallResult<
 pub(super) async fn report(cx: &Context<Node>, ReportName(name): ReportName) -> CallResult<Encoded> {
     let text = match &*name {
         tagged::PROBLEMS => Some(problems::report(cx)),
+        tagged::CONTROLLER_PROBLEMS => Some(problems::controller_report(cx).await),
         tagged::DAMAGE => Some(problems::damage_report(cx)),
         // A user who may alter the cluster can grant itself any other permission.
         tagged::LOG if !cx.may(&cx.node.metadata.image(), Operation::Alter, Resource::Cluster) => {

@@ -6,7 +6,8 @@ use super::user_connection::UserConnection;
 use crate::api::Context;
 use crate::api::authorizer::Resource;
 use crate::services::activity::report::{
-    ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, HistoryPoint, TopicActivity,
+    ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, GroupTotals, HistoryPoint,
+    TopicActivity,
 };
 use crate::services::topics::configs::effective;
 use cli::ConsoleClient;
@@ -75,6 +76,8 @@ struct ActiveGroup {
     name: String,
     #[serde(flatten)]
     activity: GroupActivity,
+    #[serde(flatten)]
+    totals: GroupTotals,
     #[serde(flatten)]
     deliveries: Option<DeliveryCounts>,
     dead_letter_topic: Option<String>,
@@ -163,8 +166,10 @@ fn groups(cx: &Context, mut all: ActivityReport) -> Vec<ActiveGroup> {
     let image = cx.image();
     let row = |(name, activity): (String, GroupActivity)| {
         let topic = image.configs.dead_letters(&name).map(|letters| letters.topic);
+        let deliveries = (activity.kind == "share").then(|| all.deliveries.remove(&name).unwrap_or_default());
         ActiveGroup {
-            deliveries: (activity.kind == "share").then(|| all.deliveries.remove(&name).unwrap_or_default()),
+            totals: activity.totals(deliveries.as_ref()),
+            deliveries,
             dead_letter_topic: topic
                 .filter(|name| cx.may(&image, Operation::Describe, Resource::Topic(name))),
             name,

@@ -20,9 +20,10 @@ pub async fn perform(
     client: &ClientInfo,
     command: ConsoleCommand,
 ) -> Result<Value, ConsoleError> {
-    let change = written_topic(&command.words).map(|topic| {
+    // All other changes are recorded by the APIs that they call.
+    let change = command.written_topic().map(|topic| {
         let (client, resource) = (client.audited(None).into(), Some(format!("Topic:{topic}")));
-        let details = json!({ "action": command.words[0] });
+        let details = json!({ "action": "produce" });
         AuditEvent { kind: AuditKind::Change, client, request: "Console".into(), resource, details }.begin()
     });
     let attempt = async { ConsoleClient::within(connection.clone()).await?.run(command).await };
@@ -50,9 +51,4 @@ fn elect_when_moved(connection: Arc<UserConnection>, moved: Vec<NamedPartition>)
         }
         drop(permit);
     })
-}
-
-/// The topic to which a command writes records. All other changes are recorded by the APIs that they call.
-fn written_topic(words: &[String]) -> Option<&String> {
-    words.last().filter(|_| words[0] == "produce")
 }

@@ -1,7 +1,7 @@
 //! The overview: nodes, partitions and traffic.
 
-use crate::api::Context;
 use crate::api::authorizer::Resource;
+use crate::api::{BrokerContext, Context};
 use common::metrics::TopicCount;
 use common::types::BrokerId;
 use metadata::change::Operation;
@@ -14,6 +14,7 @@ use std::collections::HashMap;
 struct Overview {
     /// The node that responds.
     node: BrokerId,
+    /// `None` without a quorum.
     controller: Option<BrokerId>,
     nodes: Vec<NodeRow>,
     /// Topics and partitions that the user may see.
@@ -29,6 +30,9 @@ struct NodeRow {
     address: Option<String>,
     rack: Option<String>,
     state: &'static str,
+    is_controller: bool,
+    /// The release, as far as the features of the node show it.
+    version: Option<&'static str>,
     is_draining: bool,
     /// It hosts no replica, not even of topics that the user may not see.
     is_empty: bool,
@@ -52,6 +56,31 @@ struct NodeLoad {
     leading: usize,
 }
 
+/// Tells a cluster from others, which a tunnel can all give the address localhost.
+#[derive(Serialize)]
+pub struct ClusterName {
+    id: Option<String>,
+    /// The address of this node for the user's Kafka clients.
+    bootstrap: Option<String>,
+}
+
+pub fn name(node: &BrokerContext, listener: &str) -> ClusterName {
+    let image = node.metadata.image();
+    let own = image.brokers.get(node.id).and_then(|broker| broker.listener(listener));
+    ClusterName { id: image.cluster_id.clone(), bootstrap: own.map(|at| format!("{}:{}", at.host, at.port)) }
+}
+
+fn release(broker: &BrokerRegistration) -> Option<&'static str> {
+    let level = broker.features.iter().find(|feature| feature.name == "drave.version")?.max;
+    Some(match level {
+        ..6 => "0.3 or earlier",
+        6 => "0.4",
+        7 => "0.5",
+        8 => "0.6",
+        9.. => "later than 0.6",
+    })
+}
+
 pub fn show(cx: &Context) -> impl Serialize {
     let image = cx.image();
     let mut loads: HashMap<BrokerId, NodeLoad> = HashMap::new();
@@ -64,6 +93,7 @@ pub fn show(cx: &Context) -> impl Serialize {
             partition.leader.iter().for_each(|node| loads.entry(*node).or_default().leading += 1);
         }
     }
+    let (has_quorum, (controllers, _)) = (cx.node.has_quorum(), cx.node.controllers());
     let row = |broker: &BrokerRegistration| {
         let listener = broker.listener(&cx.peer.listener);
         let NodeLoad { replicas, leading } = loads.remove(&broker.id).unwrap_or_default();
@@ -71,7 +101,10 @@ pub fn show(cx: &Context) -> impl Serialize {
             id: broker.id,
             address: listener.map(|listener| format!("{}:{}", listener.host, listener.port)),
             rack: broker.rack.clone(),
-            state: state(broker),
+            // Without a quorum, nobody fences a node that has stopped.
+            state: if has_quorum || broker.id == cx.node.id { state(broker) } else { "unknown" },
+            is_controller: controllers.contains_key(&broker.id),
+            version: release(broker),
             is_draining: image.balancer.draining.contains(&broker.id),
             is_empty: image.topics.hosted_by(broker.id).next().is_none(),
             replicas,
@@ -83,7 +116,7 @@ pub fn show(cx: &Context) -> impl Serialize {
     let total = |count| traffic.iter().map(|(_, counts)| counts.get(count)).sum::<u64>().to_string();
     Overview {
         node: cx.node.id,
-        controller: image.controller,
+        controller: image.controller.filter(|_| has_quorum),
         nodes: image.brokers.iter().map(|broker| &**broker).map(row).collect(),
         topics,
         partitions,

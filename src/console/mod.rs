@@ -110,6 +110,8 @@ struct SessionState {
     /// `None` before the login.
     user: Option<String>,
     login: LoginMethod,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster: Option<cluster::ClusterName>,
 }
 
 impl Console {
@@ -228,8 +230,9 @@ impl Console {
                 with_cookie(cookie.header(None))
             }
             ("GET", "session") => {
+                let cluster = user.as_ref().map(|user| cluster::name(&node, &user.client.listener));
                 let user = user.map(|user| user.client.principal().to_string());
-                data(&SessionState { user, login: LoginMethod::for_visitor(&node.config, &visitor) })
+                data(&SessionState { user, cluster, login: LoginMethod::for_visitor(&node.config, &visitor) })
             }
             _ => {
                 self.in_runtime(shared.show(node, user.ok_or(ConsoleError::LoggedOut)?.client, request?))

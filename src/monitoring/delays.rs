@@ -3,6 +3,7 @@
 use super::counters::CounterState;
 use super::observation::{HostedPartition, Observation};
 use common::metrics::Durations;
+use common::types::counted;
 use std::fmt::Write;
 
 /// A cause of delays.
@@ -86,7 +87,7 @@ pub fn report(at: &Observation) -> String {
 fn slowest_partition(at: &Observation) -> Option<String> {
     let lag = |partition: &&HostedPartition| partition.offsets.log_end - partition.offsets.high_watermark;
     let slowest = at.led().max_by_key(lag).filter(|partition| lag(partition) > 0)?;
-    Some(format!("{}-{}, {} records", slowest.topic, slowest.image.index, lag(&slowest)))
+    Some(format!("{}-{}, {}", slowest.topic, slowest.image.index, counted(lag(&slowest), "record")))
 }
 
 fn most_limited_client(at: &Observation) -> Option<String> {

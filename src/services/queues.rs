@@ -15,7 +15,7 @@ mod offsets;
 use super::Services;
 use common::problems::{Problem, shell_word};
 use common::seam;
-use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateSummary};
+use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateSummary, counted};
 pub use dead_letters::{count_dead_letters, letters_start};
 pub use expiry::expire_records;
 use futures_util::future::join_all;
@@ -90,7 +90,10 @@ impl ObservedQueue {
             format!("group {slowest} has")
         };
         let problem = Problem::new(
-            format!("queue {topic}-{partition} is full: {cause} {unfinished} unfinished records"),
+            format!(
+                "queue {topic}-{partition} is full: {cause} {}",
+                counted(unfinished, "unfinished record")
+            ),
             "producers are blocked, and fail when their delivery timeout expires",
             format!(
                 "start or fix the consumers (see `drave group show {}`), or raise the limit: `drave topic \

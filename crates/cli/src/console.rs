@@ -159,6 +159,14 @@ impl ConsoleClient {
 }
 
 impl ConsoleCommand {
+    /// The topic to which the command writes records, if it does.
+    pub fn written_topic(&self) -> Option<String> {
+        match ConsoleProgram::try_parse_from(&self.words).ok()?.command {
+            PageCommand::Produce(args) => Some(args.topic),
+            _ => None,
+        }
+    }
+
     /// Runs the command, or returns the plan of a change that is not confirmed. Numbers in the result are texts.
     #[inline(never)]
     pub fn run(self, cluster: &mut ClusterClient) -> Boxed<'_, CommandOutcome, CommandError> {

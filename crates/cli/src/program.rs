@@ -2,6 +2,7 @@
 
 pub mod completion;
 pub mod dev;
+mod examples;
 mod manual;
 pub mod unknown_word;
 
@@ -11,6 +12,7 @@ use crate::terminal::error::CommandError;
 use crate::{commands, kafka, terminal};
 use clap::{Parser, Subcommand};
 use config::Args;
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 /// The arguments of the program: a command, or those of the server.
@@ -20,6 +22,7 @@ use std::path::PathBuf;
     version = env!("DRAVE_VERSION"),
     about = "A Kafka-compatible message broker and a command-line client for any Kafka cluster",
     after_help = config::AFTER_HELP,
+    mut_subcommands = examples::with_examples,
     args_conflicts_with_subcommands = true,
     subcommand_precedence_over_arg = true
 )]
@@ -36,7 +39,7 @@ pub enum ProgramCommand {
     Topic(commands::topic::TopicArgs),
     /// Lists, shows and deletes consumer groups and share groups, and resets their offsets
     Group(commands::group::GroupArgs),
-    /// Creates work queues with retries and a dead-letter topic
+    /// Lists and creates work queues with retries and a dead-letter topic
     Queue(commands::queue::QueueArgs),
     /// Consumes records from topics and prints them
     Consume(commands::consume::ConsumeArgs),
@@ -81,14 +84,19 @@ pub enum ProgramCommand {
     /// Manages saved cluster addresses and connection settings
     Context(commands::context::ContextArgs),
     /// Prints a completion script for a shell: bash, zsh, fish, elvish or powershell
-    Completion { shell: String },
+    Completion {
+        /// bash, zsh, fish, elvish or powershell
+        shell: String,
+    },
     /// Writes a man page for each command to a directory
     Manual {
+        /// The directory to write to
         #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
     },
     /// Creates symbolic links to this binary, named after Kafka's tools
     Links {
+        /// The directory to write to
         #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
         /// The binary that the links point to. Defaults to this binary
@@ -99,6 +107,26 @@ pub enum ProgramCommand {
     Dev(dev::DevArgs),
     /// Starts the server; this is the default when no command is given
     Serve(Args),
+}
+
+/// The options of [`crate::operations::target::ClusterArgs`], which belong to the commands.
+const CLUSTER_OPTIONS: &[&str] =
+    &["-b", "--bootstrap", "--bootstrap-server", "--command-config", "--context", "-o", "--output"];
+
+impl Program {
+    /// Parses a command line, in which the options for the cluster may precede the command.
+    pub fn from_words(mut words: Vec<OsString>) -> Result<Program, clap::Error> {
+        let mut command = 1;
+        while let Some(word) = words.get(command).and_then(|word| word.to_str())
+            && CLUSTER_OPTIONS.contains(&word.split('=').next().unwrap_or_default())
+        {
+            command += if word.contains('=') { 1 } else { 2 };
+        }
+        if let Some(moved) = words.get_mut(1..=command) {
+            moved.rotate_right(1);
+        }
+        Program::try_parse_from(words)
+    }
 }
 
 impl ProgramCommand {
@@ -171,6 +199,19 @@ mod tests {
         ] {
             let words = ["drave"].into_iter().chain(line.split(' '));
             assert_eq!(Program::try_parse_from(words).is_ok(), is_valid, "{line}");
+        }
+    }
+
+    #[test]
+    fn options_for_the_cluster_may_precede_the_command() {
+        for (line, is_valid) in [
+            ("--context prod topic list", true),
+            ("-b one:9092 --output=json status", true),
+            ("--override node.id=1", true),
+            ("--context prod", false),
+        ] {
+            let words = ["drave"].into_iter().chain(line.split(' ')).map(Into::into).collect();
+            assert_eq!(Program::from_words(words).is_ok(), is_valid, "{line}");
         }
     }
 }

@@ -1,10 +1,11 @@
 //! The progress of a group over the last hour. Only coordinators of Drave record it.
 
-use super::cluster::ClusterClient;
+use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{OFFSET_FETCH, id, subject};
 use bytes::Bytes;
 use kafka_protocol::messages::OffsetFetchRequest;
+use serde_json::{Value, json};
 use transport::wire::tagged;
 
 /// How far a group has read all its partitions at one moment.
@@ -19,6 +20,19 @@ pub struct ProgressSample {
 }
 
 impl ClusterClient {
+    /// The growth of a group's lag in records per minute, as the console shows it. `None` if it is unknown.
+    pub async fn lag_growth(&mut self, group: &str) -> Option<f64> {
+        let Destination::Broker(coordinator) = self.coordinator(group).await.ok()? else { return None };
+        let report = self.activity_report(coordinator, &json!({ "part": "groups", "group": group })).await?;
+        let topics = report["groups"][group]["topics"].as_object()?;
+        topics.values().filter_map(|topic| topic["trend"].as_f64()).reduce(|sum, growth| sum + growth)
+    }
+
+    /// A broker's report for the console. `None` if it has none, or fails.
+    pub async fn activity_report(&mut self, broker: i32, query: &Value) -> Option<Value> {
+        serde_json::from_slice(&self.activity(broker, query.to_string().into()).await.ok()??).ok()
+    }
+
     /// The samples of a group, the oldest first.
     pub async fn group_progress(&mut self, group: &str) -> Result<Vec<ProgressSample>, ClientError> {
         let request = OffsetFetchRequest::default()

@@ -6,6 +6,8 @@ mod error_code;
 mod fetch_order;
 mod given_up;
 mod host_lookup;
+mod lag_trend;
+mod plural;
 mod share;
 mod share_outcomes;
 
@@ -20,6 +22,8 @@ pub use given_up::{
     GivenUpIndex, GivenUpRange, LoadedShareState, RedriveSource, ShareHistory, ShareStateChange,
 };
 pub use host_lookup::look_up;
+pub use lag_trend::LagTrend;
+pub use plural::counted;
 pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState,

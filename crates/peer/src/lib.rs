@@ -75,7 +75,9 @@ pub use member_address::MemberAddress;
 pub use membership::{LocalMember, MembershipTask};
 pub use peer_client::PeerUnreachable;
 pub use piggyback::{PiggybackedHeartbeats, QuorumTransport};
-pub use quorum_admin::{QuorumAdmin, QuorumDescription, QuorumError, QuorumReplica, ReplicaKey};
+pub use quorum_admin::{
+    ProblemSource, QuorumAdmin, QuorumDescription, QuorumError, QuorumReplica, ReplicaKey, ReportedProblem,
+};
 pub use quorum_client::QuorumClient;
 pub use repair::{RepairRange, RepairRefusal, RepairRequest, RepairResponse, serve_repair_read};
 pub use service::PeerService;

@@ -1,7 +1,9 @@
 //! The quorum for administrators. Any node can be asked, and forwards the request to the leader.
 
-mod clocks;
+mod member_queries;
 mod unregister;
+
+pub use member_queries::{ProblemSource, ReportedProblem};
 
 use super::member_address::MemberAddress;
 use super::message::{decode, encode};
@@ -16,7 +18,7 @@ use metadata::image::{Brokers, SupportedFeature};
 use raft::{MemberProgress, ProposeError, Quorum, QuorumStatus, VotersError};
 use serde::{Deserialize, Serialize};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::kafka_uuid;
 use storage::log::Finding;
@@ -49,6 +51,8 @@ enum AdminRequest {
     Clock,
     /// Forget this stopped controller. Releases up to 0.4.0 refuse it.
     Unregister(BrokerId),
+    /// Report the problems. Every member answers. Releases up to 0.5.0 refuse it.
+    Problems,
 }
 
 impl AdminRequest {
@@ -58,6 +62,7 @@ impl AdminRequest {
             AdminRequest::Describe
             | AdminRequest::Features
             | AdminRequest::Clock
+            | AdminRequest::Problems
             | AdminRequest::Unregister(_) => false,
             AdminRequest::Add(..) => refusal == ErrorCode::DuplicateVoter,
             AdminRequest::Remove(_) => refusal == ErrorCode::VoterNotFound,
@@ -71,6 +76,7 @@ impl AdminRequest {
             AdminRequest::Describe
             | AdminRequest::Features
             | AdminRequest::Clock
+            | AdminRequest::Problems
             | AdminRequest::Unregister(_) => false,
             AdminRequest::Add(voter, _) => is_voter(voter),
             AdminRequest::Remove(voter) => !is_voter(voter),
@@ -142,6 +148,7 @@ pub struct QuorumAdmin {
     clock: Clock,
     /// The features of this node.
     supported: Arc<[SupportedFeature]>,
+    problems: Arc<OnceLock<ProblemSource>>,
 }
 
 impl QuorumAdmin {
@@ -152,7 +159,7 @@ impl QuorumAdmin {
         clock: Clock,
         supported: Vec<SupportedFeature>,
     ) -> QuorumAdmin {
-        QuorumAdmin { quorum, client, clock, supported: supported.into() }
+        QuorumAdmin { quorum, client, clock, supported: supported.into(), problems: Arc::default() }
     }
 
     /// The features of this node.
@@ -303,7 +310,7 @@ impl QuorumAdmin {
         match decode(request) {
             Some(AdminRequest::Describe) => encode(&self.description()),
             Some(AdminRequest::Features) => encode(&Ok::<_, QuorumError>(&*self.supported)),
-            Some(AdminRequest::Clock) => clocks::encode_reading(self.clock.reading()),
+            Some(AdminRequest::Clock) => member_queries::encode_reading(self.clock.reading()),
             Some(AdminRequest::Add(voter, limit)) => {
                 encode(&self.handle_add(voter, Instant::now() + limit.min(MAX_ADD_VOTER_TIMEOUT)).await)
             }
@@ -311,6 +318,7 @@ impl QuorumAdmin {
                 encode(&self.handle_remove(voter, Instant::now() + REMOVE_VOTER_TIMEOUT).await)
             }
             Some(AdminRequest::Unregister(node)) => encode(&self.handle_unregister(node).await),
+            Some(AdminRequest::Problems) => self.handle_problems().await,
             None => encode(&Err::<(), _>(QuorumError::from(ErrorCode::UnsupportedVersion))),
         }
     }

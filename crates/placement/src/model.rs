@@ -196,7 +196,8 @@ impl fmt::Display for PlacementObstacle {
         match self {
             PlacementObstacle::Pinned => f.write_str("is excluded by drave.balancer.exclude"),
             PlacementObstacle::TooFewNodes { factor, nodes } => {
-                write!(f, "has replication factor {factor}, but only {nodes} nodes would remain")
+                let noun = if *nodes == 1 { "node" } else { "nodes" };
+                write!(f, "has replication factor {factor}, but only {nodes} {noun} would remain")
             }
             PlacementObstacle::NoSpace => f.write_str("does not fit on the disk of any other node"),
         }

@@ -8,6 +8,7 @@ use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
 use common::backup_catalog::{BackupEvent, MAX_CORRUPT};
 use common::seam::bucket::BucketError;
+use common::types::counted;
 use futures_util::future::try_join_all;
 use futures_util::stream::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,8 +34,8 @@ impl ObjectCheck {
     }
 
     pub fn progress(&self) -> String {
-        let objects = self.outcomes.lock().len();
-        format!("{objects} objects checked, {} MiB read", self.bytes.load(Ordering::Relaxed) >> 20)
+        let objects = counted(self.outcomes.lock().len(), "object");
+        format!("{objects} checked, {} MiB read", self.bytes.load(Ordering::Relaxed) >> 20)
     }
 
     /// Tells the catalog about the faults that a listing does not reveal.

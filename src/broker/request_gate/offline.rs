@@ -1,7 +1,7 @@
 //! Reports partitions that stay offline because their log directory is missing.
 
 use crate::api::BrokerContext;
-use common::types::{BrokerId, Uuid};
+use common::types::{BrokerId, Uuid, counted};
 use metadata::MetadataImage;
 use std::collections::BTreeMap;
 use storage::kafka_uuid;
@@ -47,6 +47,6 @@ fn format_partitions(partitions: &[String]) -> String {
     let named = partitions.iter().take(MAX_NAMED).cloned().collect::<Vec<_>>().join(", ");
     match partitions.len().saturating_sub(MAX_NAMED) {
         0 => format!("partitions {named}"),
-        others => format!("partitions {named} and {others} others"),
+        others => format!("partitions {named} and {}", counted(others, "other")),
     }
 }

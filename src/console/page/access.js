@@ -26,25 +26,6 @@ function aclOptions({ operation, on, name, pattern, host, permission }) {
   ];
 }
 
-/** Kafka accepts these ACLs, but they hardly ever match a request. */
-function aclMistakes({ user, host, name, pattern, on, operation }) {
-  return [
-    !user.startsWith("User:") && "principals begin with “User:”, in this spelling",
-    user !== user.trim() && "the principal begins or ends with a space",
-    !/^(\*?|[\d.]+|[\da-f]*:[\da-f:.]*)$/i.test(host) &&
-      "a host matches only as one IP address, not as a name or range",
-    name.includes("*") && (name !== "*" || pattern === "prefix") && "* is a wildcard only as the whole literal name",
-    on === "group" && /write|create/i.test(operation) && "Write and Create do not apply to groups: consumers need Read",
-  ];
-}
-
-function nameMistakes(name) {
-  return [
-    name.startsWith("User:") && "enter the name without “User:”",
-    name !== name.trim() && "the name begins or ends with a space",
-  ];
-}
-
 function acls() {
   const remove = (row) => command(["acl", "delete"], aclOptions(row), row.user);
   const fields = [
@@ -63,10 +44,7 @@ function acls() {
   ];
   const add = ({ user, operation, host, ...acl }) => {
     const options = aclOptions({ ...acl, operation: wordsOf(operation).join(","), host: host || "*" });
-    return {
-      words: command(["acl", "add"], options, user),
-      warnings: () => aclMistakes({ user, operation, host, ...acl }),
-    };
+    return command(["acl", "add"], options, user);
   };
   return { title: "ACLs", noun: "acl", form: changeForm("Add an ACL", fields, add), remove };
 }
@@ -78,11 +56,7 @@ function users() {
     field("Password", "password", { type: "password", required: true, autocomplete: "new-password" }),
     note("This sets a SCRAM password. A PLAIN password of the same user, in sasl.jaas.config, remains valid."),
   ];
-  const set = ({ name, password }) => ({
-    words: command(["user", "set"], [], name),
-    input: password,
-    warnings: () => nameMistakes(name),
-  });
+  const set = ({ name, password }) => ({ words: command(["user", "set"], [], name), input: password });
   return { title: "SCRAM users", noun: "user", form: changeForm("Add a user, or set a password", fields, set), remove };
 }
 
@@ -107,10 +81,7 @@ function quotas() {
     choice("Quota", "quota", kinds),
     field("Limit", "limit", { required: true, placeholder: "10MB" }),
   ];
-  const set = ({ quota, limit, ...names }) => ({
-    words: command(["quota", "set"], owner(names), `${quota}=${limit}`),
-    warnings: () => nameMistakes(names.user),
-  });
+  const set = ({ quota, limit, ...names }) => command(["quota", "set"], owner(names), `${quota}=${limit}`);
   return { title: "Quotas", noun: "quota", form: changeForm("Set a quota", fields, set), remove };
 }
 

@@ -45,7 +45,8 @@ export async function activity(part, scope = {}) {
     const known = new Set(found.groups.map(({ name }) => name));
     for (const [name, state, , protocol] of (await run(["group", "list"])).tables[0].rows) {
       if (!known.has(name) && name === (scope.group ?? name)) {
-        found.groups.push({ name, state, kind: protocol || "classic", topics: {} });
+        const totals = { lag: null, trend: null, ageMs: null, verdict: "unknown", condition: state };
+        found.groups.push({ name, state, kind: protocol || "classic", topics: {}, ...totals });
       }
     }
   }
@@ -79,9 +80,18 @@ function quoted(word) {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** The command as a shell understands it. */
+/** The `id` of the cluster and the `bootstrap` address of this node, after the login. */
+export const cluster = {};
+
+export function clusterName() {
+  return `${cluster.bootstrap ?? "cluster"} (${cluster.id})`;
+}
+
+/** The command for this cluster, as a shell understands it. */
 export function commandText(words, lines = "") {
-  const text = ["drave", ...words].map(quoted).join(" ");
+  const names = words.includes("--") ? words.indexOf("--") : words.length;
+  const target = cluster.bootstrap ? [`--bootstrap=${cluster.bootstrap}`] : [];
+  const text = ["drave", ...words.toSpliced(names, 0, ...target)].map(quoted).join(" ");
   if (lines === "") {
     return text;
   }

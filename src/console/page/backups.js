@@ -38,6 +38,7 @@ const CELLS = {
   store_id: (id, row) => (row.this_cluster ? badge("this cluster", "", `Store id ${id}`) : id),
   pinned: (isPinned) => (isPinned ? "yes" : "no"),
   complete: stateBadge,
+  uncovered_topics: (names) => names && element("abbr", { title: names, className: "one-line" }, names),
   time: localTime,
   verified: localTime,
   expires: localTime,

@@ -57,7 +57,7 @@ function controls() {
     pause: changeButton("Pause", ["balancer", "pause"]),
     resume: changeButton("Resume", ["balancer", "resume"]),
     cancel: changeButton("Cancel the moves", ["balancer", "cancel"]),
-    disable: changeButton("Disable", enable(false), { warnings: () => ["this cancels the balancer's running moves"] }),
+    disable: changeButton("Disable", enable(false)),
     enable: changeButton("Enable automatic balancing", enable(true)),
   };
   all.enable.className = all.resume.className = "primary";

@@ -1,11 +1,12 @@
 // Changes: a form, then a plan with the equivalent command, then the confirmation.
 
-import { attempt, commandText, run } from "./api.js";
+import { attempt, clusterName, commandText, run } from "./api.js";
 import { actions, button, checkbox, element, field, note, notice, replace, values, withCode } from "./dom.js";
 import { resultTable } from "./table.js";
 
 function openDialog(title, ...content) {
-  const dialog = element("dialog", { ariaLabel: title }, element("h2", {}, title), ...content);
+  const head = [element("h2", {}, title), note(`Cluster ${clusterName()}`)];
+  const dialog = element("dialog", { ariaLabel: title }, ...head, ...content);
   dialog.addEventListener("close", () => dialog.remove());
   document.querySelector("main").append(dialog);
   dialog.showModal();
@@ -46,15 +47,14 @@ function safeguard(confirm, name) {
 /**
  * Shows the plan of a command, and runs the command once it is confirmed. Of the options, `input` is a secret and
  * `records` are lines for standard input. The user has to type `name`, if there is one. `done` follows the change.
- * `warnings` returns further sentences for the plan. `subject` returns text that identifies what the change affects,
- * and must return the same at the confirmation. `cells` is the option of `resultTable`.
+ * `subject` returns text that identifies what the change affects, and must return the same at the confirmation.
+ * `cells` is the option of `resultTable`.
  */
 export async function change(title, words, how = {}) {
-  const { input = "", records = "", isDangerous = false, name, done, warnings, subject, cells } = how;
+  const { input = "", records = "", isDangerous = false, name, done, subject, cells } = how;
   const planned = await subject?.();
   const options = { input: input || records };
   const plan = await run(words, options);
-  plan.lines.unshift(...((await warnings?.()) ?? []).filter(Boolean).map((text) => `warning: ${text}`));
   const same = [note("Equivalent command"), element("pre", {}, commandText(words, records))];
   const close = button(plan.isPlan ? "Cancel" : "Close", () => dialog.close());
   const isGuarded = plan.isPlan && (isDangerous || plan.isDangerous);
@@ -126,6 +126,7 @@ export function changeForm(title, fields, build, className = "") {
       const { words, ...options } = Array.isArray(built) ? { words: built } : built;
       const done = () => {
         form.reset();
+        fields.forEach((field) => field.onchange?.());
         dialog.close();
         options.done?.();
       };

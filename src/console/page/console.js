@@ -1,7 +1,7 @@
 // The address of a page is the part behind `#`: its name, and that of a topic, group or node.
 
 import { access } from "./access.js";
-import { attempt, call, leavePage, permissions } from "./api.js";
+import { attempt, call, cluster, clusterName, leavePage, permissions } from "./api.js";
 import { backups } from "./backups.js";
 import { balancing } from "./balancing.js";
 import { button, element, field, notice, values } from "./dom.js";
@@ -66,7 +66,7 @@ async function show() {
     link.ariaCurrent = link.hash === `#/${page}` ? "page" : null;
   }
   const [list, single] = PAGES[Object.hasOwn(PAGES, page) ? page : ""];
-  document.title = [name || navigation.querySelector("[aria-current]")?.textContent, "Drave"]
+  document.title = [name || navigation.querySelector("[aria-current]")?.textContent, cluster.bootstrap, "Drave"]
     .filter(Boolean)
     .join(" · ");
   await attempt(view, () => (name && single ? single(view, name, section) : list(view)));
@@ -122,11 +122,13 @@ async function start() {
       }
       return;
     }
+    Object.assign(cluster, session.cluster);
+    const name = element("span", { className: "cluster", title: "The address of this node, and the cluster id" }, clusterName());
     const end = button("Log out", () =>
       attempt(main, () => call("session", undefined, { method: "DELETE" }).then(start)),
     );
     const may = await permissions();
-    user.append(session.login === "key" ? "" : session.user.replace("User:", ""), end);
+    user.append(name, session.login === "key" ? "" : session.user.replace("User:", ""), end);
     navigation.querySelector("[href='#/access']").hidden = !may.cluster("Describe") && !may.cluster("DescribeConfigs");
     navigation.querySelector("[href='#/balancing']").hidden = !may.cluster("Describe");
     navigation.querySelector("[href='#/backups']").hidden = !may.cluster("Alter");

@@ -14,12 +14,15 @@ function headerRow() {
   return row;
 }
 
-/** Whether the topic's values have a schema that the node can encode. Without an answer, the plan still warns. */
-function isEncodable(topic) {
-  return run(command(["schema", "list"], [], `${topic}-value`)).then(
-    ({ tables }) => ["AVRO", "PROTOBUF"].includes(latestFormat(tables[0])),
-    () => false,
+/** A checkbox that is ticked if the subject has a schema that the node can encode. Otherwise the plan still warns. */
+function encoding(topic, part) {
+  const box = checkbox(`Encode the JSON ${part} with the latest schema of ${topic}-${part}`);
+  run(command(["schema", "list"], [], `${topic}-${part}`)).then(
+    // Unlike `checked`, this does not override the user's choice.
+    ({ tables }) => (box.control.defaultChecked = ["AVRO", "PROTOBUF"].includes(latestFormat(tables[0]))),
+    () => {},
   );
+  return box;
 }
 
 export function recordEditor(view, { name, isSchedule }) {
@@ -28,9 +31,7 @@ export function recordEditor(view, { name, isSchedule }) {
     value.control.disabled = target.checked;
   };
   const tombstone = checkbox("Tombstone (null value)", { onchange });
-  const encode = checkbox(`Encode the JSON value with the latest schema of ${name}-value`);
-  // Unlike `checked`, this does not override the user's choice.
-  isEncodable(name).then((defaultChecked) => Object.assign(encode.control, { defaultChecked }));
+  const encodings = { "--encode": encoding(name, "value"), "--encode-key": encoding(name, "key") };
   const headers = element("div", { className: "fields" });
   const plan = ({ key, partition }) => {
     const pairs = [...headers.children].map((row) => row.querySelectorAll("input"));
@@ -39,7 +40,8 @@ export function recordEditor(view, { name, isSchedule }) {
       value: tombstone.control.checked ? null : value.control.value,
       headers: pairs.map(([name, value]) => ({ key: name.value, value: value.value })),
     };
-    const options = [...given({ input: "json", partition }), ...(encode.control.checked ? ["--encode"] : [])];
+    const encoded = Object.keys(encodings).filter((option) => encodings[option].control.checked);
+    const options = [...given({ input: "json", partition }), ...encoded];
     return change("Produce the record", command(["produce"], options, name), {
       records: JSON.stringify(record),
     });
@@ -54,7 +56,7 @@ export function recordEditor(view, { name, isSchedule }) {
     ),
     value,
     tombstone,
-    encode,
+    ...Object.values(encodings),
     isSchedule &&
       note("To delay delivery, add the header drave.delay.ms with a value such as 1h. A tombstone cancels a key."),
     headers,

@@ -17,8 +17,8 @@ import {
   section,
   tabs,
 } from "./dom.js";
-import { count, duration } from "./format.js";
-import { groupBadge, lagText, stateOf, trendText, unknownLag, withTotals } from "./groups.js";
+import { count, duration, time as localTime } from "./format.js";
+import { groupBadge, lagText, trendText, unknownLag } from "./groups.js";
 import { countedSince, waiting } from "./queues.js";
 import { settings } from "./settings.js";
 import { commandTable } from "./table.js";
@@ -32,20 +32,21 @@ const POSITIONS = {
 };
 
 function reset(group) {
-  const fields = [
-    choice("Reset to", "to", POSITIONS),
-    field("Time, for a timestamp", "time", { type: "datetime-local", step: 1 }),
-    field("Offset or shift", "number", { pattern: "-?[0-9]{1,18}" }),
-    field("Limit to topics or partitions, such as orders:0,1", "topics"),
-  ];
+  const kind = choice("Reset to", "to", POSITIONS);
+  const at = field("Time", "time", { type: "datetime-local", step: 1, required: true });
+  const amount = field("Offset or shift", "number", { pattern: "-?[0-9]{1,18}", required: true });
+  const showApplicable = () => {
+    at.hidden = at.control.disabled = kind.control.value !== "time";
+    amount.hidden = amount.control.disabled = !["offset", "by"].includes(kind.control.value);
+  };
+  kind.onchange = showApplicable;
+  showApplicable();
+  const fields = [kind, at, amount, field("Limit to topics or partitions, such as orders:0,1", "topics")];
   const build = ({ to, time, number, topics }) => {
     const chosen = { time: { to: time && `@${new Date(time).getTime()}` }, offset: { to: number }, by: { by: number } }[
       to
     ];
     const position = given(chosen ?? { to });
-    if (position.length === 0) {
-      throw new Error(to === "time" ? "Enter a time." : "Enter an offset or shift.");
-    }
     return command(
       ["group", "seek"],
       [...position, ...topics.split(/\s+/).flatMap((topic) => given({ topic }))],
@@ -69,7 +70,8 @@ async function deadLetters(view, { name, deadLetterTopic }, mayRedrive) {
     may.topic("Read", topic) &&
       changeButton("Redrive", command(["group", "redrive"], [`--record=${topic}:${partition}:${offset}`], name)),
   ];
-  const options = { buttons: mayRedrive && redrive, empty: "None of these records is a dead letter of this group." };
+  const empty = "None of these records is a dead letter of this group.";
+  const options = { buttons: mayRedrive && redrive, cells: { time: localTime }, empty };
   const words = command(["group", "discard"], [], name);
   const subject = async () => (await run(words)).lines.join();
   const discard = changeButton("Discard all", words, { isDangerous: true, subject });
@@ -116,7 +118,7 @@ export async function group(view, name, chosen) {
   const [own, letters] = [Object.keys(found.topics), [found.deadLetterTopic].filter(Boolean)];
   const may = await permissions({ group: name, topics: [...own, ...letters] });
   const mayRead = (topic) => may.topic("Read", topic);
-  const [state, numbers] = [actions(), element("div", {}, summary(withTotals(found), first))];
+  const [state, numbers] = [actions(), element("div", {}, summary(found, first))];
   const done = () => link("", "groups").click();
   const remove = changeButton("Delete the group", command(["group", "delete"], [], name), { isDangerous: true, done });
   const mayReset = may.group("Read") && (own.some(mayRead) || may.cluster("Describe"));
@@ -127,8 +129,8 @@ export async function group(view, name, chosen) {
   keepCurrent(view.lastChild, async () => {
     const report = await activity("groups", { group: name });
     const { groups, omissions } = report;
-    found = withTotals(groups[0] ?? found);
-    replace(state, badge(found.kind, "info"), groupBadge(stateOf(found)));
+    found = groups[0] ?? found;
+    replace(state, badge(found.kind, "info"), groupBadge(found.condition));
     replace(numbers, summary(found, report));
     return [
       ...omissions,

@@ -2,21 +2,8 @@
 
 import { activity, keepCurrent } from "./api.js";
 import { badge, element, link, pageHead } from "./dom.js";
-import { count, duration, plural, sum } from "./format.js";
+import { count, duration, plural } from "./format.js";
 import { dataTable, linked, number, text } from "./table.js";
-
-/** Milliseconds. A shorter delay is that of periodic commits, between which the lag rises and falls. */
-const COMMIT_DELAY = 15_000;
-
-/** Adds the sums over the group's topics. */
-export function withTotals(group) {
-  const all = (name) =>
-    Object.values(group.topics)
-      .map((topic) => topic[name])
-      .filter((value) => value !== null);
-  const ageMs = all("ageMs").length === 0 ? null : Math.max(...all("ageMs"));
-  return { ...group, lag: sum(all("lag")), trend: sum(all("trend")), unknown: sum(all("unknown")), ageMs };
-}
 
 export function unknownLag(partitions) {
   return `The lag excludes ${plural(partitions, "partition")} without a committed offset or a leader.`;
@@ -26,19 +13,16 @@ export function lagText(lag, { unknown }) {
   return unknown > 0 && lag !== null ? element("abbr", { title: unknownLag(unknown) }, `≥ ${count(lag)}`) : count(lag);
 }
 
-export function trendText(trend, { lag, ageMs }) {
-  if (lag === 0 || (ageMs > 0 && ageMs < COMMIT_DELAY)) {
-    return element("span", { className: "good" }, "keeping up");
-  }
-  if (Math.abs(trend) < 0.5) {
-    return element("span", { className: "note" }, trend === null ? "–" : "steady");
-  }
-  const [className, arrow] = trend > 0 ? ["bad", "▲"] : ["good", "▼"];
-  return element("span", { className }, `${arrow} ${count(Math.abs(trend))}/min`);
-}
-
-export function stateOf({ state, isBlocked }) {
-  return isBlocked ? "Blocked" : state;
+export function trendText(trend, { verdict }) {
+  const rate = `${count(Math.abs(trend))}/min`;
+  const [className, text] = {
+    keepingUp: ["good", "keeping up"],
+    growing: ["bad", `▲ ${rate}`],
+    shrinking: ["good", `▼ ${rate}`],
+    steady: ["note", "steady"],
+    unknown: ["note", "–"],
+  }[verdict];
+  return element("span", { className }, text);
 }
 
 export function groupBadge(state) {
@@ -58,7 +42,7 @@ export const GROUP_COLUMNS = {
   trend: number("Trend", (row) => row.trend, trendText, { hint: "The change of the lag over the last five minutes" }),
   age: number("Oldest unread", (row) => row.ageMs, duration, { hint: "The age of the oldest unread record" }),
   members: number("Members", (row) => row.members),
-  state: text("State", stateOf, groupBadge),
+  state: text("State", (row) => row.condition, groupBadge),
   kind: text("Type", (row) => row.kind),
   topics: text("Topics", (row) => Object.keys(row.topics)[0], topicLinks, { kind: "wrap" }),
 };
@@ -69,7 +53,7 @@ export function groupTable(scope, empty) {
   const table = dataTable(columns, { sort: "-Lag", findIn, empty });
   keepCurrent(table, async () => {
     const { groups, omissions } = await activity("groups", scope);
-    table.set(groups.map(withTotals));
+    table.set(groups);
     return omissions;
   });
   return table;

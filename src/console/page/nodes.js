@@ -20,6 +20,7 @@ function stateOf({ state, isDraining, isEmpty }) {
     running: isDraining ? drain : ["active", "good"],
     stopping: ["shutting down", "warning"],
     stopped: ["fenced", "bad", "The node is stopped, starting or unreachable"],
+    unknown: ["unknown", "warning", "Without a quorum of controllers, nobody notices if the node stops"],
   }[state];
 }
 
@@ -67,6 +68,7 @@ const COLUMNS = [
     (row) => row.address,
     (address, { rack }) => element("div", {}, address, rack && note(`rack ${rack}`)),
   ),
+  text("Version", (row) => row.version),
   number("Replicas", (row) => row.replicas),
   number("Leaders", (row) => row.leading),
 ];
@@ -88,8 +90,11 @@ function followNodes(part, seesDisks, show) {
   const draw = () => nodes && show(nodes.map(withDisks));
   keepCurrent(part, async () => {
     const cluster = await call("cluster");
-    const roles = (id) => [id === cluster.controller && "controller", id === cluster.node && "this console"];
-    nodes = cluster.nodes.map((row) => ({ ...row, roles: roles(row.id).filter(Boolean) }));
+    const roles = ({ id, isController }) => [
+      id === cluster.controller ? "active controller" : isController && "controller",
+      id === cluster.node && "this console",
+    ];
+    nodes = cluster.nodes.map((row) => ({ ...row, roles: roles(row).filter(Boolean) }));
     draw();
   });
   // Apart from the states, which must not wait for a node that hangs.

@@ -4,7 +4,7 @@ import { activity, call, keepCurrent, permissions, run } from "./api.js";
 import { CHARTS, charts } from "./chart.js";
 import { badge, element, figures, link, note, pageHead, replace, section, withCode } from "./dom.js";
 import { byteRate, count, duration, plural, rate, size, sum } from "./format.js";
-import { GROUP_COLUMNS, withTotals } from "./groups.js";
+import { GROUP_COLUMNS } from "./groups.js";
 import { dataTable } from "./table.js";
 import { TOPIC_COLUMNS, isInternal } from "./topics.js";
 
@@ -121,7 +121,7 @@ export async function overview(view) {
       activity("topics"),
       activity("groups"),
     ]);
-    const groups = listed.groups.map(withTotals);
+    const groups = listed.groups;
     sums = totals(nodes, topics, groups, omissions.length + listed.omissions.length > 0);
     draw();
     lagging.set(highest(groups, (group) => group.lag));

@@ -1,11 +1,11 @@
 // Share groups and schedules.
 
-import { activity, keepCurrent } from "./api.js";
+import { activity, keepCurrent, permissions } from "./api.js";
 import { badge, element, link, note, pageHead, section } from "./dom.js";
 import { clock, count, duration, plural, time } from "./format.js";
-import { GROUP_COLUMNS, lagText, withTotals } from "./groups.js";
+import { GROUP_COLUMNS, lagText } from "./groups.js";
 import { dataTable, linked, number, text } from "./table.js";
-import { measured } from "./topics.js";
+import { measured, queueCreation } from "./topics.js";
 
 /** The lag of a share group includes its records in flight. */
 export function waiting({ lag, inFlight }) {
@@ -66,20 +66,21 @@ const SCHEDULE_COLUMNS = [
   number("Next due", (row) => row.schedule?.nextDue, time),
 ];
 
-export function queues(view) {
+export async function queues(view) {
+  const may = await permissions();
   const empty = "No share groups to show. Start a worker, for example with: drave consume TOPIC --share NAME";
   const shared = dataTable(SHARE_COLUMNS, { sort: "-Waiting", empty });
   const advice = "No schedules to show. For delayed delivery, create a topic with the setting drave.schedule.target.";
   const schedules = dataTable(SCHEDULE_COLUMNS, { sort: "Schedule", empty: advice });
   const period = note();
   view.append(
-    pageHead("Queues"),
+    pageHead("Queues", may.createsTopics && queueCreation()),
     element("div", {}, section("Share groups", shared, period), section("Schedules", schedules)),
   );
   keepCurrent(view.lastChild, async () => {
     const [{ groups, omissions }, listed] = await Promise.all([activity("groups"), activity("topics")]);
     const records = new Map(listed.topics.map(({ name, records }) => [name, records]));
-    const row = (group) => ({ ...withTotals(group), deadLetters: records.get(group.deadLetterTopic) });
+    const row = (group) => ({ ...group, deadLetters: records.get(group.deadLetterTopic) });
     shared.set(groups.filter(({ kind }) => kind === "share").map(row));
     period.textContent = `Redelivered and dead-lettered records: ${countedSince(listed)}.`;
     period.hidden = !groups.some(({ kind }) => kind === "share");

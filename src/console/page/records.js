@@ -34,7 +34,8 @@ function details(cell, topic, record) {
     element("dd", {}, headerView(value)),
   ]);
   const subject = async () => (await call("record", placeOf(topic, record))).timestamp;
-  const again = command(["produce"], [`--again=${topic.name}:${partition}:${offset}`], topic.name);
+  const again = (...options) =>
+    command(["produce"], [`--again=${topic.name}:${partition}:${offset}`, ...options], topic.name);
   replace(
     cell,
     isPartial &&
@@ -47,7 +48,11 @@ function details(cell, topic, record) {
     headers.length > 0 &&
       element("section", {}, element("h3", {}, "Headers"), element("dl", { className: "headers" }, ...pairs)),
     actions(
-      topic.mayWrite && changeButton("Send again", again, { subject }),
+      topic.mayWrite && changeButton("Send again", again(), { subject }),
+      topic.mayWrite &&
+        topic.deletesKeys &&
+        record.key !== null &&
+        changeButton("Delete this key", again("--tombstone"), { subject, isDangerous: true }),
       address,
       note(facts.filter(Boolean).join(" · ")),
     ),
@@ -61,11 +66,15 @@ function columns({ isSchedule }) {
       { type: "button", ariaExpanded: "false", ariaLabel: `Partition ${partition}, offset ${offset}` },
       offset,
     );
+  const labels = (content, format) => [
+    format in FORMATS && badge(FORMATS[format], "info"),
+    Boolean(content?.undecoded) && badge("not decoded", "warning", content.undecoded),
+  ];
+  const keyCell = (key, { keyFormat }) => actions(...labels(key, keyFormat), preview(key));
   const valueCell = (value, { transaction, format }) =>
     actions(
       transaction in TRANSACTIONS && badge(...TRANSACTIONS[transaction]),
-      format in FORMATS && badge(FORMATS[format], "info"),
-      Boolean(value?.undecoded) && badge("not decoded", "warning", value.undecoded),
+      ...labels(value, format),
       value === null ? badge("tombstone") : preview(value),
     );
   return [
@@ -73,7 +82,7 @@ function columns({ isSchedule }) {
     ...(isSchedule ? [text("Due", (row) => row.due, time, { kind: "when" })] : []),
     number("Partition", (row) => row.partition),
     number("Offset", (row) => row.offset, opener, { kind: "number offset" }),
-    text("Key", (row) => row.key, preview, { kind: "record-key" }),
+    text("Key", (row) => row.key, keyCell, { kind: "record-key" }),
     text("Value", (row) => row.value, valueCell, { kind: "record-value" }),
     number("Size", (row) => row.bytes, size, { kind: "number bytes" }),
   ];

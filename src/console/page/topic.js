@@ -72,22 +72,9 @@ async function partitions(view, topic, may, isReadOnly) {
   }
 }
 
-/** The groups and schedules that need the topic or its records. */
-async function dependents(name) {
-  const [{ topics }, { groups }] = await Promise.all([activity("topics"), activity("groups")]);
-  const names = (rows) => rows.map((row) => row.name).join(", ");
-  const pending = topics.find((topic) => topic.name === name)?.schedule?.pending;
-  return Object.entries({
-    "these schedules deliver to the topic": names(topics.filter(({ target }) => target === name)),
-    "it is the dead-letter topic of these groups": names(groups.filter((group) => group.deadLetterTopic === name)),
-    "these groups have unread records in it": names(groups.filter(({ topics }) => topics[name]?.lag > 0)),
-    "pending deliveries that will be cancelled": pending,
-  }).map(([text, value]) => value && `${text}: ${value}`);
-}
-
 function deletion(view, name) {
   const subject = async () => (await activity("topics", { topics: [name] })).topics[0]?.id;
-  const options = { isDangerous: true, name, subject, warnings: () => dependents(name) };
+  const options = { isDangerous: true, name, subject };
   const done = () => link("", "topics").click();
   view.append(
     section(
@@ -134,6 +121,7 @@ export async function topic(view, name, chosen) {
   const source = {
     name,
     isSchedule: found.kinds.includes("schedule"),
+    deletesKeys: ["compacted", "schedule"].some((kind) => found.kinds.includes(kind)),
     mayWrite: may.topic("Write") && !isInternal(found) && !isReadOnly,
   };
   const empty = "No group that you may describe reads this topic. Consumers without a group are not listed.";

@@ -79,7 +79,7 @@ function creation() {
   return changeForm("Create a topic", fields, build, "primary");
 }
 
-function queueCreation() {
+export function queueCreation() {
   const fields = [
     field("Name", "name", { required: true }),
     field("Share group of the workers", "group", { required: true }),

@@ -43,6 +43,8 @@ pub struct RecordRow {
     /// Of the value's schema.
     #[serde(skip_serializing_if = "Option::is_none")]
     format: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_format: Option<&'static str>,
     headers: Vec<HeaderRow>,
     header_count: usize,
     /// Of the key, the value and the headers, uncompressed.
@@ -180,6 +182,7 @@ impl RowReader<'_> {
                 .value
                 .map(|value| self.content(value, self.schemas.decode(record, RecordPart::Value))),
             format: self.schemas.format(record, RecordPart::Value),
+            key_format: self.schemas.format(record, RecordPart::Key),
             headers: headers.collect(),
             header_count: record.headers.count(),
             bytes: parts.flatten().map(<[u8]>::len).sum(),

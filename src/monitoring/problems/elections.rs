@@ -80,7 +80,7 @@ pub(super) fn truncated_records(node: &BrokerContext) -> Vec<Problem> {
         };
         Some(problem.warning().topic(topic).key(path))
     };
-    node.replicas.truncated().all().into_iter().filter_map(warning).collect()
+    node.replicas.truncated().reportable(&image).into_iter().filter_map(warning).collect()
 }
 
 #[cfg(test)]

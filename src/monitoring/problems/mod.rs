@@ -13,6 +13,7 @@ mod replicas;
 mod stalls;
 mod tiering;
 
+use crate::api::problems::for_brokers;
 use crate::api::{BrokerContext, ControllerContext, Node};
 use crate::services::share_groups::{share_outcomes, share_stats};
 use crate::services::{balancer, cordon, failed_links, mirror};
@@ -20,6 +21,7 @@ use common::problems::{self, Problem};
 use metadata::MetadataImage;
 use per_image::PerImage;
 use stalls::Stalls;
+use std::sync::Arc;
 
 type Check<Context> = (&'static str, fn(&Context) -> Vec<Problem>);
 
@@ -103,7 +105,12 @@ pub(super) fn register(node: &Node) {
         }
     };
     registry.register(problems::AVAILABILITY, Box::new(availability));
-    let Node::Broker(broker) = node else { return };
+    let Node::Broker(broker) = node else {
+        // The registry's checks hold the node, and thereby this function.
+        let registry = Arc::downgrade(registry);
+        let check = move || for_brokers(registry.upgrade().map_or(vec![], |registry| registry.check()));
+        return node.quorum.offer_problems(Box::new(check));
+    };
     for &(kind, check) in BROKER_CHECKS {
         let broker = broker.clone();
         registry.register(kind, Box::new(move || check(&broker)));

@@ -4,6 +4,7 @@
 use super::{ActivityHistory, MINUTE_MS};
 use crate::services::{Services, mirror};
 use common::btree::IntoBTree;
+use common::types::LagTrend;
 use coordinator::group::command::{ListGroups, ListedGroup};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -144,6 +145,43 @@ pub(super) struct MirrorLag {
 
 fn combine<T>(own: &mut Option<T>, other: Option<T>, both: impl FnMut(T, T) -> T) {
     *own = own.take().into_iter().chain(other).reduce(both);
+}
+
+/// The sums over a group's topics, and what they mean.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GroupTotals {
+    lag: Option<i64>,
+    unknown: u32,
+    trend: Option<f64>,
+    age_ms: Option<i64>,
+    verdict: LagTrend,
+    /// The state, unless something keeps the group's records from being processed.
+    condition: String,
+}
+
+impl GroupActivity {
+    /// `deliveries` are those of a share group.
+    pub fn totals(&self, deliveries: Option<&DeliveryCounts>) -> GroupTotals {
+        let topics = || self.topics.values();
+        let lag = topics().filter_map(|topic| topic.lag).reduce(i64::saturating_add);
+        let trend = topics().filter_map(|topic| topic.trend).reduce(|sum, trend| sum + trend);
+        let age_ms = topics().filter_map(|topic| topic.age_ms).max();
+        let lacks_workers = deliveries.is_some() && self.state == "Empty" && lag > Some(0);
+        let condition = match deliveries {
+            Some(DeliveryCounts { is_blocked: true, .. }) => "Blocked",
+            _ if lacks_workers => "No workers",
+            _ => &self.state,
+        };
+        GroupTotals {
+            lag,
+            unknown: topics().map(|topic| topic.unknown).sum(),
+            trend,
+            age_ms,
+            verdict: LagTrend::of(lag, age_ms.filter(|_| !lacks_workers), trend),
+            condition: condition.into(),
+        }
+    }
 }
 
 impl TrafficRates {

@@ -18,7 +18,7 @@ use crate::services::steps::{RETRY_INTERVAL, retry_during_failover};
 use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::RunningBackup;
 use common::seam::Clock;
-use common::types::{LeaderEpoch, Offset, TopicPartition};
+use common::types::{LeaderEpoch, Offset, TopicPartition, counted};
 use config::{Overrides, is_backed_up, is_coordinator_topic, is_queue, schedule_target};
 use gaps::{BackupGaps, GapReason, reason_to_give_up};
 use metadata::MetadataImage;
@@ -279,7 +279,7 @@ impl NewBackup<'_> {
             pending.iter().filter(|(_, known)| known.as_ref().is_some_and(|known| known.awaits_commit));
         let blocked = Vec::from_iter(blocked.map(|(at, _)| self.name(*at)));
         if blocked.is_empty() {
-            return format!("waiting for the uploads of {} partitions", pending.len());
+            return format!("waiting for the uploads of {}", counted(pending.len(), "partition"));
         }
         format!("waiting for an open transaction, or for replication, in {}", abridged(&blocked))
     }

@@ -13,7 +13,7 @@ use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::BackupErasure;
 use common::problems::abridged;
 use common::seam::Clock;
-use common::types::{Offset, Uuid};
+use common::types::{Offset, Uuid, counted};
 use config::is_tiered;
 use metadata::change::{AclResourceType, Operation};
 use metadata::features::has_format_5;
@@ -145,7 +145,10 @@ pub(super) async fn delete_cluster(
     }
     await_stop(cx, job, id, if has_lease { SILENCE_WITH_LEASE } else { SILENCE_WITHOUT_LEASE }, silence)
         .await?;
-    Ok(cx.store.delete_cluster(id, &|left| job.set_progress(format!("deleting {left} objects"))).await?)
+    Ok(cx
+        .store
+        .delete_cluster(id, &|left| job.set_progress(format!("deleting {}", counted(left, "object"))))
+        .await?)
 }
 
 /// Warns of the topics of another cluster's backup that this cluster has not restored.

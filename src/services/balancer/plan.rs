@@ -3,7 +3,7 @@
 use super::load::ClusterLoad;
 use common::btree::IntoBTree;
 use common::problems::{Problem, id_list};
-use common::types::{BrokerId, TopicPartition, Uuid};
+use common::types::{BrokerId, TopicPartition, Uuid, counted};
 use metadata::MetadataImage;
 use metadata::change::BalancerMove;
 use metadata::image::{PartitionImage, ReplicaPlacement};
@@ -200,7 +200,7 @@ impl Survey<'_> {
         let names = Vec::from_iter(named.map(|(at, ..)| format!("{topic}-{}", at.partition)));
         let others = match stranded.len() - names.len() {
             0 => String::new(),
-            count => format!(" and {count} others"),
+            count => format!(" and {}", counted(count, "other")),
         };
         let problem = Problem::new(
             format!("offline partitions cannot be moved: {}{others}", names.join(", ")),
@@ -229,8 +229,9 @@ impl Survey<'_> {
             PlacementObstacle::NoSpace => "add a node, or free disk space".into(),
         };
         let summary = format!(
-            "{count} partitions cannot leave a lost or draining node: {topic}-{} {obstacle}",
-            at.partition
+            "{partition_count} cannot leave a lost or draining node: {topic}-{} {obstacle}",
+            at.partition,
+            partition_count = counted(count, "partition")
         );
         Some(Problem::new(summary, "the balancer cannot replace these replicas", remedy).topic(topic))
     }

@@ -11,7 +11,7 @@ use client::{ClusterClient, OffsetAt, SourceTopic};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::*;
 use common::seam::Clock;
-use common::types::{Offset, TopicPartition};
+use common::types::{Offset, TopicPartition, counted};
 use config::{TopicConfig, TopicPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -191,8 +191,8 @@ impl LogState {
             }
             if own.partitions.len() < original.partitions.len() {
                 let detail = format!(
-                    "it has {} partitions here and {} at the source",
-                    own.partitions.len(),
+                    "it has {} here and {} at the source",
+                    counted(own.partitions.len(), "partition"),
                     original.partitions.len()
                 );
                 found.push(

@@ -8,6 +8,7 @@ use crate::services::tiering::lowest_broker;
 use common::mirror::{MirrorState, TopicMirror};
 use common::problems::Problem;
 use common::problems::abridged;
+use common::types::counted;
 use metadata::MetadataImage;
 use std::collections::BTreeMap;
 
@@ -69,7 +70,7 @@ fn partition_problems(services: &MirrorServices) -> Vec<Problem> {
         let records: i64 = all.iter().filter_map(|it| it.position.lag()).sum();
         let seconds = all.iter().filter_map(|it| it.position.lag_ms).max().unwrap_or(0) / 1000;
         let (lag, remedy) = (
-            format!("{records} records and {seconds} s behind"),
+            format!("{} and {seconds} s behind", counted(records, "record")),
             format!("see `drave mirror show {mirror}`"),
         );
         let mut problem = match reason {
@@ -136,7 +137,11 @@ pub(super) fn late_records(image: &MetadataImage, mirror: &str, findings: &SyncF
     let problems = findings.late_records.iter().filter_map(|(topic, records)| {
         let state = image.topics.by_name(topic)?.mirror.as_ref()?.state;
         let problem = Problem::new(
-            format!("topic {topic} is {}, but its source contains {records} later records", state.name()),
+            format!(
+                "topic {topic} is {}, but its source contains {record_count}",
+                state.name(),
+                record_count = counted(records, "later record")
+            ),
             "consumers of this cluster do not receive them",
             late_remedy(image, mirror, state == MirrorState::Promoted),
         );

@@ -2,7 +2,7 @@
 
 use crate::services::Services;
 use common::problems::{Problem, abridged, shell_word};
-use common::types::{ErrorCode, Offset, SharePartitionKey, TopicPartition};
+use common::types::{ErrorCode, Offset, SharePartitionKey, TopicPartition, counted};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,10 +64,7 @@ fn warnings(services: &Services, counts: Vec<(SharePartitionKey, i64)>) -> Vec<P
 
 fn warning(group: &str, topic: &str, counts: &BTreeMap<i32, i64>) -> Problem {
     let partitions = abridged(&Vec::from_iter(counts.keys().map(|index| format!("{topic}-{index}"))));
-    let letters = match counts.values().sum::<i64>() {
-        1 => "1 dead letter that awaits".to_owned(),
-        count => format!("{count} dead letters that await"),
-    };
+    let letters = counted(counts.values().sum::<i64>(), "dead letter that awaits|dead letters that await");
     let problem = Problem::new(
         format!("share group {group} has {letters} a redrive, from {partitions}"),
         "these jobs have failed or expired, and are not processed",

@@ -4,7 +4,7 @@
 use crate::services::Services;
 use chrono::{DateTime, SecondsFormat};
 use common::problems::{Problem, abridged, shell_word};
-use common::types::{ShareOutcomes, SharePartitionKey, Wall};
+use common::types::{ShareOutcomes, SharePartitionKey, Wall, counted};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep_until;
@@ -66,7 +66,8 @@ fn drop_warning(partitions: &[&CountedPartition]) -> Option<Problem> {
     let names = abridged(&Vec::from_iter(partitions.iter().map(|it| format!("{topic}-{}", it.partition))));
     let problem = Problem::new(
         format!(
-            "share group {group} has dropped {dropped} records of {names} since {since}, most recently at {last}"
+            "share group {group} has dropped {} of {names} since {since}, most recently at {last}",
+            counted(dropped, "record")
         ),
         "records that fail or expire are not processed, and a queue topic deletes them",
         format!(

@@ -5,7 +5,7 @@
 use crate::services::Services;
 use common::problems::{Problem, shell_word};
 use common::seam;
-use common::types::SharePartitionKey;
+use common::types::{SharePartitionKey, counted};
 use share::leader::ShareProblem;
 use share::{ShareStats, Stall};
 use std::sync::Arc;
@@ -83,7 +83,8 @@ pub fn problems(services: &Services) -> Vec<Problem> {
             .topic(&letters),
             ShareProblem::DeletedDeadLetters(count) => Problem::new(
                 format!(
-                    "{subject}: the dead letters of {count} redriven records were deleted before delivery"
+                    "{subject}: the dead letters of {} were deleted before delivery",
+                    counted(count, "redriven record")
                 ),
                 "these records are lost; the partition leader's server log lists their offsets",
                 "raise retention.ms on the dead-letter topic, and only empty that topic while the lag is 0",
@@ -181,7 +182,10 @@ fn stalled(subject: &str, stall: Stall) -> Problem {
             "fix the cause of the failures, let the consumers reject these records, or add partitions",
         ),
         Stall::Key { head, behind } => Problem::new(
-            format!("{subject} is blocked by the record at offset {head}, with {behind} records behind it"),
+            format!(
+                "{subject} is blocked by the record at offset {head}, with {} behind it",
+                counted(behind, "record")
+            ),
             "the broker looks no further ahead, so later records of other keys are not delivered",
             "fix the consumer that holds or retries this record, spread the records over more keys, or raise \
              drave.share.order.lookahead",

@@ -1,7 +1,9 @@
 //! Commands name mistakes and partial work, and warn before they delete records.
 
+use crate::fixtures::share::{Member, REJECT, produce};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
+use crate::support::wire::Wire;
 
 /// A command, its exit status, and a part of its standard error, which is empty if the command has to be silent.
 const STEPS: &[(&str, i32, &str)] = &[
@@ -14,6 +16,10 @@ const STEPS: &[(&str, i32, &str)] = &[
     ("config set node default log.retenton.ms=1d", 0, "has no setting log.retenton.ms"),
     ("config set node default --reset log.retenton.ms --reset leader.replication.throttled.rate", 0, ""),
     ("config set node default num.partitions=3", 1, "drave: node default: "),
+    ("topic set other retention.ms=1h30m", 0, ""),
+    ("quota set --user User:alice producer_byte_rate=1MB", 0, "without User:"),
+    ("produce orders -H drave.delay.ms=1h", 0, "delays nothing"),
+    ("consume orders --group readers --exit --format csv", 2, "prints only that text"),
     ("topic waiting orders", 1, "is not a schedule"),
     ("config show node 44", 3, "node 44 does not exist"),
     ("partition move orders 0 --to 1,1", 1, "more than once"),
@@ -45,19 +51,25 @@ const STEPS: &[(&str, i32, &str)] = &[
     ("topic set orders --reset drave.queue.groups", 0, "also deletes unprocessed records"),
 ];
 
-/// Checks all steps. They leave two records in the topic `orders`.
-fn run_steps() -> (Broker, User) {
+fn start() -> (Broker, User) {
     let broker = Broker::start(&[
         ("offsets.topic.num.partitions", "1"),
         ("share.coordinator.state.topic.num.partitions", "1"),
     ]);
     let user = User::of(&broker.address());
+    (broker, user)
+}
+
+/// Checks all steps. They leave two records in the topic `orders`.
+fn run_steps() -> (Broker, User) {
+    let (broker, user) = start();
     user.drave("topic create orders other").ok();
     user.run("drave", &["produce", "orders"], "a\nb\n").ok();
     for (words, code, text) in STEPS {
         let output = user.drave(words);
         assert_eq!(output.status.code(), Some(*code), "{output}");
-        assert!(output.err.contains(text) && output.err.is_empty() == text.is_empty(), "{output}");
+        let is_silent = output.err.lines().all(|line| line.starts_with("cluster: "));
+        assert!(output.err.contains(text) && is_silent == text.is_empty(), "{output}");
     }
     (broker, user)
 }
@@ -82,4 +94,34 @@ fn a_loss_needs_a_confirmation_at_a_terminal() {
         assert!(said.contains("2 records") && said.contains("[y/N]"), "{said}");
     }
     assert_eq!(user.drave("config show topic orders").ok(), settings);
+}
+
+#[test]
+fn plans_name_the_dependents_of_a_queue_and_a_redrive_the_forgotten_dead_letters() {
+    let (broker, user) = start();
+    let topic = Wire::connect(&broker.address()).create_topic("jobs", 1);
+    let create = || user.drave("queue create jobs --group workers --yes").ok();
+    create();
+    user.drave("topic create later --config drave.schedule.target=jobs").ok();
+    user.run("drave", &["produce", "later", "-H", "drave.delay.ms=1h"], "reminder\n").ok();
+    produce(&user, "bad\n");
+    let mut member = Member::connect(&broker.address(), "member", topic);
+    assert_eq!(member.receive(1), [0]);
+    member.acknowledge(REJECT, &[0]);
+    drop(member);
+    produce(&user, "good\n");
+    for (command, text) in [
+        ("queue list", "jobs\tworkers\t0\t1\tdlq.jobs"),
+        ("topic delete jobs", "these schedules deliver to jobs: later"),
+        ("topic empty jobs", "these groups have unread records in jobs: workers"),
+        ("topic empty later", "1 pending delivery of later"),
+        ("topic empty dlq.jobs", "(1 not yet redriven)"),
+        ("group delete workers", "1 dead letter of group workers"),
+    ] {
+        user.await_text(command, text);
+    }
+    assert!(user.drave("consume jobs --share wrokers --exit").err.contains("did you mean workers?"));
+    user.drave("group delete workers --yes").ok();
+    create();
+    user.refused("group redrive workers --all", "1 dead letter was not redriven");
 }

@@ -15,4 +15,6 @@ mod settings;
 mod status;
 mod status_remedies;
 mod three_nodes;
+mod tombstones;
 pub mod troubleshooting_page;
+mod two_clusters;

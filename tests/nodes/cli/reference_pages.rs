@@ -60,7 +60,9 @@ impl Help {
         let mut section = "";
         for line in rest.lines().filter(|line| !line.trim().is_empty()) {
             let indent = line.len() - line.trim_start().len();
-            if !help.notes.is_empty() || (indent == 0 && (!line.ends_with(':') || line == "Examples:")) {
+            if !help.notes.is_empty()
+                || (indent == 0 && (!line.ends_with(':') || line.starts_with("Example")))
+            {
                 help.notes += &format!("{line}\n");
             } else if indent == 0 {
                 section = line.trim_end_matches(':');

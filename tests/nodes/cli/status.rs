@@ -4,7 +4,7 @@
 use crate::fixtures::share::{Member, REJECT, begin_at_start, produce};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{BROKER, CONTROLLER, Cluster};
 use crate::support::process::wait_until;
 use crate::support::wire::{Wire, batch_of};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +24,14 @@ fn a_missing_node_is_a_problem_until_it_is_back() {
     assert!(listed.contains("replacement node") && !listed.contains("drain"), "{listed}");
     cluster.node(3).restart();
     user.wait_for("status");
+}
+
+#[test]
+fn the_problems_of_a_dedicated_controller_are_listed() {
+    let cluster = Cluster::of(&[CONTROLLER, BROKER], &[]);
+    let user = User::of(&cluster.bootstrap());
+    user.drave("config set node default min.insync.replicas=2").ok();
+    user.await_text("status", "node 1 is configured with min.insync.replicas=1");
 }
 
 #[test]

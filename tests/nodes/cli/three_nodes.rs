@@ -11,6 +11,8 @@ use std::process::Command;
 const NODES: [u16; 3] = [1, 2, 3];
 /// From the ports for clients to those of the controllers.
 const CONTROLLERS: u16 = 10_000;
+/// From the ports for clients to those of the consoles.
+const HTTP: u16 = 312;
 
 #[test]
 fn scripts_start_and_stop_three_nodes() {
@@ -20,7 +22,8 @@ fn scripts_start_and_stop_three_nodes() {
         fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join(script), folder.path().join(script)).unwrap();
     }
     symlink(this_build(), folder.path().join("drave")).unwrap();
-    let ports = Port::reserve_at(&[0, 1, 2, CONTROLLERS, CONTROLLERS + 1, CONTROLLERS + 2]);
+    let ports =
+        Port::reserve_at(&[0, 1, 2, HTTP, HTTP + 1, HTTP + 2, CONTROLLERS, CONTROLLERS + 1, CONTROLLERS + 2]);
     let script = |line: &str| {
         let mut command = Command::new("sh");
         command.args(["-c", line]).current_dir(&folder).env_remove("FOLDER");
@@ -29,7 +32,8 @@ fn scripts_start_and_stop_three_nodes() {
     };
     let start = |line: &str, nodes: &[u16]| {
         let said = folder.path().join(format!("said-by-{}", nodes.len()));
-        let mut running = Running::start(&mut script(&format!("exec {line}")), &said);
+        let with_http = format!("exec env -u KAFKA_DRAVE_HTTP_LISTENERS {line}");
+        let mut running = Running::start(&mut script(&with_http), &said);
         wait_until("the nodes serve", || {
             assert!(!running.ended(), "{line} ended");
             nodes.iter().all(|node| running.said().contains(&format!("node {node} serves")))
@@ -37,6 +41,8 @@ fn scripts_start_and_stop_three_nodes() {
         running
     };
     let mut cluster = start("docs/three-nodes.sh", &NODES);
+    let has_link = |node: &u16| cluster.said().contains(&format!("node {node} console: http://localhost:"));
+    wait_until("each node has a console", || NODES.iter().all(has_link));
     run(&mut script("docs/node.sh 2 stop"), b"").ok();
     let mut restarted = start("docs/node.sh 2", &[2]);
     restarted.interrupt();

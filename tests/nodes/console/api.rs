@@ -522,7 +522,7 @@ fn a_share_group_shows_records_in_flight_and_returns_dead_letters() {
     };
     receive(&mut member);
     let shown = user.drave(&format!("group show {GROUP}"), "", false);
-    let line = json!("in flight: 1 records from jobs-0");
+    let line = json!("in flight: 1 record from jobs-0");
     assert!(shown["tables"][0]["heading"].as_array().unwrap().contains(&line), "{shown}");
     member.acknowledge(REJECT, &[0]);
     wait_until("the record is a dead letter", || {

@@ -123,7 +123,7 @@ fn a_repetition_changes_only_what_its_options_specify() {
         "topic dlq.jobs retention.ms 86400000 kept",
         "failed jobs are lost once retention deletes their dead letters",
         "too large for topic dlq.jobs",
-        "topic jobs keeps its 1 partitions",
+        "topic jobs keeps its 1 partition:",
     ];
     prints(&user, &format!("{CREATE} --attempts 7 --partitions 2"), &expected);
     let settings = prints(&user, "config show group workers", &["backoff.ms 300000", "count.limit 7"]);

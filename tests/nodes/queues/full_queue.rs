@@ -121,7 +121,7 @@ fn dead_letters_return_to_their_group_alone() {
     drave("group redrive workers");
     // A seek cancels the redrive, but the record is not forgotten.
     drave("group seek workers --to end --yes");
-    assert!(queue.user.drave("group redrive workers").failed().contains("1 dead-lettered records"));
+    assert!(queue.user.drave("group redrive workers").failed().contains("1 dead-lettered record was"));
     drave("group redrive workers --all");
     assert_eq!(queue.consume("--share workers --exit"), "a\n");
 

@@ -2,12 +2,14 @@
 
 mod resources;
 
+use crate::operations::acls::acl_mistakes;
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand, ValueEnum};
 use client::{Acl, AclOperation, ClusterClient};
+use common::btree::btree_set;
 use common::types::unmatchable_acl;
 use resources::{AclResource, AclResources};
 
@@ -34,6 +36,7 @@ struct AclOptions {
     /// The principal, such as User:alice; User:* matches all users
     #[arg(value_name = "user")]
     principal: String,
+    /// The operations, separated by commas
     #[arg(short = 'a', long = "operation", required = true, value_enum, value_delimiter = ',')]
     operations: Vec<AclOperation>,
     #[command(flatten)]
@@ -62,7 +65,10 @@ impl AclArgs {
             AclAction::Add(options) => {
                 let acls = options.acls()?;
                 if let Some(why) = unmatchable_acl(&options.principal, &options.host) {
-                    screen.warn(format!("these ACLs can match no client: {why}"))?;
+                    screen.warn(format!("warning: these ACLs can match no client: {why}"))?;
+                }
+                for mistake in btree_set(acls.iter().flat_map(acl_mistakes)) {
+                    screen.warn(format!("warning: {mistake}"))?;
                 }
                 plan(screen, &acls, "Add these ACLs?")?;
                 Ok(cluster.add_acls(&acls).await?)

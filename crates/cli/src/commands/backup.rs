@@ -220,7 +220,7 @@ impl RestoreArgs {
                 check(screen, &plan, "the backup cannot be restored completely")?;
             }
             if dry_run {
-                return Ok(());
+                return Ok(screen.end_plan()?);
             }
             screen.confirm("Restore this backup?", yes)?;
         }

@@ -8,6 +8,7 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use client::ClusterClient;
+use common::types::counted;
 use placement::report::{BalancerPhase, BalancerReport, BalancerRequest};
 
 #[derive(Clone, Debug, Args)]
@@ -47,7 +48,8 @@ impl BalancerArgs {
         let (request, question) = match self.action {
             BalancerAction::Status => return Ok(screen.show(status(cluster.balancer(None).await?))?),
             BalancerAction::Plan => {
-                return Ok(screen.show(forecast_table(&cluster.balancer(None).await?.nodes))?);
+                screen.show(forecast_table(&cluster.balancer(None).await?.nodes))?;
+                return Ok(screen.end_plan()?);
             }
             BalancerAction::Moves => return show_moves(screen, cluster.balancer(None).await?),
             BalancerAction::Watch => {
@@ -67,7 +69,8 @@ impl BalancerArgs {
         if request == BalancerRequest::Cancel && report.running > 0 {
             let count = report.running;
             return screen.incomplete(format!(
-                "the balancer is paused, but {count} moves of offline partitions remain"
+                "the balancer is paused, but {}",
+                counted(count, "move of an offline partition remains|moves of offline partitions remain")
             ));
         }
         if request != BalancerRequest::Resume && report.phase == BalancerPhase::Disabled {
@@ -122,7 +125,7 @@ fn show_moves(screen: &mut Screen, report: BalancerReport) -> Result<(), Command
     }
     screen.show(table)?;
     if omitted > 0 {
-        screen.tell(format!("{omitted} later moves are not listed"))?;
+        screen.tell(format!("{} not listed", counted(omitted, "later move is|later moves are")))?;
     }
     Ok(())
 }

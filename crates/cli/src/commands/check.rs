@@ -11,6 +11,7 @@ use crate::terminal::screen::Screen;
 use crate::terminal::stop_signals::on_interrupt;
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
+use common::types::counted;
 use serde_json::json;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -66,8 +67,7 @@ fn show(reports: &[CheckReport], format: Option<OutputFormat>) -> Result<(), Com
     }
     let replicas: u64 = reports.iter().map(|report| report.checked_replicas).sum();
     let size = bytes(reports.iter().map(|report| report.checked_bytes).sum());
-    let checked =
-        format!("checked {replicas} {} ({size})", if replicas == 1 { "replica" } else { "replicas" });
+    let checked = format!("checked {} ({size})", counted(replicas, "replica"));
     let mut failures = vec![];
     if states.contains(&CheckState::Unchecked) {
         failures.push("the check is incomplete");

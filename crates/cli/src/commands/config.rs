@@ -22,8 +22,10 @@ enum ConfigAction {
     /// Shows the settings that differ from the defaults
     #[command(alias = "describe")]
     Show {
+        /// The type of the resource
         #[arg(value_name = "RESOURCE_TYPE")]
         owner: ConfigOwner,
+        /// The name of the topic or group, or the id of the node
         name: String,
         /// Includes settings that are at their default values
         #[arg(long)]
@@ -35,10 +37,12 @@ enum ConfigAction {
         override_usage = "drave config set [OPTIONS] <RESOURCE_TYPE> <NAME> <key=value|--reset <key>>..."
     )]
     Set {
+        /// The type of the resource
         #[arg(value_name = "RESOURCE_TYPE")]
         owner: ConfigOwner,
         /// The resource name. For nodes, `default` sets the cluster-wide default
         name: String,
+        /// The settings to change, such as retention.ms=7d
         #[arg(value_name = "key=value", value_parser = setting, group = "change")]
         values: Vec<(String, String)>,
         /// Resets a setting to its default; may be repeated

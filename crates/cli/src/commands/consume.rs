@@ -9,12 +9,15 @@ use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{OutputFormat, warn};
 use crate::terminal::record_format::RecordFormat;
+use crate::terminal::suggestion::suggestion;
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
-use client::AcknowledgeType;
+use client::{AcknowledgeType, ClusterClient, ConfigOwner};
+use config::QUEUE_GROUPS;
 
 #[derive(Clone, Debug, Args)]
 pub struct ConsumeArgs {
+    /// The names of the topics
     #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
     topics: Vec<String>,
     #[arg(long, value_name = "position", default_value = "end", help = format!("Where to start consuming: {POSITIONS}"), allow_hyphen_values = true)]
@@ -43,7 +46,7 @@ pub struct ConsumeArgs {
     #[arg(long)]
     committed: bool,
     /// The output format: %t topic, %p partition, %o offset, %T timestamp in ms, %k key, %v value, %h headers, %c
-    /// share group delivery count, \n, \t
+    /// share group delivery count, \n, \t. The word json means --output json
     #[arg(short, long, value_parser = RecordFormat::parse)]
     format: Option<RecordFormat>,
     #[command(flatten)]
@@ -54,7 +57,9 @@ pub struct ConsumeArgs {
 
 impl ConsumeArgs {
     pub async fn run(self, group_records: GroupRecordDecoder) -> Result<(), CommandError> {
-        let Some(mut decoder) = self.search.decoder(&self.cluster)? else { return self.print(None).await };
+        let Some(mut decoder) = self.search.decoder(&self.cluster).await? else {
+            return self.print(None).await;
+        };
         decoder.group_records = Some(group_records);
         self.print(Some(&decoder)).await.and_then(|()| decoder.verdict())
     }
@@ -62,11 +67,14 @@ impl ConsumeArgs {
     async fn print(self, decoder: Option<&RecordDecoder>) -> Result<(), CommandError> {
         let mut cluster = self.cluster.connect_after_start().await?;
         let format = match (self.format, self.cluster.output) {
-            (Some(format), _) => format,
+            (Some(format), _) => format.checked(self.share.is_some() || self.group.is_some())?,
             (None, Some(OutputFormat::Json)) => RecordFormat::Json,
             (None, _) => RecordFormat::value(),
         };
         if let Some(group) = &self.share {
+            if let Some(warning) = unknown_group_warning(&mut cluster, group, &self.topics).await {
+                warn(&warning);
+            }
             let selection = SharedSelection {
                 group,
                 topics: &self.topics,
@@ -105,4 +113,28 @@ impl ConsumeArgs {
         printer.warns_of_transactions = is_export && !self.committed;
         print_records(&mut cluster, &reading, printer).await.map(drop)
     }
+}
+
+/// Joining a share group creates it, so a misspelled name would wait for jobs in silence.
+async fn unknown_group_warning(
+    cluster: &mut ClusterClient,
+    group: &str,
+    topics: &[String],
+) -> Option<String> {
+    if cluster.share_group(group).await.ok()?.is_some() {
+        return None;
+    }
+    let configs = cluster.configs(ConfigOwner::Topic, topics).await.into_iter().flatten().flat_map(|it| it.1);
+    let lists = Vec::from_iter(
+        configs.filter(|config| config.name == QUEUE_GROUPS).filter_map(|config| config.value),
+    );
+    let listed = Vec::from_iter(
+        lists.iter().flat_map(|list| list.split(',')).map(str::trim).filter(|it| !it.is_empty()),
+    );
+    let existing = cluster.groups().await.unwrap_or_default();
+    let shared = existing.iter().filter(|it| it.protocol == "share").map(|it| it.group.as_str());
+    let similar = suggestion(group, shared.chain(listed.iter().copied()));
+    let has_other_groups = !listed.is_empty() || !similar.is_empty();
+    (has_other_groups && !listed.contains(&group))
+        .then(|| format!("warning: share group {group} does not exist{similar}, so this command creates it"))
 }

@@ -1,9 +1,9 @@
 //! `drave context`
 
 use crate::operations::contexts::{current, existing, folder, path_of};
-use crate::operations::target::ClusterArgs;
+use crate::operations::target::{BOOTSTRAP_VARIABLE, CONTEXT_VARIABLE, ClusterArgs, variable};
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{Table, stderr};
+use crate::terminal::output::{Table, stderr, warn};
 use clap::{Args, Subcommand};
 use config::ClientConfig;
 use std::fs::{self, OpenOptions};
@@ -22,13 +22,22 @@ pub struct ContextArgs {
 #[derive(Clone, Debug, Subcommand)]
 enum ContextAction {
     /// Saves --bootstrap and the contents of --command-config as a named context, and switches to it
-    Add { name: String },
+    Add {
+        /// The name of the context
+        name: String,
+    },
     /// Switches to a context
-    Use { name: String },
+    Use {
+        /// The name of the context
+        name: String,
+    },
     /// Lists the contexts
     List,
     /// Removes a context
-    Remove { name: String },
+    Remove {
+        /// The name of the context
+        name: String,
+    },
 }
 
 impl ContextArgs {
@@ -60,11 +69,30 @@ fn add(name: &str, cluster: &ClusterArgs) -> Result<(), CommandError> {
 
 fn choose(name: &str) -> Result<(), CommandError> {
     write_private(&folder()?.join("context"), name.as_bytes())?;
-    Ok(writeln!(stderr(), "commands without --bootstrap now use context {name}")?)
+    match overriding_variable(Some(name)) {
+        Some((variable, value)) => warn(&format!(
+            "warning: context {name} is now the current one, but commands in this shell use {variable}={value}; \
+             to use the context, run: unset {variable}"
+        )),
+        None => writeln!(stderr(), "commands without --bootstrap now use context {name}")?,
+    }
+    Ok(())
+}
+
+/// The environment variable that takes precedence over the current context, with its value.
+fn overriding_variable(current: Option<&str>) -> Option<(&'static str, String)> {
+    let set =
+        [CONTEXT_VARIABLE, BOOTSTRAP_VARIABLE].into_iter().find_map(|name| Some((name, variable(name)?)));
+    set.filter(|(name, value)| *name != CONTEXT_VARIABLE || Some(value.as_str()) != current)
 }
 
 fn list(cluster: &ClusterArgs) -> Result<(), CommandError> {
     let used = current()?;
+    if let Some((variable, value)) = overriding_variable(used.as_deref()) {
+        warn(&format!(
+            "warning: commands in this shell use {variable}={value} instead of the current context"
+        ));
+    }
     let files = match fs::read_dir(folder()?.join("contexts")) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         files => files?.map(|file| file.map(|file| file.path())).collect::<Result<Vec<_>, _>>()?,
@@ -80,7 +108,7 @@ fn list(cluster: &ClusterArgs) -> Result<(), CommandError> {
             Ok(config) => config.bootstrap.iter().map(ToString::to_string).collect(),
             Err(why) => vec![why],
         };
-        table.push([name.into(), (used.as_ref() == Some(&path)).into(), addresses.into()]);
+        table.push([name.clone().into(), (used == name).into(), addresses.into()]);
     }
     Ok(table.print(cluster.output)?)
 }

@@ -7,7 +7,8 @@ mod redrive;
 mod seek;
 
 use crate::operations::completion::{group_names, topic_names};
-use crate::operations::groups::{SeekTarget, lag, leaders_of, ordered_among};
+use crate::operations::groups::given_up::awaiting_redrive;
+use crate::operations::groups::{GroupLagRow, SeekTarget, lag, leaders_of, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace};
 use crate::operations::position::{POSITIONS, Position};
 use crate::operations::target::ClusterArgs;
@@ -17,6 +18,7 @@ use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClusterClient, DescribedShareGroup, GroupConsumer, ItemOutcomes, NamedPartition, OffsetAt};
+use common::types::counted;
 use dead_letters::{ShownLetters, dead_letters};
 use outcomes::{OUTCOME_COLUMNS, add_outcomes, outcome_cells};
 use progress::{add_summary, name_idle_members, state_text};
@@ -60,6 +62,7 @@ enum GroupAction {
     /// Shows a group's offsets, consumer lag and members
     #[command(alias = "describe")]
     Show {
+        /// The name of the group
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
         /// Refreshes the output every two seconds
@@ -71,6 +74,7 @@ enum GroupAction {
     },
     /// Resets the committed offsets of a group with no active members
     Seek {
+        /// The name of the group
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
         #[arg(long, value_name = "position", help = format!("The next record to consume: {POSITIONS}"), allow_hyphen_values = true, required_unless_present = "by")]
@@ -90,6 +94,7 @@ enum GroupAction {
     },
     /// Shows a share group's most recent dead letters and why each record failed
     DeadLetters {
+        /// The name of the group
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
         /// The number of dead letters to show from each partition of the dead-letter topic
@@ -98,6 +103,7 @@ enum GroupAction {
     },
     /// Redelivers records from a share group's dead-letter topic (DLQ) to that group
     Redrive {
+        /// The name of the group
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
         /// Redrives only this record. Defaults to all records dead-lettered since the last redrive
@@ -109,6 +115,7 @@ enum GroupAction {
     },
     /// Permanently discards dead-lettered records: they cannot be redriven, and queues no longer retain them
     Discard {
+        /// The name of the group
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
         /// Discards only this record. Defaults to all of the share group's dead-lettered records
@@ -120,6 +127,7 @@ enum GroupAction {
     },
     /// Deletes groups with no active members
     Delete {
+        /// The names of the groups
         #[arg(required = true, add = ArgValueCompleter::new(group_names))]
         groups: Vec<String>,
         /// Skips the confirmation prompt
@@ -171,6 +179,9 @@ impl GroupArgs {
                 discard(cluster, screen, &group, record, yes).await?
             }
             GroupAction::Delete { groups, yes } => {
+                for group in &groups {
+                    plan_deletion(cluster, screen, group).await?;
+                }
                 screen.confirm(&format!("Delete the offsets of {}?", groups.join(", ")), yes)?;
                 let mut outcomes = ItemOutcomes::default();
                 for group in groups {
@@ -181,6 +192,28 @@ impl GroupArgs {
         }
         Ok(())
     }
+}
+
+/// Names what is lost with a group. The deletion itself reports a group that is missing or forbidden.
+async fn plan_deletion(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+) -> Result<(), CommandError> {
+    let is_shared = matches!(cluster.share_group(group).await, Ok(Some(_)));
+    let lags: Vec<Option<i64>> = if is_shared {
+        cluster.shared_offsets(group).await.unwrap_or_default().values().map(|offsets| offsets.lag).collect()
+    } else {
+        let Ok((_, rows)) = lag(cluster, group).await else { return Ok(()) };
+        rows.iter().map(GroupLagRow::lag).collect()
+    };
+    let unread = counted(lags.iter().flatten().sum::<i64>(), "unread record");
+    screen.tell(format!("{group}: offsets in {}, {unread}", counted(lags.len(), "partition")))?;
+    if is_shared && let count @ 1.. = awaiting_redrive(cluster, group).await {
+        let letters = counted(count, "dead letter");
+        screen.warn(format!("warning: {letters} of group {group} can no longer be redriven afterwards"))?;
+    }
+    Ok(())
 }
 
 async fn list(cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
@@ -228,11 +261,11 @@ async fn show(
 async fn show_consumers(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
-    group: &str,
+    name: &str,
 ) -> Result<Table, CommandError> {
-    let (group, rows) = lag(cluster, group).await?;
+    let (group, rows) = lag(cluster, name).await?;
     let mut table = Table::new(&["topic", "partition", "offset", "end", "lag", "client", "host"]);
-    add_summary(cluster, &group, &rows, &mut table).await?;
+    add_summary(cluster, name, &group, &rows, &mut table).await?;
     name_idle_members(screen, &mut table, &group.members)?;
     for row in rows {
         let owner = row.owner.as_ref();
@@ -273,7 +306,7 @@ async fn show_shared(
     add_outcomes(&mut table, &Vec::from_iter(offsets.values().filter_map(|offsets| offsets.outcomes)));
     name_idle_members(screen, &mut table, &group.members)?;
     for ((topic, partition), records) in in_flight.iter().filter(|(_, records)| **records > 0) {
-        table.add_heading(format!("in flight: {records} records from {topic}-{partition}"));
+        table.add_heading(format!("in flight: {} from {topic}-{partition}", counted(records, "record")));
     }
     for (place, readers) in &readers {
         let offsets = offsets.get(*place).cloned().unwrap_or_default();

@@ -32,6 +32,7 @@ enum MirrorAction {
     Check(MirrorSourceArgs),
     /// Makes this cluster follow another one
     Create {
+        /// The name of the mirror
         name: String,
         #[command(flatten)]
         source: MirrorSourceArgs,
@@ -47,9 +48,13 @@ enum MirrorAction {
     /// Lists the mirrors with their lag
     List,
     /// Shows the offsets and the lag of each partition, and why it has stopped
-    Show { name: String },
+    Show {
+        /// The name of the mirror
+        name: String,
+    },
     /// Lists the differences from the source, and exits with 1 for any beyond lag and warnings
     Verify {
+        /// The name of the mirror
         name: String,
         /// Also reads all records of both clusters, and compares them
         #[arg(long)]
@@ -57,6 +62,7 @@ enum MirrorAction {
     },
     /// Changes the given options. Patterns replace the earlier ones, and apply to topics that are not mirrored yet
     Set {
+        /// The name of the mirror
         name: String,
         #[command(flatten)]
         source: MirrorSourceArgs,
@@ -70,9 +76,15 @@ enum MirrorAction {
         yes: bool,
     },
     /// Stops copying. The topics stay read-only
-    Pause { name: String },
+    Pause {
+        /// The name of the mirror
+        name: String,
+    },
     /// Continues after a pause, and undoes an interrupted promotion, failback or rejoin
-    Resume { name: String },
+    Resume {
+        /// The name of the mirror
+        name: String,
+    },
     /// Completes a planned move: verifies that nothing is missing, and makes the topics writable
     Promote(TransitionArgs),
     /// Makes the topics writable without the source. Records that have not arrived are missing
@@ -80,11 +92,15 @@ enum MirrorAction {
     /// Ends a drill: discards what was written here since the failover or promotion, and follows the source again
     Rejoin(TransitionArgs),
     /// Deletes a mirror and its credentials after the promotion. The topics stay
-    Delete { name: String },
+    Delete {
+        /// The name of the mirror
+        name: String,
+    },
 }
 
 #[derive(Clone, Debug, Args)]
 struct TransitionArgs {
+    /// The name of the mirror
     name: String,
     /// Only the topics that match this regular expression; may be repeated
     #[arg(long, value_name = "pattern")]

@@ -11,6 +11,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use client::ClusterClient;
+use common::types::counted;
 use placement::PlanScope;
 use placement::report::BalancerRequest;
 use std::time::Duration;
@@ -34,15 +35,22 @@ enum NodeAction {
     List,
     /// Reassigns all replicas on a node to other nodes, in preparation for decommissioning
     Drain {
+        /// The id of the node
         node: i32,
         /// Skips the confirmation prompt
         #[arg(short, long)]
         yes: bool,
     },
     /// Lets automatic balancing place replicas on a drained node again
-    Undrain { node: i32 },
+    Undrain {
+        /// The id of the node
+        node: i32,
+    },
     /// Decommissions a stopped, drained node: unregisters it and, if it is a voter, removes it from the metadata quorum
-    Remove { node: i32 },
+    Remove {
+        /// The id of the node
+        node: i32,
+    },
     /// Confirms that the brokers' clocks are right after a long stop or a jump, so that held-back deletions proceed
     ConfirmClock {
         /// Skips the confirmation prompt
@@ -126,7 +134,8 @@ async fn remove(cluster: &mut ClusterClient, screen: &mut Screen, node: i32) -> 
     let hosted = partitions.filter(|partition| partition.replicas.contains(&node)).count();
     if hosted > 0 {
         return Err(CommandError::Refused(format!(
-            "node {node} still hosts {hosted} replicas: reassign them with drave node drain {node}"
+            "node {node} still hosts {}: empty it with drave node drain {node}",
+            counted(hosted, "replica")
         )));
     }
     let mut votes = cluster.quorum().await?.voters;

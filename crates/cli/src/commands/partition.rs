@@ -13,7 +13,7 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use client::{ClientError, ClusterClient, ElectionKind, PartitionMove};
-use common::types::ErrorCode;
+use common::types::{ErrorCode, counted};
 use placement::PlanScope;
 
 #[derive(Clone, Debug, Args)]
@@ -30,8 +30,11 @@ enum PartitionAction {
     Balance(RebalanceArgs),
     /// Reassigns a partition to the given nodes; the first node becomes the leader
     Move {
+        /// The name of the topic
         topic: String,
+        /// The number of the partition
         partition: i32,
+        /// The node ids of the new replicas, the preferred leader first
         #[arg(long, value_name = "node,…", required = true, value_delimiter = ',')]
         to: Vec<i32>,
         /// Skips the confirmation prompt before deleting replicas
@@ -56,7 +59,9 @@ enum PartitionAction {
     Moving,
     /// Gives up damaged records that no replica has, so that consumers can read past them
     AcceptLoss {
+        /// The name of the topic
         topic: String,
+        /// The number of the partition
         partition: i32,
         /// Also gives up records that a replica may still have, if that replica cannot be asked
         #[arg(long)]
@@ -148,7 +153,10 @@ async fn elect_unclean(
     if failed > 0 {
         let advice = "start any stopped node that hosts one of their replicas, or restore its \
                       log directory, and retry. If the data is lost, delete and recreate the topics";
-        return screen.incomplete(format!("{failed} of {total} partitions are still offline: {advice}"));
+        return screen.incomplete(format!(
+            "{failed} of {} still offline: {advice}",
+            counted(total, "partition is|partitions are")
+        ));
     }
     Ok(screen.tell(format!("leaders elected: {total}"))?)
 }

@@ -2,11 +2,13 @@
 
 use crate::operations::completion::topic_names;
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
-use crate::operations::produce::BATCH_RECORDS;
 use crate::operations::produce::input::{InputFormat, InputReader, MAX_LINE_BYTES};
 use crate::operations::produce::sender::{LineProducer, SendOptions};
-use crate::operations::schemas::encoder::{EncodeArgs, has_plain_value};
+use crate::operations::produce::tombstones::{TombstoneRoute, is_tombstone};
+use crate::operations::produce::{BATCH_RECORDS, targets};
+use crate::operations::schemas::encoder::{EncodeArgs, is_plain};
 use crate::operations::target::ClusterArgs;
+use crate::operations::topic_limits::TopicLimits;
 use crate::terminal::arguments::{assignment, codec};
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
@@ -18,15 +20,20 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
 use client::ClusterClient;
+use common::timing::{DELAY, DELIVER_AT};
+use common::types::counted;
+use config::SCHEDULE_TARGET;
 use std::collections::BTreeMap;
 use std::io::{Cursor, stdin};
 use std::time::Duration;
 use storage::compress::Codec;
+use storage::schema_id::RecordPart;
 
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
+    /// The name of the topic
     #[arg(add = ArgValueCompleter::new(topic_names))]
-    topic: String,
+    pub(crate) topic: String,
     /// Input format. Defaults to json if the first line comes from drave consume --output json
     #[arg(long, value_name = "format", conflicts_with_all = ["key", "separator", "null", "again"])]
     input: Option<InputFormat>,
@@ -61,6 +68,9 @@ pub struct ProduceArgs {
         conflicts_with_all = ["key", "separator", "null", "headers", "encode", "encode_key", "value_schema", "key_schema"]
     )]
     again: Option<RecordPlace>,
+    /// With --again, produces a tombstone for the record's key instead of a copy, which deletes the key
+    #[arg(long, requires = "again")]
+    tombstone: bool,
     /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(short = 'z', long, value_name = "codec", default_value = "none", value_parser = codec)]
     compression: Codec,
@@ -95,10 +105,12 @@ impl ProduceArgs {
             encoders: self.schemas.encoders(&self.topic, cluster, &self.cluster, screen).await?,
             ..defaults
         };
-        let warning = self.schemas.plain_value_warning(&self.topic, cluster, &self.cluster, screen).await;
+        options.plain_warnings =
+            self.schemas.plain_warnings(&self.topic, cluster, &self.cluster, screen).await;
         if let Some(place) = &self.again {
-            return resend(cluster, place, &self.topic, options, warning, screen).await;
+            return resend(cluster, place, &self.topic, options, self.tombstone, screen).await;
         }
+        self.warn_of_ignored_delay(cluster, screen).await?;
         let has_line_options = self.key.is_some() || self.separator.is_some() || self.null.is_some();
         let headers =
             self.headers.into_iter().map(|(name, value)| (name.into_bytes(), Some(value.into_bytes())));
@@ -114,16 +126,21 @@ impl ProduceArgs {
         let mut typed = None;
         if let Screen::Page(page) = screen {
             let text = typed.insert(std::mem::take(&mut page.input));
-            let lines = format.clone();
-            let reader =
-                InputReader { lines, format: input, max_line_bytes: MAX_LINE_BYTES, encoders: vec![] };
-            page.lines
-                .extend(warning.filter(|_| reader.finds_plain_value(Box::new(Cursor::new(text.clone())))));
-            let count = text.lines().count();
-            let plural = if count == 1 { "" } else { "s" };
-            screen.announce(&format!("Produce {count} record{plural} to topic {}?", self.topic))?;
-        } else {
-            options.plain_value_warning = warning;
+            let finds = |is_wanted: &dyn Fn(&InputRecord) -> bool| {
+                let reader = InputReader {
+                    lines: format.clone(),
+                    format: input,
+                    max_line_bytes: MAX_LINE_BYTES,
+                    encoders: vec![],
+                };
+                reader.finds(Box::new(Cursor::new(text.clone())), is_wanted)
+            };
+            page.lines.extend(page_warnings(cluster, &self.topic, &mut options, finds).await?);
+            screen.announce(&format!(
+                "Produce {} to topic {}?",
+                counted(text.lines().count(), "record"),
+                self.topic
+            ))?;
         }
         let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
         if let Some(typed) = typed {
@@ -134,22 +151,75 @@ impl ProduceArgs {
         producer.stop = Interruption::listen()?;
         producer.write_lines(format, input, Box::new(stdin())).await
     }
+
+    async fn warn_of_ignored_delay(
+        &self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
+        let Some((name, _)) =
+            self.headers.iter().find(|(name, _)| [DELAY, DELIVER_AT].contains(&name.as_bytes()))
+        else {
+            return Ok(());
+        };
+        // The topic may not exist yet, or the user may not see its settings.
+        let settings = TopicLimits::of(cluster, &self.topic).await.unwrap_or_default().values;
+        if !settings.is_empty() && settings.get(SCHEDULE_TARGET).is_none_or(|target| target.trim().is_empty())
+        {
+            screen.warn(format!(
+                "warning: {0} is no schedule, so the header {name} delays nothing; produce to a topic with the setting \
+                 {SCHEDULE_TARGET}={0}",
+                self.topic
+            ))?;
+        }
+        Ok(())
+    }
 }
 
-/// `warning` applies if the record's value has no schema id.
+/// The warnings that a terminal gets while it sends. `finds` says whether the input has a certain record.
+async fn page_warnings(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    options: &mut SendOptions,
+    finds: impl Fn(&dyn Fn(&InputRecord) -> bool) -> bool,
+) -> Result<Vec<String>, CommandError> {
+    let plain = options.plain_warnings.drain(..).filter(|(part, _)| finds(&|record| is_plain(record, *part)));
+    let mut warnings = Vec::from_iter(plain.map(|(_, warning)| warning));
+    // A plan must not create the topic.
+    if finds(&is_tombstone) && cluster.topics(&[topic.to_owned()]).await.is_ok() {
+        let (leaders, limits) =
+            (targets(cluster, topic, options.partition).await?, TopicLimits::of(cluster, topic).await?);
+        let route = options.tombstone_route.insert(TombstoneRoute::find(cluster, &leaders, &limits).await?);
+        warnings.extend(route.warning(topic));
+    }
+    Ok(warnings)
+}
+
+/// Produces a copy of a record, or a tombstone for its key.
 async fn resend(
     cluster: &mut ClusterClient,
     place: &RecordPlace,
     topic: &str,
     mut options: SendOptions,
-    warning: Option<String>,
+    as_tombstone: bool,
     screen: &mut Screen,
 ) -> Result<(), CommandError> {
-    let record = existing(cluster, place).await?;
-    if let Some(warning) = warning.filter(|_| has_plain_value(&record)) {
-        screen.warn(warning)?;
+    let mut record = existing(cluster, place).await?;
+    let mut plain = std::mem::take(&mut options.plain_warnings);
+    if as_tombstone {
+        if record.key.is_none() {
+            return Err(CommandError::Refused(format!(
+                "record {place} has no key, so no tombstone can delete it"
+            )));
+        }
+        record.value = None;
+        record.headers.retain(|(name, _)| name == RecordPart::Key.header());
+        screen.announce(&format!("Produce a tombstone for the key of record {place} to topic {topic}?"))?;
+    } else {
+        plain.retain(|(part, _)| is_plain(&record, *part));
+        plain.into_iter().try_for_each(|(_, warning)| screen.warn(warning))?;
+        screen.announce(&format!("Produce a copy of record {place} to topic {topic}?"))?;
     }
-    screen.announce(&format!("Produce a copy of record {place} to topic {topic}?"))?;
     // A copy in the same topic goes to the same partition.
     options.partition = options.partition.or(Some(place.place.1).filter(|_| place.place.0 == topic));
     let mut producer = LineProducer::open(cluster, topic, options).await?;

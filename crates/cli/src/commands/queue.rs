@@ -1,5 +1,6 @@
 //! `drave queue`
 
+mod list;
 mod plan;
 mod resource;
 mod retries;
@@ -33,14 +34,17 @@ pub struct QueueArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum QueueAction {
+    /// Lists the queue topics with their groups, workers and lag
+    List,
     /// Creates a queue topic and a dead-letter topic, and configures a share group with retries
     ///
     /// The command can be repeated. It keeps existing settings, except those that an option specifies.
-    Create(QueueOptions),
+    Create(Box<QueueOptions>),
 }
 
 #[derive(Clone, Debug, Args)]
 struct QueueOptions {
+    /// The topic for the jobs
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,
     /// The share group of the workers
@@ -89,7 +93,9 @@ impl QueueArgs {
     }
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
-        let QueueAction::Create(mut options) = self.action;
+        let QueueAction::Create(mut options) = self.action else {
+            return Ok(screen.show(list::list(cluster).await?)?);
+        };
         let mut may_offer = !options.yes;
         for _ in 0..MAX_PLANS {
             let plan = QueuePlan::prepare(cluster, &options).await?;

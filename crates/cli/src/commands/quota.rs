@@ -1,5 +1,6 @@
 //! `drave quota`
 
+use crate::operations::acls::warn_of_user_name;
 use crate::operations::quotas::OWNERS;
 use crate::operations::target::ClusterArgs;
 use crate::terminal::arguments::assignment;
@@ -76,6 +77,7 @@ impl QuotaArgs {
         match self.action {
             QuotaAction::List => Ok(screen.show(list(cluster).await?)?),
             QuotaAction::Set { owner, rates, reset } => {
+                warn_of_user_name(screen, owner.user.as_deref().unwrap_or_default())?;
                 let owner = owner.names();
                 if screen.wants_plan() {
                     screen.show(plan(cluster, &owner, &rates, &reset).await?)?;

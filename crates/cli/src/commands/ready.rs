@@ -9,6 +9,7 @@ use crate::terminal::progress::Progress;
 use clap::Args;
 use client::ClusterClient;
 use common::problems::ProblemSubject;
+use common::types::counted;
 use config::ClientConfig;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -34,7 +35,7 @@ pub struct ReadyArgs {
 
 impl ReadyArgs {
     pub async fn run(self) -> Result<(), CommandError> {
-        let config = self.cluster.config()?;
+        let config = self.cluster.config().await?.clone();
         let begun = Instant::now();
         let mut progress = None;
         loop {
@@ -63,8 +64,8 @@ impl ReadyArgs {
         let serving = cluster.brokers.len();
         if serving < self.nodes {
             return Err(CommandError::Refused(format!(
-                "{serving} of {} nodes are serving clients",
-                self.nodes
+                "{serving} of {} serving clients",
+                counted(self.nodes, "node is|nodes are")
             )));
         }
         // A health check of one node may use a listener that every node advertises as localhost.

@@ -6,12 +6,12 @@ mod waiting;
 
 use crate::operations::backups::deletion_note;
 use crate::operations::completion::topic_names;
-use crate::operations::groups::given_up::awaiting_redrive;
-use crate::operations::groups::{dead_letter_writers, ordered_readers};
+use crate::operations::groups::ordered_readers;
 use crate::operations::reassignment::rebalance::set_replication_factor;
 use crate::operations::schedules::may_have_records;
 use crate::operations::settings::SettingChanges;
 use crate::operations::target::ClusterArgs;
+use crate::operations::topics::dependents::TopicDependents;
 use crate::operations::topics::{
     TIMEOUT_MS, add_partitions, contents, creatable, create, delete, read_only_notes, show,
 };
@@ -23,7 +23,7 @@ use crate::terminal::setting::setting;
 use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, ItemOutcomes};
-use common::types::Uuid;
+use common::types::{Uuid, counted};
 use copy::CopyArgs;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -55,11 +55,13 @@ enum TopicAction {
     /// Describes each partition: leader, replicas, in-sync replicas (ISR), and start and end offsets
     #[command(alias = "describe")]
     Show {
+        /// The names of the topics
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
     },
     /// Lists the pending records in a schedule topic, with their due times in ms
     Waiting {
+        /// The name of the topic
         #[arg(add = ArgValueCompleter::new(topic_names))]
         topic: String,
     },
@@ -67,6 +69,7 @@ enum TopicAction {
     SetAside(SetAsideArgs),
     /// Creates topics
     Create {
+        /// The names of the topics
         #[arg(required = true)]
         topics: Vec<String>,
         /// Partition count. Defaults to the controller's num.partitions
@@ -88,8 +91,10 @@ enum TopicAction {
         override_usage = "drave topic set [OPTIONS] <TOPIC> <key=value|--reset <key>|--partitions <N>|--replicas <N>>..."
     )]
     Set {
+        /// The name of the topic
         #[arg(add = ArgValueCompleter::new(topic_names))]
         topic: String,
+        /// The settings to change, such as retention.ms=7d
         #[arg(value_name = "key=value", value_parser = setting, group = "change")]
         configs: Vec<(String, String)>,
         /// Resets a setting to its default; may be repeated
@@ -109,6 +114,7 @@ enum TopicAction {
     Copy(Box<CopyArgs>),
     /// Purges topics: deletes all records, but keeps the topics
     Empty {
+        /// The names of the topics
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
         /// Skips the confirmation prompt
@@ -117,6 +123,7 @@ enum TopicAction {
     },
     /// Deletes topics and their records. A topic can be restored within drave.topic.restore.ms (one hour by default)
     Delete {
+        /// The names of the topics
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
         /// Deletes permanently, even from backups, and frees the disk space immediately. Also works on deleted topics
@@ -128,6 +135,7 @@ enum TopicAction {
     },
     /// Restores a deleted topic with its records, settings and committed offsets
     Restore {
+        /// The name of the topic
         topic: String,
         /// The topic id to restore, if several deleted topics share the name
         #[arg(long, value_parser = topic_id, allow_hyphen_values = true)]
@@ -360,7 +368,10 @@ async fn plan_partitions(
         let found = cluster.topics(std::slice::from_ref(&topic)).await?;
         let present: usize = found.iter().map(|topic| topic.partitions.len()).sum();
         if count <= present as i32 {
-            return Err(CommandError::Refused(format!("topic {topic} already has {present} partitions")));
+            return Err(CommandError::Refused(format!(
+                "topic {topic} already has {}",
+                counted(present, "partition")
+            )));
         }
         screen.tell(format!("Topic {topic} will grow from {present} to {count} partitions."))?;
         screen.tell("New records with an existing key may be assigned to a different partition.".into())?;
@@ -374,17 +385,12 @@ async fn plan(
     screen: &mut Screen,
     topics: &[ClusterTopic],
 ) -> Result<(), CommandError> {
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+    let dependents = TopicDependents::find(cluster, &names).await;
     for topic in topics {
         screen.tell(contents(cluster, topic).await)?;
-        for group in dead_letter_writers(cluster, &topic.name).await {
-            let count = awaiting_redrive(cluster, &group).await;
-            if count > 0 {
-                screen.warn(format!(
-                    "warning: {} holds the dead letters of group {group} ({count} not yet redriven), and may be the \
-                     only copy of these jobs",
-                    topic.name
-                ))?;
-            }
+        for warning in dependents.warnings(cluster, &topic.name).await {
+            screen.warn(format!("warning: {warning}"))?;
         }
     }
     Ok(())

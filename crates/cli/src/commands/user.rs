@@ -1,5 +1,6 @@
 //! `drave user`
 
+use crate::operations::acls::warn_of_user_name;
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
@@ -25,9 +26,15 @@ enum UserAction {
     /// Lists the users with SCRAM credentials
     List,
     /// Creates a SCRAM user or changes a password. Prompts for the password, or reads one line from standard input
-    Set { name: String },
+    Set {
+        /// The name of the user, without User:
+        name: String,
+    },
     /// Deletes a user's SCRAM credentials
-    Delete { name: String },
+    Delete {
+        /// The name of the user, without User:
+        name: String,
+    },
 }
 
 impl UserArgs {
@@ -48,6 +55,7 @@ impl UserArgs {
                 screen.show(table)?;
             }
             UserAction::Set { name } => {
+                warn_of_user_name(screen, &name)?;
                 let password = password(screen, &name)?;
                 if screen.wants_plan() && !cluster.scram_users(Some(&name)).await?.is_empty() {
                     screen.tell(format!("User {name} already exists. The password will be replaced."))?;

@@ -4,6 +4,7 @@ use super::{ConnectionOptions, ToolOptions, check_unique, check_version, json_ve
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::Parser;
+use common::types::counted;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -68,7 +69,10 @@ impl ToolOptions for DeleteOptions {
         write!(out, "Records delete operation completed:\n{results}")?;
         match failed {
             0 => Ok(()),
-            _ => Err(CommandError::Refused(format!("the records of {failed} partitions were not deleted"))),
+            _ => Err(CommandError::Refused(format!(
+                "the records of {} were not deleted",
+                counted(failed, "partition")
+            ))),
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::terminal::output::{Table, bytes, node_list};
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, DescribedLogDir, NamedPartition, PartitionMove};
 use common::btree::{IntoBTree, btree_set};
+use common::types::counted;
 use placement::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -150,7 +151,11 @@ impl ClusterSurvey {
             screen.tell(format!("and {} more", rest.len()))?;
         }
         let to_copy = moves.iter().map(|planned| planned.bytes).sum();
-        Ok(screen.tell(format!("{} partitions to reassign, {} to copy", moves.len(), bytes(to_copy)))?)
+        Ok(screen.tell(format!(
+            "{} to reassign, {} to copy",
+            counted(moves.len(), "partition"),
+            bytes(to_copy)
+        ))?)
     }
 }
 

@@ -7,6 +7,7 @@ use crate::terminal::output::{bytes, node_list, visible};
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient};
+use common::types::counted;
 use placement::DEFAULT_DISK_PERCENT;
 use placement::report::{BalancerPhase, BalancerReport};
 use std::time::Duration;
@@ -78,7 +79,11 @@ pub fn summary(report: &BalancerReport) -> String {
     let time = report.time_left_ms.map_or(String::new(), |ms| format!(", about {}", duration_text(ms)));
     match phase {
         BalancerPhase::Moving => {
-            format!("{running} moves running, {planned} planned, {} left{time}{detail}", bytes(*bytes_left))
+            format!(
+                "{running} running, {planned} planned, {} left{time}{detail}",
+                bytes(*bytes_left),
+                running = counted(running, "move")
+            )
         }
         BalancerPhase::Balanced => format!("the balancer is idle{detail}"),
         _ => format!("the balancer is {}{detail}", phase.name()),

@@ -34,7 +34,7 @@ fn candidates(
     };
     let line: Vec<String> = std::env::args_os().filter_map(|word| word.into_string().ok()).collect();
     let found = async {
-        let mut cluster = ClusterArgs::in_line(&line).connect().await?;
+        let mut cluster = ClusterClient::connect(&ClusterArgs::in_line(&line).resolve()?.config).await?;
         Ok::<_, CommandError>(names(&mut cluster).await?)
     };
     let found = runtime.block_on(async { timeout(TIMEOUT, found).await });

@@ -5,11 +5,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// The file of the current context. `None` if there is none.
-pub fn current() -> Result<Option<PathBuf>, CommandError> {
+/// The name of the context that `drave context use` has chosen, unless it was removed.
+pub fn current() -> Result<Option<String>, CommandError> {
     let Ok(folder) = folder() else { return Ok(None) };
     match fs::read_to_string(folder.join("context")) {
-        Ok(name) => Ok(path_of(name.trim()).ok().filter(|path| path.is_file())),
+        Ok(name) => Ok(existing(name.trim()).is_ok().then(|| name.trim().to_owned())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error.into()),
     }

@@ -15,7 +15,7 @@ use client::{
 use common::btree::IntoBTree;
 use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, ProblemSubject};
 use common::seam::Clock;
-use common::types::{BrokerId, ErrorCode, Wall};
+use common::types::{BrokerId, ErrorCode, Wall, counted};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -55,6 +55,7 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
         tiers.extend(report.tiers);
         clocks.extend(report.clock_ahead_ms.map(|ahead_ms| (ahead_ms, node)));
     }
+    problems.extend(controller_problems(cluster, clocks.last().map(|(_, node)| *node)).await);
     problems.extend(different_clocks(&clocks));
     // The requests above have connected to all of them.
     let now = Clock::wall();
@@ -66,6 +67,14 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
     }
     problems.extend(low_levels(cluster).await?);
     Ok((merged(problems), tiers))
+}
+
+/// The problems of the nodes that are only controllers, from a broker that has just responded.
+async fn controller_problems(cluster: &mut ClusterClient, responding: Option<i32>) -> Vec<StatusRow> {
+    let Some(node) = responding else { return vec![] };
+    let report = timeout(MAX_RESPONSE_TIME, report_if_any(cluster, node, tagged::CONTROLLER_PROBLEMS)).await;
+    let report = report.ok().and_then(Result::ok).flatten().unwrap_or_default();
+    report.lines().filter_map(StatusRow::parse).collect()
 }
 
 fn duplicate_addresses(cluster: &ClusterClient) -> Vec<StatusRow> {
@@ -440,7 +449,7 @@ pub fn names(partitions: &[(&str, &ClusterPartition)]) -> Option<String> {
     match (partitions.is_empty(), others) {
         (true, _) => None,
         (false, 0) => Some(first),
-        (false, others) => Some(format!("{first} and {others} others")),
+        (false, others) => Some(format!("{first} and {}", counted(others, "other"))),
     }
 }
 

@@ -4,6 +4,7 @@ mod exported;
 mod import_warnings;
 pub mod input;
 pub mod sender;
+pub mod tombstones;
 
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
@@ -30,7 +31,7 @@ pub async fn produce(
 }
 
 /// The partitions that can get records, with their leaders.
-async fn targets(
+pub async fn targets(
     cluster: &mut ClusterClient,
     topic: &str,
     partition: Option<i32>,

@@ -9,6 +9,7 @@ use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use checks::verify;
 use client::{ClientError, ClusterClient, NamedPartition, PartitionMove};
+use common::types::counted;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -65,7 +66,7 @@ pub async fn watch(
         }
         let sizes = ReplicaSizes::read(cluster).await?;
         let left: u64 = moving.iter().map(|(place, ongoing)| sizes.left(place, &ongoing.adding)).sum();
-        progress.show(&format!("reassigning {} partitions", moving.len()), left)?;
+        progress.show(&format!("reassigning {}", counted(moving.len(), "partition")), left)?;
         sleep(INTERVAL).await;
     }
 }

@@ -11,6 +11,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use clap::{Args, Parser};
 use client::ConsumedRecord;
+use common::types::counted;
 use regex::bytes::Regex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -36,11 +37,11 @@ pub struct SearchArgs {
 }
 
 impl SearchArgs {
-    pub fn decoder(&self, cluster: &ClusterArgs) -> Result<Option<RecordDecoder>, CommandError> {
-        let is_wanted = self.decode || self.registry.registry.is_some();
-        is_wanted
-            .then(|| self.registry.http(cluster, &Screen::Terminal(None)).map(RecordDecoder::new))
-            .transpose()
+    pub async fn decoder(&self, cluster: &ClusterArgs) -> Result<Option<RecordDecoder>, CommandError> {
+        if !self.decode && self.registry.registry.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(RecordDecoder::new(self.registry.http(cluster, &Screen::Terminal(None)).await?)))
     }
 }
 
@@ -144,8 +145,9 @@ impl RecordFilter {
         }
         if let count @ 1.. = self.take_unreadable() {
             crate::terminal::output::warn(&format!(
-                "--field skipped {count} records that are not JSON; --grep searches any format, and --decode reads \
-                 Avro and Protobuf"
+                "--field skipped {} not JSON; --grep searches any format, and --decode reads \
+                 Avro and Protobuf",
+                counted(count, "record that is|records that are")
             ));
         }
     }

@@ -1,17 +1,25 @@
-//! The cluster that a command is for, and the confirmation of changes that lose data.
+//! The cluster that a command is for: its servers, credentials and schema registry, and where they come from.
 
 use super::contexts;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{OutputFormat, stderr};
+use crate::terminal::output::{OutputFormat, stderr, warn};
+use crate::terminal::screen::name_cluster;
 use clap::Args;
 use client::{ClientError, ClusterClient};
 use config::ClientConfig;
+use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+pub const CONTEXT_VARIABLE: &str = "DRAVE_CONTEXT";
+pub const BOOTSTRAP_VARIABLE: &str = "DRAVE_BOOTSTRAP";
+pub const REGISTRY_URL: &str = "schema.registry.url";
 const DEFAULT: &str = "localhost:9092";
+/// A command for one cluster has to work while another one is unreachable.
+const IDENTIFICATION_TIME: Duration = Duration::from_secs(5);
 /// The longest time until a node listens. A busy machine needs seconds.
 const START_TIME: Duration = Duration::from_secs(15);
 /// The user learns the reason of a longer wait.
@@ -33,6 +41,35 @@ pub struct ClusterArgs {
     /// Output format. Defaults to table on a terminal, and to tabs otherwise
     #[arg(short, long, value_enum, value_name = "format", global = true)]
     pub output: Option<OutputFormat>,
+    #[arg(skip)]
+    pub target: OnceLock<Box<ClusterTarget>>,
+}
+
+/// The result of the options, the environment variables and the current context.
+#[derive(Clone, Debug)]
+pub struct ClusterTarget {
+    pub config: ClientConfig,
+    /// The client properties, for the schema registry.
+    pub properties: BTreeMap<String, String>,
+    /// The servers and their origin, for plans and prompts.
+    name: String,
+    /// The sources that the user may expect to apply, but that are overridden or mixed.
+    warnings: Vec<String>,
+    bypassed: Option<BypassedContext>,
+}
+
+/// The context of DRAVE_CONTEXT, if `--bootstrap` names none of its servers.
+#[derive(Clone, Debug)]
+struct BypassedContext {
+    name: String,
+    config: ClientConfig,
+}
+
+/// The context that applies unless an option overrides it.
+struct ChosenContext {
+    name: String,
+    /// Empty for the option `--context`.
+    origin: &'static str,
 }
 
 impl ClusterArgs {
@@ -42,21 +79,21 @@ impl ClusterArgs {
             bootstrap: option_value(words, &["-b", "--bootstrap", "--bootstrap-server"]),
             command_config: option_value(words, &["--command-config"]).map(PathBuf::from),
             context: option_value(words, &["--context"]),
-            output: None,
+            ..ClusterArgs::default()
         }
     }
 
     pub async fn connect(&self) -> Result<ClusterClient, CommandError> {
-        Ok(ClusterClient::connect(&self.config()?).await?)
+        Ok(ClusterClient::connect(self.config().await?).await?)
     }
 
     /// Waits for a node that was started just before this command.
     pub async fn connect_after_start(&self) -> Result<ClusterClient, CommandError> {
-        let config = self.config()?;
+        let config = self.config().await?;
         let begun = Instant::now();
         let mut is_told = false;
         loop {
-            match ClusterClient::connect(&config).await {
+            match ClusterClient::connect(config).await {
                 Err(error @ ClientError::NotListening { .. }) if begun.elapsed() < START_TIME => {
                     if !is_told && begun.elapsed() > SILENT_TIME {
                         writeln!(stderr(), "drave: {error}; waiting in case the server is starting")?;
@@ -69,39 +106,134 @@ impl ClusterArgs {
         }
     }
 
-    /// Options come first, then DRAVE_CONTEXT and DRAVE_BOOTSTRAP, then the current context.
-    pub fn file(&self) -> Result<Option<PathBuf>, CommandError> {
-        Ok(match (&self.command_config, self.context.clone().or_else(|| variable("DRAVE_CONTEXT"))) {
-            (Some(path), _) => Some(path.clone()),
-            (None, Some(name)) => Some(contexts::existing(&name)?),
-            (None, None) if self.bootstrap.is_none() && variable("DRAVE_BOOTSTRAP").is_none() => {
-                contexts::current()?
-            }
-            (None, None) => None,
-        })
+    pub async fn config(&self) -> Result<&ClientConfig, CommandError> {
+        Ok(&self.target().await?.config)
     }
 
-    pub fn config(&self) -> Result<ClientConfig, CommandError> {
-        let (file, given) = (self.file()?, variable("DRAVE_BOOTSTRAP"));
-        let config =
-            file.map(|path| ClientConfig::from_file(&path)).transpose().map_err(CommandError::Usage)?;
-        let mut config = config.unwrap_or_default();
+    /// The first call resolves the target, prints its warnings, and names it in later prompts.
+    pub async fn target(&self) -> Result<&ClusterTarget, CommandError> {
+        if let Some(known) = self.target.get() {
+            return Ok(known);
+        }
+        let mut target = self.resolve()?;
+        if let Some(context) = target.bypassed.take() {
+            Box::pin(target.leave_context(context)).await;
+        }
+        target.warnings.iter().for_each(|warning| warn(&format!("warning: {warning}")));
+        name_cluster(format!("cluster: {}", target.name));
+        Ok(self.target.get_or_init(|| Box::new(target)))
+    }
+
+    /// Options come first, then DRAVE_CONTEXT and DRAVE_BOOTSTRAP, then the current context.
+    fn chosen_context(&self) -> Result<Option<ChosenContext>, CommandError> {
+        let chosen = |origin| move |name| ChosenContext { name, origin };
+        let named = self.context.clone().map(chosen(""));
+        let named = named.or_else(|| variable(CONTEXT_VARIABLE).map(chosen(", from DRAVE_CONTEXT")));
+        if named.is_some() || self.bootstrap.is_some() || variable(BOOTSTRAP_VARIABLE).is_some() {
+            return Ok(named);
+        }
+        // Beside a file, the current context only leads to a warning, so it need not be readable.
+        let current =
+            contexts::current().or_else(|error| self.command_config.as_ref().map(|_| None).ok_or(error))?;
+        Ok(current.map(chosen(", the current one")))
+    }
+
+    pub fn resolve(&self) -> Result<ClusterTarget, CommandError> {
+        let context = self.chosen_context()?;
+        let file = match (&self.command_config, &context) {
+            (None, Some(context)) => Some(contexts::existing(&context.name)?),
+            (file, _) => file.clone(),
+        };
+        let (config, properties) =
+            file.as_deref().map(read_once).transpose().map_err(CommandError::Usage)?.unwrap_or_default();
+        let mut target =
+            ClusterTarget { config, properties, name: String::new(), warnings: vec![], bypassed: None };
+        let origin = self.choose_servers(context.as_ref(), &mut target)?;
+        let servers = Vec::from_iter(target.config.bootstrap.iter().map(ToString::to_string)).join(",");
+        target.name = origin.map_or_else(|| servers.clone(), |origin| format!("{servers} ({origin})"));
+        Ok(target)
+    }
+
+    /// Replaces the servers of the properties if another source takes precedence. Returns the origin of the servers,
+    /// unless the command line shows it.
+    fn choose_servers(
+        &self,
+        context: Option<&ChosenContext>,
+        target: &mut ClusterTarget,
+    ) -> Result<Option<String>, CommandError> {
+        let addresses = |text: &str| ClientConfig::addresses(text).map_err(CommandError::Usage);
+        let described = |it: &ChosenContext| format!("context {}{}", it.name, it.origin);
+        let of_file = context.filter(|_| self.command_config.is_none());
+        if let Some(given) = &self.bootstrap {
+            let own = std::mem::replace(&mut target.config.bootstrap, addresses(given)?);
+            let is_other = !own.is_empty() && !own.iter().any(|it| target.config.bootstrap.contains(it));
+            if let Some(context) = of_file.filter(|_| is_other && self.context.is_none()) {
+                let config = ClientConfig { bootstrap: own, ..target.config.clone() };
+                target.bypassed = Some(BypassedContext { name: context.name.clone(), config });
+            }
+            return Ok(None);
+        }
+        if !target.config.bootstrap.is_empty() {
+            if of_file.is_some() && self.context.is_none() && variable(BOOTSTRAP_VARIABLE).is_some() {
+                target
+                    .warnings
+                    .push(format!("{BOOTSTRAP_VARIABLE} is ignored, because {CONTEXT_VARIABLE} is set"));
+            }
+            return Ok(of_file.map(described));
+        }
         // `--command-config` replaces the context's file, but must not redirect the command to another cluster.
-        if let (Some(name), None) = (&self.context, &self.bootstrap)
-            && config.bootstrap.is_empty()
-        {
-            let context = ClientConfig::from_file(&contexts::existing(name)?);
-            config.bootstrap = context.map_err(CommandError::Usage)?.bootstrap;
+        if let Some(name) = &self.context {
+            let own =
+                ClientConfig::from_file(&contexts::existing(name)?).map_err(CommandError::Usage)?.bootstrap;
+            if !own.is_empty() {
+                target.config.bootstrap = own;
+                return Ok(context.map(described));
+            }
         }
-        if self.bootstrap.is_some() || config.bootstrap.is_empty() {
-            let addresses = self.bootstrap.clone().or(given).unwrap_or_else(|| DEFAULT.into());
-            config.bootstrap = ClientConfig::addresses(&addresses).map_err(CommandError::Usage)?;
+        let given = variable(BOOTSTRAP_VARIABLE);
+        target.config.bootstrap = addresses(given.as_deref().unwrap_or(DEFAULT))?;
+        if let Some(ChosenContext { name, .. }) = context.filter(|_| of_file.is_none() && given.is_none()) {
+            target.warnings.push(format!(
+                "--command-config replaces context {name}, but names no servers, so this command uses {DEFAULT}; \
+                 to use the context's servers, add --context {name}"
+            ));
         }
-        Ok(config)
+        Ok(given.map(|_| format!("from {BOOTSTRAP_VARIABLE}")))
     }
 }
 
-fn variable(name: &str) -> Option<String> {
+impl ClusterTarget {
+    /// The servers may be those of another cluster, to which the context's registry does not belong.
+    async fn leave_context(&mut self, BypassedContext { name, config }: BypassedContext) {
+        let mut registry = "";
+        if self.properties.contains_key(REGISTRY_URL) {
+            let (own, given) = tokio::join!(cluster_id(&config), cluster_id(&self.config));
+            if own.is_some() && own == given {
+                return;
+            }
+            self.properties.retain(|key, _| key.contains(".truststore."));
+            registry = ", but not its schema registry";
+        }
+        self.warnings.push(format!(
+            "{} is not among the servers of context {name}, which {CONTEXT_VARIABLE} names; this command uses the \
+             context's credentials there{registry}. To use all of the context, add --context {name}",
+            self.name
+        ));
+    }
+}
+
+/// The file can be a pipe.
+fn read_once(file: &Path) -> Result<(ClientConfig, BTreeMap<String, String>), String> {
+    let properties = ClientConfig::properties(file)?;
+    let config = ClientConfig::read(&properties).map_err(|why| format!("{}: {why}", file.display()))?;
+    Ok((config, properties))
+}
+
+async fn cluster_id(config: &ClientConfig) -> Option<String> {
+    Some(timeout(IDENTIFICATION_TIME, ClusterClient::connect(config)).await.ok()?.ok()?.cluster_id.clone())
+}
+
+pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 

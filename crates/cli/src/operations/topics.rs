@@ -1,12 +1,13 @@
 //! Creates, describes, extends and deletes topics.
 
+pub mod dependents;
 mod description;
 
 pub use description::{read_only_notes, show};
 
 use bytes::Bytes;
 use client::{ClientError, ClusterClient, ClusterTopic, Destination, ItemOutcomes, NamedPartition, OffsetAt};
-use common::types::ErrorCode;
+use common::types::{ErrorCode, counted};
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
@@ -89,8 +90,8 @@ pub async fn contents(cluster: &mut ClusterClient, topic: &ClusterTopic) -> Stri
         Ok(leaders) => records_before(cluster, &leaders, OffsetAt::End).await.ok(),
         Err(_) => None,
     };
-    let records = count.map_or("an unknown number of".to_owned(), |count| count.to_string());
-    format!("{}: {} partitions, {records} records", topic.name, topic.partitions.len())
+    let records = count.map_or("an unknown number of records".to_owned(), |count| counted(count, "record"));
+    format!("{}: {}, {records}", topic.name, counted(topic.partitions.len(), "partition"))
 }
 
 /// Counts offsets, so that transaction markers and records removed by compaction are included.

@@ -7,15 +7,23 @@ const UNITS: &[(&str, u64)] = &[("d", 86_400_000), ("h", 3_600_000), ("m", 60_00
 /// Only for input: retention times are commonly shown in days.
 const WEEK: (&str, u64) = ("w", 7 * 86_400_000);
 
-/// The error is a message.
+/// Parses `90m` or `1h30m`. The error is a message.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let unit = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit);
-    let unit = UNITS.iter().chain([&WEEK]).find(|(name, _)| *name == unit && !number.is_empty());
-    let (_, unit_ms) = unit
-        .ok_or("expected a duration such as 30s, 5m or 2h: a whole number followed by ms, s, m, h, d or w")?;
-    let ms = number.parse::<u64>().ok().and_then(|number| number.checked_mul(*unit_ms));
-    ms.map(Duration::from_millis).ok_or_else(|| "the duration is too long".into())
+    let (mut rest, mut total_ms, mut last_unit_ms) = (text, 0_u64, u64::MAX);
+    loop {
+        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
+        let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
+        let unit = UNITS.iter().chain([&WEEK]).find(|(name, ms)| *name == unit && *ms < last_unit_ms);
+        let (_, unit_ms) = unit.filter(|_| !number.is_empty()).ok_or(
+            "expected a duration such as 30s, 5m or 1h30m: a whole number followed by ms, s, m, h, d or w",
+        )?;
+        let ms =
+            number.parse::<u64>().ok().and_then(|number| number.checked_mul(*unit_ms)?.checked_add(total_ms));
+        (rest, total_ms, last_unit_ms) = (after, ms.ok_or("the duration is too long")?, *unit_ms);
+        if rest.is_empty() {
+            return Ok(Duration::from_millis(total_ms));
+        }
+    }
 }
 
 /// A duration for people, rounded down: in the longest unit of which it has two at least.
@@ -66,7 +74,8 @@ mod tests {
     fn durations_have_a_unit() {
         assert_eq!(parse_duration("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(parse_duration("2h"), Ok(Duration::from_secs(7_200)));
-        for text in ["", "5", "h", "-1s", "1.5s", "99999999999999999999d"] {
+        assert_eq!(parse_duration("1h30m"), Ok(Duration::from_secs(5_400)));
+        for text in ["", "5", "h", "1h30", "1s1h", "-1s", "1.5s", "99999999999999999999d"] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
         for (ms, text) in

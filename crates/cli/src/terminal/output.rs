@@ -133,9 +133,10 @@ impl Table {
         self.facts.insert(name.to_owned(), value);
     }
 
-    pub fn push<const N: usize>(&mut self, row: [Value; N]) {
-        debug_assert_eq!(N, self.columns.len());
-        self.rows.push(row.into());
+    pub fn push(&mut self, row: impl IntoIterator<Item = Value>) {
+        let row = Vec::from_iter(row);
+        debug_assert_eq!(row.len(), self.columns.len());
+        self.rows.push(row);
     }
 
     /// By default, a terminal gets a table, and another reader gets tabs.

@@ -1,7 +1,8 @@
 //! The form in which records are printed: `%t %p %o %k %v\n`, as with rpk and kcat.
 
+use super::error::CommandError;
 use super::java_type::JavaType;
-use super::output::object;
+use super::output::{object, warn};
 use bytes::Bytes;
 use client::ConsumedRecord;
 use serde_json::{Value, json};
@@ -97,6 +98,22 @@ impl RecordFormat {
         parts.push(Part::Text(literal));
         parts.retain(|part| *part != Part::Text(String::new()));
         Ok(RecordFormat::Parts(parts))
+    }
+
+    /// A mere word is meant as the name of a format, not as a template. `consumes`: the records do not come again.
+    pub fn checked(self, consumes: bool) -> Result<RecordFormat, CommandError> {
+        let RecordFormat::Parts(parts) = &self else { return Ok(self) };
+        let [Part::Text(word)] = &parts[..] else { return Ok(self) };
+        let why = format!(
+            "--format {word} prints only that text for each record: use a template such as '%k %v\\n', or --output json"
+        );
+        match word {
+            _ if word.eq_ignore_ascii_case("json") => return Ok(RecordFormat::Json),
+            _ if word.len() == 1 || !word.chars().all(|c| c.is_ascii_alphanumeric()) => {}
+            _ if consumes => return Err(CommandError::Usage(why)),
+            _ => warn(&format!("warning: {why}")),
+        }
+        Ok(self)
     }
 
     /// Appends a record. For a terminal, control characters in the record are escaped, but not those of the format.
@@ -246,5 +263,12 @@ mod tests {
         let deliveries = || RecordFormat::parse("%c").unwrap();
         assert_eq!((written(deliveries()), written_of(&shared, deliveries())), ("-".into(), "2".into()));
         assert!(RecordFormat::parse("%x").is_err() && RecordFormat::parse("a\\").is_err());
+    }
+
+    #[test]
+    fn the_name_of_a_format_consumes_no_record_unseen() {
+        let checked = |text| RecordFormat::parse(text).unwrap().checked(true).ok();
+        assert_eq!([checked("json"), checked("csv")], [Some(RecordFormat::Json), None]);
+        assert!(["%v", "x", "done\\n"].into_iter().all(|text| checked(text).is_some()));
     }
 }

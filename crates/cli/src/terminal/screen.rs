@@ -7,6 +7,10 @@ use client::NamedPartition;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal, Write};
+use std::sync::OnceLock;
+
+static CLUSTER: OnceLock<String> = OnceLock::new();
+static REGISTRY: OnceLock<String> = OnceLock::new();
 
 #[derive(Debug)]
 pub enum Screen {
@@ -105,7 +109,7 @@ impl Screen {
     pub fn confirm_on_terminal(&mut self, question: &str, yes: bool) -> Result<(), CommandError> {
         match self {
             Screen::Terminal(_) if io::stdin().is_terminal() => confirm(question, yes),
-            Screen::Terminal(_) => Ok(()),
+            Screen::Terminal(_) => Ok(name_target()?),
             Screen::Page(page) => {
                 page.is_dangerous = true;
                 Ok(())
@@ -113,11 +117,16 @@ impl Screen {
         }
     }
 
+    /// Names the cluster below a plan that no question follows. A page names it in each dialog.
+    pub fn end_plan(&self) -> io::Result<()> {
+        if matches!(self, Screen::Terminal(_)) { name_target() } else { Ok(()) }
+    }
+
     /// Offers an improvement to a person on a terminal. Anybody else declines.
     pub fn offer(&mut self, question: &str) -> io::Result<bool> {
         let is_person =
             matches!(self, Screen::Terminal(_)) && io::stdin().is_terminal() && io::stderr().is_terminal();
-        Ok(is_person && ask(question)?)
+        Ok(is_person && name_target().and_then(|()| ask(question))?)
     }
 
     /// Refuses a confirmation if the change now has a consequence that its plan lacked. A page runs the command twice,
@@ -198,6 +207,7 @@ impl CommandPage {
 
 /// Asks before a change that loses data, unless `yes` says that the user wants it. The plan is on the screen already.
 pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
+    name_target()?;
     if yes {
         return Ok(());
     }
@@ -207,6 +217,20 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
         )));
     }
     if ask(question)? { Ok(()) } else { Err(CommandError::Refused("nothing was changed".into())) }
+}
+
+/// Names the cluster of this process in its prompts. The first call counts: a second cluster is only read or added to.
+pub fn name_cluster(line: String) {
+    CLUSTER.get_or_init(|| line);
+}
+
+/// Names a schema registry in the prompts, in place of the cluster.
+pub fn name_registry(line: String) {
+    REGISTRY.get_or_init(|| line);
+}
+
+fn name_target() -> io::Result<()> {
+    REGISTRY.get().or(CLUSTER.get()).map_or(Ok(()), |line| writeln!(stderr(), "{line}"))
 }
 
 fn ask(question: &str) -> io::Result<bool> {

@@ -12,7 +12,7 @@ use super::topic_check::{Before, check_topic};
 use super::{ApiError, Command, Decision, Inputs, ItemResult, backup_recovery};
 use crate::change::{Change, TopicRestored};
 use crate::image::{MetadataImage, PartitionImage, RestorableTopic};
-use common::types::{BrokerId, ErrorCode, Uuid, Wall};
+use common::types::{BrokerId, ErrorCode, Uuid, Wall, counted};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -96,7 +96,7 @@ fn find(
 fn describe(deleted: &RestorableTopic, now: Wall) -> String {
     let id = kafka_uuid::encode(deleted.topic.id);
     let minutes = now.since(Wall::from_unix_ms(deleted.deleted_at)).as_secs() / 60;
-    format!("{id} (deleted {minutes} min ago, {} partitions)", deleted.topic.partition_count())
+    format!("{id} (deleted {minutes} min ago, {})", counted(deleted.topic.partition_count(), "partition"))
 }
 
 fn delete_newer(name: &str, draft: &mut Draft, inputs: &Inputs<'_>) -> ItemResult<()> {

@@ -28,18 +28,33 @@ pub struct TruncatedRecords {
 }
 
 impl TruncatedRecords {
-    /// The truncations to report.
+    /// The truncations of committed records.
     pub fn all(&self) -> Vec<TruncatedRange> {
+        self.select(|range| range.kind == CopyKind::Reported)
+    }
+
+    /// The truncations to report. After a crash, a replica does not know which of its last records were committed. It
+    /// can lose committed ones only by an unclean election.
+    pub fn reportable(&self, image: &MetadataImage) -> Vec<TruncatedRange> {
+        self.select(|range| match range.kind {
+            CopyKind::Reported => true,
+            CopyKind::Precaution => was_unclean(image, range.topic),
+            CopyKind::Recopy => false,
+        })
+    }
+
+    fn select(&self, is_wanted: impl Fn(&&TruncatedRange) -> bool) -> Vec<TruncatedRange> {
         let known = self.known.lock();
-        let reported = known.values().flatten().filter(|range| range.kind == CopyKind::Reported);
+        let reported = known.values().flatten().filter(is_wanted);
         reported.filter(|range| range.state != CopyState::Partial).cloned().collect()
     }
 
     /// Whether the known copies need a look at the disk. An operator may have deleted a reported one, and a recopy may
     /// have ended.
     pub(super) fn needs_sweep(&self, dir: &DirHandle, image: &MetadataImage, now: Wall) -> bool {
-        let needs_sweep =
-            |range: &TruncatedRange| range.kind != CopyKind::Precaution || is_due(range, image, now);
+        let needs_sweep = |range: &TruncatedRange| {
+            range.kind != CopyKind::Precaution || was_unclean(image, range.topic) || is_due(range, image, now)
+        };
         is_scarce(dir.space())
             || self.known.lock().get(&dir.id()).is_none_or(|ranges| ranges.iter().any(needs_sweep))
     }
@@ -69,6 +84,10 @@ pub(super) fn sweep(
     let has_ranges = !ranges.is_empty();
     table.truncated().known.lock().insert(dir.id(), ranges);
     Ok(has_ranges)
+}
+
+fn was_unclean(image: &MetadataImage, topic: Uuid) -> bool {
+    image.topics.by_id(topic).is_some_and(|topic| topic.last_unclean_election().is_some())
 }
 
 fn is_replaced(range: &TruncatedRange, table: &PartitionTable) -> bool {

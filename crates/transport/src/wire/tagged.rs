@@ -61,6 +61,8 @@ pub const PROBLEMS: &str = "problems";
 pub const WARNING: &str = "warning";
 /// The most problems that this report lists. One more line counts the others, and has their worst severity.
 pub const MAX_PROBLEMS: usize = 100;
+/// Like [`PROBLEMS`], for the nodes that are only controllers. Any broker asks them, since 0.6.0.
+pub const CONTROLLER_PROBLEMS: &str = "controller problems";
 /// A report of all replicas with damaged records that the client may see, since 0.5.0: `[["orders",3]]`.
 pub const DAMAGE: &str = "damage";
 /// The request is empty, and the response has the id of the responding node.

@@ -10,7 +10,7 @@ use crate::services::steps::{RETRY_INTERVAL, retry_during_failover};
 use common::backup_catalog::{BackupEvent, BackupRecord, RunningBackup};
 use common::btree::IntoBTree;
 use common::seam::Clock;
-use common::types::{LeaderEpoch, Offset, TopicPartition, Wall};
+use common::types::{LeaderEpoch, Offset, TopicPartition, Wall, counted};
 use config::schedule_target;
 use metadata::MetadataImage;
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,8 +147,9 @@ impl NewBackup<'_> {
             manifest: pinned.manifest,
             from: 0,
         }));
-        let on_progress =
-            |done: usize| (self.on_progress)(format!("verified {done} of {} partitions", manifests.len()));
+        let on_progress = |done: usize| {
+            (self.on_progress)(format!("verified {done} of {}", counted(manifests.len(), "partition")))
+        };
         on_progress(0);
         let mut intact = std::mem::take(&mut *services.backups.intact.lock());
         let found = store.compare(&manifests, &mut intact, &on_progress).await?;

@@ -10,7 +10,7 @@ use common::btree::btree_set;
 use common::mirror::DifferenceEffect::{self, ChangesBehaviour, RepeatsRecords, SkipsRecords, Warning};
 use common::mirror::{DifferenceKind, MirrorDifference};
 use common::problems::abridged;
-use common::types::Offset;
+use common::types::{Offset, counted};
 use std::collections::BTreeMap;
 
 /// A way in which a group's position in a partition differs.
@@ -126,7 +126,8 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
     }
     for (group, count) in local.redriven.iter().filter(|(_, count)| **count > 0) {
         let detail = format!(
-            "{count} redriven records wait only here, and are dropped; let the group finish them first"
+            "{} only here, and will be dropped; let the group finish first",
+            counted(count, "redriven record waits|redriven records wait")
         );
         found.push(MirrorDifference::new(SkipsRecords, DifferenceKind::ShareState, group, detail));
     }
@@ -174,19 +175,28 @@ fn share_differences(
             SkipsRecords,
             redriven,
             format!(
-                "{redriven} redriven records wait at the source, and this cluster cannot deliver them; let the group \
-                 finish them there"
+                "{} at the source, and cannot be delivered by this cluster; let the group finish there",
+                counted(redriven, "redriven record waits|redriven records wait")
             ),
         ),
         (
             Warning,
             finished,
             format!(
-                "up to {finished} finished records are delivered again here, unless it drains its topics first"
+                "up to {} delivered again here, unless it drains its topics first",
+                counted(finished, "finished record is|finished records are")
             ),
         ),
-        (Warning, attempted, format!("the delivery counts of {attempted} waiting records restart here")),
-        (Warning, given_up, format!("{given_up} dead-lettered records can be redriven only at the source")),
+        (
+            Warning,
+            attempted,
+            format!("the delivery counts of {} restart here", counted(attempted, "waiting record")),
+        ),
+        (
+            Warning,
+            given_up,
+            format!("{} can be redriven only at the source", counted(given_up, "dead-lettered record")),
+        ),
     ];
     let known = all.into_iter().filter(|(_, count, _)| *count > 0);
     known

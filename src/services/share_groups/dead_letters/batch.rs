@@ -247,7 +247,9 @@ fn message(reason: DeadLetterReason) -> &'static str {
     match reason {
         DeadLetterReason::Rejected => "a consumer has rejected the record",
         DeadLetterReason::Expired => "no consumer has acknowledged the record in its time to live",
-        DeadLetterReason::DeliveryLimit => "no consumer has acknowledged the record in any of its deliveries",
+        DeadLetterReason::DeliveryLimit => {
+            "each delivery of the record ended with a release or an expired lock"
+        }
     }
 }
 

@@ -34,16 +34,22 @@ fn the_keyboard_is_enough_to_create_a_topic() {
 fn a_queue_is_created_after_its_settings_are_shown() {
     let site = Site::open();
     let browser = &site.browser;
-    site.go("topics");
+    site.go("queues");
     browser.choose("Create a queue");
     browser.fill("//dialog", "Name", "jobs");
     browser.fill("//dialog", "Share group", &format!("workers{ENTER}"));
-    browser.wait_for("drave queue create --group=workers --retry-for=6h jobs");
+    let address = site.cluster.bootstrap();
+    browser
+        .wait_for(&format!("drave queue create --group=workers --retry-for=6h jobs --bootstrap={address}"));
+    browser.wait_for(&format!("Cluster {address}"));
     browser.wait_for("dlq.jobs");
     browser.press(ENTER);
     browser.wait_for("Follow new records");
     assert_eq!(browser.script("return location.hash"), "#/topics/jobs");
     site.drave("topic show dlq.jobs");
+    site.user.drave("produce jobs", "job", true);
+    site.go("queues");
+    browser.wait_for("No workers");
 }
 
 #[test]
@@ -140,4 +146,21 @@ fn schemas_are_registered_compared_and_used_for_records() {
     browser.wait_for("message Price");
     site.change("Register a schema", &[("Schema", "message Price { optional int64 cents = 1; }")]);
     browser.wait_for("cents");
+}
+
+#[test]
+#[ignore = "slow, needs Chromium"]
+fn an_avro_key_is_labelled_and_deleted_in_its_partition() {
+    let site = Site::of(super::with_console(1, &[REGISTRY]));
+    let user = User::of(&site.cluster.bootstrap());
+    user.register("customers-key", "int");
+    site.drave("topic create customers -p 6 -c cleanup.policy=compact");
+    shell(&user, "echo Ann | drave produce customers --key 4 --encode-key -p 5");
+    site.go("topics/customers");
+    site.browser.wait_for("Avro");
+    site.browser.choose("0");
+    site.browser.choose("Delete this key");
+    site.confirm("partition 5 at offset 1");
+    let found = user.drave("consume customers --from start --exit --format %k,").ok();
+    assert_eq!(found, "\0\0\0\0\x01\x08,".repeat(2));
 }

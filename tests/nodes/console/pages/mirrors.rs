@@ -77,9 +77,9 @@ fn a_drill_is_confirmed_while_the_source_grows_but_discards_only_the_planned_rec
     site.await_row("payments", &[("State", "failed over")]);
     site.plan("Rejoin");
     new.write("payments", 50..51);
-    site.confirm("it lacks 1 records to discard in payments");
+    site.confirm("it lacks 1 record to discard in payments");
     site.browser.choose("Show the plan");
-    site.browser.wait_for("Discard 1 records");
+    site.browser.wait_for("Discard 1 record");
     old.write("payments", 5..7);
     site.confirm("Done");
     site.await_row("payments", &[("State", "following"), ("Copied end", "7")]);

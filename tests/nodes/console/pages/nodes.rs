@@ -35,3 +35,15 @@ fn a_node_is_drained_with_only_the_buttons_that_apply() {
     site.go("nodes");
     site.await_row("Node 2", &[("State", "drained"), ("Replicas", "0")]);
 }
+
+#[test]
+#[ignore = "slow, needs Chromium"]
+fn a_node_is_not_called_active_without_a_quorum() {
+    let mut site = Site::of(with_console(2, &[]));
+    site.go("nodes");
+    let (release, _) = env!("CARGO_PKG_VERSION").rsplit_once('.').unwrap();
+    site.await_row("Node 2", &[("State", "active"), ("Version", release)]);
+    site.cluster.node(2).kill9();
+    site.await_row("Node 2", &[("State", "unknown")]);
+    site.assert_absent(&["active controller"]);
+}

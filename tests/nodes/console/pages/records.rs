@@ -12,7 +12,8 @@ fn records_are_found_followed_and_exact() {
     site.go("topics");
     site.browser.choose("orders");
     site.browser.wait_for(RECORD);
-    assert_eq!(site.browser.script("return document.title"), "orders · Drave", "the record is text");
+    let title = format!("orders · {} · Drave", site.cluster.bootstrap());
+    assert_eq!(site.browser.script("return document.title"), title, "the record is text");
     for (label, value, found, absent) in [
         ("Contains text", "ONERROR", "1 found", "second"),
         ("Contains text", "/^sec/", "1 found", RECORD),

@@ -174,7 +174,7 @@ impl Ledger {
         };
         let is_outdated = plan.comparison_age_ms.is_some() || plan.differences.iter().any(is_unknown);
         for (state, words) in
-            [(JobState::Failed, "dead-lettered records"), (JobState::Redriven, "redriven records")]
+            [(JobState::Failed, "dead-lettered record"), (JobState::Redriven, "redriven record")]
         {
             let lists = |it: &MirrorDifference| {
                 it.kind == DifferenceKind::ShareState && it.subject == WORKERS && it.detail.contains(words)

@@ -48,7 +48,7 @@ impl Run {
                 run.world.complete(command::perform(&run.other, &format!("mirror resume {}", run.mirror)));
             }
             if transition == Transition::Promote
-                && errors.iter().any(|error| error.contains("redriven records"))
+                && errors.iter().any(|error| error.contains("redriven record"))
             {
                 run.drain_queue();
             }
@@ -149,7 +149,7 @@ impl Run {
         };
         let has_redriven = self.ledger.has_jobs(JobState::Redriven);
         let is_expected =
-            |it: &MirrorDifference| has_redriven && it.detail.contains("redriven records wait at the source");
+            |it: &MirrorDifference| has_redriven && it.detail.contains("cannot be delivered by this cluster");
         let failures = differences.iter().filter(|it| it.fails_verification() && !is_expected(it));
         self.violations.extend(failures.map(|it| format!("verify fails: {it:?}")));
         differences.iter().filter(|it| it.is_lag).map(|it| format!("{it:?}")).collect()

@@ -98,7 +98,7 @@ impl ErasureConsent {
         show(screen, &plan, table)?;
         check(screen, &plan, "nothing was changed")?;
         if self.dry_run {
-            return Ok(());
+            return Ok(screen.end_plan()?);
         }
         screen.confirm(question, self.yes)?;
         screen.on_interrupt("the broker continues; check the result with `drave backup list --all`");

@@ -3,20 +3,21 @@
 //! Dead letters name the records, but need not contain them. The keys and values of the others come from their own
 //! topics, as long as these have them.
 
-use crate::operations::groups::given_up::topic_id;
+use crate::operations::groups::given_up::{GivenUpByPartition, dead_letter_topic, list_given_up, topic_id};
 use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
-use client::{ClientError, ClusterClient, ConfigOwner, ConsumedRecord, NamedPartition, OffsetAt};
+use client::{ClientError, ClusterClient, ConsumedRecord, NamedPartition, OffsetAt};
 use common::types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use storage::kafka_uuid;
 
-const TOPIC: &str = "errors.deadletterqueue.topic.name";
 const HEADERS: &str = "__dlq.errors.";
+const COLUMNS: &[&str] =
+    &["time", "state", "topic", "partition", "offset", "deliveries", "reason", "key", "value"];
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 /// A record that the group has given up, as the headers of its dead letter describe it.
@@ -24,6 +25,8 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 pub(crate) struct DeadLetter {
     pub place: NamedPartition,
     pub offset: i64,
+    /// The time at which the group gave it up, in milliseconds since the epoch.
+    pub time: i64,
     deliveries: Option<i16>,
     reason: Option<String>,
     /// Releases up to 0.3.0 wrote neither this nor the timestamp of the record.
@@ -43,6 +46,7 @@ impl DeadLetter {
         let letter = DeadLetter {
             place: (header("topic")?.to_owned(), header("partition")?.parse().ok()?),
             offset: header("offset")?.parse().ok().filter(|offset| (0..i64::MAX).contains(offset))?,
+            time: letter.timestamp,
             deliveries: header("delivery.count").and_then(|count| count.parse().ok()),
             reason: header("message").map(str::to_owned),
             topic_id: header("topic.id").and_then(kafka_uuid::decode),
@@ -68,16 +72,23 @@ pub(crate) struct ShownLetters {
     pub max_bytes: usize,
     /// Records of topics that the user may not read appear without their content, instead of failing the command.
     pub omits_forbidden: bool,
+    /// Scripts get the columns of earlier releases.
+    pub has_state: bool,
 }
 
 impl ShownLetters {
     pub fn on(screen: &Screen, count: u32) -> ShownLetters {
         match screen {
-            Screen::Terminal(_) => ShownLetters { count, max_bytes: usize::MAX, omits_forbidden: false },
-            // The broker holds them in memory.
-            Screen::Page(_) => {
-                ShownLetters { count: count.min(100), max_bytes: 1_000, omits_forbidden: true }
+            Screen::Terminal(_) => {
+                ShownLetters { count, max_bytes: usize::MAX, omits_forbidden: false, has_state: false }
             }
+            // The broker holds them in memory.
+            Screen::Page(_) => ShownLetters {
+                count: count.min(100),
+                max_bytes: 1_000,
+                omits_forbidden: true,
+                has_state: true,
+            },
         }
     }
 }
@@ -124,7 +135,7 @@ pub(crate) async fn dead_letters(
     group: &str,
     shown: ShownLetters,
 ) -> Result<Table, CommandError> {
-    let topic = topic_of(cluster, group).await?;
+    let topic = dead_letter_topic(cluster, group).await?;
     let mut letters = vec![];
     for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
         let mut newest =
@@ -152,7 +163,8 @@ pub(crate) async fn dead_letters(
             read => originals.extend(read?),
         }
     }
-    let mut table = Table::new(&["topic", "partition", "offset", "deliveries", "reason", "key", "value"]);
+    let mut table = Table::new(&COLUMNS[if shown.has_state { 0 } else { 2 }..]);
+    let waiting = if shown.has_state { list_given_up(cluster, group, false).await.ok() } else { None };
     for letter in letters {
         // A mirrored dead letter has the topic id of the source, so only its timestamp identifies the record.
         let records = originals
@@ -166,7 +178,17 @@ pub(crate) async fn dead_letters(
             letter.copy.or_else(|| original.map(|record| [record.key.clone(), record.value.clone()]));
         let [key, value] =
             content.unwrap_or_default().map(|bytes| Some(String::from_utf8_lossy(&bytes?).into_owned()));
-        table.push([
+        let is_waiting = |waiting: &GivenUpByPartition| {
+            waiting
+                .get(&letter.place)
+                .is_some_and(|(_, index)| index.within(letter.offset, letter.offset).next().is_some())
+        };
+        let state = waiting
+            .as_ref()
+            .map(|it| if is_waiting(it) { "awaits a redrive" } else { "redriven or discarded" });
+        let cells = [
+            letter.time.into(),
+            state.into(),
             letter.place.0.into(),
             letter.place.1.into(),
             letter.offset.into(),
@@ -174,24 +196,10 @@ pub(crate) async fn dead_letters(
             letter.reason.into(),
             key.into(),
             value.into(),
-        ]);
+        ];
+        table.push(cells.into_iter().skip(if shown.has_state { 0 } else { 2 }));
     }
     Ok(table)
-}
-
-pub(crate) async fn topic_of(cluster: &mut ClusterClient, group: &str) -> Result<String, CommandError> {
-    let configs = match cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await {
-        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
-            let advice = "finding the dead-letter topic requires the permission DescribeConfigs on the group";
-            return Err(CommandError::from(error).with_advice(advice.into()));
-        }
-        described => described?,
-    };
-    let topic = configs.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == TOPIC);
-    let topic = topic.and_then(|topic| topic.value).filter(|topic| !topic.is_empty());
-    topic.ok_or_else(|| {
-        CommandError::NotFound(format!("group {group} has no dead-letter topic: {TOPIC} is not set"))
-    })
 }
 
 fn cut(content: [Option<Bytes>; 2], max_bytes: usize) -> [Option<Bytes>; 2] {
@@ -251,6 +259,7 @@ mod tests {
             is_transactional: false,
         };
         let expected = DeadLetter {
+            time: 0,
             place: ("jobs".into(), 3),
             offset: 17,
             deliveries: Some(5),

@@ -6,7 +6,7 @@ use crate::terminal::output::{OutputFormat, Table};
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition, OffsetAt};
 use common::seam::Clock;
-use common::types::ErrorCode;
+use common::types::{ErrorCode, LagTrend, counted};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -25,11 +25,14 @@ struct GroupProgress {
     written: f64,
     /// `None` if it is unknown: Kafka does not tell it, and Drave only after the second commit.
     read: Option<f64>,
+    /// The growth of the lag in a minute.
+    growth: Option<f64>,
 }
 
 /// Describes the group in a line for each fact.
 pub async fn add_summary(
     cluster: &mut ClusterClient,
+    name: &str,
     group: &ConsumerGroup,
     rows: &[GroupLagRow],
     table: &mut Table,
@@ -44,6 +47,7 @@ pub async fn add_summary(
         unread_ms: oldest.map(|time| now.unix_ms().saturating_sub(*time).max(0) as u64),
         written: begun.as_ref().map_or(0, |begun| written(rows, begun)) as f64 / WINDOW.as_secs_f64(),
         read: read(group),
+        growth: cluster.lag_growth(name).await,
     };
     let state = state_text(&group.state, group.members.len());
     let rebalances = group.rebalances.iter();
@@ -68,7 +72,7 @@ fn unless_damaged<T>(outcome: Result<T, ClientError>) -> Result<Option<T>, Clien
 }
 
 pub(crate) fn state_text(state: &str, members: usize) -> String {
-    format!("{state}, {members} member{}", if members == 1 { "" } else { "s" })
+    format!("{state}, {}", counted(members, "member"))
 }
 
 /// Names the members that appear in no row. Formats without a heading get these lines on standard error.
@@ -121,26 +125,22 @@ fn read(group: &ConsumerGroup) -> Option<f64> {
 
 impl GroupProgress {
     fn lag_text(&self) -> String {
-        match self.unread_ms {
-            Some(age) => format!("lag: {} records, the oldest is {} old", self.lag, duration_text(age)),
-            None => format!("lag: {} records", self.lag),
-        }
+        let lag = format!("lag: {}", counted(self.lag, "record"));
+        self.unread_ms.map_or(lag.clone(), |age| format!("{lag}, the oldest is {} old", duration_text(age)))
     }
 
     fn rate_text(&self) -> String {
         let written = format!("produced: {:.1} records/s", self.written);
         let Some(read) = self.read else { return written };
         let rates = format!("{written}, consumed: {read:.1} records/s");
-        let gain = read - self.written;
-        if gain < 0.0 {
-            format!("{rates}, so the lag is growing")
-        } else if gain > 0.0 && self.lag > 0 {
-            format!(
-                "{rates}, expected to catch up in {}",
-                duration_text((self.lag as f64 / gain * 1e3) as u64)
-            )
-        } else {
-            rates
+        match LagTrend::of(Some(self.lag), self.unread_ms.map(|age| age as i64), self.growth) {
+            LagTrend::KeepingUp => format!("{rates}; keeping up"),
+            LagTrend::Growing => format!("{rates}; the lag is growing"),
+            LagTrend::Shrinking => {
+                let minutes = self.lag as f64 / -self.growth.unwrap_or_default();
+                format!("{rates}; expected to catch up in {}", duration_text((minutes * 60e3) as u64))
+            }
+            LagTrend::Steady | LagTrend::Unknown => rates,
         }
     }
 }
@@ -164,24 +164,27 @@ mod tests {
     }
 
     #[test]
-    fn the_time_to_catch_up_follows_from_the_rates() {
-        let behind = GroupProgress { lag: 1200, unread_ms: Some(180_000), written: 80.0, read: Some(100.0) };
+    fn the_verdict_follows_the_lag_and_tolerates_the_delay_of_commits() {
+        let behind = GroupProgress {
+            lag: 1200,
+            unread_ms: Some(180_000),
+            written: 80.0,
+            read: Some(79.0),
+            growth: Some(60.0),
+        };
         assert_eq!(behind.lag_text(), "lag: 1200 records, the oldest is 3m old");
-        let rates = "produced: 80.0 records/s, consumed: 100.0 records/s";
-        for (progress, expected) in [
-            (behind, format!("{rates}, expected to catch up in 60s")),
-            (GroupProgress { lag: 0, ..behind }, rates.into()),
-            (
-                GroupProgress { written: 0.0, read: Some(0.0), ..behind },
-                "produced: 0.0 records/s, consumed: 0.0 records/s".into(),
-            ),
-            (GroupProgress { read: None, ..behind }, "produced: 80.0 records/s".into()),
-            (
-                GroupProgress { read: Some(0.0), ..behind },
-                "produced: 80.0 records/s, consumed: 0.0 records/s, so the lag is growing".into(),
-            ),
+        for (progress, verdict) in [
+            (behind, "; the lag is growing"),
+            (GroupProgress { unread_ms: Some(5_000), ..behind }, "; keeping up"),
+            (GroupProgress { lag: 0, unread_ms: None, ..behind }, "; keeping up"),
+            (GroupProgress { growth: Some(-1200.0), ..behind }, "; expected to catch up in 60s"),
+            (GroupProgress { growth: Some(0.1), ..behind }, ""),
+            (GroupProgress { growth: None, ..behind }, ""),
         ] {
-            assert_eq!(progress.rate_text(), expected);
+            assert_eq!(
+                progress.rate_text(),
+                format!("produced: 80.0 records/s, consumed: 79.0 records/s{verdict}")
+            );
         }
     }
 }

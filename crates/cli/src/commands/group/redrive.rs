@@ -4,8 +4,10 @@
 //! log or from their dead letters, so that other groups notice nothing. A consumer group, `NAME.redrive`, has committed
 //! the dead letters whose records were returned before.
 
-use super::dead_letters::{DeadLetter, DeadLetterReader, topic_of};
-use crate::operations::groups::given_up::{GivenUpByPartition, list_given_up, record_count, topic_id};
+use super::dead_letters::{DeadLetter, DeadLetterReader};
+use crate::operations::groups::given_up::{
+    GivenUpByPartition, dead_letter_topic, list_given_up, record_count, topic_id,
+};
 use crate::operations::groups::{inactive_group, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
 use crate::terminal::duration::duration_text;
@@ -15,7 +17,7 @@ use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination, NamedPartition, OffsetAt, RedriveOutcome};
 use common::btree::btree_set;
 use common::problems::shell_word;
-use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
+use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid, counted};
 use config::QUEUE_GROUPS;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -30,6 +32,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// First level of `drave.version` at which records return from their copies, and accepted ones do not.
 const COPIES_SINCE: i16 = 6;
+/// The `drave.version` from which share partitions store their outcomes.
+const OUTCOMES_SINCE: i16 = 7;
 /// The reasons for which a record does not return.
 const SKIPPED: &str =
     "accepted, discarded, never dead-lettered in this cluster, or lost in an unclean election";
@@ -56,7 +60,7 @@ pub async fn redrive(
     screen.announce(&format!("Redrive dead-lettered records to share group {group}?"))?;
     screen.on_interrupt("some records may have been redriven: run the command again for the rest");
     let mut counts = CountsByPartition::new();
-    let mut left: i64 = 0;
+    let (mut left, mut forgotten): (i64, usize) = (0, 0);
     match &single {
         Some(RecordPlace { place, offset }) => {
             let outcome = match topic_id(cluster, place).await? {
@@ -67,7 +71,7 @@ pub async fn redrive(
         }
         None => {
             let mut remaining = list_given_up(cluster, group, all).await?;
-            return_new(cluster, group, &mut counts, &mut remaining).await?;
+            forgotten = return_new(cluster, group, &mut counts, &mut remaining).await?;
             if all {
                 return_remaining(cluster, group, &mut counts, remaining).await?;
             } else {
@@ -93,13 +97,26 @@ pub async fn redrive(
     }
     for (count, why) in [(skipped, SKIPPED), (deleted, DELETED)] {
         if count > 0 {
-            screen.warn(format!("{count} records were not redriven: {why}"))?;
+            screen.warn(format!("{} not redriven: {why}", counted(count, "record was|records were")))?;
         }
     }
+    report_left(screen, group, left, forgotten)
+}
+
+/// Fails if records that could be wanted have not returned.
+fn report_left(screen: &mut Screen, group: &str, left: i64, forgotten: usize) -> Result<(), CommandError> {
     if left > 0 {
         return screen.incomplete(format!(
-            "{left} dead-lettered records were not redriven because the dead-letter topic contains no new \
-             entry for them: redrive them with --all, or drop them with drave group discard"
+            "{} not redriven because the dead-letter topic contains no new entry: use --all, or drop them with drave \
+             group discard",
+            counted(left, "dead-lettered record was|dead-lettered records were")
+        ));
+    }
+    if forgotten > 0 {
+        return screen.incomplete(format!(
+            "{} not redriven, because group {group} was deleted or reset later: copy the jobs from the dead-letter \
+             topic with drave topic copy",
+            counted(forgotten, "dead letter was|dead letters were")
         ));
     }
     Ok(())
@@ -187,7 +204,10 @@ pub async fn discard(
     }
     if single.is_none() && !yes && !screen.is_confirmed() {
         for ((topic, partition), (_, index)) in list_given_up(cluster, group, true).await? {
-            screen.tell(format!("{topic}-{partition}: {} dead-lettered records", record_count(&index)))?;
+            screen.tell(format!(
+                "{topic}-{partition}: {}",
+                counted(record_count(&index), "dead-lettered record")
+            ))?;
         }
     }
     screen.confirm(
@@ -210,14 +230,16 @@ pub async fn discard(
     Ok(screen.show(table)?)
 }
 
-/// Returns the records of the dead letters that came since the last time.
+/// Returns the records of the dead letters that came since the last time. Also returns the number of those that are
+/// older than the group's state, which therefore says nothing about them.
 async fn return_new(
     cluster: &mut ClusterClient,
     group: &str,
     counts: &mut CountsByPartition,
     remaining: &mut GivenUpByPartition,
-) -> Result<(), CommandError> {
-    let topic = topic_of(cluster, group).await?;
+) -> Result<usize, CommandError> {
+    let (state_times, mut forgotten) = (state_times(cluster, group).await, 0);
+    let topic = dead_letter_topic(cluster, group).await?;
     let progress_group = format!("{group}.redrive");
     let committed = inactive_group(cluster, &progress_group).await?.committed;
     let commit_deletes = commit_deletes_copies(cluster, &topic, &progress_group).await?;
@@ -232,7 +254,13 @@ async fn return_new(
             for (place, letters) in records {
                 let index = remaining.get_mut(&place).map(|(_, index)| index);
                 let counts = counts.entry(place.clone()).or_default();
-                return_records(cluster, group, (&place, index), &letters, counts).await?;
+                let returned_before = counts.changed;
+                let topic = topic_id(cluster, &place).await?;
+                return_records(cluster, group, topic, (&place, index), &letters, counts).await?;
+                let since = state_times.as_ref().map(|times| times.get(&place).copied().unwrap_or(i64::MAX));
+                let older = letters.iter().filter(|letter| letter.is_of(topic) && Some(letter.time) < since);
+                let older = btree_set(older.map(|letter| letter.offset)).len();
+                forgotten += older.saturating_sub((counts.changed - returned_before) as usize);
             }
             if commit_deletes && counts.values().any(|counts| counts.changed > 0) {
                 // A later run commits, once the group has accepted them.
@@ -242,7 +270,7 @@ async fn return_new(
             cluster.commit_for_good(&progress_group, &letters.position).await?;
         }
     }
-    Ok(())
+    Ok(forgotten)
 }
 
 /// Whether the dead-letter topic is a queue that deletes what the redrive has committed, while the leaders may still
@@ -262,19 +290,32 @@ async fn commit_deletes_copies(
     if !groups.split(',').any(|group| group.trim() == progress_group) {
         return Ok(false);
     }
+    has_level(cluster, COPIES_SINCE).await
+}
+
+async fn has_level(cluster: &mut ClusterClient, level: i16) -> Result<bool, CommandError> {
     let features = cluster.features(Destination::Any).await?.features;
-    Ok(features.iter().any(|feature| feature.name == "drave.version" && feature.level >= COPIES_SINCE))
+    Ok(features.iter().any(|feature| feature.name == "drave.version" && feature.level >= level))
+}
+
+/// The times since which a group has its states, for the partitions in which it has finished a record. `None` if they
+/// are unknown.
+async fn state_times(cluster: &mut ClusterClient, group: &str) -> Option<BTreeMap<NamedPartition, i64>> {
+    let states = cluster.complete_shared_offsets(group).await.ok()?;
+    let times =
+        states.into_iter().filter_map(|(place, state)| Some((place, state.outcomes?.since))).collect();
+    has_level(cluster, OUTCOMES_SINCE).await.ok()?.then_some(times)
 }
 
 /// Removes the records from the `remaining` ones of their partition.
 async fn return_records(
     cluster: &mut ClusterClient,
     group: &str,
+    topic: Option<Uuid>,
     (place, remaining): (&NamedPartition, Option<&mut GivenUpIndex>),
     letters: &[DeadLetter],
     counts: &mut RedriveOutcome,
 ) -> Result<(), CommandError> {
-    let topic = topic_id(cluster, place).await?;
     // A mirrored dead letter has the topic id of the source, so the leader's list decides on it.
     let is_listed =
         |offset| remaining.as_ref().is_some_and(|index| index.within(offset, offset).next().is_some());

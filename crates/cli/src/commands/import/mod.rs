@@ -23,6 +23,7 @@ use crate::terminal::screen::confirm;
 use clap::Args;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, NamedPartition};
 use common::btree::IntoBTree;
+use common::types::counted;
 use compare::{ComparedPartition, Comparison, MissingRecords, compare};
 use copy::copy_partition;
 use not_copied::NotCopied;
@@ -127,7 +128,8 @@ impl Import<'_> {
                 self.not_copied.add(
                     place,
                     format!(
-                        "{undecided} records belong to transactions that were neither committed nor aborted"
+                        "{} to transactions that were neither committed nor aborted",
+                        counted(undecided, "record belongs|records belong")
                     ),
                 );
             }

@@ -7,6 +7,7 @@ use crate::terminal::output::stderr;
 use crate::terminal::screen::Screen;
 use common::btree::{IntoBTree, btree_set};
 use common::mirror::*;
+use common::types::counted;
 use std::collections::BTreeSet;
 
 impl MirrorCommand<'_> {
@@ -15,7 +16,10 @@ impl MirrorCommand<'_> {
             |confirmed| MirrorChangeRequest::Create(MirrorCreation { confirmed, ..creation.clone() });
         let question = |discarded| match discarded {
             0 => "Mirror these topics, read-only?".into(),
-            _ => format!("Discard {discarded} records of this cluster for good, and mirror these topics?"),
+            _ => format!(
+                "Discard {} of this cluster for good, and mirror these topics?",
+                counted(discarded, "record")
+            ),
         };
         self.follow(request, question, "the mirror may exist already: see drave mirror list", yes).await
     }
@@ -25,7 +29,8 @@ impl MirrorCommand<'_> {
             |confirmed| MirrorChangeRequest::Rejoin(MirrorRejoin { topics: args.topic.clone(), confirmed });
         let question = |discarded| {
             format!(
-                "Discard {discarded} records of this cluster for good, replace its groups' offsets with the source's, and mirror these topics again, read-only?"
+                "Discard {} of this cluster for good, replace its groups' offsets with the source's, and mirror these topics again, read-only?",
+                counted(discarded, "record")
             )
         };
         let advice = format!("the topics may be read-only already: see drave mirror show {}", self.name);
@@ -159,7 +164,8 @@ fn risk(plan: &MirrorReport, is_failover: bool) -> &'static str {
 /// ages, lag, open transactions, the records to copy, and the offsets in the details.
 fn consequences(plan: &MirrorReport) -> BTreeSet<String> {
     let topics = plan.topics.iter().map(|topic| format!("topic {}", topic.name));
-    let discards = plan.plan.iter().map(|it| format!("{} records to discard in {}", it.to_discard, it.topic));
+    let discards =
+        plan.plan.iter().map(|it| format!("{} to discard in {}", counted(it.to_discard, "record"), it.topic));
     let mismatches = plan
         .differences
         .iter()

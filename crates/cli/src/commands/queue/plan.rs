@@ -4,16 +4,17 @@ use super::QueueOptions;
 use super::resource::PlannedResource;
 use super::retries::QueueRetries;
 use crate::operations::groups::dead_letter_writers;
+use crate::operations::groups::given_up::DEAD_LETTER_TOPIC;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination};
 use common::problems::{abridged, shell_word};
+use common::types::counted;
 use config::{QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy};
 use std::time::Duration;
 use tokio::time::timeout;
 
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const BACKOFF: &str = "drave.share.backoff.ms";
 const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
@@ -255,8 +256,9 @@ async fn adopt_layout(
     let name = &queue.name;
     let warning = |(option, wanted, present): (&str, Option<i32>, i32)| {
         let wanted = wanted.filter(|wanted| *wanted != present)?;
+        let present = counted(present, option.trim_end_matches('s'));
         Some(format!(
-            "topic {name} keeps its {present} {option}: change them with drave topic set {name} --{option} {wanted}"
+            "topic {name} keeps its {present}: change the number with drave topic set {name} --{option} {wanted}"
         ))
     };
     Ok(counts.into_iter().filter_map(warning).collect())

@@ -2,6 +2,7 @@
 
 use super::resource::PlannedResource;
 use crate::terminal::duration::duration_text;
+use common::types::counted;
 use config::{ORDER_BY_KEY, RetryPolicy, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY};
 use std::time::Duration;
 
@@ -39,11 +40,11 @@ impl QueueRetries {
 
     pub fn summary(&self) -> String {
         format!(
-            "Group {} retries a failing job for {} ({} attempts; see --retry-for), and gives a worker {} for each \
+            "Group {} retries a failing job for {} ({}; see --retry-for), and gives a worker {} for each \
              poll (see --lock).",
             self.group,
             self.duration(),
-            self.policy.attempts,
+            counted(self.policy.attempts, "attempt"),
             duration_text(self.lock_ms)
         )
     }

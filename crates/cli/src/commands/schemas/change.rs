@@ -31,6 +31,7 @@ pub struct NewSchemaArgs {
 #[derive(Clone, Debug, Args)]
 #[command(group(clap::ArgGroup::new("setting").required(true).multiple(true)))]
 pub struct SubjectSettingArgs {
+    /// The subject to change
     #[arg(required_unless_present = "global")]
     subject: Option<String>,
     /// Sets the defaults for all subjects

@@ -8,6 +8,7 @@ use crate::operations::schemas::registry::RegistryClient;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
 use crate::terminal::screen::Screen;
+use common::types::counted;
 use schema::registry::RegistryCode;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -91,7 +92,8 @@ async fn import_all(
             Err(CommandError::Registry(error)) if !ImportStep::fails(method, error.status()) => {}
             Err(error) => {
                 let done = count.min(total);
-                let advice = format!("the import stopped at {place}, after {done} of {total} versions");
+                let advice =
+                    format!("the import stopped at {place}, after {done} of {}", counted(total, "version"));
                 return Err(error.with_advice(visible(&advice)));
             }
             Ok(_) if count % PROGRESS_STEP == 0 && (1..total).contains(&count) => {

@@ -12,7 +12,7 @@ mod verify;
 use crate::operations::schemas::registry::{RegistryArgs, RegistryClient, SchemaName};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
-use crate::terminal::screen::Screen;
+use crate::terminal::screen::{Screen, name_registry};
 use change::{NewSchemaArgs, SchemaDeletionArgs, SubjectSettingArgs};
 use clap::{Args, Subcommand};
 use client::ClusterClient;
@@ -33,6 +33,7 @@ pub struct SchemaArgs {
 enum SchemaAction {
     /// Lists the subjects, or the versions and settings of one subject
     List {
+        /// Lists the versions of this subject instead
         subject: Option<String>,
         /// Lists the soft-deleted subjects instead
         #[arg(long, conflicts_with = "subject")]
@@ -51,6 +52,7 @@ enum SchemaAction {
     Diff {
         /// A subject, subject@version, an id or a GUID
         schema: SchemaName,
+        /// The newer schema. Without it, the first one is compared with its previous version
         newer: Option<SchemaName>,
     },
     /// Sets the compatibility level or the mode of a subject, or their defaults
@@ -74,8 +76,11 @@ impl SchemaArgs {
         if let SchemaAction::Verify(args) = &self.action {
             return args.verify(&self.registry, &self.cluster, &mut screen).await;
         }
-        match self.registry.http(&self.cluster, &screen)? {
-            Some(http) => self.action.perform(&mut RegistryClient::Http(&http), &mut screen).await,
+        match self.registry.http(&self.cluster, &screen).await? {
+            Some(http) => {
+                name_registry(format!("schema registry: {http}"));
+                self.action.perform(&mut RegistryClient::Http(&http), &mut screen).await
+            }
             None => {
                 let mut cluster = self.cluster.connect().await?;
                 self.perform(&mut cluster, &mut screen).await
@@ -84,7 +89,7 @@ impl SchemaArgs {
     }
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
-        let http = self.registry.http(&self.cluster, screen)?;
+        let http = self.registry.http(&self.cluster, screen).await?;
         self.action.perform(&mut RegistryClient::new(http.as_ref(), cluster), screen).await
     }
 }

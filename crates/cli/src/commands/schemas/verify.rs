@@ -47,7 +47,7 @@ impl SchemaVerificationArgs {
         target: &ClusterArgs,
         screen: &mut Screen,
     ) -> Result<(), CommandError> {
-        let (own, other) = registry.with_other(&self.against, self.against_config.as_deref(), target)?;
+        let (own, other) = registry.with_other(&self.against, self.against_config.as_deref(), target).await?;
         let mut cluster;
         let own = match &own {
             Some(http) => RegistryClient::Http(http),

@@ -22,6 +22,7 @@ use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, NamedPartition, partition_of};
 use common::timing::max_encoded_size;
+use common::types::counted;
 use config::QUEUE_GROUPS;
 use settings::{SourceSettings, TargetCheck};
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ const BATCH_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Debug, Args)]
 pub struct CopyArgs {
+    /// The topic to copy from
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,
     /// The target topic. If it does not exist, it is created with the source's partition count and settings
@@ -73,7 +75,7 @@ impl CopyArgs {
         cluster: &mut ClusterClient,
         source: &ClusterArgs,
     ) -> Result<(), CommandError> {
-        self.decoder = self.search.decoder(source)?.map(Arc::new);
+        self.decoder = self.search.decoder(source).await?.map(Arc::new);
         if self.decoder.is_some() && self.search.filter.is_empty() {
             return Err(CommandError::Usage(
                 "records are copied unchanged, so --decode needs a search such as --field".into(),
@@ -329,7 +331,7 @@ impl TopicWriter {
             self.send(at, &batch).await?;
         }
         self.is_writing = false;
-        Ok(self.progress.show_line(&format!("{} records", self.written))?)
+        Ok(self.progress.show_line(&counted(self.written, "record"))?)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::terminal::interruption::Interruption;
 use crate::terminal::output::warn;
 use client::{ClientError, ClusterClient, ConsumedRecord, GroupMembership, NamedPartition, OffsetAt};
 use common::btree::IntoBTree;
+use common::types::counted;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -238,7 +239,8 @@ impl Consumption<'_> {
             }
             if partitions.len() < all && self.selection.until.is_some() {
                 let others = all - partitions.len();
-                self.miss(format!("{others} of {all} partitions are assigned to other group members"), false);
+                let all = counted(all, "partition is|partitions are");
+                self.miss(format!("{others} of {all} assigned to other group members"), false);
             }
         }
         self.positions =
@@ -285,12 +287,16 @@ impl Consumption<'_> {
         }
         if skipped > 0 && self.selection.is_strict {
             warn(&format!(
-                "skipping up to {skipped} records that the group has already committed; to include them, \
-                 use a new --group"
+                "skipping up to {} that the group has already committed; to include them, \
+                 use a new --group",
+                counted(skipped, "record")
             ));
         }
         if deleted > 0 {
-            let why = format!("--from is below the log start offset: up to {deleted} records were deleted");
+            let why = format!(
+                "--from is below the log start offset: up to {} deleted",
+                counted(deleted, "record was|records were")
+            );
             // Scripts commonly write 0 for the start.
             if self.selection.from == Position::Offset(0) {
                 warn(&why);
@@ -328,7 +334,7 @@ impl Consumption<'_> {
         }
         if deleted > 0 {
             // A deletion before the first fetch only moves the start.
-            let why = format!("up to {deleted} records were deleted before they could be consumed");
+            let why = format!("up to {} deleted unread", counted(deleted, "record was|records were"));
             self.miss(why, self.has_fetched);
         }
         Ok(())

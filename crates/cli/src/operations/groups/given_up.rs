@@ -1,12 +1,32 @@
 //! The records that a share group has dead-lettered, and that a redrive would return.
 
 use crate::terminal::error::CommandError;
-use client::{ClientError, ClusterClient, NamedPartition};
+use client::{ClientError, ClusterClient, ConfigOwner, NamedPartition};
 use common::types::{ErrorCode, GivenUpIndex, Uuid};
 use std::collections::BTreeMap;
 
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
 /// With the ids of their topics.
 pub type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpIndex)>;
+
+pub async fn dead_letter_topic(cluster: &mut ClusterClient, group: &str) -> Result<String, CommandError> {
+    let configs = match cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+            let advice = "finding the dead-letter topic requires the permission DescribeConfigs on the group";
+            return Err(CommandError::from(error).with_advice(advice.into()));
+        }
+        described => described?,
+    };
+    let topic =
+        configs.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == DEAD_LETTER_TOPIC);
+    let topic = topic.and_then(|topic| topic.value).filter(|topic| !topic.is_empty());
+    topic.ok_or_else(|| {
+        CommandError::NotFound(format!(
+            "group {group} has no dead-letter topic: {DEAD_LETTER_TOPIC} is not set"
+        ))
+    })
+}
 
 /// The dead-lettered records of a group that a redrive would return. 0 if the user may not list them.
 pub async fn awaiting_redrive(cluster: &mut ClusterClient, group: &str) -> i64 {

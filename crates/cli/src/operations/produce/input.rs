@@ -1,7 +1,7 @@
 //! Reads the input in a separate thread, so that waiting for a line does not block signals.
 
 use super::exported;
-use crate::operations::schemas::encoder::{PartEncoder, has_plain_value};
+use crate::operations::schemas::encoder::PartEncoder;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
 use crate::terminal::record_lines::{InputRecord, LineFormat, line_end, read_line, skip_mark};
@@ -50,11 +50,11 @@ impl InputReader {
         Ok(receiver)
     }
 
-    /// Reads up to the first value without a schema id, or to the first invalid line.
-    pub fn finds_plain_value(self, input: Box<dyn Read + Send>) -> bool {
+    /// Reads up to the first record that `is_wanted`, or to the first invalid line.
+    pub fn finds(self, input: Box<dyn Read + Send>, is_wanted: impl Fn(&InputRecord) -> bool) -> bool {
         let is_found = Cell::new(false);
         let _ = self.read_all(input, &|chunk| {
-            is_found.set(chunk.iter().any(|(_, record)| has_plain_value(record)));
+            is_found.set(chunk.iter().any(|(_, record)| is_wanted(record)));
             !is_found.get()
         });
         is_found.get()

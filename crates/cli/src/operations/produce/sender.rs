@@ -2,9 +2,9 @@
 
 use super::import_warnings::ImportWarning;
 use super::input::{CHUNK_BYTES, InputFormat, InputReader, MAX_LINE_BYTES, NumberedRecords};
+use super::tombstones::{TombstoneRoute, is_tombstone};
 use super::{BATCH_RECORDS, targets};
-use crate::operations::schedules::{ScheduleRole, schedule_role};
-use crate::operations::schemas::encoder::{PartEncoder, has_plain_value};
+use crate::operations::schemas::encoder::{PartEncoder, is_plain};
 use crate::operations::topic_identity::TopicIdentity;
 use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
 use crate::terminal::error::CommandError;
@@ -15,13 +15,13 @@ use crate::terminal::screen::Screen;
 use bytes::Bytes;
 use client::{ClientError, ClusterClient, NamedPartition, partition_of};
 use common::seam::Clock;
-use common::timing::is_cancellation;
-use common::types::ErrorCode;
+use common::types::{ErrorCode, counted};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::Duration;
 use storage::batch::BatchBuilder;
 use storage::compress::{Codec, Compression};
+use storage::schema_id::RecordPart;
 use tokio::time::{Instant, sleep};
 
 /// Just below the default of `socket.request.max.bytes`, at which a broker closes the connection.
@@ -38,8 +38,6 @@ pub struct LineProducer<'a> {
     pub stop: Interruption,
     /// Chooses the partition for records without a key.
     turn: usize,
-    /// Unknown until the first record that could be a cancellation.
-    is_schedule: Option<bool>,
     has_waited: bool,
     /// Uncompressed bytes of imported records, by partition.
     imported: BTreeMap<usize, u64>,
@@ -60,8 +58,10 @@ pub struct SendOptions {
     /// Imports records even if retention will delete them.
     pub force: bool,
     pub encoders: Vec<PartEncoder>,
-    /// Printed once, before the first value without a schema id.
-    pub plain_value_warning: Option<String>,
+    /// Each is printed once, before the first key or value without a schema id.
+    pub plain_warnings: Vec<(RecordPart, String)>,
+    /// If it is `None`, it is looked up at the first tombstone.
+    pub tombstone_route: Option<TombstoneRoute>,
 }
 
 impl SendOptions {
@@ -75,7 +75,8 @@ impl SendOptions {
             repartition: false,
             force: false,
             encoders: vec![],
-            plain_value_warning: None,
+            plain_warnings: vec![],
+            tombstone_route: None,
         }
     }
 }
@@ -98,7 +99,10 @@ impl WrittenLines {
             text += &format!("; continue at line {0} (tail -n +{0})", self.last_line + 1);
         }
         if self.ahead > 0 {
-            text += &format!("; {} later lines went to other partitions and would be duplicated", self.ahead);
+            text += &format!(
+                "; {} went to other partitions and would be duplicated",
+                counted(self.ahead, "later line")
+            );
         }
         if self.is_in_doubt {
             text += "; the last batch was not acknowledged, but may have been written too";
@@ -121,7 +125,6 @@ impl<'a> LineProducer<'a> {
             options,
             stop: Interruption::default(),
             turn: uuid::Uuid::new_v4().as_fields().0 as usize,
-            is_schedule: None,
             has_waited: false,
             imported: BTreeMap::new(),
             import_warning: ImportWarning::None,
@@ -164,10 +167,9 @@ impl<'a> LineProducer<'a> {
     pub async fn send(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
         self.turn += 1;
         self.check_import(records)?;
-        let is_due = |_: &mut String| records.iter().any(|(_, record)| has_plain_value(record));
-        if let Some(warning) = self.options.plain_value_warning.take_if(is_due) {
-            warn(&warning);
-        }
+        let is_due =
+            |(part, _): &mut (RecordPart, String)| records.iter().any(|(_, record)| is_plain(record, *part));
+        self.options.plain_warnings.extract_if(.., is_due).for_each(|(_, warning)| warn(&warning));
         let mut batches = self.plan(records).await?.into_iter().peekable();
         let mut outcome = Ok(());
         while let Some((at, members)) = batches.peek() {
@@ -240,12 +242,13 @@ impl<'a> LineProducer<'a> {
         let mut open: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
         for (index, (_, record)) in records.iter().enumerate() {
             let (own, size) = (self.partition_for(record), record.max_encoded_size());
-            // The records with this key may have had another partitioner, or fewer partitions to choose from.
-            let is_for_all = partitions > 1
-                && record.partition != Some(own)
-                && is_cancellation(record.key.as_deref(), record.value.as_deref(), record.headers())
-                && self.is_schedule().await?;
-            for at in if is_for_all { 0..partitions } else { own..own + 1 } {
+            // A tombstone with a partition of its own comes from an export.
+            let targets = if is_tombstone(record) && record.partition != Some(own) {
+                self.tombstone_route().await?.partitions(record, own, partitions)
+            } else {
+                own..own + 1
+            };
+            for at in targets {
                 if let Some((last, bytes)) = open.get_mut(&at)
                     && *bytes + size <= max_bytes
                     && batches[*last].1.len() < self.options.batch_records as usize
@@ -261,12 +264,15 @@ impl<'a> LineProducer<'a> {
         Ok(batches)
     }
 
-    async fn is_schedule(&mut self) -> Result<bool, ClientError> {
-        if self.is_schedule.is_none() {
-            self.is_schedule =
-                Some(schedule_role(self.cluster, &self.leaders[..1]).await? != ScheduleRole::None);
+    async fn tombstone_route(&mut self) -> Result<TombstoneRoute, ClientError> {
+        if let Some(known) = self.options.tombstone_route {
+            return Ok(known);
         }
-        Ok(self.is_schedule == Some(true))
+        // In an import, each tombstone follows the records of its key.
+        let limits = if self.imported.is_empty() { &self.limits } else { &TopicLimits::default() };
+        let route = TombstoneRoute::find(self.cluster, &self.leaders, limits).await?;
+        route.warning(self.topic).inspect(|warning| warn(warning));
+        Ok(*self.options.tombstone_route.insert(route))
     }
 
     fn encode(&self, records: &[&(u64, InputRecord)]) -> Result<Bytes, CommandError> {

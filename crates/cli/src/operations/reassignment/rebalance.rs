@@ -12,6 +12,7 @@ use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::{ClusterClient, ItemOutcomes};
+use common::types::counted;
 use placement::report::BalancerRequest;
 use placement::{NodeCondition, PlanScope};
 use tokio::time::sleep;
@@ -65,6 +66,7 @@ impl RebalanceArgs {
             return Ok(());
         }
         if dry_run {
+            screen.end_plan()?;
             return Ok(stranded.map_or(Ok(()), |why| screen.warn(why))?);
         }
         if is_delegated {
@@ -257,8 +259,10 @@ pub async fn set_replication_factor(
         check_undamaged(cluster, screen, &moves).await?;
         screen.confirm("Delete these replicas?", yes)?;
     } else {
-        let pause =
-            format!("producers with acks=all fail until {} replicas are in sync", minimum.min(factor));
+        let pause = format!(
+            "producers with acks=all fail until {} in sync",
+            counted(minimum.min(factor), "replica is|replicas are")
+        );
         let warnings = Vec::from_iter(present.iter().any(|it| it.replicas.len() < minimum).then_some(pause));
         screen.confirm_losses(&warnings, "Add these replicas?", yes)?;
         screen.announce("Add these replicas?")?;

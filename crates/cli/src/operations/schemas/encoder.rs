@@ -12,7 +12,7 @@ use schema::{SchemaType, ValueEncoder};
 use serde_json::Value;
 use std::time::Duration;
 use storage::schema_id::{RecordPart, SchemaId};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 /// The longest delay that a warning is worth. Producing must not depend on the registry.
 const WARNING_TIME: Duration = Duration::from_secs(1);
@@ -59,14 +59,9 @@ impl EncodeArgs {
         screen: &Screen,
     ) -> Result<Vec<PartEncoder>, CommandError> {
         let mut encoders = vec![];
-        for (part, name, is_wanted) in [
-            (RecordPart::Key, &self.key_schema, self.encode_key),
-            (RecordPart::Value, &self.value_schema, self.encode),
-        ] {
-            if let Some(name) =
-                name.clone().or(is_wanted.then(|| SchemaName::Version(part.subject(topic), None)))
-            {
-                let http = self.registry.http(target, screen)?;
+        for part in [RecordPart::Key, RecordPart::Value] {
+            if let Some(name) = self.schema(part, topic) {
+                let http = self.registry.http(target, screen).await?;
                 encoders.push(
                     self.encoder(&mut RegistryClient::new(http.as_ref(), cluster), part, &name, screen)
                         .await?,
@@ -81,28 +76,46 @@ impl EncodeArgs {
         Ok(encoders)
     }
 
-    /// The warning for a value without a schema id, if values are not encoded although their subject exists.
-    pub async fn plain_value_warning(
+    /// The warnings for keys and values without a schema id, if they are not encoded although their subject exists.
+    pub async fn plain_warnings(
         &self,
         topic: &str,
         cluster: &mut ClusterClient,
         target: &ClusterArgs,
         screen: &Screen,
-    ) -> Option<String> {
-        if self.encode || self.value_schema.is_some() {
-            return None;
-        }
-        let (subject, http) = (RecordPart::Value.subject(topic), self.registry.http(target, screen).ok()?);
+    ) -> Vec<(RecordPart, String)> {
+        let Ok(http) = self.registry.http(target, screen).await else { return vec![] };
         let mut registry = RegistryClient::new(http.as_ref(), cluster);
-        timeout(WARNING_TIME, Box::pin(registry.get::<Vec<i32>>(versions_of(&subject)))).await.ok()?.ok()?;
-        let remedy = match screen {
-            Screen::Terminal(_) => "add --encode",
-            Screen::Page(_) => "choose \"Encode\", or use `drave produce --encode`",
+        let deadline = Instant::now() + WARNING_TIME;
+        let mut warnings = vec![];
+        for (part, option) in [(RecordPart::Value, "--encode"), (RecordPart::Key, "--encode-key")] {
+            let (subject, name) = (part.subject(topic), part.name());
+            let versions = Box::pin(registry.get::<Vec<i32>>(versions_of(&subject)));
+            if self.schema(part, topic).is_some()
+                || !matches!(timeout_at(deadline, versions).await, Ok(Ok(_)))
+            {
+                continue;
+            }
+            let remedy = match screen {
+                Screen::Terminal(_) => format!("add {option}"),
+                Screen::Page(_) => format!("choose \"Encode\", or use `drave produce {option}`"),
+            };
+            let warning = format!(
+                "warning: subject {subject} has a schema, but a {name} has no schema id, so deserializers will fail \
+                 on it; to encode JSON {name}s, {remedy}"
+            );
+            warnings.push((part, warning));
+        }
+        warnings
+    }
+
+    /// The schema with which a part is to be encoded.
+    fn schema(&self, part: RecordPart, topic: &str) -> Option<SchemaName> {
+        let (name, is_wanted) = match part {
+            RecordPart::Key => (&self.key_schema, self.encode_key),
+            RecordPart::Value => (&self.value_schema, self.encode),
         };
-        Some(format!(
-            "warning: subject {subject} has a schema, but a value has no schema id, so deserializers will fail on \
-             it; to encode JSON values, {remedy}"
-        ))
+        name.clone().or(is_wanted.then(|| SchemaName::Version(part.subject(topic), None)))
     }
 
     async fn encoder(
@@ -138,9 +151,10 @@ impl EncodeArgs {
     }
 }
 
-/// Whether the record has a value that no deserializer of a registry can read.
-pub(crate) fn has_plain_value(record: &InputRecord) -> bool {
-    record.value.as_ref().is_some_and(|value| RecordPart::Value.split(value, record.headers()).is_none())
+/// Whether the record has a key or a value that no deserializer of a registry can read.
+pub(crate) fn is_plain(record: &InputRecord, part: RecordPart) -> bool {
+    let bytes = if part == RecordPart::Key { &record.key } else { &record.value };
+    bytes.as_ref().is_some_and(|bytes| part.split(bytes, record.headers()).is_none())
 }
 
 impl PartEncoder {

@@ -1,6 +1,6 @@
 //! A client for any schema registry over HTTP, or for the built-in one over the connection to the cluster.
 
-use crate::operations::target::ClusterArgs;
+use crate::operations::target::{ClusterArgs, REGISTRY_URL as URL};
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use clap::Args;
@@ -19,7 +19,6 @@ use tokio::time::{Instant, sleep};
 use transport::http::{HttpClient, HttpError, HttpLimits, HttpLogin};
 
 const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(30), max_response_bytes: 64 << 20 };
-const URL: &str = "schema.registry.url";
 const FAILOVER_TIME: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const HEADERS: [(&str, &str); 3] = [
@@ -65,22 +64,26 @@ pub fn registry_client(
 
 impl RegistryArgs {
     /// `None` for the built-in registry. A console user must not make the broker read files or call other servers.
-    pub fn http(&self, cluster: &ClusterArgs, screen: &Screen) -> Result<Option<HttpClient>, CommandError> {
+    pub async fn http(
+        &self,
+        cluster: &ClusterArgs,
+        screen: &Screen,
+    ) -> Result<Option<HttpClient>, CommandError> {
         if let Err(refusal) = screen.need_terminal() {
             return if self.registry.is_some() { Err(refusal) } else { Ok(None) };
         }
-        client_of(properties(cluster.file()?.as_deref())?, self.registry.as_deref())
+        client_of(cluster.target().await?.properties.clone(), self.registry.as_deref())
     }
 
     /// The client of [`RegistryArgs::http`], and one for a second registry, whose properties are in `other_file` or
     /// else in the same file. The two never share credentials.
-    pub fn with_other(
+    pub async fn with_other(
         &self,
         other_url: &str,
         other_file: Option<&Path>,
         cluster: &ClusterArgs,
     ) -> Result<(Option<HttpClient>, HttpClient), CommandError> {
-        let mut own = properties(cluster.file()?.as_deref())?;
+        let mut own = cluster.target().await?.properties.clone();
         let mut other = if other_file.is_some() { properties(other_file)? } else { own.clone() };
         match &self.registry {
             Some(url) if other_file.is_none() => _ = other.entry(URL.into()).or_insert_with(|| url.clone()),

@@ -1,6 +1,7 @@
 //! Warnings about settings that are valid, but probably not what the user meant.
 
 use super::SettingChanges;
+use crate::operations::groups::given_up::DEAD_LETTER_TOPIC;
 use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use client::{ClusterClient, ConfigOwner, Destination};
@@ -12,7 +13,6 @@ use tokio::time::timeout;
 const BACKOFF: &str = "drave.share.backoff.ms";
 const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
 const PRIORITY: &str = "drave.share.priority";
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// Listing groups needs every broker, but a change has to work while one hangs.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,6 +29,9 @@ impl SettingChanges<'_> {
         warnings.extend(self.overridden(cluster, SHARE_RETRY).await);
         warnings.extend(self.order_with_gaps(cluster).await);
         warnings.extend(self.without_effect(cluster).await);
+        if self.value("drave.balancer.enable") == Some("false") {
+            warnings.push("this cancels the balancer's running moves".into());
+        }
         warnings.iter().try_for_each(|warning| screen.warn(format!("warning: {warning}")))
     }
 

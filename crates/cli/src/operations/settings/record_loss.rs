@@ -9,7 +9,7 @@ use crate::terminal::output::bytes;
 use client::{ClientError, ClusterClient, ConfigOwner, DescribedConfig, OffsetAt};
 use common::btree::IntoBTree;
 use common::seam::Clock;
-use common::types::ErrorCode;
+use common::types::{ErrorCode, counted};
 use config::{
     CLEANUP_POLICY, Overrides, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, SHARE_FILTER, TopicFeature,
     TopicPolicy, inherits_compaction, schedule_target,
@@ -83,10 +83,10 @@ pub async fn losses(
         for cause in changes.causes(&configs) {
             let records = match timeout_at(deadline, cause.records(cluster, &topic)).await {
                 Ok(Ok(0)) => continue,
-                Ok(Ok(count)) => format!("up to {count}"),
-                _ => "an unknown number of".to_owned(),
+                Ok(Ok(count)) => format!("up to {}", counted(count, "record")),
+                _ => "an unknown number of records".to_owned(),
             };
-            lines.push(format!("topic {topic} will lose {records} records: {cause}"));
+            lines.push(format!("topic {topic} will lose {records}: {cause}"));
             is_by_age |= matches!(cause, LossCause::Age(_));
         }
     }

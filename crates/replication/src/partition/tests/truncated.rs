@@ -5,7 +5,7 @@ use super::*;
 use crate::partition::replica::{FetchedAt, LeaderOffsets};
 use crate::partition::truncated::{RETENTION, sweep};
 use crate::partition::truncation::truncate_by_epoch;
-use metadata::change::{DRAVE_VERSION, LogEnd};
+use metadata::change::{DRAVE_VERSION, LogEnd, UncleanElection};
 use metadata::controller::ElectionWait;
 use std::io::IoSlice;
 use storage::disk::Open;
@@ -65,7 +65,7 @@ fn committed_records_are_kept_until_they_expire_or_their_topic_is_deleted() {
 }
 
 #[test]
-fn records_above_the_checkpointed_high_watermark_are_kept_without_a_report() {
+fn records_above_the_checkpointed_high_watermark_are_kept_and_reported_after_an_unclean_election() {
     let disk = Arc::new(FaultDisk::new(1));
     drop(follower(&disk));
     disk.crash();
@@ -82,6 +82,9 @@ fn records_above_the_checkpointed_high_watermark_are_kept_without_a_report() {
         panic!("not one copy")
     };
     assert_eq!(kept_file(&disk, range, 2), [2, 3, 4].map(batch_at).concat());
+    let mut unclean = (*following()).clone();
+    unclean.apply_all(&[Change::UncleanElection(UncleanElection { topic: TOPIC, index: 1 })]).unwrap();
+    assert_eq!([&*following(), &unclean].map(|image| life.table.truncated().reportable(image).len()), [0, 1]);
     let expiry = NOW.wall.plus(RETENTION);
     let needs_sweep = |now| life.table.truncated().needs_sweep(&life.dirs.all()[0], &following(), now);
     assert_eq!([NOW.wall, expiry].map(needs_sweep), [false, true]);

@@ -11,7 +11,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
 use bytes::Bytes;
 use client::{ClusterClient, ConsumedRecord, NamedPartition, OffsetAt};
-use common::types::ErrorCode;
+use common::types::{ErrorCode, counted};
 use config::SCHEDULE_TARGET;
 use schedule::{DueRecord, PendingRecord, SetAsideRecord};
 use storage::batch::TimestampType;
@@ -78,9 +78,10 @@ impl CopyArgs {
             if pending.under_way > 0 {
                 let count = pending.under_way;
                 return Err(CommandError::Refused(format!(
-                    "the target has not acknowledged {count} records from {name}, so a copy could deliver \
+                    "the target has not acknowledged {} from {name}, so a copy could deliver \
                      them twice: pause the schedule, keep its target set, and retry when the target is \
-                     available"
+                     available",
+                    counted(count, "record")
                 )));
             }
             found.push((place, pending));

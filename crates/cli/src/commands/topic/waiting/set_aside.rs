@@ -17,6 +17,7 @@ use storage::compress::Codec;
 
 #[derive(Clone, Debug, Args)]
 pub struct SetAsideArgs {
+    /// The name of the topic
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,
     /// Only this partition

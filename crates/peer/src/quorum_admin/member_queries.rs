@@ -1,0 +1,93 @@
+//! Questions that each member answers itself: its clock, for the guard of another node's clock, and its problems.
+
+use super::{AdminRequest, QuorumAdmin, QuorumError};
+use crate::member_address::MemberAddress;
+use crate::message::{decode, encode};
+use bytes::Bytes;
+use common::seam::{self, Clock, ClockReading};
+use common::types::Wall;
+use futures_util::future::join_all;
+use metadata::image::Brokers;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Observers are asked only up to this number of members, so that a large cluster needs few connections.
+const MAX_MEMBERS: usize = 9;
+/// Less than the time for which `drave status` waits for a broker.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The system time and the trusted time, in milliseconds since the epoch.
+type Answer = Result<(i64, Option<i64>), QuorumError>;
+
+/// A problem with the resources that a user must be permitted to describe to see it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReportedProblem {
+    pub line: String,
+    pub topics: Vec<String>,
+    pub groups: Vec<String>,
+}
+
+/// Returns the problems of this node. Blocks.
+pub type ProblemSource = Box<dyn Fn() -> Vec<ReportedProblem> + Send + Sync>;
+
+impl QuorumAdmin {
+    /// The clock of this node.
+    pub fn clock(&self) -> Clock {
+        self.clock
+    }
+
+    /// `None` unless this node reaches a majority of the voters.
+    pub async fn other_clocks(&self) -> Option<Vec<ClockReading>> {
+        let status = self.quorum.status().borrow().clone();
+        let (request, voters) = (encode(&AdminRequest::Clock), &status.voters);
+        let mut asked = vec![];
+        for (member, address) in voters.iter().chain(&status.learners).take(MAX_MEMBERS.max(voters.len())) {
+            if *member != status.node_id {
+                asked.push(self.client.ask_member(*member, address, &request, TIMEOUT));
+            }
+        }
+        let answers = join_all(asked).await;
+        let other_voters = voters.len() - usize::from(voters.contains_key(&status.node_id));
+        let missing = answers[..other_voters].iter().filter(|answer| answer.is_err()).count();
+        let readings = answers.iter().flatten().filter_map(|answer| decode_reading(answer));
+        (2 * missing < voters.len()).then(|| readings.collect())
+    }
+
+    /// Lets other nodes ask for this node's problems.
+    pub fn offer_problems(&self, source: ProblemSource) {
+        self.problems.get_or_init(|| source);
+    }
+
+    /// The problems of the controllers that are not brokers. Those that do not answer, or run 0.5.0 or an earlier
+    /// release, are left out.
+    pub async fn controller_problems(&self, brokers: &Brokers) -> Vec<ReportedProblem> {
+        let status = self.quorum.status().borrow().clone();
+        let is_dedicated = |at: &str| {
+            MemberAddress::parse(at).is_some_and(|it| it.is_controller && brokers.get(it.node).is_none())
+        };
+        let members = status.voters.iter().chain(&status.learners).filter(|(_, at)| is_dedicated(at));
+        let answers = members.map(|(member, at)| self.problems_of(*member, at));
+        join_all(answers).await.into_iter().flatten().flatten().collect()
+    }
+
+    async fn problems_of(&self, member: u64, address: &str) -> Option<Vec<ReportedProblem>> {
+        let request = encode(&AdminRequest::Problems);
+        let answer = self.client.ask_member(member, address, &request, TIMEOUT).await.ok()?;
+        decode::<Result<_, QuorumError>>(&answer)?.ok()
+    }
+
+    pub(super) async fn handle_problems(&self) -> Bytes {
+        let source = self.problems.clone();
+        let problems = seam::run_blocking(move || source.get().map_or(vec![], |source| source())).await;
+        encode(&Ok::<_, QuorumError>(problems))
+    }
+}
+
+pub(super) fn encode_reading(reading: ClockReading) -> Bytes {
+    encode(&Answer::Ok((reading.system.unix_ms(), reading.trusted.map(Wall::unix_ms))))
+}
+
+fn decode_reading(answer: &[u8]) -> Option<ClockReading> {
+    let (system, trusted) = decode::<Answer>(answer)?.ok()?;
+    Some(ClockReading { system: Wall::from_unix_ms(system), trusted: trusted.map(Wall::from_unix_ms) })
+}
