@@ -57,7 +57,7 @@ impl DecisionBatch {
             now: env.clock.now(),
             expiry_time: env.clock.for_expiry(env.clock.now()).wall,
             index: self.entry.predecessor + 1,
-            seed: placement_seed(&self.scratch),
+            seed: (env.fresh_id)().as_u64_pair().1,
             fresh_id: &mut *env.fresh_id,
             policy: &env.policy,
         };
@@ -99,12 +99,6 @@ impl DecisionBatch {
     pub fn into_entry(self) -> Option<MetadataEntry> {
         (!self.entry.changes.is_empty()).then_some(self.entry)
     }
-}
-
-/// New partitions continue on one ring, however many requests create them. Each cluster has its own ring.
-fn placement_seed(image: &MetadataImage) -> u64 {
-    let ring = crc32c::crc32c(image.cluster_id.as_deref().unwrap_or_default().as_bytes());
-    (u64::from(ring) << 32) + image.topics.partition_count() as u64
 }
 
 /// The topic, if the change elects a leader that may lack acknowledged records.

@@ -112,17 +112,4 @@ mod tests {
             }
         }
     }
-
-    #[test]
-    fn consecutive_seeds_share_the_leaders_of_few_small_topics() {
-        let nodes = Vec::from_iter((0..12).map(|id| (id, Some(["a", "b", "c"][id as usize % 3]))));
-        for (ring, topics) in [(1, 48), (0x9e37_79b9, 120), (0xff51_afd7, 300)] {
-            let mut heirs = [[0; 12]; 12];
-            for seed in (ring << 32..).take(topics) {
-                let replicas = RackRing::new(&nodes, seed).unwrap().assign(0..1, 3).remove(0);
-                heirs[replicas[0] as usize][replicas[1] as usize] += 1;
-            }
-            assert!(heirs.iter().all(|of| of.iter().all(|count| 4 * count <= of.iter().sum())), "{heirs:?}");
-        }
-    }
 }
