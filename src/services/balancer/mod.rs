@@ -25,7 +25,7 @@ use common::types::BrokerId;
 use config::BalancerSettings;
 use driver::BalancerDriver;
 use metadata::MetadataImage;
-use metadata::image::{ConfigResource, ResourceKind};
+use metadata::image::ConfigResource;
 use placement::report::{BalancerPhase, BalancerReport};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -65,11 +65,8 @@ impl BalancerStatus {
 
 impl PlanPremises {
     fn of(image: &MetadataImage, settings: &BalancerSettings) -> PlanPremises {
-        let topics = image.configs.iter().filter(|(resource, _)| resource.kind == ResourceKind::Topic);
-        let topics = topics.map(|(resource, _)| &resource.name);
-        let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
         PlanPremises {
-            offline_partitions: partitions.filter(|partition| partition.leader.is_none()).count(),
+            offline_partitions: image.topics.offline_count(),
             settings: settings.clone(),
             is_paused: image.balancer.is_paused,
             active: image
@@ -79,10 +76,7 @@ impl PlanPremises {
                 .map(|broker| broker.id)
                 .collect(),
             draining: image.balancer.draining.iter().map(|id| id.0).collect(),
-            excluded_topics: topics
-                .filter(|name| image.configs.is_excluded_from_balancing(name))
-                .cloned()
-                .collect(),
+            excluded_topics: image.configs.excluded_from_balancing().cloned().collect(),
         }
     }
 }

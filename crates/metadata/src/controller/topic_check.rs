@@ -148,14 +148,13 @@ impl TopicChange<'_> {
             .map_err(|error| self.advise(error, &format!("remove drave.schedule.target from '{target}'")))
     }
 
-    /// Finding a role takes a scan of all settings, so only roles that would conflict are looked up.
+    /// Finding a role takes a scan of the schedules or groups, so only roles that would conflict are looked up.
     fn check_roles(&self) -> ItemResult<()> {
         let [old, new] = [self.present, self.after].map(TopicPolicy::of_values);
         let conflict =
             |role| new.conflicts_with(role).find(|pair| old.conflicts_with(role).all(|known| known != *pair));
         if let Some(pair) = conflict(TopicFeature::ScheduleTarget)
-            && let Some((source, _)) =
-                topics(self.image).find(|(_, own)| schedule_target(own) == Some(self.topic))
+            && let Some(source) = self.image.configs.schedule_for(self.topic)
         {
             let remedy = format!("change drave.schedule.target of '{source}'");
             return Err(self.advise(self.refusal(pair, Some(source)), &remedy));

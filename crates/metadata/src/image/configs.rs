@@ -4,7 +4,7 @@ use super::changed_keys::ChangedKeys;
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use config::{
     GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, ShareGroupDefaults, ShareGroupSettings,
-    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue,
+    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue, schedule_target,
 };
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,9 @@ pub struct ConfigsImage {
     values: RedBlackTreeMapSync<ConfigResource, Arc<BTreeMap<String, String>>>,
     /// The topics that are queues.
     queues: RedBlackTreeSetSync<ConfigResource>,
+    schedules: RedBlackTreeSetSync<ConfigResource>,
+    /// The topics that the balancer must not move.
+    excluded: RedBlackTreeSetSync<ConfigResource>,
     changed: ChangedKeys<ConfigResource>,
 }
 
@@ -76,6 +79,17 @@ impl ConfigsImage {
 
     pub fn is_excluded_from_balancing(&self, topic: &str) -> bool {
         self.is_set(topic, "drave.balancer.exclude")
+    }
+
+    pub fn excluded_from_balancing(&self) -> impl Iterator<Item = &String> {
+        self.excluded.iter().map(|topic| &topic.name)
+    }
+
+    /// The first schedule that delivers to this topic.
+    pub(crate) fn schedule_for(&self, target: &str) -> Option<&str> {
+        let delivers =
+            |topic: &&ConfigResource| self.of(topic).is_some_and(|own| schedule_target(own) == Some(target));
+        Some(&self.schedules.iter().find(delivers)?.name)
     }
 
     fn is_set(&self, topic: &str, flag: &str) -> bool {
@@ -150,17 +164,31 @@ impl ConfigsImage {
     ) -> T {
         let mut values = self.values.get_mut(resource).map(std::mem::take).unwrap_or_default();
         let result = edit(&mut values);
-        match (resource.kind == ResourceKind::Topic && is_queue(&values), self.queues.contains(resource)) {
-            (true, false) => self.queues.insert_mut(resource.clone()),
-            (false, true) => _ = self.queues.remove_mut(resource),
-            _ => {}
-        }
         if values.is_empty() {
             self.values.remove_mut(resource);
         } else {
             self.values.insert_mut(resource.clone(), values);
         }
+        if resource.kind == ResourceKind::Topic {
+            self.index(resource);
+        }
         self.changed.push(resource.clone());
         result
+    }
+
+    fn index(&mut self, topic: &ConfigResource) {
+        let own = self.values.get(topic);
+        let is_excluded = self.is_excluded_from_balancing(&topic.name);
+        for (set, belongs) in [
+            (&mut self.queues, own.is_some_and(|own| is_queue(own))),
+            (&mut self.schedules, own.is_some_and(|own| schedule_target(own).is_some())),
+            (&mut self.excluded, is_excluded),
+        ] {
+            match (belongs, set.contains(topic)) {
+                (true, false) => set.insert_mut(topic.clone()),
+                (false, true) => _ = set.remove_mut(topic),
+                _ => {}
+            }
+        }
     }
 }

@@ -27,6 +27,7 @@ pub struct TopicsImage {
     /// Deleted topics, each with the brokers that may still have directories of it.
     deleted: RedBlackTreeMapSync<Uuid, Arc<Vec<BrokerId>>>,
     partition_count: usize,
+    offline_count: usize,
     /// The number of replicas of existing topics, by log directory. None is 0.
     directory_loads: RedBlackTreeMapSync<Uuid, usize>,
     /// The topics that have changed in `by_id`, or have left `restorable`.
@@ -206,6 +207,11 @@ impl TopicsImage {
         self.partition_count
     }
 
+    /// The number of partitions without a leader.
+    pub fn offline_count(&self) -> usize {
+        self.offline_count
+    }
+
     /// The deleted topics that can be restored, by id.
     pub fn restorable(&self) -> impl Iterator<Item = &Arc<RestorableTopic>> {
         self.restorable.values()
@@ -265,6 +271,9 @@ impl TopicsImage {
     /// Adds `sign`, 1 or -1, to the counts that include this partition.
     fn count(&mut self, partition: &PartitionImage, sign: isize) {
         self.partition_count = self.partition_count.wrapping_add_signed(sign);
+        if partition.leader.is_none() {
+            self.offline_count = self.offline_count.wrapping_add_signed(sign);
+        }
         for directory in partition.replicas.iter().map(|replica| replica.directory) {
             match self.replicas_in(directory).wrapping_add_signed(sign) {
                 0 => _ = self.directory_loads.remove_mut(&directory),
@@ -317,9 +326,12 @@ impl TopicsImage {
         let Some(topic) = self.edit(topic) else { return false };
         let (index, old) = (partition.index, topic.partition(partition.index).cloned());
         let is_valid = topic.put_partition(partition);
-        let is_moved =
-            |new: &&Arc<PartitionImage>| old.as_ref().is_none_or(|old| old.replicas != new.replicas);
-        if let Some(new) = topic.partition(index).filter(is_moved).cloned() {
+        let changes_counts = |new: &&Arc<PartitionImage>| {
+            old.as_ref().is_none_or(|old| {
+                old.replicas != new.replicas || old.leader.is_some() != new.leader.is_some()
+            })
+        };
+        if let Some(new) = topic.partition(index).filter(changes_counts).cloned() {
             self.count(&new, 1);
             old.inspect(|old| self.count(old, -1));
         }
