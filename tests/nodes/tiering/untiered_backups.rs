@@ -4,11 +4,13 @@ use crate::fixtures::object_store::{MANUAL_BACKUPS, back_up, cluster_dir, settin
 use crate::fixtures::releases::releases;
 use crate::fixtures::schemas::REGISTRY;
 use crate::fixtures::settings::ACLS;
+use crate::fixtures::share::{Member, REJECT, produce};
 use crate::fixtures::user::{User, documented, shell};
 use crate::support::broker::{Broker, this_build};
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::{Running, poll, run_long, wait_until};
 use crate::support::s3::S3Server;
+use crate::support::wire::Wire;
 use tempfile::TempDir;
 
 const PAGE: &str = include_str!("../../../docs/operate/backups.md");
@@ -279,6 +281,26 @@ fn the_directory_of_a_cluster_is_deleted_only_once_it_has_stopped() {
     user.refused("backup list --from file:///nowhere", "there is no backup");
     assert!(!dir.exists());
     assert_eq!(user.drave("backup list").ok(), "");
+}
+
+#[test]
+fn a_restored_dead_letter_is_redriven() {
+    let store = Store::new();
+    let (original, user) = store.node(&[]);
+    let topic = Wire::connect(&original.address()).create_topic("jobs", 1);
+    user.drave("queue create jobs --group workers --yes").ok();
+    produce(&user, "job\n");
+    let mut member = Member::connect(&original.address(), "member", topic);
+    assert_eq!(member.receive(1), [0]);
+    member.acknowledge(REJECT, &[0]);
+    wait_until("the queue has deleted the job", || {
+        user.drave("consume jobs --from start --exit").out.is_empty()
+    });
+    user.drave("backup create").ok();
+    let (_restored, user) = node(&[]);
+    user.drave(&format!("backup restore --yes --from {}", store.url())).ok();
+    user.drave("group redrive workers").ok();
+    assert_eq!(user.drave("consume jobs --share workers --count 1").ok(), "job\n");
 }
 
 #[test]

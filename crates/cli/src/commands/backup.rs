@@ -253,11 +253,17 @@ impl RestoreArgs {
 }
 
 /// The broker that takes the periodic backups. In release 0.4.0, it is always the one with the lowest id.
+/// Another one stands in for a broker that has crashed, but is not fenced yet.
 async fn find_broker(cluster: &mut ClusterClient) -> i32 {
-    let lowest = cluster.brokers.keys().copied().min().unwrap_or_default();
-    let found =
-        cluster.backup_report(lowest, &BackupRequest::FindBroker).await.ok().and_then(|report| report.broker);
-    found.filter(|id| cluster.brokers.contains_key(id)).unwrap_or(lowest)
+    let ids = Vec::from_iter(cluster.brokers.keys().copied());
+    for (nth, &asked) in ids.iter().enumerate() {
+        match cluster.backup_report(asked, &BackupRequest::FindBroker).await {
+            Err(error) if error.is_outage() => {}
+            Ok(report) => return report.broker.filter(|id| ids[nth..].contains(id)).unwrap_or(asked),
+            Err(_) => break,
+        }
+    }
+    ids.first().copied().unwrap_or_default()
 }
 
 async fn run_job(

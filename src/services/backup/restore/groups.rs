@@ -171,8 +171,12 @@ impl Restore<'_> {
         let Some(RedriveSource::Copy { at, shift, epoch }) = range.source else { return range };
         let letters =
             self.counterpart(at).filter(|(_, offsets)| range.last.saturating_add(shift) < offsets.end);
-        let source =
-            letters.map_or(RedriveSource::Retained, |(at, _)| RedriveSource::Copy { at, shift, epoch });
+        let source = letters.map_or(RedriveSource::Retained, |(at, _)| {
+            // Batches that return to disk are appended in the epochs of the restored partition.
+            let image = self.metadata().image();
+            let restored = image.topics.by_id(at.topic).and_then(|topic| topic.partition(at.partition));
+            RedriveSource::Copy { at, shift, epoch: restored.map_or(epoch, |it| it.leader_epoch.max(epoch)) }
+        });
         GivenUpRange { source: Some(source), ..range }
     }
 
