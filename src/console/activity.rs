@@ -68,6 +68,9 @@ struct ActiveTopic {
     target: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_mirror_paused: bool,
+    /// Without a quorum, the metadata does not show the failures of nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_state_unknown: bool,
 }
 
 #[derive(Serialize)]
@@ -132,7 +135,7 @@ async fn ask(cx: &Context, node: BrokerId, query: &Bytes) -> Result<ActivityRepo
 }
 
 fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<ActiveTopic> {
-    let (image, none) = (cx.image(), Overrides::new());
+    let (image, none, has_quorum) = (cx.image(), Overrides::new(), cx.node.has_quorum());
     let broker = effective(&cx.node.config, &image);
     // Many topics have the same settings, which are slow to resolve.
     let mut known_kinds = BTreeMap::new();
@@ -154,6 +157,7 @@ fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<A
             is_mirror_paused: link
                 .and_then(|link| image.mirrors.get(&link.mirror))
                 .is_some_and(|it| it.is_paused),
+            is_state_unknown: !has_quorum,
         };
         row.kinds.extend(link.map(|_| "read-only mirror"));
         row

@@ -4,6 +4,7 @@ use crate::api::authorizer::Resource;
 use crate::api::{BrokerContext, Context};
 use common::metrics::TopicCount;
 use common::types::BrokerId;
+use hyper::HeaderMap;
 use metadata::change::Operation;
 use metadata::image::BrokerRegistration;
 use serde::Serialize;
@@ -58,16 +59,30 @@ struct NodeLoad {
 
 /// Tells a cluster from others, which a tunnel can all give the address localhost.
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct ClusterName {
     id: Option<String>,
     /// The address of this node for the user's Kafka clients.
     bootstrap: Option<String>,
+    /// Clients need no settings for TLS or SASL there.
+    is_plaintext: bool,
 }
 
 pub fn name(node: &BrokerContext, listener: &str) -> ClusterName {
     let image = node.metadata.image();
     let own = image.brokers.get(node.id).and_then(|broker| broker.listener(listener));
-    ClusterName { id: image.cluster_id.clone(), bootstrap: own.map(|at| format!("{}:{}", at.host, at.port)) }
+    ClusterName {
+        id: image.cluster_id.clone(),
+        bootstrap: own.map(|at| format!("{}:{}", at.host, at.port)),
+        is_plaintext: own.is_some_and(|at| at.protocol == 0),
+    }
+}
+
+/// Whether the page still shows the cluster to which its tunnel led earlier. Another tab can have renewed its cookie.
+pub fn is_for_another(node: &BrokerContext, headers: &HeaderMap) -> bool {
+    headers
+        .get("drave-cluster-id")
+        .is_some_and(|id| id.to_str().ok() != node.metadata.image().cluster_id.as_deref())
 }
 
 fn release(broker: &BrokerRegistration) -> Option<&'static str> {

@@ -234,6 +234,7 @@ impl Console {
                 let user = user.map(|user| user.client.principal().to_string());
                 data(&SessionState { user, cluster, login: LoginMethod::for_visitor(&node.config, &visitor) })
             }
+            _ if cluster::is_for_another(&node, &head.headers) => Err(ConsoleError::LoggedOut),
             _ => {
                 self.in_runtime(shared.show(node, user.ok_or(ConsoleError::LoggedOut)?.client, request?))
                     .await

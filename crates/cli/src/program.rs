@@ -125,6 +125,10 @@ impl Program {
         if let Some(moved) = words.get_mut(1..=command) {
             moved.rotate_right(1);
         }
+        // The word is the mistake, not the options before it.
+        if command > 1 && command < words.len() && unknown_word::unknown_word(words[1].as_ref()).is_some() {
+            words.truncate(2);
+        }
         Program::try_parse_from(words)
     }
 }

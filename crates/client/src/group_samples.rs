@@ -23,14 +23,16 @@ impl ClusterClient {
     /// The growth of a group's lag in records per minute, as the console shows it. `None` if it is unknown.
     pub async fn lag_growth(&mut self, group: &str) -> Option<f64> {
         let Destination::Broker(coordinator) = self.coordinator(group).await.ok()? else { return None };
-        let report = self.activity_report(coordinator, &json!({ "part": "groups", "group": group })).await?;
+        let report =
+            self.activity_report(coordinator, &json!({ "part": "groups", "group": group })).await.ok()?;
         let topics = report["groups"][group]["topics"].as_object()?;
         topics.values().filter_map(|topic| topic["trend"].as_f64()).reduce(|sum, growth| sum + growth)
     }
 
-    /// A broker's report for the console. `None` if it has none, or fails.
-    pub async fn activity_report(&mut self, broker: i32, query: &Value) -> Option<Value> {
-        serde_json::from_slice(&self.activity(broker, query.to_string().into()).await.ok()??).ok()
+    /// A broker's report for the console. Null if it has none.
+    pub async fn activity_report(&mut self, broker: i32, query: &Value) -> Result<Value, ClientError> {
+        let report = self.activity(broker, query.to_string().into()).await?;
+        Ok(report.and_then(|report| serde_json::from_slice(&report).ok()).unwrap_or_default())
     }
 
     /// The samples of a group, the oldest first.

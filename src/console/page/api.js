@@ -19,7 +19,7 @@ export function leavePage() {
 
 /** Requests something below /api/v1/. The error of the node becomes an exception. */
 export async function request(path, body, { method = body ? "POST" : "GET", signal = page.signal } = {}) {
-  const headers = { "content-type": "application/json" };
+  const headers = { "content-type": "application/json", ...(cluster.id && { "drave-cluster-id": cluster.id }) };
   const sent = { method, headers, body: JSON.stringify(body), signal: AbortSignal.any([signal, page.signal]) };
   const response = await fetch(`../api/v1/${path}`, sent).catch((error) => {
     throw error.name === "AbortError" ? error : new Error("The node is not responding.");
@@ -90,8 +90,11 @@ export function clusterName() {
 /** The command for this cluster, as a shell understands it. */
 export function commandText(words, lines = "") {
   const names = words.includes("--") ? words.indexOf("--") : words.length;
-  const target = cluster.bootstrap ? [`--bootstrap=${cluster.bootstrap}`] : [];
-  const text = ["drave", ...words.toSpliced(names, 0, ...target)].map(quoted).join(" ");
+  // --bootstrap would bypass the credentials of the user's context.
+  const [comment, target] = cluster.isPlaintext
+    ? ["", [`--bootstrap=${cluster.bootstrap}`]]
+    : [`# in the context for ${cluster.bootstrap ?? cluster.id}\n`, []];
+  const text = comment + ["drave", ...words.toSpliced(names, 0, ...target)].map(quoted).join(" ");
   if (lines === "") {
     return text;
   }

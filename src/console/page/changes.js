@@ -72,13 +72,9 @@ export async function change(title, words, how = {}) {
     const outcome = await run(words, { ...options, isConfirmed: true, consequences: plan.consequences }).finally(() => {
       Object.assign(close, { disabled: false, textContent: "Close" });
     });
-    replace(
-      form,
-      element("p", { role: "status", className: "good" }, "✓ Done"),
-      ...output(outcome, cells),
-      ...same,
-      actions(close),
-    );
+    const [className, verdict] = outcome.isIncomplete ? ["bad", "Incomplete"] : ["good", "✓ Done"];
+    const status = element("p", { role: "status", className }, verdict);
+    replace(form, status, ...output(outcome, cells), ...same, actions(close));
     dialog.className = "";
     done?.();
     close.focus();

@@ -122,8 +122,13 @@ async function start() {
       }
       return;
     }
-    Object.assign(cluster, session.cluster);
-    const name = element("span", { className: "cluster", title: "The address of this node, and the cluster id" }, clusterName());
+    if (cluster.id && cluster.id !== session.cluster?.id) {
+      // The same page of another cluster would invite the same change.
+      history.replaceState(null, "", "#/");
+    }
+    Object.assign(cluster, { id: null, bootstrap: null }, session.cluster);
+    const title = "The address of this node, and the cluster id";
+    const name = element("span", { className: "cluster", title }, clusterName());
     const end = button("Log out", () =>
       attempt(main, () => call("session", undefined, { method: "DELETE" }).then(start)),
     );

@@ -13,11 +13,13 @@ const STATES = {
   stopped: ["mirror stopped", "bad"],
   behind: ["under-replicated", "warning"],
   paused: ["mirror paused", "warning"],
+  unknown: ["unknown", "warning", "Without a quorum of controllers, nobody notices if a replica fails"],
   healthy: ["healthy", "good"],
 };
 
-function stateOf({ problem, isMirrorStopped, isMirrorPaused }) {
-  const all = [problem, isMirrorStopped && "stopped", isMirrorPaused && "paused", "healthy"];
+function stateOf({ problem, isMirrorStopped, isMirrorPaused, isStateUnknown }) {
+  const otherwise = isStateUnknown ? "unknown" : "healthy";
+  const all = [problem, isMirrorStopped && "stopped", isMirrorPaused && "paused", otherwise];
   return Object.keys(STATES).find((state) => all.includes(state));
 }
 

@@ -178,7 +178,7 @@ impl GroupActivity {
             unknown: topics().map(|topic| topic.unknown).sum(),
             trend,
             age_ms,
-            verdict: LagTrend::of(lag, age_ms.filter(|_| !lacks_workers), trend),
+            verdict: LagTrend::of(self.state != "Empty", lag, age_ms.filter(|_| !lacks_workers), trend),
             condition: condition.into(),
         }
     }

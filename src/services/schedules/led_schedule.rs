@@ -8,7 +8,7 @@ use bytes::Bytes;
 use common::quota::disk_turn;
 use common::seam;
 use common::timing::TimingMistake;
-use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall, counted};
 use metadata::MetadataImage;
 use metadata::features::{has_format_4, has_format_6};
 use replication::partition::deletion::DeletionReason;
@@ -376,8 +376,8 @@ impl ScheduleHost for LedSchedule {
         let (count, first) = (offsets.len(), offsets.first().copied().unwrap_or_default());
         let name = self.replica.name();
         tracing::warn!(
-            "{count} records in {name}, starting at offset {first}, have no valid delivery time and are due \
-             immediately"
+            "{} no valid delivery time in {name}, starting at offset {first}, and will be due immediately",
+            counted(count, "record has|records have")
         );
     }
 

@@ -18,7 +18,6 @@ const STEPS: &[(&str, i32, &str)] = &[
     ("config set node default num.partitions=3", 1, "drave: node default: "),
     ("topic set other retention.ms=1h30m", 0, ""),
     ("quota set --user User:alice producer_byte_rate=1MB", 0, "without User:"),
-    ("produce orders -H drave.delay.ms=1h", 0, "delays nothing"),
     ("consume orders --group readers --exit --format csv", 2, "prints only that text"),
     ("topic waiting orders", 1, "is not a schedule"),
     ("config show node 44", 3, "node 44 does not exist"),
@@ -112,8 +111,8 @@ fn plans_name_the_dependents_of_a_queue_and_a_redrive_the_forgotten_dead_letters
     produce(&user, "good\n");
     for (command, text) in [
         ("queue list", "jobs\tworkers\t0\t1\tdlq.jobs"),
-        ("topic delete jobs", "these schedules deliver to jobs: later"),
-        ("topic empty jobs", "these groups have unread records in jobs: workers"),
+        ("topic delete jobs", "schedules that deliver to jobs: later"),
+        ("topic empty jobs", "groups with unread records in jobs: workers"),
         ("topic empty later", "1 pending delivery of later"),
         ("topic empty dlq.jobs", "(1 not yet redriven)"),
         ("group delete workers", "1 dead letter of group workers"),

@@ -3,6 +3,7 @@
 use crate::fixtures::schemas::REGISTRY;
 use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
+use crate::support::process::wait_until;
 
 /// Keys with the partitions that librdkafka chooses among six.
 const PLACED: [(&str, u8); 3] = [("ann", 3), ("bob", 2), ("eve", 0)];
@@ -28,13 +29,17 @@ fn tombstones_follow_the_partitioner_of_the_keys_or_cause_a_warning() {
     for (key, partition) in PLACED {
         put(key, partition);
     }
-    for (key, partition) in PLACED {
+    shell(&user, "printf 'x1:v\nx2:v\n' | drave produce customers -s :");
+    for key in ["ann", "bob", "eve", "x1", "x2"] {
         assert!(delete(&user, key).contains("librdkafka"));
         let found =
             user.drave(&format!("consume customers --from start --exit --key {key} --format %p=%v,")).ok();
-        assert_eq!(found, format!("{partition}=v,{partition}=,"));
+        let partition = found.split(',').find_map(|record| record.strip_suffix("=v")).unwrap();
+        assert!(found.contains(&format!("{partition}=,")), "{found}");
     }
-    put("ann", (PLACED[0].1 + 1) % 6);
+    for partition in 0..3 {
+        put("ann", partition);
+    }
     assert!(delete(&user, "ann").contains("deletes nothing"));
 }
 
@@ -49,4 +54,31 @@ fn the_tombstone_of_a_record_has_its_partition_and_its_encoded_key() {
     let found = user.drave("consume customers --from start --exit --format %p:%k=%v,").ok();
     assert_eq!(found, format!("5:{key}=v,5:{key}=,"));
     assert!(delete(&user, "4").contains("--encode-key"));
+    user.register("customers-key", "long");
+    assert!(delete(&user, "4 --encode-key").contains("several versions"));
+}
+
+#[test]
+fn a_producer_who_may_not_examine_the_topic_is_warned() {
+    let broker = Broker::start(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ]);
+    let user = compacted_topic(&broker);
+    assert_eq!(delete(&user, "ann"), "");
+    user.drave("acl add User:ANONYMOUS --operation write --topic customers").ok();
+    assert!(delete(&user, "ann").contains("deletes nothing"));
+}
+
+#[test]
+fn the_tombstone_of_a_scheduled_record_cancels_its_key_in_all_partitions() {
+    let broker = Broker::start(&[]);
+    let user = compacted_topic(&broker);
+    user.drave("topic create later -p 2 -c drave.schedule.target=customers").ok();
+    let delayed =
+        |words| shell(&user, &format!("echo v | drave produce {words} --key k -H drave.delay.ms=1h 2>&1"));
+    assert!(delayed("customers").contains("delays nothing"));
+    assert_eq!(["later -p 0", "later -p 1"].map(delayed), ["", ""]);
+    user.drave("produce later --again later:0:0 --tombstone").ok();
+    wait_until("nothing is pending", || user.drave("topic waiting later").ok().is_empty());
 }

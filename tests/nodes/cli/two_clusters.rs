@@ -21,6 +21,8 @@ fn plans_name_the_cluster_and_warnings_name_overridden_sources() {
         ("drave context use staging", "commands in this shell use DRAVE_CONTEXT=prod"),
         ("drave context list", "commands in this shell use DRAVE_CONTEXT=prod"),
         ("DRAVE_BOOTSTRAP=127.0.0.1:1 drave topic list", "DRAVE_BOOTSTRAP is ignored"),
+        ("drave topic list --command-config ~/.config/drave/contexts/staging*", "context prod is ignored"),
+        ("drave --context staging topc list", "try drave topic"),
         ("drave topic empty orders", &named(&prod, "prod, from DRAVE_CONTEXT")),
         ("drave --context staging topic empty orders", &named(&staging, "staging")),
         ("DRAVE_CONTEXT= drave topic delete orders", &named(&staging, "staging, the current one")),
@@ -46,6 +48,9 @@ fn the_registry_of_a_context_applies_only_to_its_cluster() {
     assert!(said.contains("but not its schema registry"), "{said}");
     assert_eq!(User::of(&staging.address()).drave("schema list").ok(), "");
     assert!(user.drave("schema list").ok().contains("orders-value"));
+
+    let said = in_production(&user, &format!("{delete} --context prod -b {}", staging.address()));
+    assert!(said.contains("its schema registry still applies"), "{said}");
 
     let said = in_production(&user, &format!("{delete} -b localhost:{}", prod.port()));
     assert!(said.contains(&format!("schema registry: http://{registry}")), "{said}");

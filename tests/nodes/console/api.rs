@@ -527,7 +527,8 @@ fn a_share_group_shows_records_in_flight_and_returns_dead_letters() {
     member.acknowledge(REJECT, &[0]);
     wait_until("the record is a dead letter", || {
         let found = user.drave(&format!("group dead-letters {GROUP}"), "", false);
-        found["tables"][0]["rows"][0][2] == "0"
+        let row = &found["tables"][0]["rows"][0];
+        row[2] == "0" && row[8] == "awaits a redrive"
     });
     let redrive = format!("group redrive {GROUP} --record jobs:0:0");
     assert_eq!(user.drave(&redrive, "", false)["isPlan"], true);
@@ -589,4 +590,17 @@ fn a_group_has_a_history() {
         let is_known = |sample: &Value| sample["consumed"] == "1" && sample["end"] == "3";
         samples.len() > 1 && samples.iter().all(is_known)
     });
+}
+
+#[test]
+fn the_page_of_another_cluster_is_refused() {
+    let (mut cluster, page) = with_console(1, &[]);
+    cluster.begin();
+    page.wait();
+    let user = page.with_link(cluster.node(1));
+    let session = user.data("session");
+    for (id, status) in [(session["cluster"]["id"].as_str().unwrap(), 200), ("another", 401)] {
+        let tab = user.with("Host:", &format!("Drave-Cluster-Id: {id}\r\nHost:"));
+        assert_eq!(tab.status("GET /api/v1/cluster", ""), status);
+    }
 }

@@ -121,9 +121,6 @@ async fn unknown_group_warning(
     group: &str,
     topics: &[String],
 ) -> Option<String> {
-    if cluster.share_group(group).await.ok()?.is_some() {
-        return None;
-    }
     let configs = cluster.configs(ConfigOwner::Topic, topics).await.into_iter().flatten().flat_map(|it| it.1);
     let lists = Vec::from_iter(
         configs.filter(|config| config.name == QUEUE_GROUPS).filter_map(|config| config.value),
@@ -131,10 +128,17 @@ async fn unknown_group_warning(
     let listed = Vec::from_iter(
         lists.iter().flat_map(|list| list.split(',')).map(str::trim).filter(|it| !it.is_empty()),
     );
+    if !listed.is_empty() {
+        let similar = suggestion(group, listed.iter().copied());
+        return (!listed.contains(&group))
+            .then(|| format!("warning: the queue does not keep its jobs for share group {group}{similar}"));
+    }
+    if cluster.share_group(group).await.ok()?.is_some() {
+        return None;
+    }
     let existing = cluster.groups().await.unwrap_or_default();
     let shared = existing.iter().filter(|it| it.protocol == "share").map(|it| it.group.as_str());
-    let similar = suggestion(group, shared.chain(listed.iter().copied()));
-    let has_other_groups = !listed.is_empty() || !similar.is_empty();
-    (has_other_groups && !listed.contains(&group))
+    let similar = suggestion(group, shared);
+    (!similar.is_empty())
         .then(|| format!("warning: share group {group} does not exist{similar}, so this command creates it"))
 }

@@ -17,7 +17,9 @@ use crate::terminal::output::{Table, clear_terminal, is_stdout_closed};
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClusterClient, DescribedShareGroup, GroupConsumer, ItemOutcomes, NamedPartition, OffsetAt};
+use client::{
+    ClientError, ClusterClient, DescribedShareGroup, GroupConsumer, ItemOutcomes, NamedPartition, OffsetAt,
+};
 use common::types::counted;
 use dead_letters::{ShownLetters, dead_letters};
 use outcomes::{OUTCOME_COLUMNS, add_outcomes, outcome_cells};
@@ -194,18 +196,32 @@ impl GroupArgs {
     }
 }
 
+/// Also returns whether it is a share group.
+async fn partition_lags(
+    cluster: &mut ClusterClient,
+    group: &str,
+) -> Result<(bool, Vec<Option<i64>>), ClientError> {
+    if cluster.share_group(group).await?.is_some() {
+        return Ok((
+            true,
+            cluster.shared_offsets(group).await?.values().map(|offsets| offsets.lag).collect(),
+        ));
+    }
+    Ok((false, lag(cluster, group).await?.1.iter().map(GroupLagRow::lag).collect()))
+}
+
 /// Names what is lost with a group. The deletion itself reports a group that is missing or forbidden.
 async fn plan_deletion(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     group: &str,
 ) -> Result<(), CommandError> {
-    let is_shared = matches!(cluster.share_group(group).await, Ok(Some(_)));
-    let lags: Vec<Option<i64>> = if is_shared {
-        cluster.shared_offsets(group).await.unwrap_or_default().values().map(|offsets| offsets.lag).collect()
-    } else {
-        let Ok((_, rows)) = lag(cluster, group).await else { return Ok(()) };
-        rows.iter().map(GroupLagRow::lag).collect()
+    let (is_shared, lags) = match partition_lags(cluster, group).await {
+        Ok(found) => found,
+        Err(error) if error.is_outage() || error.is_transient() => {
+            return Ok(screen.warn(format!("warning: the progress of group {group} is unknown: {error}"))?);
+        }
+        Err(_) => return Ok(()),
     };
     let unread = counted(lags.iter().flatten().sum::<i64>(), "unread record");
     screen.tell(format!("{group}: offsets in {}, {unread}", counted(lags.len(), "partition")))?;

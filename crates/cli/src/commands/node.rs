@@ -3,7 +3,7 @@
 mod mark;
 
 use crate::operations::balancer::warn_of_deleted_topics;
-use crate::operations::health::clock_warnings;
+use crate::operations::health::{clock_warnings, lost_quorum};
 use crate::operations::nodes::{check_nodes, list};
 use crate::operations::reassignment::rebalance::RebalanceArgs;
 use crate::operations::target::ClusterArgs;
@@ -73,7 +73,16 @@ impl NodeArgs {
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         match self.action {
-            NodeAction::List => Ok(screen.show(list(cluster).await?)?),
+            NodeAction::List => {
+                screen.show(list(cluster).await?)?;
+                if lost_quorum(&cluster.quorum().await).is_some() {
+                    screen.warn(
+                        "warning: the controllers have no quorum, so stopped nodes may be listed as active"
+                            .into(),
+                    )?;
+                }
+                Ok(())
+            }
             NodeAction::Drain { node, yes } => {
                 RebalanceArgs { without: vec![node], dry_run: false, yes }
                     .perform(cluster, screen, PlanScope::Required)

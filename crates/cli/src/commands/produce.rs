@@ -4,15 +4,18 @@ use crate::operations::completion::topic_names;
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
 use crate::operations::produce::input::{InputFormat, InputReader, MAX_LINE_BYTES};
 use crate::operations::produce::sender::{LineProducer, SendOptions};
-use crate::operations::produce::tombstones::{TombstoneRoute, is_tombstone};
+use crate::operations::produce::tombstones::TombstoneRoute;
 use crate::operations::produce::{BATCH_RECORDS, targets};
-use crate::operations::schemas::encoder::{EncodeArgs, is_plain};
+use crate::operations::record_warning::{has_delay, ignored_delay, is_tombstone};
+use crate::operations::schedules::{ScheduleRole, schedule_role};
+use crate::operations::schemas::encoder::EncodeArgs;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topic_limits::TopicLimits;
 use crate::terminal::arguments::{assignment, codec};
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
+use crate::terminal::output::visible;
 use crate::terminal::record_lines::{InputRecord, LineFormat};
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
@@ -20,14 +23,14 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
 use client::ClusterClient;
-use common::timing::{DELAY, DELIVER_AT};
 use common::types::counted;
-use config::SCHEDULE_TARGET;
 use std::collections::BTreeMap;
 use std::io::{Cursor, stdin};
 use std::time::Duration;
 use storage::compress::Codec;
 use storage::schema_id::RecordPart;
+
+const SHOWN_KEY_BYTES: usize = 200;
 
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
@@ -105,12 +108,10 @@ impl ProduceArgs {
             encoders: self.schemas.encoders(&self.topic, cluster, &self.cluster, screen).await?,
             ..defaults
         };
-        options.plain_warnings =
-            self.schemas.plain_warnings(&self.topic, cluster, &self.cluster, screen).await;
+        options.warnings = self.schemas.warnings(&self.topic, cluster, &self.cluster, screen).await;
         if let Some(place) = &self.again {
             return resend(cluster, place, &self.topic, options, self.tombstone, screen).await;
         }
-        self.warn_of_ignored_delay(cluster, screen).await?;
         let has_line_options = self.key.is_some() || self.separator.is_some() || self.null.is_some();
         let headers =
             self.headers.into_iter().map(|(name, value)| (name.into_bytes(), Some(value.into_bytes())));
@@ -148,31 +149,9 @@ impl ProduceArgs {
             producer.report_offsets(screen);
             return Ok(());
         }
+        producer.warn_of_ignored_delays();
         producer.stop = Interruption::listen()?;
         producer.write_lines(format, input, Box::new(stdin())).await
-    }
-
-    async fn warn_of_ignored_delay(
-        &self,
-        cluster: &mut ClusterClient,
-        screen: &mut Screen,
-    ) -> Result<(), CommandError> {
-        let Some((name, _)) =
-            self.headers.iter().find(|(name, _)| [DELAY, DELIVER_AT].contains(&name.as_bytes()))
-        else {
-            return Ok(());
-        };
-        // The topic may not exist yet, or the user may not see its settings.
-        let settings = TopicLimits::of(cluster, &self.topic).await.unwrap_or_default().values;
-        if !settings.is_empty() && settings.get(SCHEDULE_TARGET).is_none_or(|target| target.trim().is_empty())
-        {
-            screen.warn(format!(
-                "warning: {0} is no schedule, so the header {name} delays nothing; produce to a topic with the setting \
-                 {SCHEDULE_TARGET}={0}",
-                self.topic
-            ))?;
-        }
-        Ok(())
     }
 }
 
@@ -183,13 +162,20 @@ async fn page_warnings(
     options: &mut SendOptions,
     finds: impl Fn(&dyn Fn(&InputRecord) -> bool) -> bool,
 ) -> Result<Vec<String>, CommandError> {
-    let plain = options.plain_warnings.drain(..).filter(|(part, _)| finds(&|record| is_plain(record, *part)));
-    let mut warnings = Vec::from_iter(plain.map(|(_, warning)| warning));
+    if finds(&has_delay) {
+        // The topic may not exist yet.
+        options
+            .warnings
+            .extend(ignored_delay(topic, &TopicLimits::of(cluster, topic).await.unwrap_or_default()));
+    }
+    let due = options.warnings.drain(..).filter(|warning| finds(&warning.applies));
+    let mut warnings = Vec::from_iter(due.map(|warning| warning.text));
     // A plan must not create the topic.
     if finds(&is_tombstone) && cluster.topics(&[topic.to_owned()]).await.is_ok() {
         let (leaders, limits) =
             (targets(cluster, topic, options.partition).await?, TopicLimits::of(cluster, topic).await?);
-        let route = options.tombstone_route.insert(TombstoneRoute::find(cluster, &leaders, &limits).await?);
+        let route =
+            options.tombstone_route.insert(TombstoneRoute::find(cluster, &leaders, Some(&limits)).await?);
         warnings.extend(route.warning(topic));
     }
     Ok(warnings)
@@ -205,23 +191,29 @@ async fn resend(
     screen: &mut Screen,
 ) -> Result<(), CommandError> {
     let mut record = existing(cluster, place).await?;
-    let mut plain = std::mem::take(&mut options.plain_warnings);
+    let mut warnings = std::mem::take(&mut options.warnings);
+    // A copy in the same topic goes to the same partition, but a cancellation to all partitions of a schedule.
+    let mut keeps_partition = place.place.0 == topic;
     if as_tombstone {
-        if record.key.is_none() {
+        let Some(key) = &record.key else {
             return Err(CommandError::Refused(format!(
                 "record {place} has no key, so no tombstone can delete it"
             )));
-        }
+        };
+        let key = visible(&String::from_utf8_lossy(&key[..key.len().min(SHOWN_KEY_BYTES)]));
+        screen.announce(&format!(
+            "Produce a tombstone for the key of record {place} ({key}) to topic {topic}?"
+        ))?;
         record.value = None;
         record.headers.retain(|(name, _)| name == RecordPart::Key.header());
-        screen.announce(&format!("Produce a tombstone for the key of record {place} to topic {topic}?"))?;
+        let partition = leaders(cluster, &[PartitionChoice::single(&place.place)]).await?;
+        keeps_partition &= schedule_role(cluster, &partition).await? == ScheduleRole::None;
     } else {
-        plain.retain(|(part, _)| is_plain(&record, *part));
-        plain.into_iter().try_for_each(|(_, warning)| screen.warn(warning))?;
+        warnings.retain(|warning| (warning.applies)(&record));
+        warnings.into_iter().try_for_each(|warning| screen.warn(warning.text))?;
         screen.announce(&format!("Produce a copy of record {place} to topic {topic}?"))?;
     }
-    // A copy in the same topic goes to the same partition.
-    options.partition = options.partition.or(Some(place.place.1).filter(|_| place.place.0 == topic));
+    options.partition = options.partition.or(keeps_partition.then_some(place.place.1));
     let mut producer = LineProducer::open(cluster, topic, options).await?;
     producer.send(&vec![(1, record)]).await?;
     producer.report_offsets(screen);

@@ -210,7 +210,7 @@ impl TopicArgs {
             TopicAction::Empty { topics, yes } => {
                 let found = cluster.topics(&topics).await?;
                 plan(cluster, screen, &found).await?;
-                screen.confirm("Delete all records in these topics?", yes)?;
+                screen.confirm(&format!("Delete all records in {}?", counted(found.len(), "topic")), yes)?;
                 empty(cluster, &found).await?;
             }
             TopicAction::Delete { topics, now, yes } => {
@@ -251,7 +251,8 @@ async fn confirm_deletion(
     {
         screen.warn(note)?;
     }
-    screen.confirm("Delete these topics and their records?", yes)
+    screen
+        .confirm(&format!("Delete {} records?", counted(topics.len(), "topic and its|topics and their")), yes)
 }
 
 async fn describe(

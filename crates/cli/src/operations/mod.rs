@@ -18,6 +18,7 @@ pub mod position;
 pub mod produce;
 pub mod quotas;
 pub mod reassignment;
+pub mod record_warning;
 pub mod replicas;
 pub mod schedules;
 pub mod schemas;

@@ -164,12 +164,19 @@ impl ClusterArgs {
         let addresses = |text: &str| ClientConfig::addresses(text).map_err(CommandError::Usage);
         let described = |it: &ChosenContext| format!("context {}{}", it.name, it.origin);
         let of_file = context.filter(|_| self.command_config.is_none());
+        let file = self.command_config.as_ref().map(|path| path.display().to_string());
         if let Some(given) = &self.bootstrap {
             let own = std::mem::replace(&mut target.config.bootstrap, addresses(given)?);
             let is_other = !own.is_empty() && !own.iter().any(|it| target.config.bootstrap.contains(it));
             if let Some(context) = of_file.filter(|_| is_other && self.context.is_none()) {
                 let config = ClientConfig { bootstrap: own, ..target.config.clone() };
                 target.bypassed = Some(BypassedContext { name: context.name.clone(), config });
+            } else if is_other && target.properties.contains_key(REGISTRY_URL) {
+                // The command line names both, and clusters can share a registry.
+                let source = file.or(context.map(described)).unwrap_or_default();
+                target.warnings.push(format!(
+                    "--bootstrap replaces the servers of {source}, but its schema registry still applies"
+                ));
             }
             return Ok(None);
         }
@@ -179,7 +186,12 @@ impl ClusterArgs {
                     .warnings
                     .push(format!("{BOOTSTRAP_VARIABLE} is ignored, because {CONTEXT_VARIABLE} is set"));
             }
-            return Ok(of_file.map(described));
+            if let (Some(file), Some(name)) =
+                (&file, self.context.clone().or_else(|| variable(CONTEXT_VARIABLE)))
+            {
+                target.warnings.push(format!("context {name} is ignored, because {file} names servers"));
+            }
+            return Ok(of_file.map(described).or(file.map(|file| format!("from {file}"))));
         }
         // `--command-config` replaces the context's file, but must not redirect the command to another cluster.
         if let Some(name) = &self.context {
@@ -216,7 +228,7 @@ impl ClusterTarget {
         }
         self.warnings.push(format!(
             "{} is not among the servers of context {name}, which {CONTEXT_VARIABLE} names; this command uses the \
-             context's credentials there{registry}. To use all of the context, add --context {name}",
+             context's credentials there{registry}",
             self.name
         ));
     }

@@ -100,17 +100,23 @@ impl RecordFormat {
         Ok(RecordFormat::Parts(parts))
     }
 
-    /// A mere word is meant as the name of a format, not as a template. `consumes`: the records do not come again.
+    /// A text without a field may be meant as the name of a format, or as the template of another program.
+    /// `consumes`: the records do not come again.
     pub fn checked(self, consumes: bool) -> Result<RecordFormat, CommandError> {
         let RecordFormat::Parts(parts) = &self else { return Ok(self) };
-        let [Part::Text(word)] = &parts[..] else { return Ok(self) };
+        let [Part::Text(text)] = &parts[..] else { return Ok(self) };
+        let word = text.trim().to_lowercase();
+        let is_name = text.len() > 2 && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+        let is_mistake = word.contains(['{', '$']) || word.contains("json") || is_name;
         let why = format!(
-            "--format {word} prints only that text for each record: use a template such as '%k %v\\n', or --output json"
+            "--format {text:?} prints only that text for each record: use a template such as '%k %v\\n', or \
+             --output json"
         );
-        match word {
-            _ if word.eq_ignore_ascii_case("json") => return Ok(RecordFormat::Json),
-            _ if word.len() == 1 || !word.chars().all(|c| c.is_ascii_alphanumeric()) => {}
-            _ if consumes => return Err(CommandError::Usage(why)),
+        match &*word {
+            "json" => return Ok(RecordFormat::Json),
+            _ if is_mistake && consumes => return Err(CommandError::Usage(why)),
+            // Scripts count records by printing one character for each.
+            _ if word.len() <= 1 => {}
             _ => warn(&format!("warning: {why}")),
         }
         Ok(self)
@@ -269,6 +275,7 @@ mod tests {
     fn the_name_of_a_format_consumes_no_record_unseen() {
         let checked = |text| RecordFormat::parse(text).unwrap().checked(true).ok();
         assert_eq!([checked("json"), checked("csv")], [Some(RecordFormat::Json), None]);
-        assert!(["%v", "x", "done\\n"].into_iter().all(|text| checked(text).is_some()));
+        assert!(["json-pretty", "{{.Value}}", "$value\\n"].into_iter().all(|text| checked(text).is_none()));
+        assert!(["%v", "x", "ok", "done\\n"].into_iter().all(|text| checked(text).is_some()));
     }
 }

@@ -29,6 +29,8 @@ pub struct CommandPage {
     pub tables: Vec<Table>,
     /// A terminal would ask before this change too.
     pub is_dangerous: bool,
+    /// A terminal would end with a failure.
+    pub is_incomplete: bool,
     /// Partitions whose preferred leaders must be elected once they have moved.
     pub reassigned: Vec<NamedPartition>,
     /// See [`Screen::bind_consent`]. The page receives them with the plan, and returns them with the confirmation.
@@ -147,7 +149,10 @@ impl Screen {
     pub fn incomplete(&mut self, why: String) -> Result<(), CommandError> {
         match self {
             Screen::Terminal(_) => Err(CommandError::Refused(why)),
-            Screen::Page(_) => Ok(self.warn(why)?),
+            Screen::Page(page) => {
+                page.is_incomplete = true;
+                Ok(self.warn(why)?)
+            }
         }
     }
 
@@ -198,6 +203,9 @@ impl CommandPage {
     pub fn into_json(self, is_plan: bool) -> Value {
         let tables: Vec<Value> = self.tables.into_iter().map(Table::into_json).collect();
         let mut page = json!({ "isPlan": is_plan, "isDangerous": self.is_dangerous, "lines": self.lines, "tables": tables });
+        if self.is_incomplete {
+            page["isIncomplete"] = true.into();
+        }
         if let Some(consequences) = self.consequences.filter(|_| is_plan) {
             page["consequences"] = json!(consequences);
         }

@@ -1,6 +1,7 @@
 //! The pages of nodes and of balancing.
 
 use super::{Site, with_console};
+use crate::fixtures::user::drave;
 
 #[test]
 #[ignore = "slow, needs Chromium"]
@@ -46,4 +47,7 @@ fn a_node_is_not_called_active_without_a_quorum() {
     site.cluster.node(2).kill9();
     site.await_row("Node 2", &[("State", "unknown")]);
     site.assert_absent(&["active controller"]);
+    site.go("topics");
+    site.await_row("orders", &[("State", "unknown")]);
+    assert!(drave(&site.cluster.node(1).address(), "node list").err.contains("no quorum"));
 }

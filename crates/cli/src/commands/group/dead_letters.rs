@@ -3,7 +3,9 @@
 //! Dead letters name the records, but need not contain them. The keys and values of the others come from their own
 //! topics, as long as these have them.
 
-use crate::operations::groups::given_up::{GivenUpByPartition, dead_letter_topic, list_given_up, topic_id};
+use crate::operations::groups::given_up::{
+    GivenUpByPartition, StateTimes, dead_letter_topic, list_given_up, topic_id,
+};
 use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
@@ -17,7 +19,7 @@ use storage::kafka_uuid;
 
 const HEADERS: &str = "__dlq.errors.";
 const COLUMNS: &[&str] =
-    &["time", "state", "topic", "partition", "offset", "deliveries", "reason", "key", "value"];
+    &["topic", "partition", "offset", "deliveries", "reason", "key", "value", "time", "state"];
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 /// A record that the group has given up, as the headers of its dead letter describe it.
@@ -37,6 +39,14 @@ pub(crate) struct DeadLetter {
 }
 
 impl DeadLetter {
+    fn state(&self, waiting: &GivenUpByPartition, times: &StateTimes) -> &'static str {
+        match waiting.get(&self.place).map(|(_, index)| index.within(self.offset, self.offset).count()) {
+            Some(1..) => "awaits a redrive",
+            Some(0) if !times.has_forgotten(&self.place, self.time) => "redriven or discarded",
+            _ => "unknown",
+        }
+    }
+
     /// `None` if another group has given up the record.
     fn of(group: &str, letter: &ConsumedRecord) -> Option<DeadLetter> {
         let header = |name: &str| {
@@ -163,9 +173,15 @@ pub(crate) async fn dead_letters(
             read => originals.extend(read?),
         }
     }
-    let mut table = Table::new(&COLUMNS[if shown.has_state { 0 } else { 2 }..]);
-    let waiting = if shown.has_state { list_given_up(cluster, group, false).await.ok() } else { None };
+    let columns = if shown.has_state { COLUMNS } else { &COLUMNS[..COLUMNS.len() - 2] };
+    let mut table = Table::new(columns);
+    let states = if shown.has_state {
+        list_given_up(cluster, group, false).await.ok().zip(Some(StateTimes::of(cluster, group).await))
+    } else {
+        None
+    };
     for letter in letters {
+        let state = states.as_ref().map(|(waiting, times)| letter.state(waiting, times));
         // A mirrored dead letter has the topic id of the source, so only its timestamp identifies the record.
         let records = originals
             .get(&letter.place)
@@ -178,17 +194,7 @@ pub(crate) async fn dead_letters(
             letter.copy.or_else(|| original.map(|record| [record.key.clone(), record.value.clone()]));
         let [key, value] =
             content.unwrap_or_default().map(|bytes| Some(String::from_utf8_lossy(&bytes?).into_owned()));
-        let is_waiting = |waiting: &GivenUpByPartition| {
-            waiting
-                .get(&letter.place)
-                .is_some_and(|(_, index)| index.within(letter.offset, letter.offset).next().is_some())
-        };
-        let state = waiting
-            .as_ref()
-            .map(|it| if is_waiting(it) { "awaits a redrive" } else { "redriven or discarded" });
         let cells = [
-            letter.time.into(),
-            state.into(),
             letter.place.0.into(),
             letter.place.1.into(),
             letter.offset.into(),
@@ -196,8 +202,10 @@ pub(crate) async fn dead_letters(
             letter.reason.into(),
             key.into(),
             value.into(),
+            letter.time.into(),
+            state.into(),
         ];
-        table.push(cells.into_iter().skip(if shown.has_state { 0 } else { 2 }));
+        table.push(cells.into_iter().take(columns.len()));
     }
     Ok(table)
 }

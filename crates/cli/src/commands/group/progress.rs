@@ -27,6 +27,7 @@ struct GroupProgress {
     read: Option<f64>,
     /// The growth of the lag in a minute.
     growth: Option<f64>,
+    has_members: bool,
 }
 
 /// Describes the group in a line for each fact.
@@ -48,6 +49,7 @@ pub async fn add_summary(
         written: begun.as_ref().map_or(0, |begun| written(rows, begun)) as f64 / WINDOW.as_secs_f64(),
         read: read(group),
         growth: cluster.lag_growth(name).await,
+        has_members: !group.members.is_empty(),
     };
     let state = state_text(&group.state, group.members.len());
     let rebalances = group.rebalances.iter();
@@ -133,7 +135,12 @@ impl GroupProgress {
         let written = format!("produced: {:.1} records/s", self.written);
         let Some(read) = self.read else { return written };
         let rates = format!("{written}, consumed: {read:.1} records/s");
-        match LagTrend::of(Some(self.lag), self.unread_ms.map(|age| age as i64), self.growth) {
+        match LagTrend::of(
+            self.has_members,
+            Some(self.lag),
+            self.unread_ms.map(|age| age as i64),
+            self.growth,
+        ) {
             LagTrend::KeepingUp => format!("{rates}; keeping up"),
             LagTrend::Growing => format!("{rates}; the lag is growing"),
             LagTrend::Shrinking => {
@@ -171,11 +178,13 @@ mod tests {
             written: 80.0,
             read: Some(79.0),
             growth: Some(60.0),
+            has_members: true,
         };
         assert_eq!(behind.lag_text(), "lag: 1200 records, the oldest is 3m old");
         for (progress, verdict) in [
             (behind, "; the lag is growing"),
-            (GroupProgress { unread_ms: Some(5_000), ..behind }, "; keeping up"),
+            (GroupProgress { unread_ms: Some(60_000), ..behind }, "; keeping up"),
+            (GroupProgress { unread_ms: Some(60_000), has_members: false, ..behind }, "; the lag is growing"),
             (GroupProgress { lag: 0, unread_ms: None, ..behind }, "; keeping up"),
             (GroupProgress { growth: Some(-1200.0), ..behind }, "; expected to catch up in 60s"),
             (GroupProgress { growth: Some(0.1), ..behind }, ""),

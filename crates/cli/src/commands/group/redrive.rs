@@ -6,7 +6,7 @@
 
 use super::dead_letters::{DeadLetter, DeadLetterReader};
 use crate::operations::groups::given_up::{
-    GivenUpByPartition, dead_letter_topic, list_given_up, record_count, topic_id,
+    GivenUpByPartition, StateTimes, dead_letter_topic, has_level, list_given_up, record_count, topic_id,
 };
 use crate::operations::groups::{inactive_group, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
@@ -14,7 +14,7 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, stderr};
 use crate::terminal::screen::Screen;
-use client::{ClusterClient, ConfigOwner, Destination, NamedPartition, OffsetAt, RedriveOutcome};
+use client::{ClusterClient, ConfigOwner, NamedPartition, OffsetAt, RedriveOutcome};
 use common::btree::btree_set;
 use common::problems::shell_word;
 use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid, counted};
@@ -32,8 +32,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// First level of `drave.version` at which records return from their copies, and accepted ones do not.
 const COPIES_SINCE: i16 = 6;
-/// The `drave.version` from which share partitions store their outcomes.
-const OUTCOMES_SINCE: i16 = 7;
 /// The reasons for which a record does not return.
 const SKIPPED: &str =
     "accepted, discarded, never dead-lettered in this cluster, or lost in an unclean election";
@@ -238,7 +236,7 @@ async fn return_new(
     counts: &mut CountsByPartition,
     remaining: &mut GivenUpByPartition,
 ) -> Result<usize, CommandError> {
-    let (state_times, mut forgotten) = (state_times(cluster, group).await, 0);
+    let (state_times, mut forgotten) = (StateTimes::of(cluster, group).await, 0);
     let topic = dead_letter_topic(cluster, group).await?;
     let progress_group = format!("{group}.redrive");
     let committed = inactive_group(cluster, &progress_group).await?.committed;
@@ -257,8 +255,8 @@ async fn return_new(
                 let returned_before = counts.changed;
                 let topic = topic_id(cluster, &place).await?;
                 return_records(cluster, group, topic, (&place, index), &letters, counts).await?;
-                let since = state_times.as_ref().map(|times| times.get(&place).copied().unwrap_or(i64::MAX));
-                let older = letters.iter().filter(|letter| letter.is_of(topic) && Some(letter.time) < since);
+                let older =
+                    letters.iter().filter(|it| it.is_of(topic) && state_times.has_forgotten(&place, it.time));
                 let older = btree_set(older.map(|letter| letter.offset)).len();
                 forgotten += older.saturating_sub((counts.changed - returned_before) as usize);
             }
@@ -291,20 +289,6 @@ async fn commit_deletes_copies(
         return Ok(false);
     }
     has_level(cluster, COPIES_SINCE).await
-}
-
-async fn has_level(cluster: &mut ClusterClient, level: i16) -> Result<bool, CommandError> {
-    let features = cluster.features(Destination::Any).await?.features;
-    Ok(features.iter().any(|feature| feature.name == "drave.version" && feature.level >= level))
-}
-
-/// The times since which a group has its states, for the partitions in which it has finished a record. `None` if they
-/// are unknown.
-async fn state_times(cluster: &mut ClusterClient, group: &str) -> Option<BTreeMap<NamedPartition, i64>> {
-    let states = cluster.complete_shared_offsets(group).await.ok()?;
-    let times =
-        states.into_iter().filter_map(|(place, state)| Some((place, state.outcomes?.since))).collect();
-    has_level(cluster, OUTCOMES_SINCE).await.ok()?.then_some(times)
 }
 
 /// Removes the records from the `remaining` ones of their partition.

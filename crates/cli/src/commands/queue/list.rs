@@ -4,6 +4,7 @@ use crate::operations::groups::given_up::dead_letter_topic;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use client::{ClusterClient, ConfigOwner};
+use common::types::ErrorCode::{GroupAuthorizationFailed, TopicAuthorizationFailed};
 use config::QUEUE_GROUPS;
 
 /// A row for each group of each queue topic whose settings the user may describe.
@@ -15,7 +16,14 @@ pub(super) async fn list(cluster: &mut ClusterClient) -> Result<Table, CommandEr
         let groups = groups.and_then(|config| config.value).unwrap_or_default();
         for group in groups.split(',').map(str::trim).filter(|group| !group.is_empty()) {
             // A listed group can be a consumer group, or one that the user may not describe.
-            let shared = cluster.share_group(group).await.ok().flatten();
+            let shared = match cluster.share_group(group).await {
+                Err(error)
+                    if matches!(error.code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed)) =>
+                {
+                    None
+                }
+                found => found?,
+            };
             let offsets =
                 if shared.is_some() { cluster.shared_offsets(group).await? } else { Default::default() };
             let lags =

@@ -1,11 +1,13 @@
 //! The records that a share group has dead-lettered, and that a redrive would return.
 
 use crate::terminal::error::CommandError;
-use client::{ClientError, ClusterClient, ConfigOwner, NamedPartition};
+use client::{ClientError, ClusterClient, ConfigOwner, Destination, NamedPartition};
 use common::types::{ErrorCode, GivenUpIndex, Uuid};
 use std::collections::BTreeMap;
 
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The `drave.version` from which share partitions store their outcomes.
+const OUTCOMES_SINCE: i16 = 7;
 
 /// With the ids of their topics.
 pub type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpIndex)>;
@@ -32,6 +34,30 @@ pub async fn dead_letter_topic(cluster: &mut ClusterClient, group: &str) -> Resu
 pub async fn awaiting_redrive(cluster: &mut ClusterClient, group: &str) -> i64 {
     let listed = list_given_up(cluster, group, false).await.unwrap_or_default();
     listed.values().map(|(_, index)| record_count(index)).sum()
+}
+
+pub async fn has_level(cluster: &mut ClusterClient, level: i16) -> Result<bool, CommandError> {
+    let features = cluster.features(Destination::Any).await?.features;
+    Ok(features.iter().any(|feature| feature.name == "drave.version" && feature.level >= level))
+}
+
+/// The times since which a group has its states, for the partitions in which it has finished a record. `None` if they
+/// are unknown.
+pub struct StateTimes(Option<BTreeMap<NamedPartition, i64>>);
+
+impl StateTimes {
+    pub async fn of(cluster: &mut ClusterClient, group: &str) -> StateTimes {
+        let are_stored = has_level(cluster, OUTCOMES_SINCE).await.unwrap_or_default();
+        let states = cluster.complete_shared_offsets(group).await.ok().filter(|_| are_stored);
+        StateTimes(states.map(|states| {
+            states.into_iter().filter_map(|(place, state)| Some((place, state.outcomes?.since))).collect()
+        }))
+    }
+
+    /// Whether the group's state is newer than a dead letter of this time, and so says nothing about it.
+    pub fn has_forgotten(&self, place: &NamedPartition, time: i64) -> bool {
+        self.0.as_ref().is_some_and(|times| times.get(place).is_none_or(|since| time < *since))
+    }
 }
 
 pub fn record_count(index: &GivenUpIndex) -> i64 {

@@ -2,9 +2,10 @@
 
 use super::import_warnings::ImportWarning;
 use super::input::{CHUNK_BYTES, InputFormat, InputReader, MAX_LINE_BYTES, NumberedRecords};
-use super::tombstones::{TombstoneRoute, is_tombstone};
+use super::tombstones::TombstoneRoute;
 use super::{BATCH_RECORDS, targets};
-use crate::operations::schemas::encoder::{PartEncoder, is_plain};
+use crate::operations::record_warning::{RecordWarning, ignored_delay, is_tombstone};
+use crate::operations::schemas::encoder::PartEncoder;
 use crate::operations::topic_identity::TopicIdentity;
 use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
 use crate::terminal::error::CommandError;
@@ -21,7 +22,6 @@ use std::io::Read;
 use std::time::Duration;
 use storage::batch::BatchBuilder;
 use storage::compress::{Codec, Compression};
-use storage::schema_id::RecordPart;
 use tokio::time::{Instant, sleep};
 
 /// Just below the default of `socket.request.max.bytes`, at which a broker closes the connection.
@@ -58,8 +58,7 @@ pub struct SendOptions {
     /// Imports records even if retention will delete them.
     pub force: bool,
     pub encoders: Vec<PartEncoder>,
-    /// Each is printed once, before the first key or value without a schema id.
-    pub plain_warnings: Vec<(RecordPart, String)>,
+    pub warnings: Vec<RecordWarning>,
     /// If it is `None`, it is looked up at the first tombstone.
     pub tombstone_route: Option<TombstoneRoute>,
 }
@@ -75,7 +74,7 @@ impl SendOptions {
             repartition: false,
             force: false,
             encoders: vec![],
-            plain_warnings: vec![],
+            warnings: vec![],
             tombstone_route: None,
         }
     }
@@ -168,8 +167,8 @@ impl<'a> LineProducer<'a> {
         self.turn += 1;
         self.check_import(records)?;
         let is_due =
-            |(part, _): &mut (RecordPart, String)| records.iter().any(|(_, record)| is_plain(record, *part));
-        self.options.plain_warnings.extract_if(.., is_due).for_each(|(_, warning)| warn(&warning));
+            |warning: &mut RecordWarning| records.iter().any(|(_, record)| (warning.applies)(record));
+        self.options.warnings.extract_if(.., is_due).for_each(|warning| warn(&warning.text));
         let mut batches = self.plan(records).await?.into_iter().peekable();
         let mut outcome = Ok(());
         while let Some((at, members)) = batches.peek() {
@@ -187,6 +186,10 @@ impl<'a> LineProducer<'a> {
         self.written.records += gap + self.written.ahead;
         self.written.last_line = records[..gap].last().map_or(self.written.last_line, |(line, _)| *line);
         outcome
+    }
+
+    pub fn warn_of_ignored_delays(&mut self) {
+        self.options.warnings.extend(ignored_delay(self.topic, &self.limits));
     }
 
     /// Tells the user of a page where the records are.
@@ -243,12 +246,12 @@ impl<'a> LineProducer<'a> {
         for (index, (_, record)) in records.iter().enumerate() {
             let (own, size) = (self.partition_for(record), record.max_encoded_size());
             // A tombstone with a partition of its own comes from an export.
-            let targets = if is_tombstone(record) && record.partition != Some(own) {
-                self.tombstone_route().await?.partitions(record, own, partitions)
+            let further = if is_tombstone(record) && record.partition != Some(own) {
+                self.tombstone_route().await?.further_partitions(record, own, partitions)
             } else {
-                own..own + 1
+                vec![]
             };
-            for at in targets {
+            for at in further.into_iter().chain([own]) {
                 if let Some((last, bytes)) = open.get_mut(&at)
                     && *bytes + size <= max_bytes
                     && batches[*last].1.len() < self.options.batch_records as usize
@@ -269,7 +272,7 @@ impl<'a> LineProducer<'a> {
             return Ok(known);
         }
         // In an import, each tombstone follows the records of its key.
-        let limits = if self.imported.is_empty() { &self.limits } else { &TopicLimits::default() };
+        let limits = self.imported.is_empty().then_some(&self.limits);
         let route = TombstoneRoute::find(self.cluster, &self.leaders, limits).await?;
         route.warning(self.topic).inspect(|warning| warn(warning));
         Ok(*self.options.tombstone_route.insert(route))

@@ -5,12 +5,12 @@ use crate::operations::topic_limits::TopicLimits;
 use crate::terminal::record_lines::InputRecord;
 use client::{ClientError, ClusterClient, NamedPartition, OffsetAt, partition_of};
 use common::timing::is_cancellation;
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The first records of so many partitions show how producers choose partitions.
+/// The first and the last records of so many partitions show how producers choose partitions.
 const SAMPLED_PARTITIONS: usize = 16;
+const LAST_RECORDS: i64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TombstoneRoute {
@@ -18,13 +18,10 @@ pub enum TombstoneRoute {
     /// apply such a tombstone after a later record of the key.
     AllPartitions,
     Java,
-    Librdkafka,
-    /// The topic has keys where neither hash puts all of them, or cannot be read.
+    /// librdkafka has placed keys. Java clients, and this command, may have placed others.
+    BothHashes,
+    /// The topic has keys where neither hash puts them, or the user may not examine it.
     Unknown,
-}
-
-pub fn is_tombstone(record: &InputRecord) -> bool {
-    record.key.is_some() && record.value.is_none()
 }
 
 /// The default partitioner of librdkafka, `consistent_random`.
@@ -35,11 +32,11 @@ fn librdkafka_partition(key: &[u8], partitions: usize) -> usize {
 }
 
 impl TombstoneRoute {
-    /// `leaders` are those of all partitions of the topic.
+    /// `leaders` are those of all partitions of the topic. Without `limits`, the keys are not sampled.
     pub async fn find(
         cluster: &mut ClusterClient,
         leaders: &[(NamedPartition, i32)],
-        limits: &TopicLimits,
+        limits: Option<&TopicLimits>,
     ) -> Result<TombstoneRoute, ClientError> {
         if leaders.len() == 1 {
             return Ok(TombstoneRoute::Java);
@@ -47,43 +44,53 @@ impl TombstoneRoute {
         if schedule_role(cluster, &leaders[..1]).await? != ScheduleRole::None {
             return Ok(TombstoneRoute::AllPartitions);
         }
-        if !limits.is_compacted() {
+        let Some(limits) = limits.filter(|limits| limits.is_compacted() || limits.values.is_empty()) else {
             return Ok(TombstoneRoute::Java);
-        }
-        // A producer need not be permitted to read.
-        let keys = sampled_keys(cluster, leaders).await;
-        Ok(keys.map_or(TombstoneRoute::Unknown, |keys| TombstoneRoute::of_keys(&keys, leaders.len())))
+        };
+        // A producer need not be permitted to read, or to describe the settings.
+        Ok(
+            match sampled_keys(cluster, leaders)
+                .await
+                .map(|keys| TombstoneRoute::of_keys(&keys, leaders.len()))
+            {
+                Ok(route) if limits.is_compacted() || route == TombstoneRoute::Java => route,
+                _ => TombstoneRoute::Unknown,
+            },
+        )
     }
 
     /// `keys` are paired with their partitions.
     fn of_keys(keys: &[(usize, Vec<u8>)], partitions: usize) -> TombstoneRoute {
-        let fits =
-            |hash: fn(&[u8], usize) -> usize| keys.iter().all(|(at, key)| hash(key, partitions) == *at);
-        if fits(partition_of) {
+        let mut others = keys.iter().filter(|(at, key)| partition_of(key, partitions) != *at).peekable();
+        if others.peek().is_none() {
             TombstoneRoute::Java
-        } else if fits(librdkafka_partition) {
-            TombstoneRoute::Librdkafka
+        } else if others.all(|(at, key)| librdkafka_partition(key, partitions) == *at) {
+            TombstoneRoute::BothHashes
         } else {
             TombstoneRoute::Unknown
         }
     }
 
-    /// `usual` is the partition for a record with a value.
-    pub fn partitions(self, record: &InputRecord, usual: usize, count: usize) -> Range<usize> {
+    /// The partitions that get a tombstone in addition to `usual`, which gets the records with a value.
+    pub fn further_partitions(self, record: &InputRecord, usual: usize, count: usize) -> Vec<usize> {
         let key = record.key.as_deref();
-        let at = match self {
-            TombstoneRoute::AllPartitions if is_cancellation(key, None, record.headers()) => return 0..count,
-            TombstoneRoute::Librdkafka => librdkafka_partition(key.unwrap_or_default(), count),
-            _ => usual,
+        let mut all = match self {
+            TombstoneRoute::AllPartitions if is_cancellation(key, None, record.headers()) => {
+                (0..count).collect()
+            }
+            TombstoneRoute::BothHashes => vec![librdkafka_partition(key.unwrap_or_default(), count)],
+            _ => vec![],
         };
-        at..at + 1
+        all.retain(|at| *at != usual);
+        all
     }
 
     pub fn warning(self, topic: &str) -> Option<String> {
         match self {
             TombstoneRoute::AllPartitions | TombstoneRoute::Java => None,
-            TombstoneRoute::Librdkafka => Some(format!(
-                "the keys in {topic} were placed by librdkafka's partitioner, so the tombstones follow that partitioner"
+            TombstoneRoute::BothHashes => Some(format!(
+                "keys in {topic} were placed by librdkafka's partitioner, so each tombstone goes to its partition as \
+                 well as to that of the Java partitioner"
             )),
             TombstoneRoute::Unknown => Some(format!(
                 "warning: the keys in {topic} may be in other partitions than the Java partitioner chooses, and a \
@@ -100,12 +107,16 @@ async fn sampled_keys(
 ) -> Result<Vec<(usize, Vec<u8>)>, ClientError> {
     let sampled = &leaders[..leaders.len().min(SAMPLED_PARTITIONS)];
     let starts = cluster.offsets(sampled, OffsetAt::Start).await?;
+    let ends = cluster.offsets(sampled, OffsetAt::End).await?;
     let mut keys = vec![];
     for (at, (place, leader)) in sampled.iter().enumerate() {
-        let mut position = BTreeMap::from([(place.clone(), starts.get(place).copied().unwrap_or_default())]);
-        let records = cluster.fetch(*leader, &mut position, Duration::ZERO, false).await?;
-        let with_values = records.into_iter().filter(|record| record.value.is_some());
-        keys.extend(with_values.filter_map(|record| Some((at, record.key?.to_vec()))));
+        let [start, end] = [&starts, &ends].map(|offsets| offsets.get(place).copied().unwrap_or_default());
+        for offset in BTreeSet::from([start, start.max(end - LAST_RECORDS)]) {
+            let mut position = BTreeMap::from([(place.clone(), offset)]);
+            let records = cluster.fetch(*leader, &mut position, Duration::ZERO, false).await?;
+            let with_values = records.into_iter().filter(|record| record.value.is_some());
+            keys.extend(with_values.filter_map(|record| Some((at, record.key?.to_vec()))));
+        }
     }
     Ok(keys)
 }
@@ -123,8 +134,9 @@ mod tests {
         };
         let (java, librdkafka) = (placed(partition_of), placed(librdkafka_partition));
         let mixed = [java.clone(), librdkafka.clone()].concat();
-        let routes = [vec![], java, librdkafka, mixed].map(|keys| TombstoneRoute::of_keys(&keys, 6));
+        let routes =
+            [vec![], java, librdkafka, mixed, placed(|_, _| 0)].map(|keys| TombstoneRoute::of_keys(&keys, 6));
         use TombstoneRoute::*;
-        assert_eq!(routes, [Java, Java, Librdkafka, Unknown]);
+        assert_eq!(routes, [Java, Java, BothHashes, BothHashes, Unknown]);
     }
 }

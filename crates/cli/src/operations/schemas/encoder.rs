@@ -1,6 +1,7 @@
 //! Encodes the JSON input of `drave produce` with registered schemas.
 
 use super::registry::{RegistryArgs, RegistryClient, SchemaName, versions_of};
+use crate::operations::record_warning::{RecordWarning, is_tombstone};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
@@ -76,35 +77,31 @@ impl EncodeArgs {
         Ok(encoders)
     }
 
-    /// The warnings for keys and values without a schema id, if they are not encoded although their subject exists.
-    pub async fn plain_warnings(
+    /// The warnings for keys and values whose encoding may differ from that of the topic's records.
+    pub async fn warnings(
         &self,
         topic: &str,
         cluster: &mut ClusterClient,
         target: &ClusterArgs,
         screen: &Screen,
-    ) -> Vec<(RecordPart, String)> {
+    ) -> Vec<RecordWarning> {
         let Ok(http) = self.registry.http(target, screen).await else { return vec![] };
         let mut registry = RegistryClient::new(http.as_ref(), cluster);
         let deadline = Instant::now() + WARNING_TIME;
         let mut warnings = vec![];
-        for (part, option) in [(RecordPart::Value, "--encode"), (RecordPart::Key, "--encode-key")] {
-            let (subject, name) = (part.subject(topic), part.name());
+        for part in [RecordPart::Value, RecordPart::Key] {
+            let subject = part.subject(topic);
             let versions = Box::pin(registry.get::<Vec<i32>>(versions_of(&subject)));
-            if self.schema(part, topic).is_some()
-                || !matches!(timeout_at(deadline, versions).await, Ok(Ok(_)))
-            {
-                continue;
+            let Ok(Ok(versions)) = timeout_at(deadline, versions).await else { continue };
+            if self.schema(part, topic).is_none() {
+                warnings.push(plain_warning(part, &subject, screen));
+            } else if part == RecordPart::Key && self.key_schema.is_none() && versions.len() > 1 {
+                let text = format!(
+                    "warning: subject {subject} has several versions, and a tombstone does not delete a key that was \
+                     encoded with an earlier one; name a record of the key with --again and --tombstone"
+                );
+                warnings.push(RecordWarning { applies: is_tombstone, text });
             }
-            let remedy = match screen {
-                Screen::Terminal(_) => format!("add {option}"),
-                Screen::Page(_) => format!("choose \"Encode\", or use `drave produce {option}`"),
-            };
-            let warning = format!(
-                "warning: subject {subject} has a schema, but a {name} has no schema id, so deserializers will fail \
-                 on it; to encode JSON {name}s, {remedy}"
-            );
-            warnings.push((part, warning));
         }
         warnings
     }
@@ -151,8 +148,25 @@ impl EncodeArgs {
     }
 }
 
+fn plain_warning(part: RecordPart, subject: &str, screen: &Screen) -> RecordWarning {
+    let (option, applies): (_, fn(&InputRecord) -> bool) = match part {
+        RecordPart::Key => ("--encode-key", |record| is_plain(record, RecordPart::Key)),
+        RecordPart::Value => ("--encode", |record| is_plain(record, RecordPart::Value)),
+    };
+    let remedy = match screen {
+        Screen::Terminal(_) => format!("add {option}"),
+        Screen::Page(_) => format!("choose \"Encode\", or use `drave produce {option}`"),
+    };
+    let name = part.name();
+    let text = format!(
+        "warning: subject {subject} has a schema, but a {name} has no schema id, so deserializers will fail on it; to \
+         encode JSON {name}s, {remedy}"
+    );
+    RecordWarning { applies, text }
+}
+
 /// Whether the record has a key or a value that no deserializer of a registry can read.
-pub(crate) fn is_plain(record: &InputRecord, part: RecordPart) -> bool {
+fn is_plain(record: &InputRecord, part: RecordPart) -> bool {
     let bytes = if part == RecordPart::Key { &record.key } else { &record.value };
     bytes.as_ref().is_some_and(|bytes| part.split(bytes, record.headers()).is_none())
 }

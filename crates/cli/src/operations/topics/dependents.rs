@@ -2,7 +2,7 @@
 
 use crate::operations::groups::dead_letter_writers;
 use crate::operations::groups::given_up::awaiting_redrive;
-use client::{ClusterClient, ConfigOwner};
+use client::{ClientError, ClusterClient, ConfigOwner};
 use common::types::counted;
 use config::SCHEDULE_TARGET;
 use serde_json::{Value, json};
@@ -22,6 +22,8 @@ pub struct TopicDependents {
     pending: BTreeMap<String, u64>,
     /// The schedules, by their target.
     senders: BTreeMap<String, BTreeSet<String>>,
+    /// A node has not responded.
+    is_incomplete: bool,
 }
 
 fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -32,8 +34,8 @@ impl TopicDependents {
     pub async fn find(cluster: &mut ClusterClient, topics: &[String]) -> TopicDependents {
         let mut found = TopicDependents::default();
         for node in Vec::from_iter(cluster.brokers.keys().copied()) {
-            // A node that fails to report leaves the warnings incomplete.
-            let _ = timeout(RESPONSE_TIME, found.add_node(cluster, node, topics)).await;
+            let reported = timeout(RESPONSE_TIME, found.add_node(cluster, node, topics)).await;
+            found.is_incomplete |= reported.map_or(true, |it| it.is_err_and(|error| error.is_outage()));
         }
         let schedules = Vec::from_iter(found.pending.keys().cloned());
         for (name, configs) in cluster.each_config(ConfigOwner::Topic, &schedules).await.unwrap_or_default() {
@@ -45,7 +47,12 @@ impl TopicDependents {
         found
     }
 
-    async fn add_node(&mut self, cluster: &mut ClusterClient, node: i32, topics: &[String]) -> Option<()> {
+    async fn add_node(
+        &mut self,
+        cluster: &mut ClusterClient,
+        node: i32,
+        topics: &[String],
+    ) -> Result<(), ClientError> {
         let report = cluster.activity_report(node, &json!({ "part": "groups", "topics": topics })).await?;
         for (group, activity) in fields(&report["groups"]) {
             for (topic, _) in fields(&activity["topics"]).filter(|(_, read)| read["lag"].as_i64() > Some(0)) {
@@ -58,19 +65,21 @@ impl TopicDependents {
                 *self.pending.entry(topic.clone()).or_default() += pending;
             }
         }
-        Some(())
+        Ok(())
     }
 
     /// The warnings for one topic that is about to be emptied or deleted.
     pub async fn warnings(&self, cluster: &mut ClusterClient, topic: &str) -> Vec<String> {
         let list = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
-        let mut warnings = vec![];
+        let mut warnings = Vec::from_iter(self.is_incomplete.then(|| {
+            format!("a node is not responding, so further groups or schedules may depend on {topic}")
+        }));
         warnings.extend(
-            self.senders.get(topic).map(|it| format!("these schedules deliver to {topic}: {}", list(it))),
+            self.senders.get(topic).map(|it| format!("schedules that deliver to {topic}: {}", list(it))),
         );
         for group in dead_letter_writers(cluster, topic).await {
             warnings.push(match awaiting_redrive(cluster, &group).await {
-                0 => format!("{topic} is the dead-letter topic of group {group}"),
+                0 => format!("{topic} is the dead-letter topic of group {group}, and may be the only copy of its jobs"),
                 count => format!(
                     "{topic} holds the dead letters of group {group} ({count} not yet redriven), and may be the only \
                      copy of these jobs"
@@ -78,8 +87,7 @@ impl TopicDependents {
             });
         }
         let readers = self.readers.get(topic);
-        warnings
-            .extend(readers.map(|it| format!("these groups have unread records in {topic}: {}", list(it))));
+        warnings.extend(readers.map(|it| format!("groups with unread records in {topic}: {}", list(it))));
         if let Some(count @ 1..) = self.pending.get(topic) {
             warnings.push(format!(
                 "{} of {topic} will be cancelled",
