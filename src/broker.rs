@@ -22,6 +22,7 @@ mod registered_broker;
 mod registration;
 mod request_gate;
 mod restore_guard;
+mod sqs_listeners;
 mod tasks;
 mod test_topics;
 mod unsynced_disk;
@@ -42,6 +43,7 @@ use metadata_runtime::MetadataRuntime;
 use net::{ConnectionSettings, NodeCheck, Server};
 use registered_broker::RegisteredBroker;
 use request_gate::RequestGate;
+use sqs_listeners::SqsListeners;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -96,6 +98,7 @@ impl Broker {
         let clock = ClockKeeper::load(guard, &components);
         let client_quotas = components.client_quotas.clone();
         let settings = ConnectionSettings { client_quotas, ..components::server_settings(&config) };
+        let sqs = SqsListeners::bind(&components, &settings)?;
         let server = Server::within(settings, components.descriptors.clone());
         let listeners = components::bind(&config, &components.security)?;
         let advertised = components::advertised(&config, &listeners)?;
@@ -118,6 +121,7 @@ impl Broker {
             let listener = if is_kept_open { listener.without_connection_limit() } else { listener };
             server.serve(listener, gate.clone());
         }
+        sqs.into_iter().for_each(|sqs| sqs.serve(&server, gate.clone()));
         let join_cluster = async {
             metadata.join(&components).await?;
             seam::spawn(components.security.clone().follow(config.clone(), metadata.metadata()));

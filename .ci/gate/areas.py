@@ -8,7 +8,8 @@ UNIT_TESTS = {
     "mirrors": r"drave(-cli)? (\w+::)?mirrors?::",
     "tiering": r"drave-tiered |drave(-cli|-replication)? (\w+::)*(backup|tiering)::",
     "schemas": r"drave-schema |drave(-cli)? (\w+::)?schemas?::",
-    "queues": r"drave-(share|schedule)\b|drave(-coordinator)? (\w+::)?(share\w*|queues|schedules|dead_letters)::",
+    "queues": r"drave-(share|schedule|sqs)\b|"
+    r"drave(-coordinator)? (\w+::)?(share\w*|queues|schedules|dead_letters)::",
     "transactions": r"drave(-coordinator)? (\w+::)?(\w*transaction\w*|markers)::",
     "groups": r"drave-coordinator |drave \w+::(group\w*|lag)::",
     "security": r"drave-credentials |"

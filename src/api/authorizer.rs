@@ -28,7 +28,7 @@ pub enum Resource<'a> {
 }
 
 impl Resource<'_> {
-    fn kind(&self) -> AclResourceType {
+    pub(crate) fn kind(&self) -> AclResourceType {
         match self {
             Resource::Topic(_) => AclResourceType::Topic,
             Resource::Group(_) => AclResourceType::Group,
@@ -39,7 +39,7 @@ impl Resource<'_> {
         }
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         match self {
             Resource::Topic(name)
             | Resource::Group(name)
@@ -103,7 +103,7 @@ const NOT_REQUESTED: i32 = i32::MIN;
 
 impl ControllerContext {
     /// Why the client may not perform the operation; `None` if it may.
-    fn refusal(
+    pub(crate) fn refusal(
         &self,
         image: &MetadataImage,
         client: &ClientInfo,

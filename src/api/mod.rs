@@ -47,6 +47,7 @@ mod sasl;
 mod schemas;
 mod scram_users;
 mod share;
+mod sqs_secrets;
 mod telemetry;
 mod tokens;
 mod topics;
@@ -62,6 +63,7 @@ pub use private_calls::{PRIVATE_CALLS, PrivateCallRow};
 pub use reply::{ApiReply, Handled};
 pub use routes::{ROUTES, Route, serve, serve_usual};
 pub use sasl::{delay_refusal, log_in, log_in_by_token};
+pub(crate) use sqs_secrets::sqs_secret;
 pub use telemetry::{TelemetryQueue, TelemetryReceiver};
 
 use common::types::ErrorCode;

@@ -6,6 +6,8 @@ use super::clients::ClientCount;
 use super::context::{Context, Node};
 use super::integrity::Binary;
 use super::reports::{NodeIdRequest, ReportName};
+use super::share::leases;
+use super::sqs_secrets::{self, SqsSecretRequest};
 use super::{
     ApiReply, activity, backup, balancer, clients, integrity, mirrors, reports, schemas, transactions,
 };
@@ -27,6 +29,7 @@ use placement::report::{BalancerReport, BalancerRequest};
 use schema::registry::{RegistryRequest, RegistryResponse};
 use transport::wire::backup::BackupRequest;
 use transport::wire::integrity::{IntegrityRequest, IntegrityResponse};
+use transport::wire::leases::{LeaseRequest, LeaseResponse};
 use transport::wire::tagged;
 
 const KIB: usize = 1 << 10;
@@ -114,6 +117,11 @@ private_calls! {
         Some(ClusterAction), max UNLIMITED, since 7;
     RESTORE_RECORDS: WithBatches<LoadStep> => LoadPosition, broker(backup::load), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 8;
+    LEASES: LeaseRequest => WithBatches<LeaseResponse>, broker(leases::serve), Pipelined, Access,
+        None, max 256 * KIB, since 8;
+    // The same permission changes any user's password.
+    SQS_SECRET: SqsSecretRequest => String, broker(sqs_secrets::serve), Alone, Handler,
+        Some(Alter), max 4 * KIB, since 8;
     TRANSACTION: TransactionCall => Encoded, broker(transactions::serve_broker_call), Pipelined, NoEvent,
         Some(ClusterAction), max UNLIMITED, since 7;
 }

@@ -55,6 +55,11 @@ impl RequestGate {
         }
     }
 
+    /// The broker, while it serves clients.
+    pub fn serving(&self) -> Option<&Arc<BrokerContext>> {
+        self.context.get().filter(|_| !self.is_unreachable.load(Ordering::Relaxed))
+    }
+
     /// Unlike the APIs of the quorum, brokers use these among themselves, also on nodes that are controllers too.
     async fn serve_broker(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
         if !self.is_broker(&peer) {
@@ -110,8 +115,7 @@ impl RequestHandler for RequestGate {
     }
 
     fn call_at_once(&self, peer: &Arc<ClientInfo>, frame: &RequestFrame) -> Option<Outgoing> {
-        let context = self.context.get().filter(|_| !self.is_unreachable.load(Ordering::Relaxed))?;
-        api::serve_usual(context, peer, frame)
+        api::serve_usual(self.serving()?, peer, frame)
     }
 
     fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing> {

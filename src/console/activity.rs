@@ -2,9 +2,9 @@
 
 use super::error::ConsoleError;
 use super::topics::{TopicRow, kinds};
-use super::user_connection::UserConnection;
 use crate::api::Context;
 use crate::api::authorizer::Resource;
+use crate::http::UserConnection;
 use crate::services::activity::report::{
     ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, GroupTotals, HistoryPoint,
     TopicActivity,

@@ -1,8 +1,8 @@
 //! Performs confirmed changes.
 
 use super::error::ConsoleError;
-use super::user_connection::UserConnection;
 use super::workers::{self, TIMEOUT};
+use crate::http::UserConnection;
 use cli::{ConsoleClient, ConsoleCommand};
 use client::NamedPartition;
 use common::audit::{AuditEvent, AuditKind, AuditOutcome};

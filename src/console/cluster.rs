@@ -4,6 +4,7 @@ use crate::api::authorizer::Resource;
 use crate::api::{BrokerContext, Context};
 use common::metrics::TopicCount;
 use common::types::BrokerId;
+use config::{HostPort, SqsSecurity};
 use hyper::HeaderMap;
 use metadata::change::Operation;
 use metadata::image::BrokerRegistration;
@@ -66,15 +67,23 @@ pub struct ClusterName {
     bootstrap: Option<String>,
     /// Clients need no settings for TLS or SASL there.
     is_plaintext: bool,
+    /// The SQS endpoint of this node.
+    sqs: Option<String>,
 }
 
 pub fn name(node: &BrokerContext, listener: &str) -> ClusterName {
     let image = node.metadata.image();
     let own = image.brokers.get(node.id).and_then(|broker| broker.listener(listener));
+    let sqs = node.config.monitoring.sqs_listeners.0.first().zip(SqsSecurity::of(&node.config).ok()).zip(own);
+    let sqs = sqs.map(|((bound, security), own)| {
+        let host = if ["", "::", "0.0.0.0"].contains(&&*bound.host) { &own.host } else { &bound.host };
+        format!("{}://{}", security.scheme(), HostPort { host: host.clone(), port: bound.port })
+    });
     ClusterName {
         id: image.cluster_id.clone(),
         bootstrap: own.map(|at| format!("{}:{}", at.host, at.port)),
         is_plaintext: own.is_some_and(|at| at.protocol == 0),
+        sqs,
     }
 }
 

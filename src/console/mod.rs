@@ -24,10 +24,10 @@ mod records;
 mod schemas;
 mod settings;
 mod topics;
-mod user_connection;
 mod workers;
 
 use crate::api::{BrokerContext, Context, Node};
+use crate::http::UserConnection;
 use crate::http::{
     self, HttpRequest, HttpResponse, HttpRoutes, LoginMethod, Sessions, Visitor, context, read_body,
     with_type,
@@ -53,7 +53,6 @@ use tokio::sync::oneshot;
 use transport::http::HttpError;
 use transport::sasl::nonce;
 use transport::wire::ClientInfo;
-use user_connection::UserConnection;
 use workers::ConsoleWorkers;
 
 /// The address of the pages, and that of their data.

@@ -28,6 +28,7 @@ pub struct DevCluster<'a> {
     /// By node id minus 1, as are `ports`. `None` while a node is down.
     nodes: Vec<Option<NodeProcess>>,
     ports: Vec<NodePorts>,
+    sqs_scheme: Option<&'static str>,
     cluster_id: String,
     directory: DevDirectory,
 }
@@ -53,8 +54,12 @@ impl<'a> DevCluster<'a> {
                 parent.display()
             ))
         })?;
-        let ports = (0..options.nodes).map(|_| NodePorts::reserve()).collect::<io::Result<Vec<_>>>()?;
+        let mut ports = (0..options.nodes).map(|_| NodePorts::reserve()).collect::<io::Result<Vec<_>>>()?;
         let loaded = settings::load(&settings::of_node(options, &directory.path, &ports, 0)?)?;
+        let sqs_scheme = config::SqsSecurity::of(&loaded.config).ok().map(|it| it.scheme());
+        if sqs_scheme.is_none() {
+            ports.iter_mut().for_each(|ports| ports.sqs = None);
+        }
         // The data is meant to be temporary.
         let path = directory.path.display().to_string();
         loaded
@@ -63,7 +68,7 @@ impl<'a> DevCluster<'a> {
             .filter(|it| !it.contains(&path))
             .for_each(|it| warn(&format!("warning: {it}")));
         let nodes = ports.iter().map(|_| None).collect();
-        Ok(DevCluster { options, nodes, ports, cluster_id: String::new(), directory })
+        Ok(DevCluster { options, nodes, ports, sqs_scheme, cluster_id: String::new(), directory })
     }
 
     /// Starts all nodes, and returns once they serve the topics.
@@ -179,8 +184,20 @@ impl<'a> DevCluster<'a> {
 
     /// The registry of the first node that runs.
     pub fn schema_registry_url(&self) -> String {
-        let index = self.nodes.iter().position(Option::is_some).unwrap_or_default();
-        registry_url(&self.ports[index])
+        registry_url(self.first_running())
+    }
+
+    /// The SQS endpoint of the first node that runs.
+    pub fn sqs_url(&self) -> Option<String> {
+        self.sqs_url_of(self.first_running())
+    }
+
+    fn sqs_url_of(&self, ports: &NodePorts) -> Option<String> {
+        Some(format!("{}://{}", self.sqs_scheme?, ports.sqs.as_ref()?.address))
+    }
+
+    fn first_running(&self) -> &NodePorts {
+        &self.ports[self.nodes.iter().position(Option::is_some).unwrap_or_default()]
     }
 
     pub fn describe(&self) -> Value {
@@ -191,11 +208,13 @@ impl<'a> DevCluster<'a> {
                 "pid": node.as_ref().map(|node| node.process.child.id()),
                 "address": ports.clients.address.to_string(),
                 "schema_registry_url": registry_url(ports),
+                "sqs_url": self.sqs_url_of(ports),
             })
         };
         json!({
             "bootstrap_servers": self.bootstrap_servers(),
             "schema_registry_url": self.schema_registry_url(),
+            "sqs_url": self.sqs_url(),
             "console_url": self.nodes.iter().flatten().find_map(console_url),
             "cluster_id": self.cluster_id,
             "directory": self.directory.path.to_string_lossy(),

@@ -21,6 +21,7 @@ pub(super) async fn run(
     command.env("DRAVE_BOOTSTRAP", cluster.bootstrap_servers());
     command.env("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers());
     command.env("SCHEMA_REGISTRY_URL", cluster.schema_registry_url());
+    command.env_remove("DRAVE_SQS_URL").envs(cluster.sqs_url().map(|url| ("DRAVE_SQS_URL", url)));
     // A context takes precedence over DRAVE_BOOTSTRAP, and would direct the test's commands to a real cluster.
     command.env_remove("DRAVE_CONTEXT");
     // SIGTERM lets a wrapper, such as npm, stop its own children.

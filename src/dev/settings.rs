@@ -63,6 +63,8 @@ pub struct NodePorts {
     pub controller: ReservedPort,
     pub http: ReservedPort,
     pub registry: ReservedPort,
+    /// `None` if the overrides require logins that SQS clients cannot pass.
+    pub sqs: Option<ReservedPort>,
 }
 
 impl NodePorts {
@@ -72,6 +74,7 @@ impl NodePorts {
             controller: ReservedPort::new()?,
             http: ReservedPort::new()?,
             registry: ReservedPort::new()?,
+            sqs: Some(ReservedPort::new()?),
         })
     }
 }
@@ -94,6 +97,10 @@ pub fn of_node(
         format!("log.dirs={}", directory.join(format!("node{id}")).display()),
         format!("drave.http.listeners={}", own.http.address),
         format!("drave.schema.registry.listeners={}", own.registry.address),
+        format!(
+            "drave.sqs.listeners={}",
+            own.sqs.as_ref().map(|it| it.address.to_string()).unwrap_or_default()
+        ),
     ];
     let is_fixed = |key: &&str| ALIASES.contains(key) || placement.iter().any(|it| key_of(it) == *key);
     if let Some(key) = options.overrides.iter().map(|it| key_of(it)).find(is_fixed) {

@@ -126,7 +126,7 @@ impl Visitor {
         request: &'static str,
         mechanism: &str,
         claimed_name: Option<&str>,
-        outcome: Result<&ClientInfo, &HttpLoginError>,
+        outcome: Result<&ClientInfo, impl std::fmt::Display>,
     ) {
         let (client, outcome) = match outcome {
             Ok(client) => (client.audited(None), AuditOutcome::Success),
@@ -311,9 +311,13 @@ pub(super) fn by_certificate(
     Ok(HttpUser { client, password: None })
 }
 
+pub(super) fn new_client(remote: SocketAddr, listener: &str) -> ClientInfo {
+    ClientInfo::new(NEXT_ID.fetch_sub(1, Ordering::Relaxed), remote, listener.into())
+}
+
 /// The visitor as a new client of `listener`.
 pub(super) fn connect(node: &Arc<BrokerContext>, visitor: &Visitor, listener: &str) -> Context<Node> {
-    let client = ClientInfo::new(NEXT_ID.fetch_sub(1, Ordering::Relaxed), visitor.remote, listener.into());
+    let client = new_client(visitor.remote, listener);
     let client = client.identified_by(node.security().of(listener).sasl(), visitor.certificate_for(listener));
     context(Node::Broker(node.clone()), &Arc::new(client), ApiKey::SaslAuthenticate)
 }

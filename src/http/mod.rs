@@ -15,6 +15,8 @@ mod routes;
 mod schema_registry;
 mod server;
 mod sessions;
+mod sqs_host;
+mod user_connection;
 
 pub use authorization::admits_anonymous;
 pub use body::{HttpBodyError, read_body};
@@ -25,3 +27,5 @@ pub use routes::{HttpRequest, HttpResponse, HttpRoutes, plain_text, with_type};
 pub use schema_registry::serve_registry;
 pub use server::{HttpBindError, HttpServer};
 pub use sessions::Sessions;
+pub use sqs_host::{SQS_LISTENER, SqsHost};
+pub use user_connection::UserConnection;

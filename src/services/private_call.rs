@@ -56,8 +56,8 @@ impl<T: Payload> Payload for WithBatches<T> {
     }
 
     fn from_field(field: Bytes) -> Option<Self> {
-        let len = field.iter().position(|byte| *byte == b'\n')?;
-        Some(WithBatches(T::from_field(field.slice(..len))?, field.slice(len + 1..)))
+        let (line, batches) = transport::wire::tagged::split_line(&field)?;
+        Some(WithBatches(T::from_field(line)?, batches))
     }
 }
 

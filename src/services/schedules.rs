@@ -104,6 +104,12 @@ impl Scheduler {
         schedules.iter().map(|schedule| schedule.observe()).collect()
     }
 
+    /// `None` unless this broker delivers the records of the partition.
+    pub fn stats(&self, at: TopicPartition) -> Option<schedule::ScheduleStats> {
+        let schedule = self.running.lock().get(&at)?.schedule.clone();
+        Some(schedule.observe().stats)
+    }
+
     pub fn problems(&self) -> Vec<Problem> {
         self.observe().iter().flat_map(ObservedSchedule::problems).collect()
     }

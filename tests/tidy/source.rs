@@ -21,6 +21,7 @@ pub const PACKAGES: &[&str] = &[
     "crates/schedule",
     "crates/schema",
     "crates/share",
+    "crates/sqs",
     "storage",
     "crates/tiered",
     "crates/transport",

@@ -98,6 +98,21 @@ impl ClusterClient {
         Ok(own.map(|resource| resource.resource_name.to_string()).collect())
     }
 
+    /// The groups that have this dead-letter topic.
+    pub async fn dead_letter_writers(&mut self, topic: &str) -> Vec<String> {
+        let configured = self.configured(ConfigOwner::Group).await.unwrap_or_default();
+        self.groups_with_setting(&configured, config::DEAD_LETTER_TOPIC, topic).await
+    }
+
+    /// Omits the groups whose settings cannot be read.
+    pub async fn groups_with_setting(&mut self, groups: &[String], key: &str, value: &str) -> Vec<String> {
+        let is_wanted =
+            |config: &DescribedConfig| config.name == key && config.value.as_deref() == Some(value);
+        let described = self.each_config(ConfigOwner::Group, groups).await.unwrap_or_default();
+        let found = described.into_iter().filter(|(_, configs)| configs.iter().flatten().any(is_wanted));
+        found.map(|(group, _)| group).collect()
+    }
+
     /// The settings of resources of one kind, in the order of the names.
     pub async fn configs(
         &mut self,

@@ -1,7 +1,7 @@
 //! A connection to one broker. Each request has the newest version that both sides support.
 
 use super::error::{ClientError, CloseCause};
-use super::link::{Connector, Link, OpenLink};
+use super::link::{Connector, HostBroker, Link, OpenLink};
 use bytes::{Bytes, BytesMut};
 use common::btree::IntoBTree;
 use common::types::Wall;
@@ -10,6 +10,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestH
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use transport::messages::apis::name_or_key;
@@ -31,6 +32,7 @@ const UNSUPPORTED: [u8; 2] = 35_i16.to_be_bytes();
 pub struct ClientConnection {
     pub address: HostPort,
     link: Link,
+    client_id: &'static str,
     /// The lowest and the highest supported version, by API key.
     pub versions: BTreeMap<i16, (i16, i16)>,
     correlation_id: i32,
@@ -43,8 +45,17 @@ pub struct ClientConnection {
 }
 
 impl ClientConnection {
+    /// A connection from a broker's process to the broker with this id. The address is only for messages.
+    pub async fn within(
+        host: Arc<dyn HostBroker>,
+        id: i32,
+        address: &HostPort,
+    ) -> Result<ClientConnection, ClientError> {
+        ClientConnection::open(&Connector::Process(host), id, address).await
+    }
+
     /// Connects to the broker with this id at its address.
-    pub async fn open(
+    pub(super) async fn open(
         connector: &Connector,
         id: i32,
         address: &HostPort,
@@ -61,6 +72,7 @@ impl ClientConnection {
         let mut connection = ClientConnection {
             address: address.clone(),
             link,
+            client_id: connector.client_id(),
             versions: BTreeMap::new(),
             correlation_id: 0,
             is_bootstrap,
@@ -152,7 +164,7 @@ impl ClientConnection {
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(StrBytes::from_static_str(COMMAND_CLIENT_ID)));
+            .with_client_id(Some(StrBytes::from_static_str(self.client_id)));
         let mut frame = BytesMut::from(&[0; 4][..]);
         header.encode(&mut frame, R::header_version(version)).map_err(|error| error.to_string())?;
         request.encode(&mut frame, version).map_err(|error| error.to_string())?;

@@ -1,5 +1,5 @@
-//! A client for the commands, the console and mirrors. It works with any Kafka cluster, by public APIs alone. Only
-//! `reopen` and `private_calls` need Drave.
+//! A client for the commands, the console, the SQS listener and mirrors. It works with any Kafka cluster, by public
+//! APIs alone. Only `queue_plan`, `reopen` and `private_calls` need Drave.
 //!
 //! ```text
 //!   commands ─┬─► ClusterClient ──► ClientConnection ─┬─► Dialer: over the network
@@ -22,7 +22,9 @@ mod membership;
 mod moves;
 mod offsets;
 mod outcomes;
+mod planned_resource;
 mod private_calls;
+mod queue_plan;
 mod quorum;
 mod quotas;
 mod records;
@@ -38,6 +40,7 @@ mod source_settings;
 mod source_topics;
 mod streams_groups;
 mod tokens;
+pub mod topics;
 mod traffic;
 mod users;
 
@@ -45,6 +48,7 @@ pub use acls::{Acl, AclOperation, AclTarget};
 pub use cluster::{ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, Destination};
 pub use common::types::NamedPartition;
 pub use configs::{ConfigOwner, DescribedConfig, ValueSource};
+pub use connection::ClientConnection;
 pub use error::ClientError;
 pub use features::{ClusterFeature, ClusterFeatures, LevelChange, WantedLevel};
 pub use group_samples::ProgressSample;
@@ -54,6 +58,8 @@ pub use membership::GroupMembership;
 pub use moves::{DescribedLogDir, ElectionKind, LogDirReplica, OngoingMove, PartitionMove};
 pub use offsets::OffsetAt;
 pub use outcomes::ItemOutcomes;
+pub use planned_resource::PlannedResource;
+pub use queue_plan::{FOREVER, QueuePlan, QueuePlanError, QueueSpec};
 pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};

@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 use transport::dialer::{Dialed, Dialer};
 use transport::tls::{Stream, is_alert};
+use transport::wire::header::COMMAND_CLIENT_ID;
 
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Four bytes that are no length of a response, for example the beginning of "HTTP/1.1".
@@ -23,6 +24,11 @@ pub type HostAnswer<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send +
 /// A broker that runs a client within its process, with the rights of one user.
 pub trait HostBroker: Debug + Send + Sync {
     fn id(&self) -> i32;
+
+    /// The client id of the requests, for quotas and the audit log.
+    fn client_id(&self) -> &'static str {
+        COMMAND_CLIENT_ID
+    }
 
     /// Serves a request. Neither the request nor the response has its length in front.
     fn serve(&self, request: Bytes) -> HostAnswer<'_, Bytes>;
@@ -57,6 +63,13 @@ impl Connector {
         match self {
             Connector::Network(_) => None,
             Connector::Process(host) => Some(host.id()),
+        }
+    }
+
+    pub fn client_id(&self) -> &'static str {
+        match self {
+            Connector::Network(_) => COMMAND_CLIENT_ID,
+            Connector::Process(host) => host.client_id(),
         }
     }
 

@@ -130,6 +130,19 @@ impl ClusterClient {
             .await
     }
 
+    /// The secret with which a SCRAM user signs SQS requests.
+    pub async fn sqs_secret(&mut self, user: &str) -> Result<String, ClientError> {
+        match self
+            .ask_lowest_broker(tagged::SQS_SECRET, serde_json::to_vec(user).unwrap_or_default(), None)
+            .await
+        {
+            Err(ClientError::Unsupported { address, .. }) => {
+                Err(ClientError::Unsupported { address, api: "SQS, which needs Drave 0.6.0 or later".into() })
+            }
+            secret => secret,
+        }
+    }
+
     async fn ask_lowest_broker<T: DeserializeOwned>(
         &mut self,
         tag: i32,

@@ -35,6 +35,7 @@ pub mod security;
 mod settings;
 mod share_filter;
 mod sources;
+mod sqs_security;
 mod text;
 mod topic;
 mod topic_names;
@@ -65,15 +66,16 @@ pub use secret_mistakes::{BACKUP_KEY, SecretMistake};
 pub use security::{Secret, SecurityConfig};
 pub use settings::{
     AddressRanges, BalancerSettings, ClassicGroupSettings, CleanerSettings, CompactionConfig,
-    CompressionConfig, ConsoleAccess, ConsumerGroupSettings, GroupCoordinatorSettings, GroupDeadLetters,
-    GroupMigration, LogMaintenanceSettings, MonitoringSettings, ORDER_BY_KEY, OffsetSettings,
-    RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings, RetryPolicy,
-    SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, STREAMS_ASSIGNOR, SchemaRegistrySettings, ShareGroupDefaults,
-    ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings,
-    StreamsMemberSettings, Temporality, TieringConfig, TopicConfig,
+    CompressionConfig, ConsoleAccess, ConsumerGroupSettings, DEAD_LETTER_TOPIC, GroupCoordinatorSettings,
+    GroupDeadLetters, GroupMigration, LogMaintenanceSettings, MonitoringSettings, ORDER_BY_KEY,
+    OffsetSettings, RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings,
+    RetryPolicy, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, STREAMS_ASSIGNOR, SchemaRegistrySettings,
+    ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings,
+    StreamsMemberSettings, Temporality, TieringConfig, TopicConfig, group_duration, has_share_settings,
 };
 pub use share_filter::ShareFilter;
 pub use sources::kerberos_file;
+pub use sqs_security::SqsSecurity;
 pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
 pub use topic::{
     BACKUP_ALL_TOPICS, BACKUP_RETENTION, CLEANUP_POLICY, CleanupPolicy, CompressionType,

@@ -80,6 +80,7 @@ const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("drave.schedule.paused", "Paused schedule topics", FORMAT_4_SINCE),
     ("drave.share.lock.", "Long locks for share groups", FORMAT_6_SINCE),
     ("drave.share.retry.", "Retry durations for share groups", FORMAT_6_SINCE),
+    ("drave.sqs.", "The settings of SQS queues", FORMAT_6_SINCE),
     ("drave.share.order", "Ordered share groups", FORMAT_5_SINCE),
     ("drave.share.record.limit.", "Record limits for share groups", FORMAT_5_SINCE),
     ("drave.", "Settings that begin with 'drave.'", QUEUES_SINCE),

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::connection::{self, AcceptedClient};
+use super::foreign::{self, ForeignProtocol};
 use super::listener::BoundListener;
 use super::server::{ConnectionContext, ConnectionSettings, RequestHandler};
 use super::surplus::SurplusConnections;
@@ -20,10 +21,15 @@ use common::seam::net::{TcpStream, tune};
 /// queue.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
+pub(super) enum ListenerProtocol {
+    Kafka(Arc<dyn RequestHandler>),
+    Foreign(Arc<dyn ForeignProtocol>),
+}
+
 /// Accepts connections until `stop` is true, then closes the listening socket.
 pub(super) async fn run(
     listener: BoundListener,
-    service: Arc<dyn RequestHandler>,
+    service: ListenerProtocol,
     shared: Arc<ConnectionContext>,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -60,7 +66,7 @@ async fn start_connection(
     remote: SocketAddr,
     listener: &BoundListener,
     surplus: &Arc<SurplusConnections>,
-    service: &Arc<dyn RequestHandler>,
+    service: &ListenerProtocol,
     shared: &Arc<ConnectionContext>,
 ) {
     // IPv4 clients of a dual-stack socket have IPv4-mapped addresses.
@@ -98,6 +104,12 @@ async fn start_connection(
     let counted = CONNECTIONS.open(ConnectionGroup::Listener(listener.terms.name.clone()));
     let accepted =
         AcceptedClient { socket: stream, remote, listener: listener.terms.clone(), slot, class, counted };
-    let serving = connection::run(accepted, service.clone(), shared.clone());
-    tokio::spawn(CatchPanic(Box::pin(serving)));
+    match service {
+        ListenerProtocol::Kafka(service) => {
+            tokio::spawn(CatchPanic(Box::pin(connection::run(accepted, service.clone(), shared.clone()))));
+        }
+        ListenerProtocol::Foreign(protocol) => {
+            tokio::spawn(CatchPanic(Box::pin(foreign::run(accepted, protocol.clone(), shared.clone()))));
+        }
+    }
 }

@@ -65,7 +65,7 @@ impl MemoryBudgets {
 }
 
 impl MemoryBudget {
-    fn new(bytes: usize) -> MemoryBudget {
+    pub fn new(bytes: usize) -> MemoryBudget {
         let units = bytes.div_ceil(UNIT).min(Semaphore::MAX_PERMITS);
         MemoryBudget {
             room: Arc::new(Semaphore::new(units)),

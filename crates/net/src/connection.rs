@@ -14,7 +14,7 @@
 mod open;
 mod pause;
 
-pub(crate) use open::AcceptedClient;
+pub(crate) use open::{AcceptedClient, handshake, report_failure};
 
 use std::future::poll_fn;
 use std::net::SocketAddr;

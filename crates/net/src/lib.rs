@@ -10,6 +10,7 @@ mod close;
 mod connection;
 mod descriptors;
 mod disconnect;
+mod foreign;
 mod idle;
 pub mod listener;
 mod login;
@@ -26,5 +27,6 @@ mod surplus;
 mod tests;
 
 pub use descriptors::{ConnectionUsage, DescriptorBudget};
+pub use foreign::{ForeignConnection, ForeignProtocol};
 pub use listener::{BindError, BoundListener, NodeCheck};
 pub use server::{ConnectionSettings, Server};

@@ -11,9 +11,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::accept;
+use super::accept::{self, ListenerProtocol};
 use super::budget::MemoryBudgets;
 use super::descriptors::DescriptorBudget;
+use super::foreign::ForeignProtocol;
 use super::listener::BoundListener;
 use super::login::PendingLogins;
 use super::registry::{ConnectionLimits, ConnectionRegistry, ShutdownPhase};
@@ -127,6 +128,15 @@ impl Server {
 
     /// Accepts connections on `listener` and passes their requests to `service`. Spawns tasks on the current runtime.
     pub fn serve(&self, listener: BoundListener, service: Arc<dyn RequestHandler>) {
+        self.accept(listener, ListenerProtocol::Kafka(service));
+    }
+
+    /// The same for another protocol than Kafka's. Its connections count towards the same limits.
+    pub fn serve_foreign(&self, listener: BoundListener, protocol: Arc<dyn ForeignProtocol>) {
+        self.accept(listener, ListenerProtocol::Foreign(protocol));
+    }
+
+    fn accept(&self, listener: BoundListener, service: ListenerProtocol) {
         let accepting = accept::run(listener, service, self.shared.clone(), self.stop.subscribe());
         self.accepting.lock().push(seam::spawn(accepting));
     }

@@ -86,7 +86,8 @@ impl Delivery {
     }
 
     pub fn acquired(self, member: MemberNumber, until: Mono) -> Delivery {
-        let count = self.count.saturating_add(1);
+        // Without a delivery limit, the count stops here.
+        let count = self.count.saturating_add(1).min(NO_RETRY - 1);
         Delivery { until, member: Some(member), count, state: DeliveryState::Acquired, ..self }
     }
 

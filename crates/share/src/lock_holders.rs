@@ -29,6 +29,7 @@ pub struct LockHolders {
 
 struct LockHolder {
     member: Arc<str>,
+    is_lease: bool,
     records: i64,
 }
 
@@ -48,7 +49,7 @@ impl LockHolders {
             return number;
         }
         let member: Arc<str> = member.into();
-        let holder = LockHolder { member: member.clone(), records: 0 };
+        let holder = LockHolder { member: member.clone(), is_lease: false, records: 0 };
         let number = if let Some(number) = self.free.pop() {
             self.holders[number.index()] = holder;
             number
@@ -58,6 +59,17 @@ impl LockHolders {
         };
         self.numbers.insert(member, number);
         number
+    }
+
+    /// Like [`LockHolders::find_or_add`], for the holder of a lease.
+    pub fn add_lease(&mut self, holder: &str) -> MemberNumber {
+        let number = self.find_or_add(holder);
+        self.holders[number.index()].is_lease = true;
+        number
+    }
+
+    pub fn is_lease(&self, member: MemberNumber) -> bool {
+        self.holders[member.index()].is_lease
     }
 
     pub fn lock(&mut self, member: MemberNumber, records: i64) {

@@ -85,6 +85,12 @@ class Cluster:
         return str(self._state["schema_registry_url"])
 
     @property
+    def sqs_url(self) -> str | None:
+        """The SQS endpoint of the first node that runs. None if the cluster has logins that SQS clients cannot pass."""
+        url = self._state.get("sqs_url")
+        return None if url is None else str(url)
+
+    @property
     def console_url(self) -> str | None:
         """The console of the first node that runs, with its login key."""
         url: str | None = self._state["console_url"]

@@ -276,6 +276,19 @@ pub(super) fn record_access(cx: &Context, topic: &TopicImage, operation: Operati
     }
 }
 
+/// Like [`record_access`], for a private call that reads records.
+pub(super) fn record_private_read(cx: &Context, call: &'static str, topic: &TopicImage) {
+    if common::audit::records_access() && cx.peer.is_first_access(topic.id, false) {
+        let event = private_change(
+            cx,
+            call,
+            Resource::Topic(&topic.name).to_string(),
+            json!({ "operation": "Read" }),
+        );
+        AuditEvent { kind: AuditKind::Access, ..event }.record(&AuditOutcome::Success);
+    }
+}
+
 /// The value of a setting, unless DescribeConfigs would hide it. A misspelled key can have a password too.
 fn shown_value(scope: Scope, key: &str, value: Option<&str>) -> Value {
     let is_hidden = match scope {

@@ -2,6 +2,7 @@
 
 mod acknowledge;
 mod fetch;
+pub(super) mod leases;
 
 use super::audit::private_change;
 use super::authorizer::Resource;

@@ -26,7 +26,7 @@ export function trendText(trend, { verdict }) {
 }
 
 export function groupBadge(state) {
-  return badge(state, { Stable: "good", Empty: "", Dead: "bad", Blocked: "bad" }[state] ?? "warning");
+  return badge(state, { Stable: "good", "SQS workers": "good", Empty: "", Dead: "bad", Blocked: "bad" }[state] ?? "warning");
 }
 
 function topicLinks(_, { topics }) {

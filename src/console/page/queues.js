@@ -1,6 +1,6 @@
 // Share groups and schedules.
 
-import { activity, keepCurrent, permissions } from "./api.js";
+import { activity, cluster, keepCurrent, permissions } from "./api.js";
 import { badge, element, link, note, pageHead, section } from "./dom.js";
 import { clock, count, duration, plural, time } from "./format.js";
 import { GROUP_COLUMNS, lagText } from "./groups.js";
@@ -75,6 +75,7 @@ export async function queues(view) {
   const period = note();
   view.append(
     pageHead("Queues", may.createsTopics && queueCreation()),
+    cluster.sqs ? note(`SQS clients reach these queues at ${cluster.sqs}`) : "",
     element("div", {}, section("Share groups", shared, period), section("Schedules", schedules)),
   );
   keepCurrent(view.lastChild, async () => {

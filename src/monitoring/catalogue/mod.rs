@@ -15,6 +15,7 @@ mod requests;
 mod schedules;
 mod schemas;
 mod share_groups;
+mod sqs;
 mod tiering;
 mod topics;
 
@@ -53,6 +54,7 @@ pub const SECTIONS: &[(&str, &[Metric])] = &[
     ("Share groups", share_groups::METRICS),
     ("Queues", queues::METRICS),
     ("Schedule topics", schedules::METRICS),
+    ("SQS", sqs::METRICS),
     ("Requests", requests::METRICS),
     ("Connections", connections::METRICS),
     ("Logs", logs::METRICS),

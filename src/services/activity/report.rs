@@ -113,6 +113,9 @@ pub struct DeliveryCounts {
     in_flight: i64,
     /// Unwritten dead letters or an open circuit breaker hold up the deliveries of a partition.
     is_blocked: bool,
+    /// SQS workers, which are no members, use a partition.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_leases: bool,
     /// Both in the last hour.
     redelivered: u64,
     dead_lettered: u64,
@@ -167,9 +170,11 @@ impl GroupActivity {
         let lag = topics().filter_map(|topic| topic.lag).reduce(i64::saturating_add);
         let trend = topics().filter_map(|topic| topic.trend).reduce(|sum, trend| sum + trend);
         let age_ms = topics().filter_map(|topic| topic.age_ms).max();
-        let lacks_workers = deliveries.is_some() && self.state == "Empty" && lag > Some(0);
+        let lacks_workers =
+            deliveries.is_some_and(|it| !it.has_leases) && self.state == "Empty" && lag > Some(0);
         let condition = match deliveries {
             Some(DeliveryCounts { is_blocked: true, .. }) => "Blocked",
+            Some(DeliveryCounts { has_leases: true, .. }) if self.state == "Empty" => "SQS workers",
             _ if lacks_workers => "No workers",
             _ => &self.state,
         };
@@ -317,6 +322,7 @@ impl ActivityReport {
         for partition in partitions.iter().filter(|partition| scope.has_topic(&partition.topic)) {
             let counts = self.deliveries.entry(partition.group.clone()).or_default();
             counts.in_flight += partition.stats.locked;
+            counts.has_leases |= partition.has_leases;
             counts.is_blocked |= partition.stats.waits_for_dead_letters || partition.stats.is_breaker_open;
         }
         for ((group, topic), series) in &services.activity.lock().failures.0 {
@@ -372,6 +378,7 @@ impl ActivityReport {
         for (group, other) in other.deliveries {
             let counts = self.deliveries.entry(group).or_default();
             counts.in_flight += other.in_flight;
+            counts.has_leases |= other.has_leases;
             counts.is_blocked |= other.is_blocked;
             counts.redelivered += other.redelivered;
             counts.dead_lettered += other.dead_lettered;

@@ -9,7 +9,7 @@ use super::{CONCURRENT_PARTITIONS, INTERVAL};
 use crate::services::Services;
 use crate::services::topics::auto_create;
 use common::types::{ErrorCode, SharePartitionKey, TopicPartition, Uuid};
-use config::{Overrides, QUEUE_GROUPS};
+use config::{QUEUE_GROUPS, has_share_settings};
 use coordinator::group::share::command::AlterShareOffsets;
 use coordinator::group::share::states::ShareGroupStates;
 use futures_util::future::{join_all, try_join_all};
@@ -20,8 +20,6 @@ use metadata::image::{ConfigResource, TopicImage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::sleep_until;
-
-const SHARE_KEYS: [&str; 3] = ["share.", "drave.share.", "errors.deadletterqueue."];
 
 /// The queues of each group.
 type ListedGroups = BTreeMap<String, Vec<Arc<TopicImage>>>;
@@ -68,11 +66,9 @@ fn listed_groups(image: &MetadataImage) -> ListedGroups {
 
 /// The groups with settings of a share group, each with one of its queues.
 fn configured(image: &MetadataImage, listed: &ListedGroups) -> BTreeSet<(String, Uuid)> {
-    let is_share =
-        |own: &Arc<Overrides>| own.keys().any(|key| SHARE_KEYS.iter().any(|it| key.starts_with(it)));
     let mut found = BTreeSet::new();
     for (group, queues) in listed {
-        if image.configs.of(&ConfigResource::group(group)).is_some_and(is_share) {
+        if image.configs.of(&ConfigResource::group(group)).is_some_and(|own| has_share_settings(own)) {
             found.extend(queues.iter().map(|queue| (group.clone(), queue.id)));
         }
     }

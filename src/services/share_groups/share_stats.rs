@@ -21,6 +21,8 @@ pub struct SharedPartition {
     pub topic: Arc<str>,
     pub partition: i32,
     pub stats: ShareStats,
+    /// Workers without a session use it.
+    pub has_leases: bool,
     /// The time of the oldest unacknowledged record in milliseconds since the epoch. `None` if there is none, or if it
     /// is unknown.
     pub unacknowledged_since: Option<i64>,
@@ -53,6 +55,7 @@ fn shared_partition(
     let replica = services.broker.replicas.get(key.partition).ok()?;
     let time = |offset| replica.timestamp_at(offset).ok().flatten();
     Some(SharedPartition {
+        has_leases: services.share_leader.has_lease_holders(&key.group, key.partition),
         group: key.group,
         topic: replica.topic().clone(),
         partition: key.partition.partition,

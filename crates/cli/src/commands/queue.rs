@@ -1,22 +1,21 @@
 //! `drave queue`
 
 mod list;
-mod plan;
-mod resource;
 mod retries;
 
 use crate::operations::completion::topic_names;
 use crate::operations::target::ClusterArgs;
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClientError, ClusterClient, OffsetAt};
+use client::{ClientError, ClusterClient, FOREVER, OffsetAt, QueuePlan, QueueSpec};
 use common::btree::IntoBTree;
 use common::types::ErrorCode;
-use plan::QueuePlan;
+use retries::QueueRetries;
 use std::time::Duration;
 
 /// A plan is outdated if somebody else creates one of its topics, or if a broker does not know a new topic yet.
@@ -65,8 +64,8 @@ struct QueueOptions {
     /// The backlog per partition at which producers must wait, such as 10GiB. Unlimited by default
     #[arg(long, value_name = "SIZE", value_parser = size)]
     max_bytes: Option<u64>,
-    /// How long a failing job is retried before it is dead-lettered, such as 6h. By default, about 15s
-    #[arg(long, value_name = "DURATION", value_parser = at_least_a_second, conflicts_with = "attempts")]
+    /// How long a failing job is retried before it is dead-lettered, such as 6h, or `forever`. By default, about 15s
+    #[arg(long, value_name = "DURATION", value_parser = retry_time, conflicts_with = "attempts")]
     retry_for: Option<Duration>,
     /// The delivery attempts after which a job is dead-lettered. Brokers default to 5, and allow 2 to 10
     #[arg(long, value_name = "N")]
@@ -98,20 +97,21 @@ impl QueueArgs {
         };
         let mut may_offer = !options.yes;
         for _ in 0..MAX_PLANS {
-            let plan = QueuePlan::prepare(cluster, &options).await?;
-            if let Some(question) = plan.retries.offer().filter(|_| std::mem::take(&mut may_offer))
+            let plan = QueuePlan::prepare(cluster, &options.spec()).await?;
+            let retries = QueueRetries::of(&plan.group, plan.can_retry_long);
+            if let Some(question) = retries.offer().filter(|_| std::mem::take(&mut may_offer))
                 && screen.offer(&question)?
             {
                 options.retry_for = Some(retries::RECOMMENDED);
                 continue;
             }
-            review(&plan, screen, &options)?;
+            review(&plan, &retries, screen, &options)?;
             screen.on_interrupt(RESUME);
-            let applied = plan.apply(cluster, screen).await;
+            let applied = apply(&plan, cluster, screen).await;
             if applied.map_err(|error| error.with_advice(RESUME.into()))? {
                 create_group(cluster, screen, &options, plan.is_started_by_broker).await?;
-                screen.show(plan.table())?;
-                return Ok(screen.tell(plan.retries.summary())?);
+                screen.show(table(&plan))?;
+                return Ok(screen.tell(retries.summary())?);
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -119,12 +119,73 @@ impl QueueArgs {
     }
 }
 
-fn review(plan: &QueuePlan, screen: &mut Screen, options: &QueueOptions) -> Result<(), CommandError> {
+impl QueueOptions {
+    fn spec(&self) -> QueueSpec {
+        QueueSpec {
+            topic: self.topic.clone(),
+            group: self.group.clone(),
+            partitions: self.partitions,
+            replicas: self.replicas,
+            ttl: self.ttl,
+            max_records: self.max_records,
+            max_bytes: self.max_bytes,
+            max_message_bytes: None,
+            retry_for: self.retry_for,
+            attempts: self.attempts,
+            lock: self.lock,
+            order: self.order.clone(),
+            dead_letter_topic: self.dead_letter_topic.clone(),
+        }
+    }
+}
+
+/// Returns false if the plan turns out to be outdated.
+async fn apply(
+    plan: &QueuePlan,
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+) -> Result<bool, CommandError> {
+    for resource in plan.steps() {
+        if !resource.apply(cluster).await? {
+            return Ok(false);
+        }
+        if !resource.exists {
+            screen.tell(format!("Created topic {}.", resource.name))?;
+        }
+    }
+    Ok(true)
+}
+
+fn table(plan: &QueuePlan) -> Table {
+    let mut table = Table::with_remark(&["resource", "setting", "value", "action", "previous"]);
+    for resource in plan.steps().into_iter().rev() {
+        for (key, value) in resource.settings() {
+            let (action, previous) = match resource.own(key) {
+                own if value.is_none() => ("removed", own),
+                None => ("set", None),
+                own if own == value => ("kept", None),
+                own => ("changed", own),
+            };
+            table.push([resource.subject().into(), key.into(), value.into(), action.into(), previous.into()]);
+        }
+    }
+    table
+}
+
+fn review(
+    plan: &QueuePlan,
+    retries: &QueueRetries,
+    screen: &mut Screen,
+    options: &QueueOptions,
+) -> Result<(), CommandError> {
     let QueueOptions { topic, group, yes, .. } = options;
-    plan.warnings.iter().try_for_each(|warning| screen.warn(format!("warning: {warning}")))?;
+    plan.warnings
+        .iter()
+        .chain(&retries.warning())
+        .try_for_each(|warning| screen.warn(format!("warning: {warning}")))?;
     if screen.wants_plan() {
-        screen.show(plan.table())?;
-        screen.tell(plan.retries.summary())?;
+        screen.show(table(plan))?;
+        screen.tell(retries.summary())?;
     }
     let conversion = plan.converts_topic.then(|| format!("the conversion of the existing topic {topic}"));
     screen.bind_consent(conversion.into_iter().into_btree())?;
@@ -148,7 +209,7 @@ async fn create_group(
 ) -> Result<(), CommandError> {
     let started = cluster.retry_for_new_topic(async |cluster| {
         if is_started_by_broker {
-            start(cluster, topic, group).await
+            QueuePlan::start_group(cluster, topic, group).await
         } else {
             set_offsets(cluster, topic, group).await
         }
@@ -163,19 +224,6 @@ async fn create_group(
         _ => "It may show no lag, and no job may expire, until a worker starts or you run the command again",
     };
     Ok(screen.warn(format!("warning: group {group} has no offsets for {topic}: {error}. {consequence}"))?)
-}
-
-async fn start(cluster: &mut ClusterClient, topic: &str, group: &str) -> Result<(), ClientError> {
-    match cluster.start_in_queue(group, topic).await {
-        // The coordinator does not know the queue yet.
-        Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {}
-        started => started?,
-    }
-    if cluster.shared_offsets(group).await?.keys().any(|(name, _)| name == topic) {
-        return Ok(());
-    }
-    let (code, why) = (ErrorCode::UnknownTopicOrPartition, "its coordinator has not started it".into());
-    Err(ClientError::Refused { subject: format!("group {group}"), code, why })
 }
 
 /// Starts the group in the partitions that it has not read yet, because a coordinator of release 0.5.0 does not.
@@ -202,6 +250,10 @@ fn group_name(text: &str) -> Result<String, &'static str> {
 fn time_to_live(text: &str) -> Result<Duration, String> {
     let ttl = Some(parse_duration(text)?).filter(|ttl| !ttl.is_zero());
     ttl.ok_or_else(|| "every job would expire immediately: omit --ttl for no limit".into())
+}
+
+fn retry_time(text: &str) -> Result<Duration, String> {
+    if text == "forever" { Ok(FOREVER) } else { at_least_a_second(text) }
 }
 
 fn at_least_a_second(text: &str) -> Result<Duration, String> {

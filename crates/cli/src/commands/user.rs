@@ -7,6 +7,7 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use client::{ClusterClient, ItemOutcomes};
+use common::types::ErrorCode;
 use std::io::{BufRead, IsTerminal, stdin};
 use transport::sasl::ScramHash;
 
@@ -27,6 +28,11 @@ enum UserAction {
     List,
     /// Creates a SCRAM user or changes a password. Prompts for the password, or reads one line from standard input
     Set {
+        /// The name of the user, without User:
+        name: String,
+    },
+    /// Prints the secret access key with which a user signs SQS requests. A new password revokes it
+    SqsSecret {
         /// The name of the user, without User:
         name: String,
     },
@@ -68,6 +74,17 @@ impl UserArgs {
                     outcomes.add(hash.mechanism().name().into(), outcome);
                 }
                 outcomes.finish("password set")?;
+            }
+            UserAction::SqsSecret { name } => {
+                let secret = match cluster.sqs_secret(&name).await {
+                    Err(error) if error.code() == Some(ErrorCode::ResourceNotFound) => {
+                        return Err(CommandError::NotFound(error.reason()));
+                    }
+                    secret => secret?,
+                };
+                let mut table = Table::new(&["access_key_id", "secret_access_key"]);
+                table.push([name.into(), secret.into()]);
+                screen.show(table)?;
             }
             UserAction::Delete { name } => {
                 let users = cluster.scram_users(Some(&name)).await?;

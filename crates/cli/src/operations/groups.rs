@@ -4,7 +4,7 @@ mod by_setting;
 pub mod given_up;
 mod overshoot;
 
-pub use by_setting::{dead_letter_writers, ordered_among, ordered_readers};
+pub use by_setting::{ordered_among, ordered_readers};
 pub use overshoot::beyond_end;
 
 use super::position::Position;

@@ -28,6 +28,7 @@ const EXAMPLES: &[&str] = &[
     "drave acl add User:alice --operation read --topic orders --group billing",
     "drave acl delete User:alice --operation read --topic orders",
     "drave user set alice < password.txt",
+    "drave user sqs-secret alice",
     "drave user delete alice",
     "drave quota set --user alice producer_byte_rate=10MB",
     "drave partition balance --dry-run",

@@ -1,6 +1,6 @@
 //! The errors of commands, and their exit codes.
 
-use client::ClientError;
+use client::{ClientError, QueuePlanError};
 use common::types::ErrorCode;
 use schema::registry::RegistryError;
 use std::io;
@@ -31,6 +31,16 @@ pub enum CommandError {
     Incomplete { cause: Box<CommandError>, advice: String },
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl From<QueuePlanError> for CommandError {
+    fn from(error: QueuePlanError) -> CommandError {
+        match error {
+            QueuePlanError::Client(error) => error.into(),
+            QueuePlanError::Usage(why) => CommandError::Usage(why),
+            QueuePlanError::Refused(why) => CommandError::Refused(why),
+        }
+    }
 }
 
 impl CommandError {

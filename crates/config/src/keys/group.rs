@@ -54,15 +54,27 @@ pub(super) const KEYS: &[Key] = &[
         "Whether a member acquires at most max.poll.records at a time, even in the middle of a batch. Every \
          member is then assigned every partition. Enable it for slow jobs.",
     ),
-    long("drave.share.retry.ms").at_least(1_000).doc(
+    long("drave.share.retry.ms").at_least(-1).doc(
         "How long a share group retries a failing record. It replaces the brokers' delivery limit with as many \
-         attempts as their backoffs need to fill this time. A share.delivery.count.limit that is set on the \
-         group takes precedence.",
+         attempts as their backoffs need to fill this time; -1 means no limit. A share.delivery.count.limit \
+         that is set on the group takes precedence.",
     ),
     long("drave.share.ttl.ms").default("-1").at_least(-1).doc(
         "The time to live (TTL): the age at which a record expires and is no longer delivered to the \
              share group; -1 means no expiry.",
     ),
+    int("drave.sqs.delay.ms")
+        .default("0")
+        .between(0, 900_000)
+        .doc("The delay of messages that SQS clients send without DelaySeconds."),
+    int("drave.sqs.visibility.timeout.ms")
+        .default("30000")
+        .between(0, 43_200_000)
+        .doc("How long a message stays hidden if an SQS client receives it without a VisibilityTimeout."),
+    int("drave.sqs.wait.ms")
+        .default("0")
+        .between(0, 20_000)
+        .doc("How long an SQS client waits for messages if it polls without WaitTimeSeconds."),
     flag("errors.deadletterqueue.copy.record.enable").default("false").doc(
         "Whether dead letters include a copy of the original record. If not set, only records from \
              queue topics are copied.",

@@ -36,8 +36,9 @@ pub use monitoring::{ConsoleAccess, MonitoringSettings, TelemetrySettings, Tempo
 pub use replication::{ReplicationSettings, ThrottledRates};
 pub use schema_registry::SchemaRegistrySettings;
 pub use share::{
-    DeadLetterTopicSettings, GroupDeadLetters, ORDER_BY_KEY, RetryPolicy, SHARE_LOCK, SHARE_ORDER,
-    SHARE_RETRY, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings,
+    DEAD_LETTER_TOPIC, DeadLetterTopicSettings, GroupDeadLetters, ORDER_BY_KEY, RetryPolicy, SHARE_LOCK,
+    SHARE_ORDER, SHARE_RETRY, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, group_duration,
+    has_share_settings,
 };
 pub use streams::{STREAMS_ASSIGNOR, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings};
 pub use tiering::{RemoteStorageSettings, TieringConfig};

@@ -21,6 +21,9 @@ settings! {
         ready_timeout: Option<Duration> = long("drave.health.ready.timeout.ms").default("600000").at_least(-1),
         /// An extra line to log when the node is ready, for tools that wait for another server's startup message.
         ready_message: Option<String> = text("drave.ready.message"),
+        /// The listeners for Amazon SQS clients, as host:port, usually on port 9324. An empty host means all
+        /// interfaces; an empty list disables the SQS protocol.
+        sqs_listeners: HttpListeners = list("drave.sqs.listeners").default(""),
     }
     with {
         remote_console: RemoteConsoleSettings,

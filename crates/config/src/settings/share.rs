@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The group key that names the dead-letter topic.
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The group key for the order of deliveries, and its value for order by key.
 pub const SHARE_ORDER: &str = "drave.share.order";
 pub const ORDER_BY_KEY: &str = "key";
@@ -183,14 +183,20 @@ pub struct RetryPolicy {
 }
 
 impl RetryPolicy {
+    /// A number of attempts that no delivery count reaches.
+    pub const UNLIMITED: i16 = i16::MAX;
+
     /// The policy of a group with its own values `group`, whose `share.delivery.count.limit` allows `attempts`.
     pub fn of(group: Option<&Overrides>, attempts: i16) -> RetryPolicy {
-        let backoff = time_of(group, "drave.share.backoff.ms").unwrap_or_default();
-        let max_backoff = time_of(group, "drave.share.backoff.max.ms").unwrap_or_default();
-        let Some(duration) = unlimited_time(group, SHARE_RETRY) else {
+        let backoff = group_duration(group, "drave.share.backoff.ms").unwrap_or_default();
+        let max_backoff = group_duration(group, "drave.share.backoff.max.ms").unwrap_or_default();
+        if !applies(group, SHARE_RETRY) {
             return RetryPolicy { attempts, backoff, max_backoff };
-        };
+        }
         let backoff = if backoff.is_zero() { FIRST_BACKOFF } else { backoff };
+        let Some(duration) = group_duration(group, SHARE_RETRY.0) else {
+            return RetryPolicy { attempts: RetryPolicy::UNLIMITED, backoff, max_backoff };
+        };
         let shortest = Duration::from_millis((duration / MAX_EQUAL_BACKOFFS).as_millis() as u64 + 1);
         let policy = RetryPolicy { attempts: i16::MAX, backoff, max_backoff: max_backoff.max(shortest) };
         let mut left = duration;
@@ -281,14 +287,16 @@ impl ShareGroupDefaults {
                 self.min_heartbeat_interval_ms,
                 self.max_heartbeat_interval_ms,
             ),
-            record_lock_duration: unlimited_time(group, SHARE_LOCK).unwrap_or(limited_lock),
+            record_lock_duration: group_duration(group, SHARE_LOCK.0)
+                .filter(|_| applies(group, SHARE_LOCK))
+                .unwrap_or(limited_lock),
             delivery_count_limit: retries.attempts,
             backoff: retries.backoff,
             max_backoff: retries.max_backoff,
-            breaker_pause: time_of(group, "drave.share.breaker.ms").unwrap_or_default(),
+            breaker_pause: group_duration(group, "drave.share.breaker.ms").unwrap_or_default(),
             priorities: priorities(group),
             filter: filter(group),
-            time_to_live: time_of(group, "drave.share.ttl.ms"),
+            time_to_live: group_duration(group, "drave.share.ttl.ms"),
             record_lock_limit: record_lock_limit as usize,
             auto_offset_reset: auto_offset_reset(group),
             reads_committed: text_of(group, "share.isolation.level") == "read_committed",
@@ -319,14 +327,19 @@ fn filter(group: Option<&Overrides>) -> Option<Arc<ShareFilter>> {
     filter.filter(|filter| !filter.is_empty()).map(Arc::new)
 }
 
-/// The value of [`SHARE_LOCK`] or [`SHARE_RETRY`], if it applies.
-fn unlimited_time(group: Option<&Overrides>, (name, preceding): (&str, &str)) -> Option<Duration> {
-    group.filter(|own| own.contains_key(name) && !own.contains_key(preceding))?;
-    time_of(group, name)
+/// Whether the group sets [`SHARE_LOCK`] or [`SHARE_RETRY`], and not the key that takes precedence.
+fn applies(group: Option<&Overrides>, (name, preceding): (&str, &str)) -> bool {
+    group.is_some_and(|own| own.contains_key(name) && !own.contains_key(preceding))
+}
+
+/// Whether a group's own values show it to be a share group. `drave.queue.groups` does not state the type of a group.
+pub fn has_share_settings(own: &Overrides) -> bool {
+    const PREFIXES: [&str; 4] = ["share.", "drave.share.", "drave.sqs.", "errors.deadletterqueue."];
+    own.keys().any(|key| PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
 }
 
 /// A time that brokers have no limits for. `None` for -1.
-fn time_of(group: Option<&Overrides>, name: &str) -> Option<Duration> {
+pub fn group_duration(group: Option<&Overrides>, name: &str) -> Option<Duration> {
     text_of(group, name).parse().ok().map(Duration::from_millis)
 }
 

@@ -19,7 +19,7 @@ use crate::surplus::ConnectionClass;
 use common::audit::{AuditEvent, AuditOutcome, AuditedClient};
 use common::metrics::{CONNECTIONS, CountedConnection};
 use common::seam::net::TcpStream;
-use transport::tls::Stream;
+use transport::tls::{ServerTls, Stream};
 use transport::wire::ClientInfo;
 
 /// A client whose connection was accepted.
@@ -42,23 +42,47 @@ pub(super) async fn open(
     match try_open(accepted, &shared).await {
         Ok(opened) => Some(opened),
         Err(reason) => {
-            if reason.is_fault() {
-                CONNECTIONS.login(&name, false);
-            }
-            if let CloseReason::Handshake(error) = &reason
-                && error.is_refused_client()
-            {
-                let (address, listener) = (remote.ip().to_string(), Some(name.to_string()));
-                let client = AuditedClient { address, listener, ..AuditedClient::default() };
-                AuditEvent::certificate_login(client).record(&AuditOutcome::failure(error));
-            }
-            log_close(&shared, remote, &name, &reason);
+            report_failure(&shared, remote, &name, &reason);
             None
         }
     }
 }
 
-/// Completes the TLS handshake, if the listener uses TLS.
+pub(crate) fn report_failure(
+    shared: &ConnectionContext,
+    remote: SocketAddr,
+    name: &Arc<str>,
+    reason: &CloseReason,
+) {
+    if reason.is_fault() {
+        CONNECTIONS.login(name, false);
+    }
+    if let CloseReason::Handshake(error) = reason
+        && error.is_refused_client()
+    {
+        let (address, listener) = (remote.ip().to_string(), Some(name.to_string()));
+        let client = AuditedClient { address, listener, ..AuditedClient::default() };
+        AuditEvent::certificate_login(client).record(&AuditOutcome::failure(error));
+    }
+    log_close(shared, remote, name, reason);
+}
+
+/// Completes the TLS handshake, if the listener uses TLS. Also returns the name in the client's certificate.
+pub(crate) async fn handshake(
+    tls: Option<&ServerTls>,
+    socket: TcpStream,
+    slot: &ConnectionSlot,
+) -> Result<(Stream, Option<String>), CloseReason> {
+    let Some(tls) = tls else { return Ok((Stream::Plain(socket), None)) };
+    // Boxed, because connections without TLS need no memory for it.
+    let handshake = Box::pin(timeout(LOGIN_TIMEOUT, tls.accept(socket)));
+    tokio::select! {
+        biased;
+        opened = handshake => Ok(opened.map_err(|_| CloseReason::NoLogin)??),
+        () = slot.control.stopping() => Err(CloseReason::Stopped),
+    }
+}
+
 async fn try_open(
     accepted: AcceptedClient,
     shared: &Arc<ConnectionContext>,
@@ -67,18 +91,7 @@ async fn try_open(
     let tls = listener.security.tls();
     let sasl = listener.security.sasl();
     let pending_login = (tls.is_some() || sasl.is_some()).then(|| shared.logins.add(&slot));
-    let (stream, certificate) = match &tls {
-        None => (Stream::Plain(socket), None),
-        Some(tls) => {
-            // Boxed, because connections without TLS need no memory for it.
-            let handshake = Box::pin(timeout(LOGIN_TIMEOUT, tls.accept(socket)));
-            tokio::select! {
-                biased;
-                opened = handshake => opened.map_err(|_| CloseReason::NoLogin)??,
-                () = slot.control.stopping() => return Err(CloseReason::Stopped),
-            }
-        }
-    };
+    let (stream, certificate) = handshake(tls.as_deref(), socket, &slot).await?;
     if tls.is_some() && sasl.is_none() {
         CONNECTIONS.login(&listener.name, true);
     }

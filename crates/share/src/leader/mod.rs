@@ -13,6 +13,7 @@
 //!   partition.
 //! - `turns`: the order of partitions in a ShareFetch, by `drave.share.priority`
 //! - `ShareFetch`: takes records from several partitions, and waits for them
+//! - `LeasedPartition`: a partition as a request without a session uses it
 
 mod active_partitions;
 mod dead_letters;
@@ -36,7 +37,8 @@ pub use dead_letters::{DeadLetterTopics, GivenUpRecords};
 pub use fetch::{FetchResult, ShareFetch};
 pub use keyed_reads::OrderResources;
 pub use led_partition::{
-    DeliveredBatches, DeliveredRecords, FailureCounts, FetchRoom, LedPartition, ShareProblem, WriteOutcome,
+    DeliveredBatches, DeliveredRecords, FailureCounts, FetchRoom, LeasedPartition, LedPartition,
+    ShareProblem, WriteOutcome,
 };
 pub use log::ShareLog;
 pub use session::{FINAL_EPOCH, FetchTurn, INITIAL_EPOCH, MAX_PARTITIONS, ShareSession};

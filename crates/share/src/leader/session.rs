@@ -47,6 +47,8 @@ pub struct FetchTurn {
 pub struct ShareSession {
     pub group: String,
     pub member: String,
+    /// Set if the session stands for one request that takes a lease of this duration.
+    pub(super) lease: Option<Duration>,
     /// The id of the connection that has opened it.
     pub(super) connection: u64,
     /// Set before the records of the member are released. Whoever locks records for it checks this under the same lock.
@@ -133,6 +135,7 @@ impl ShareSession {
         Ok(ShareSession {
             group: group.to_owned(),
             member: member.to_owned(),
+            lease: None,
             connection,
             has_ended: AtomicBool::new(false),
             inner: Mutex::new(inner),

@@ -1,6 +1,7 @@
 //! The share sessions and share partitions of this broker.
 
 mod expiry;
+mod leases;
 
 use super::dead_letters::DeadLetterTopics;
 use super::fetch::ShareFetch;

@@ -90,6 +90,57 @@ impl SharePartition {
         if is_complete { Ok(Some(self.writes.next)) } else { Err(ErrorCode::InvalidRecordState) }
     }
 
+    /// Accepts a record even after its lease has ended, or under a new leader that knows of no delivery. A failed write
+    /// does not undo that. The returned write also confirms a record that was finished before.
+    ///
+    /// In an ordered group, fails with INVALID_RECORD_STATE while another worker has the record: its successor would
+    /// run beside it.
+    pub(crate) fn accept_leased(
+        &mut self,
+        holder: &str,
+        offset: Offset,
+        now: Mono,
+    ) -> Result<WriteNumber, ErrorCode> {
+        self.expire(now);
+        let delivery = self.delivery_at(offset);
+        if !delivery.is_finished() && !delivery.is_given_up() {
+            if self.is_ordered() && delivery.member.is_some() && delivery.member != self.holders.find(holder)
+            {
+                return Err(ErrorCode::InvalidRecordState);
+            }
+            // Invented receipts must not split the undelivered records without a bound.
+            if delivery.count == 0 && self.is_fragmented() && !self.follows_finished(offset) {
+                return Err(ErrorCode::OffsetNotAvailable);
+            }
+            self.update(OffsetRange::single(offset), |old| old.ended(DeliveryState::Acknowledged));
+            self.breaker.succeeded(1);
+        }
+        self.writes.request();
+        Ok(self.writes.next)
+    }
+
+    /// Fails with INVALID_RECORD_STATE unless the holder still has the record.
+    pub(crate) fn set_lease_end(
+        &mut self,
+        holder: &str,
+        offset: Offset,
+        until: Mono,
+        now: Mono,
+    ) -> Result<(), ErrorCode> {
+        self.expire(now);
+        let delivery = self.delivery_at(offset);
+        if delivery.state != DeliveryState::Acquired || delivery.member != self.holders.find(holder) {
+            return Err(ErrorCode::InvalidRecordState);
+        }
+        self.update(OffsetRange::single(offset), |old| Delivery { until, ..old });
+        self.expire(now);
+        Ok(())
+    }
+
+    fn delivery_at(&self, offset: Offset) -> Delivery {
+        if offset < self.ranges.start() { Delivery::FINISHED } else { self.ranges.get(offset).delivery }
+    }
+
     /// Returns released records to the member that has processed them, as the same attempt.
     fn lock_again(&mut self, member: &str, offsets: OffsetRange, now: Mono) {
         self.update(offsets, |delivery| Delivery { until: Mono::MIN, ..delivery });

@@ -72,6 +72,16 @@ impl SharePartition {
     ///
     /// The state may have changed since `next_read`: every record is checked again.
     pub fn acquire(&mut self, acquisition: &Acquisition<'_>, now: Mono) -> Vec<AcquiredRange> {
+        self.acquire_for(None, acquisition, now)
+    }
+
+    /// The same. With a duration, the locks are a lease.
+    pub(crate) fn acquire_for(
+        &mut self,
+        lease: Option<Duration>,
+        acquisition: &Acquisition<'_>,
+        now: Mono,
+    ) -> Vec<AcquiredRange> {
         self.expire(now);
         let mut selection = Selection::default();
         let has_room = acquisition.max_records > 0 && self.keeps_order(acquisition);
@@ -97,7 +107,7 @@ impl SharePartition {
             }
             next = batch.last + 1;
         }
-        self.lock(acquisition.member, &selection.ranges, now);
+        self.lock(acquisition.member, lease, &selection.ranges, now);
         if !self.is_ordered() {
             self.sweep.delivered(&selection.ranges, &self.ranges);
         }
@@ -106,7 +116,7 @@ impl SharePartition {
 
     /// The acquisition, with no more records than the partition allows.
     fn restricted<'a>(&self, acquisition: &Acquisition<'a>) -> Acquisition<'a> {
-        let counts_locks = self.limits.backs_off() && !self.is_ordered();
+        let counts_locks = self.retries_wait_alone() && !self.is_ordered();
         // Acknowledgements can split the range of several records.
         let is_single = self.is_probe(0)
             || self.silent.is_stuck(acquisition.member)
@@ -148,7 +158,7 @@ impl SharePartition {
             AcquireMode::RecordLimit => OffsetRange { last: batch.last.min(self.lockable().last), ..batch },
         };
         // The breaker and the turns of a back-off may have left out records before this one.
-        let skips_some = self.breaker.is_open() || self.limits.backs_off();
+        let skips_some = self.breaker.is_open() || self.retries_wait_alone();
         let first = if skips_some { acquisition.read_from } else { Offset::MIN };
         let mut rest = limit.starting_at(first.max(self.ranges.start()));
         while let Some(offsets) = rest {
@@ -210,16 +220,20 @@ impl SharePartition {
         offsets.count().min(most)
     }
 
-    fn lock(&mut self, member: &str, ranges: &[AcquiredRange], now: Mono) {
+    fn lock(&mut self, member: &str, lease: Option<Duration>, ranges: &[AcquiredRange], now: Mono) {
         let Some(first) = ranges.first() else { return };
         self.has_retried = first.delivery_count > 1;
         // No worker sees the record of a stuck member, so it is no probe of the breaker.
         if self.is_probe(first.delivery_count - 1) && !self.silent.is_stuck(member) {
             self.breaker.delivered(self.limits, now);
         }
-        let until = now.plus(self.limits.lock_duration);
-        self.silent.acquired(member, until);
-        let member = self.holders.find_or_add(member);
+        let until = now.plus(lease.unwrap_or(self.limits.lock_duration));
+        let member = if lease.is_some() {
+            self.holders.add_lease(member)
+        } else {
+            self.silent.acquired(member, until);
+            self.holders.find_or_add(member)
+        };
         for range in ranges {
             self.update(range.offsets, |delivery| delivery.acquired(member, until));
             if range.delivery_count > 1 {

@@ -57,6 +57,8 @@ pub struct SharePartition {
     /// The last delivery was a retry. With a back-off, retries and first attempts take turns, so that neither waits for
     /// a backlog of the other.
     has_retried: bool,
+    /// A client without a session has asked for records. See [`crate::leader::LeasedPartition`].
+    pub(crate) has_leases: bool,
     sweep: RetrySweep,
     silent: SilentMembers,
     /// `None` while the cluster cannot store which records the group has given up.
@@ -123,6 +125,7 @@ impl SharePartition {
             dead_letters: DeadLetterQueue::default(),
             breaker: Breaker::CLOSED,
             has_retried: false,
+            has_leases: false,
             sweep: RetrySweep::default(),
             silent: SilentMembers::default(),
             failures: None,
@@ -216,7 +219,7 @@ impl SharePartition {
         let lockable = self.lockable();
         let first = if self.is_ordered() {
             self.heads(1).pop().or_else(|| Some(self.next_scan(end)?.first))
-        } else if self.limits.backs_off() {
+        } else if self.retries_wait_alone() {
             self.next_in_turn(end)
         } else {
             self.next_available(lockable.first, end.min(lockable.last + 1))
@@ -297,7 +300,13 @@ impl SharePartition {
             index.retry_at = Mono::MIN;
         }
         while let Some(expired) = self.ranges.next(self.ranges.start(), |range| range.wait_end <= now) {
-            if let Some(member) = expired.delivery.member {
+            if expired.delivery.member.is_some_and(|member| self.holders.is_lease(member)) {
+                // The holder has chosen this time for the retry.
+                self.change(
+                    expired,
+                    expired.delivery.ended(self.limits.after_release(expired.delivery.count)),
+                );
+            } else if let Some(member) = expired.delivery.member {
                 self.silent.lock_expired(self.holders.name(member), expired.delivery.until, self.limits, now);
                 self.timed_out = (self.timed_out.0 + expired.offsets.count(), now);
                 if self.release(expired, now) {
@@ -420,6 +429,12 @@ impl SharePartition {
         self.stats()
     }
 
+    /// With back-offs or leases, a record can wait for hours. Only locked records then count towards the window, and
+    /// retries take turns with first attempts.
+    fn retries_wait_alone(&self) -> bool {
+        self.limits.backs_off() || self.has_leases
+    }
+
     fn delivers(&self) -> bool {
         let is_paused = self.breaker.pause_end().is_some() && self.is_probe(0);
         self.writes.has_start && !self.waits_for_dead_letters() && !is_paused
@@ -428,7 +443,7 @@ impl SharePartition {
     /// Whether the breaker decides on the delivery after `count` others. With a back-off, a failed record waits alone,
     /// so the breaker only saves the attempts of retries, and lets every record have its first one.
     fn is_probe(&self, count: i16) -> bool {
-        self.breaker.is_open() && (count > 0 || !self.limits.backs_off())
+        self.breaker.is_open() && (count > 0 || !self.retries_wait_alone())
     }
 
     fn waits_for_dead_letters(&self) -> bool {
@@ -438,7 +453,7 @@ impl SharePartition {
     /// The offsets that may be in flight.
     fn lockable(&self) -> OffsetRange {
         let first = self.ranges.start();
-        if self.is_ordered() || self.limits.backs_off() {
+        if self.is_ordered() || self.retries_wait_alone() {
             // The numbers of locks and of ranges are limited instead.
             return OffsetRange { first, last: Offset::MAX - 1 };
         }

@@ -123,7 +123,7 @@ impl SharePartition {
 
     /// The offset at which the next heads begin, and whether retries are among them.
     fn heads_in_turn(&self, index: &KeyIndex) -> (Offset, bool) {
-        if !self.limits.backs_off() {
+        if !self.retries_wait_alone() {
             return (Offset::MIN, true);
         }
         let is_paused = self.breaker.pause_end().is_some();
@@ -141,7 +141,7 @@ impl SharePartition {
 
     /// Whether it is the turn of first attempts, and only a scan can find any.
     pub(crate) fn lacks_untried_heads(&self) -> bool {
-        self.limits.backs_off()
+        self.retries_wait_alone()
             && self.has_retried
             && self.order.as_ref().is_some_and(|index| !index.has_untried())
     }
@@ -150,6 +150,17 @@ impl SharePartition {
     /// batches of `acquisition` are ignored.
     pub fn acquire_heads(
         &mut self,
+        heads: &[Offset],
+        acquisition: &Acquisition<'_>,
+        now: Mono,
+    ) -> Vec<AcquiredRange> {
+        self.acquire_heads_for(None, heads, acquisition, now)
+    }
+
+    /// The same. With a duration, the locks are a lease.
+    pub(crate) fn acquire_heads_for(
+        &mut self,
+        lease: Option<Duration>,
         heads: &[Offset],
         acquisition: &Acquisition<'_>,
         now: Mono,
@@ -166,7 +177,7 @@ impl SharePartition {
                 joins_others: acquisition.joins_others || !acquired.is_empty(),
                 ..*acquisition
             };
-            for next in self.acquire(&part, now) {
+            for next in self.acquire_for(lease, &part, now) {
                 match acquired.last_mut().filter(|last| last.is_continued_by(next)) {
                     Some(last) => last.offsets.last = next.offsets.last,
                     None => acquired.push(next),

@@ -179,7 +179,7 @@ impl SharePartition {
     /// The finished records between those that are reopened, pass a filter, back off or wait for their key. They are
     /// not in flight, however many they are.
     pub(super) fn passed_over(&self) -> i64 {
-        let has_gaps = self.limits.has_filter || self.limits.backs_off() || self.is_ordered();
+        let has_gaps = self.limits.has_filter || self.retries_wait_alone() || self.is_ordered();
         if has_gaps || self.ranges.start() < self.reopened_below.max(self.postponed_below) {
             self.finished
         } else {

@@ -24,10 +24,10 @@ impl SharePartition {
         self.stalled.filter(|(end, since)| *end == self.window_end() && now.since(*since) >= NOTICE)?;
         match &self.order {
             Some(index) => index.longest_queue().map(|(head, behind)| Stall::Key { head, behind }),
-            None if self.limits.backs_off() && self.is_fragmented() => {
+            None if self.retries_wait_alone() && self.is_fragmented() => {
                 Some(Stall::Retries { oldest: self.ranges.start() })
             }
-            None if self.limits.backs_off() && self.free_locks() > 0 => None,
+            None if self.retries_wait_alone() && self.free_locks() > 0 => None,
             None => Some(Stall::Window { oldest: self.ranges.start() }),
         }
     }
@@ -37,7 +37,7 @@ impl SharePartition {
         let window_end = self.window_end();
         let is_held_back = match &self.order {
             Some(_) => window_end < end || self.is_fragmented(),
-            None if self.limits.backs_off() => window_end < end,
+            None if self.retries_wait_alone() => window_end < end,
             None => window_end < end && self.next_available(window_end, end).is_some(),
         };
         let earlier = self.stalled.filter(|(known, _)| *known == window_end);
@@ -48,7 +48,7 @@ impl SharePartition {
     fn window_end(&self) -> Offset {
         match &self.order {
             Some(index) => index.scanned,
-            None if self.limits.backs_off() => self.ranges.end(),
+            None if self.retries_wait_alone() => self.ranges.end(),
             None => self.lockable().last + 1,
         }
     }

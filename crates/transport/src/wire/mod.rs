@@ -13,6 +13,7 @@ pub mod frame;
 pub mod frame_input;
 pub mod header;
 pub mod integrity;
+pub mod leases;
 pub mod node_identity;
 pub mod otlp;
 pub mod produce_group;

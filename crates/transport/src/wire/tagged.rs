@@ -6,7 +6,7 @@ use bytes::Bytes;
 /// of them, or -1.
 pub const RECORD_TIMES: i32 = 10_000;
 /// A field of a partition in ListOffsets. In a request it has the name of a share group, in the response the
-/// number of records that the group has in flight.
+/// number of records that the group has in flight and, since 0.6.0, whether it has workers with leases (1 or 0).
 pub const IN_FLIGHT: i32 = 10_001;
 /// A field of a partition in ListOffsets, without a value. The response repeats it if the topic is a schedule topic.
 pub const IS_SCHEDULE: i32 = 10_002;
@@ -93,6 +93,10 @@ pub const SCHEMA_LOG: i32 = 10_013;
 pub const MIRROR_RECORDS: i32 = 10_014;
 /// A restore has the leader of a partition append backed-up records.
 pub const RESTORE_RECORDS: i32 = 10_015;
+/// Locks of a share group that belong to no session, in the messages of [`super::leases`].
+pub const LEASES: i32 = 10_016;
+/// The request has the name of a SCRAM user, and the response the secret with which that user signs SQS requests.
+pub const SQS_SECRET: i32 = 10_017;
 /// A broker has the partitions of a transaction synced, or asks a coordinator about its producers.
 pub const TRANSACTION: i32 = 10_020;
 
@@ -131,6 +135,12 @@ pub const PRINCIPALS: i32 = 10_000;
 pub const FINAL: i32 = 10_000;
 /// A field of a topic in the response to such a request: backups keep its records, because the user may not erase them.
 pub const KEPT_IN_BACKUPS: i32 = 10_000;
+
+/// Splits a field into its line of JSON and the record batches behind it.
+pub fn split_line(field: &Bytes) -> Option<(Bytes, Bytes)> {
+    let len = field.iter().position(|byte| *byte == b'\n')?;
+    Some((field.slice(..len), field.slice(len + 1..)))
+}
 
 pub fn encode_numbers(numbers: impl IntoIterator<Item = i64>) -> Bytes {
     numbers.into_iter().flat_map(i64::to_be_bytes).collect()

@@ -50,6 +50,8 @@ fn calls() -> Vec<(i32, Bytes, &'static [&'static str])> {
             json("{\"at\":{\"topic\":\"NIL\",\"partition\":0},\"action\":\"confirm\"}\n"),
             BROKERS,
         ),
+        (LEASES, json(r#"{"group":"g","topic":"NIL","partitions":[],"action":"Count"}"#), EVERYBODY),
+        (SQS_SECRET, json(r#""nobody""#), ADMINISTRATORS),
         (TRANSACTION, json(r#"{"Sync":[{"topic":"NIL","partition":0},0]}"#), BROKERS),
     ]
 }

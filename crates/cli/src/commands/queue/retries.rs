@@ -1,7 +1,7 @@
 //! How long a queue retries a job, and how long a worker may take for it.
 
-use super::resource::PlannedResource;
 use crate::terminal::duration::duration_text;
+use client::PlannedResource;
 use common::types::counted;
 use config::{ORDER_BY_KEY, RetryPolicy, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY};
 use std::time::Duration;
@@ -39,12 +39,15 @@ impl QueueRetries {
     }
 
     pub fn summary(&self) -> String {
+        let retries = match self.policy.attempts {
+            RetryPolicy::UNLIMITED => "without a limit (see --retry-for)".to_owned(),
+            attempts => {
+                format!("for {} ({}; see --retry-for)", self.duration(), counted(attempts, "attempt"))
+            }
+        };
         format!(
-            "Group {} retries a failing job for {} ({}; see --retry-for), and gives a worker {} for each \
-             poll (see --lock).",
+            "Group {} retries a failing job {retries}, and gives a worker {} for each poll (see --lock).",
             self.group,
-            self.duration(),
-            counted(self.policy.attempts, "attempt"),
             duration_text(self.lock_ms)
         )
     }

@@ -3,9 +3,9 @@
 use crate::terminal::error::CommandError;
 use client::{ClientError, ClusterClient, ConfigOwner, Destination, NamedPartition};
 use common::types::{ErrorCode, GivenUpIndex, Uuid};
+pub use config::DEAD_LETTER_TOPIC;
 use std::collections::BTreeMap;
 
-pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The `drave.version` from which share partitions store their outcomes.
 const OUTCOMES_SINCE: i16 = 7;
 

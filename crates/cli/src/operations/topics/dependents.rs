@@ -1,6 +1,5 @@
 //! The groups and schedules that need a topic or its records. Apache Kafka reports only dead-letter topics.
 
-use crate::operations::groups::dead_letter_writers;
 use crate::operations::groups::given_up::awaiting_redrive;
 use client::{ClientError, ClusterClient, ConfigOwner};
 use common::types::counted;
@@ -77,7 +76,7 @@ impl TopicDependents {
         warnings.extend(
             self.senders.get(topic).map(|it| format!("schedules that deliver to {topic}: {}", list(it))),
         );
-        for group in dead_letter_writers(cluster, topic).await {
+        for group in cluster.dead_letter_writers(topic).await {
             warnings.push(match awaiting_redrive(cluster, &group).await {
                 0 => format!("{topic} is the dead-letter topic of group {group}, and may be the only copy of its jobs"),
                 count => format!(

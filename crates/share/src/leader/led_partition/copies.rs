@@ -42,7 +42,7 @@ impl LedPartition {
                 skipped: &withheld.unwanted,
                 expired: &withheld.expired,
             };
-            for range in state.acquire(&acquisition, now) {
+            for range in state.acquire_for(session.lease, &acquisition, now) {
                 bytes.extend_from_slice(batch);
                 acquired.push(range);
             }

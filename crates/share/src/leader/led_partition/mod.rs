@@ -5,6 +5,7 @@
 mod copies;
 mod expiry;
 mod idle;
+mod leases;
 mod lifecycle;
 mod load;
 mod missing;
@@ -29,6 +30,8 @@ use config::ShareGroupSettings;
 pub(super) use expiry::ExpiryRun;
 use idle::IdleSessions;
 pub(super) use idle::IdleWatch;
+use leases::LeaseUse;
+pub use leases::LeasedPartition;
 use lifecycle::{LoadState, SeekCheck};
 pub(super) use read::FetchOutcome;
 pub use read::{DeliveredBatches, DeliveredRecords, FetchRoom};
@@ -121,6 +124,7 @@ struct Inner {
     cache: Option<BatchCache>,
     waiting: WaitingFetches,
     idle: IdleSessions,
+    leases: LeaseUse,
     /// The end of the readable records for which the last ShareFetch had no use: the log had no batch, or fewer bytes
     /// than MinBytes. Nobody is woken for them again until the end or the state changes.
     unused_end: Offset,
@@ -166,6 +170,7 @@ impl LedPartition {
                 cache: None,
                 waiting: WaitingFetches::default(),
                 idle: IdleSessions::default(),
+                leases: LeaseUse::default(),
                 unused_end: NO_END,
             }),
         })
@@ -394,6 +399,7 @@ impl LedPartition {
         inner.fail_acknowledgements(code);
         inner.redrives.drain(..).for_each(|(.., outcome)| _ = outcome.send(Err(code)));
         inner.waiting.wake_all();
+        inner.leases.wake_all();
         inner.idle.notify();
         self.work.notify_one();
     }
@@ -424,6 +430,11 @@ impl Inner {
     fn unload(&mut self, next: LoadState) {
         self.unloaded_failures = self.failures();
         self.state = next;
+    }
+
+    /// Whether the state is loaded and valid, and no request is reading the log.
+    fn can_deliver(&self) -> bool {
+        self.state.loaded().is_some() && !self.seek_check.blocks_deliveries() && !self.is_reading
     }
 
     /// The available records up to the readable end of the log.

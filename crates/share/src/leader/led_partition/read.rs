@@ -173,6 +173,7 @@ impl LedPartition {
         }
         let Some(state) = inner.state.loaded_mut() else { return Ok(None) };
         state.member_fetches(&session.member, now);
+        state.has_leases |= session.lease.is_some();
         let (is_probe, is_ordered) = (state.is_breaker_open(), state.is_ordered());
         let must_wait = state.is_paused(&session.member, now) || inner.is_reading;
         let next = if must_wait { None } else { inner.next_read(&offsets, now) };
@@ -209,7 +210,7 @@ impl LedPartition {
             checks,
             is_probe,
             is_ordered,
-            limits_records: inner.settings.limits_records,
+            limits_records: inner.settings.limits_records || session.lease.is_some(),
             copies,
             awaited: None,
         }))
@@ -344,7 +345,7 @@ impl PartitionReading<'_> {
         };
         let now = self.partition.clock.mono();
         state.postpone(&withheld.held, now);
-        let acquired = state.acquire(&acquisition, now);
+        let acquired = state.acquire_for(session.lease, &acquisition, now);
         let is_isolated = state.is_isolated(&acquired);
         self.partition.wake_task_if_due(&inner);
         (acquired, is_isolated)

@@ -141,15 +141,16 @@ impl LedPartition {
         }
         let letters = self.next_given_up(state, now);
         let write = state.next_write(now).map(|write| (write, state.outcomes()));
+        let kept_until = inner.leases.kept_until(now);
         if !is_writing && write.is_none() && !state.has_changes() {
             // A redrive may have changed nothing.
             inner.acknowledged.drain(..).for_each(|(_, reply, outcome)| _ = outcome.send(Ok(reply)));
-            if inner.sessions == 0 && !state.has_work() && inner.redrives.is_empty() {
+            if inner.sessions == 0 && kept_until.is_none() && !state.has_work() && inner.redrives.is_empty() {
                 inner.unload(LoadState::Ended(ErrorCode::ShareSessionNotFound));
                 return Err(WriteEnd::Ended);
             }
         }
-        timer.set(state.next_deadline().unwrap_or(Mono::MAX), now);
+        timer.set(state.next_deadline().into_iter().chain(kept_until).min().unwrap_or(Mono::MAX), now);
         inner.next_look = timer.at;
         inner.unused_end = NO_END;
         self.log_stuck_members(inner);

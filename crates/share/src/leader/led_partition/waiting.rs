@@ -74,6 +74,9 @@ impl LedPartition {
     /// Wakes the first waiting ShareFetch if there are records for it. Otherwise, the next committed records wake it.
     pub(super) fn serve_next(&self, inner: &mut Inner, now: Mono) {
         self.notify_idle_of_records(inner, now);
+        if inner.can_deliver() {
+            inner.leases.wake_all();
+        }
         // A paused member would take the wake-up and no records. Its request waits until its deadline.
         while let (Some(state), Some(first)) = (inner.state.loaded(), inner.waiting.queue.front())
             && state.is_paused(&first.session.member, now)
@@ -93,7 +96,7 @@ impl LedPartition {
 }
 
 impl Inner {
-    fn has_records(&mut self, offsets: &PartitionOffsets, now: Mono) -> bool {
+    pub(super) fn has_records(&mut self, offsets: &PartitionOffsets, now: Mono) -> bool {
         offsets.readable_end(self.isolation()) != self.unused_end && self.next_read(offsets, now).is_some()
     }
 }

@@ -11,23 +11,15 @@ impl ShareLeader {
     /// Gives up the expired records at the head of a partition. By its stored state, the share group has finished all
     /// records below `finished`.
     pub async fn expire_oldest(self: &Arc<Self>, group: &str, log: Arc<dyn ShareLog>, finished: Offset) {
-        let loaded = self
-            .groups
-            .lock()
-            .by_name
-            .get(group)
-            .and_then(|led| led.partitions.get(&log.partition()).cloned());
+        let loaded = self.loaded(group, log.partition());
         let stored = finished.max(log.published().current().log_start);
         let Some(first) = loaded.map_or(Some(stored), |led| led.oldest_available()) else { return };
         let (settings, hold) = (self.settings_of(group), self.clock.hold());
         if ExpiredRecords::from_offset(first, 1, &log, &settings, hold).await.is_none() {
             return;
         }
-        self.add_group(&mut self.groups.lock(), group);
-        match self.join_partition(group, log) {
-            Ok(led) => ExpiryRun(led).run().await,
-            // This broker has lost the partition, or the last session of the group has just ended.
-            Err(_) => self.groups.lock().remove_if_unused(group),
+        if let Ok(led) = self.join_without_session(group, log) {
+            ExpiryRun(led).run().await;
         }
     }
 }

@@ -4,13 +4,13 @@
 
 use super::memory::{BATCH_BYTES, MemoryLetters, MemoryLog, MemoryStore, PARTITION};
 use crate::leader::{
-    ConnectionSessions, DeliveredBatches, FINAL_EPOCH, FetchResult, FetchRoom, INITIAL_EPOCH, SessionMember,
-    ShareFetch, ShareLeader, ShareSession,
+    ConnectionSessions, DeliveredBatches, FINAL_EPOCH, FetchResult, FetchRoom, INITIAL_EPOCH,
+    LeasedPartition, SessionMember, ShareFetch, ShareLeader, ShareSession,
 };
 use crate::{Acknowledgement, AcquireMode, DeadLetters, OffsetRange, Redrive, RedriveReply};
 use common::seam::Clock;
 use common::testing::{Words, come_out_as_written, replay_lines};
-use common::types::{ErrorCode, TopicPartition};
+use common::types::{ErrorCode, LeaderEpoch, TopicPartition};
 use config::BrokerConfig;
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigResource, ConfigSet, FeatureLevel};
@@ -157,6 +157,8 @@ impl Runner {
                 self.leader.problems().iter().for_each(|(_, problem)| self.say(format!("{problem:?}")))
             }
             "reopen" | "discard" | "list" => self.reopen(&first, words),
+            "lease" | "await" | "delete" | "hide" | "counts" => self.without_session(log, words),
+            "loaded" => self.say(format!("{} loaded", self.leader.stats().len())),
             kind => self.acknowledge(kind, &first, words),
         }
     }
@@ -263,6 +265,43 @@ impl Runner {
             let results: Vec<_> = results.iter().map(|(at, result)| describe(*at, result)).collect();
             let results = if results.is_empty() { "nothing".to_owned() } else { results.join(", ") };
             said.lock().push(format!("{name}: {results}"));
+        });
+    }
+
+    /// `lease HOLDER max=1 for=1000`, `delete HOLDER offset=0 epoch=1`, `hide HOLDER offset=0 for=0`
+    fn without_session(&self, log: Arc<MemoryLog>, words: &Words<'_>) {
+        let (step, name, said) = (words.name(0), words.name(1), self.said.clone());
+        let duration = Duration::from_millis(words.number("for").unwrap_or(30_000));
+        let (offset, records) = (words.number("offset").unwrap_or(0), words.number("max").unwrap_or(1));
+        let partition = self.leader.leased_partition(GROUP, log).expect("a leader");
+        let epoch = words.number("epoch").map_or(partition.epoch(), LeaderEpoch);
+        let holder = self.leader.lease_holder(GROUP, &name, duration).expect("memory");
+        let room = FetchRoom {
+            records,
+            bytes: usize::MAX,
+            min_bytes: 0,
+            mode: AcquireMode::RecordLimit,
+            joins_others: false,
+        };
+        let request = async move {
+            partition.ready().await?;
+            match &*step {
+                "lease" => {
+                    let records = partition.acquire(&holder, room, Duration::MAX).await?;
+                    return Ok(records.map_or("nothing".into(), |records| describe(PARTITION, &Ok(records))));
+                }
+                "counts" => return Ok(format!("waiting and locked {:?}", partition.counts()?)),
+                "await" => LeasedPartition::wait_for_any(&[&partition], &holder).await,
+                "delete" => {
+                    drop(partition.accept(&holder.member, offset, epoch)?.await.expect("an outcome")?)
+                }
+                _ => partition.end_in(&holder.member, offset, duration)?,
+            }
+            Ok::<String, ErrorCode>("done".into())
+        };
+        tokio::spawn(async move {
+            let outcome = request.await.unwrap_or_else(|code| format!("{code:?}"));
+            said.lock().push(format!("{name}: {outcome}"));
         });
     }
 

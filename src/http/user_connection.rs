@@ -1,4 +1,4 @@
-//! The client of the console within this broker. It has the rights of the user who has logged in.
+//! A Kafka client within this broker, for the console and for SQS. It has the rights of the user who has logged in.
 
 use crate::api::{self, BrokerContext, Node};
 use client::{HostAnswer, HostBroker};
@@ -11,17 +11,19 @@ use std::io;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep_until};
 use transport::dialer::Dialed;
+use transport::wire::header::COMMAND_CLIENT_ID;
 use transport::wire::{ClientInfo, Outgoing, RecordChunks, RequestFrame};
 
 /// Requests of a user, as if they had arrived on a connection to this broker.
 pub struct UserConnection {
-    node: Arc<BrokerContext>,
-    client: Arc<ClientInfo>,
+    pub(super) node: Arc<BrokerContext>,
+    pub(super) client: Arc<ClientInfo>,
+    pub(super) client_id: &'static str,
 }
 
 impl UserConnection {
     pub fn new(node: Arc<BrokerContext>, client: Arc<ClientInfo>) -> UserConnection {
-        UserConnection { node, client }
+        UserConnection { node, client, client_id: COMMAND_CLIENT_ID }
     }
 
     async fn answer(&self, request: Bytes) -> io::Result<Bytes> {
@@ -73,6 +75,10 @@ impl fmt::Debug for UserConnection {
 impl HostBroker for UserConnection {
     fn id(&self) -> i32 {
         self.node.id.0
+    }
+
+    fn client_id(&self) -> &'static str {
+        self.client_id
     }
 
     fn serve(&self, request: Bytes) -> HostAnswer<'_, Bytes> {

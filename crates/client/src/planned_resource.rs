@@ -1,8 +1,7 @@
 //! A topic or group with its present settings, and the changes that a queue needs.
 
-use crate::operations::topics::{TIMEOUT_MS, creatable, create};
-use crate::terminal::output::Table;
-use client::{ClientError, ClusterClient, ConfigOwner, Destination};
+use crate::topics::{TIMEOUT_MS, creatable, create};
+use crate::{ClientError, ClusterClient, ConfigOwner, Destination};
 use common::types::ErrorCode;
 use config::Overrides;
 use kafka_protocol::messages::CreateTopicsRequest;
@@ -60,6 +59,7 @@ impl PlannedResource {
 
     pub fn set(&mut self, key: &'static str, value: String) {
         self.effective.insert(key.to_owned(), value.clone());
+        self.planned.retain(|(earlier, _)| *earlier != key);
         self.planned.push((key, value));
     }
 
@@ -78,7 +78,7 @@ impl PlannedResource {
     }
 
     /// Like [`PlannedResource::set_option`] for two keys that exclude each other. An option removes the other key.
-    pub fn set_either(&mut self, options: [(&'static str, Option<u128>); 2]) {
+    pub fn set_either(&mut self, options: [(&'static str, Option<i128>); 2]) {
         for [(key, value), (_, other)] in [options, [options[1], options[0]]] {
             if other.is_none() {
                 self.set_option(key, value);
@@ -104,32 +104,14 @@ impl PlannedResource {
         changed.map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
     }
 
-    pub fn add_rows(&self, table: &mut Table) {
-        for (key, value) in &self.planned {
-            let (action, previous) = match self.own(key) {
-                None => ("set", None),
-                Some(own) if own == value => ("kept", None),
-                Some(own) => ("changed", Some(own)),
-            };
-            let resource = self.owner.subject(&self.name);
-            table.push([
-                resource.into(),
-                (*key).into(),
-                value.as_str().into(),
-                action.into(),
-                previous.into(),
-            ]);
-        }
-        for key in &self.reset {
-            let (resource, none) = (self.owner.subject(&self.name), None::<&str>);
-            table.push([
-                resource.into(),
-                key.as_str().into(),
-                none.into(),
-                "removed".into(),
-                self.own(key).into(),
-            ]);
-        }
+    pub fn subject(&self) -> String {
+        self.owner.subject(&self.name)
+    }
+
+    /// The keys of the plan with their values. `None` removes a key.
+    pub fn settings(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        let planned = self.planned.iter().map(|(key, value)| (*key, Some(value.as_str())));
+        planned.chain(self.reset.iter().map(|key| (key.as_str(), None)))
     }
 
     /// Fails if the cluster would refuse the change.

@@ -1,17 +1,11 @@
 //! The settings of a safe queue: however long its workers fail, each job is waiting or can be redriven.
 
-use super::QueueOptions;
-use super::resource::PlannedResource;
-use super::retries::QueueRetries;
-use crate::operations::groups::dead_letter_writers;
-use crate::operations::groups::given_up::DEAD_LETTER_TOPIC;
-use crate::terminal::error::CommandError;
-use crate::terminal::output::Table;
-use crate::terminal::screen::Screen;
-use client::{ClusterClient, ConfigOwner, Destination};
+use crate::{ClientError, ClusterClient, ConfigOwner, Destination, PlannedResource};
 use common::problems::{abridged, shell_word};
-use common::types::counted;
-use config::{QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy};
+use common::types::{ErrorCode, counted};
+use config::{
+    DEAD_LETTER_TOPIC, QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy,
+};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -34,15 +28,48 @@ const LOCK: Duration = Duration::from_mins(30);
 /// Listing groups needs every broker, but the command has to work while one hangs.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A value of [`QueueSpec::retry_for`]: the attempts have no limit.
+pub const FOREVER: Duration = Duration::MAX;
+
+/// The wanted queue. `None` keeps the value of an existing queue, and gives a new one the default.
+#[derive(Clone, Debug, Default)]
+pub struct QueueSpec {
+    pub topic: String,
+    pub group: String,
+    pub partitions: Option<i32>,
+    pub replicas: Option<i16>,
+    pub ttl: Option<Duration>,
+    pub max_records: Option<i64>,
+    pub max_bytes: Option<u64>,
+    pub max_message_bytes: Option<i32>,
+    pub retry_for: Option<Duration>,
+    pub attempts: Option<u16>,
+    pub lock: Option<Duration>,
+    pub order: Option<String>,
+    pub dead_letter_topic: Option<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum QueuePlanError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The specification contradicts itself.
+    #[error("{0}")]
+    Usage(String),
+    #[error("{0}")]
+    Refused(String),
+}
+
 pub struct QueuePlan {
-    dead_letters: PlannedResource,
-    group: PlannedResource,
-    queue: PlannedResource,
+    pub dead_letters: PlannedResource,
+    pub group: PlannedResource,
+    pub queue: PlannedResource,
     /// The topic exists, and is no queue yet.
     pub converts_topic: bool,
     /// Every coordinator gives the group its offsets.
     pub is_started_by_broker: bool,
-    pub retries: QueueRetries,
+    /// The cluster supports [`QueueSpec::retry_for`].
+    pub can_retry_long: bool,
     pub warnings: Vec<String>,
 }
 
@@ -50,8 +77,8 @@ impl QueuePlan {
     /// Changes nothing, but fails if the cluster would refuse any step.
     pub async fn prepare(
         cluster: &mut ClusterClient,
-        options: &QueueOptions,
-    ) -> Result<QueuePlan, CommandError> {
+        options: &QueueSpec,
+    ) -> Result<QueuePlan, QueuePlanError> {
         let level = feature_level(cluster).await?;
         refuse_consumer_group(cluster, &options.group).await?;
         let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
@@ -62,7 +89,7 @@ impl QueuePlan {
         let named = options.dead_letter_topic.as_deref().or(group.own(DEAD_LETTER_TOPIC));
         let name = named.map_or_else(|| format!("dlq.{}", options.topic), str::to_owned);
         if name == options.topic {
-            return Err(CommandError::Usage(format!(
+            return Err(QueuePlanError::Usage(format!(
                 "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
             )));
         }
@@ -71,7 +98,6 @@ impl QueuePlan {
         plan_group(&mut group, options, &name, level);
         plan_timing(&mut group, options, is_new, level);
         group.check(cluster).await?;
-        let retries = QueueRetries::of(&group, level >= LONG_TIMES_SINCE);
 
         let mut warnings = adopt_layout(cluster, &mut queue).await?;
         let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
@@ -79,7 +105,6 @@ impl QueuePlan {
         dead_letters.check(cluster).await?;
         warnings.extend(queue_warnings(&queue, &options.group));
         warnings.extend(group_warnings(&group, is_new, level));
-        warnings.extend(retries.warning());
         warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
         warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
         let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
@@ -89,57 +114,52 @@ impl QueuePlan {
             group,
             queue,
             converts_topic,
-            retries,
+            can_retry_long: level >= LONG_TIMES_SINCE,
             warnings,
         })
     }
 
     /// The queue comes last, so that an interruption leaves no queue that drops failed jobs.
-    fn steps(&self) -> [&PlannedResource; 3] {
+    pub fn steps(&self) -> [&PlannedResource; 3] {
         [&self.dead_letters, &self.group, &self.queue]
     }
 
-    /// Returns false if the plan turns out to be outdated.
-    pub async fn apply(
-        &self,
+    /// Has the coordinator start a group in its queue. Fails with UNKNOWN_TOPIC_OR_PARTITION until it knows the queue.
+    pub async fn start_group(
         cluster: &mut ClusterClient,
-        screen: &mut Screen,
-    ) -> Result<bool, CommandError> {
-        for resource in self.steps() {
-            if !resource.apply(cluster).await? {
-                return Ok(false);
-            }
-            if !resource.exists {
-                screen.tell(format!("Created topic {}.", resource.name))?;
-            }
+        topic: &str,
+        group: &str,
+    ) -> Result<(), ClientError> {
+        match cluster.start_in_queue(group, topic).await {
+            // The coordinator does not know the queue yet.
+            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {}
+            started => started?,
         }
-        Ok(true)
-    }
-
-    pub fn table(&self) -> Table {
-        let mut table = Table::with_remark(&["resource", "setting", "value", "action", "previous"]);
-        self.steps().iter().rev().for_each(|resource| resource.add_rows(&mut table));
-        table
+        if cluster.shared_offsets(group).await?.keys().any(|(name, _)| name == topic) {
+            return Ok(());
+        }
+        let (code, why) = (ErrorCode::UnknownTopicOrPartition, "its coordinator has not started it".into());
+        Err(ClientError::Refused { subject: format!("group {group}"), code, why })
     }
 }
 
-async fn feature_level(cluster: &mut ClusterClient) -> Result<i16, CommandError> {
+async fn feature_level(cluster: &mut ClusterClient) -> Result<i16, QueuePlanError> {
     let features = cluster.features(Destination::Any).await?.features;
     match features.iter().find(|feature| feature.name == "drave.version").map(|feature| feature.level) {
         Some(level) if level >= COPIES_SINCE => Ok(level),
-        Some(level) => Err(CommandError::Refused(format!(
+        Some(level) => Err(QueuePlanError::Refused(format!(
             "a queue needs drave.version {COPIES_SINCE}, but the cluster has {level}: upgrade all nodes, and \
              run drave feature upgrade"
         ))),
-        None => Err(CommandError::Refused("queue topics require a Drave cluster".into())),
+        None => Err(QueuePlanError::Refused("queue topics require a Drave cluster".into())),
     }
 }
 
 /// Skips the check if the groups cannot be listed.
-async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Result<(), CommandError> {
+async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Result<(), QueuePlanError> {
     let Ok(Ok(groups)) = timeout(LIST_TIMEOUT, cluster.consumer_groups()).await else { return Ok(()) };
     if groups.iter().any(|group| group.group == name) {
-        return Err(CommandError::Refused(format!(
+        return Err(QueuePlanError::Refused(format!(
             "group {name} is a consumer group, which share consumers cannot join: choose another name"
         )));
     }
@@ -156,7 +176,7 @@ async fn shared_dead_letters(
     topic: &PlannedResource,
     group: &str,
 ) -> Option<String> {
-    let mut others = dead_letter_writers(cluster, topic.exists.then_some(&topic.name)?).await;
+    let mut others = cluster.dead_letter_writers(topic.exists.then_some(&topic.name)?).await;
     others.retain(|other| other != group);
     (!others.is_empty()).then(|| {
         format!(
@@ -172,7 +192,7 @@ fn is_listed(groups: &str, group: &str) -> bool {
     groups.split(',').any(|name| name.trim() == group)
 }
 
-fn plan_queue(queue: &mut PlannedResource, options: &QueueOptions) {
+fn plan_queue(queue: &mut PlannedResource, options: &QueueSpec) {
     let group = &options.group;
     let groups = match queue.own(QUEUE_GROUPS) {
         Some(listed) if is_listed(listed, group) => listed.to_owned(),
@@ -182,10 +202,13 @@ fn plan_queue(queue: &mut PlannedResource, options: &QueueOptions) {
     queue.set(QUEUE_GROUPS, groups);
     queue.set_option("drave.queue.max.records", options.max_records);
     queue.set_option("drave.queue.max.bytes", options.max_bytes);
+    if let Some(bytes) = options.max_message_bytes {
+        queue.set(MAX_MESSAGE_BYTES, bytes.to_string());
+    }
     (queue.partitions, queue.replicas) = (options.partitions, options.replicas);
 }
 
-fn plan_group(group: &mut PlannedResource, options: &QueueOptions, dead_letter_topic: &str, level: i16) {
+fn plan_group(group: &mut PlannedResource, options: &QueueSpec, dead_letter_topic: &str, level: i16) {
     group.set(DEAD_LETTER_TOPIC, dead_letter_topic.to_owned());
     group.set_default("errors.deadletterqueue.copy.record.enable", "true");
     group.set_default("share.auto.offset.reset", "earliest");
@@ -209,11 +232,13 @@ fn plan_group(group: &mut PlannedResource, options: &QueueOptions, dead_letter_t
 }
 
 /// An existing group gets only what an option specifies.
-fn plan_timing(group: &mut PlannedResource, options: &QueueOptions, is_new: bool, level: i16) {
-    let ms = |duration: Option<Duration>| duration.map(|duration| duration.as_millis());
+fn plan_timing(group: &mut PlannedResource, options: &QueueSpec, is_new: bool, level: i16) {
+    let ms = |duration: Option<Duration>| {
+        duration.map(|it| if it == FOREVER { -1 } else { it.as_millis() as i128 })
+    };
     group.set_either([
         (SHARE_RETRY.0, ms(options.retry_for)),
-        (SHARE_RETRY.1, options.attempts.map(u128::from)),
+        (SHARE_RETRY.1, options.attempts.map(i128::from)),
     ]);
     let needs_lock = is_new && group.own(SHARE_LOCK.0).or(group.own(SHARE_LOCK.1)).is_none();
     let lock = options.lock.or((needs_lock && level >= LONG_TIMES_SINCE).then_some(LOCK));
@@ -240,7 +265,7 @@ fn max_message_bytes(topic: &PlannedResource) -> Option<i32> {
 async fn adopt_layout(
     cluster: &mut ClusterClient,
     queue: &mut PlannedResource,
-) -> Result<Vec<String>, CommandError> {
+) -> Result<Vec<String>, QueuePlanError> {
     if !queue.exists {
         return Ok(vec![]);
     }

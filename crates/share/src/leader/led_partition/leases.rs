@@ -1,0 +1,192 @@
+//! Leases: locks that belong to no session. The holder chooses their duration, and their end is a normal retry, without
+//! a back-off and without an effect on the circuit breaker.
+
+use super::{DeliveredRecords, FetchOutcome, FetchRoom, LedPartition, WriteOutcome};
+use crate::leader::session::ShareSession;
+use common::types::{ErrorCode, LeaderEpoch, Mono, Offset};
+use replication::partition::changes::ChangeNotifier;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// The state stays loaded between the polls of a worker.
+const LINGER: Duration = Duration::from_secs(60);
+/// Holders are no members, so the group's offsets can be reset at any time. A write reveals that too.
+const SEEK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The reads for one acquisition, while all records are filtered, expired or blocked by their keys.
+const MAX_READS: usize = 32;
+
+/// The part of a partition's state that requests without a session need.
+#[derive(Default)]
+pub(super) struct LeaseUse {
+    seek_checked_at: Option<Mono>,
+    /// Requests that wait until the partition can deliver. Dropping a sender wakes its request.
+    waiting: Vec<oneshot::Sender<()>>,
+}
+
+impl LeaseUse {
+    pub fn wake_all(&mut self) {
+        self.waiting.clear();
+    }
+
+    pub fn kept_until(&self, now: Mono) -> Option<Mono> {
+        self.seek_checked_at.map(|at| at.plus(LINGER)).filter(|end| *end > now)
+    }
+}
+
+/// A partition as one request uses it. It takes the place of a session.
+pub struct LeasedPartition(Arc<LedPartition>);
+
+impl Drop for LeasedPartition {
+    fn drop(&mut self) {
+        let mut inner = self.0.inner.lock();
+        inner.sessions -= 1;
+        if inner.leases.kept_until(self.0.clock.mono()).is_none() {
+            self.0.work.notify_one();
+        }
+    }
+}
+
+impl LeasedPartition {
+    /// For a partition that has just been joined.
+    pub(in crate::leader) fn joined(led: Arc<LedPartition>) -> LeasedPartition {
+        led.inner.lock().leases.seek_checked_at = Some(led.clock.mono());
+        LeasedPartition(led)
+    }
+
+    /// Joins without a check for a seek. `None` if one is due, or if the partition has ended.
+    pub(in crate::leader) fn rejoined(led: &Arc<LedPartition>) -> Option<LeasedPartition> {
+        let mut inner = led.inner.lock();
+        let is_recent = led.clock.mono().since(inner.leases.seek_checked_at?) < SEEK_CHECK_INTERVAL;
+        (is_recent && inner.state.ended().is_none()).then(|| {
+            inner.sessions += 1;
+            LeasedPartition(led.clone())
+        })
+    }
+
+    pub fn index(&self) -> i32 {
+        self.0.partition().partition
+    }
+
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.0.epoch()
+    }
+
+    /// Waits until the state is loaded and valid, and no other request reads the log.
+    pub async fn ready(&self) -> Result<(), ErrorCode> {
+        while let Some(woken) = self.unless_ready()? {
+            let _ = woken.await;
+        }
+        Ok(())
+    }
+
+    fn unless_ready(&self) -> Result<Option<oneshot::Receiver<()>>, ErrorCode> {
+        let mut inner = self.0.inner.lock();
+        inner.state.ended().map_or(Ok(()), Err)?;
+        Ok((!inner.can_deliver()).then(|| {
+            let (sender, woken) = oneshot::channel();
+            inner.leases.waiting.retain(|request| !request.is_closed());
+            inner.leases.waiting.push(sender);
+            woken
+        }))
+    }
+
+    /// Locks the next available records for a holder from [`crate::leader::ShareLeader::lease_holder`]. Unlike a
+    /// ShareFetch, it waits up to `patience` for another request's read, so that `None` means an empty partition.
+    pub async fn acquire(
+        &self,
+        holder: &ShareSession,
+        room: FetchRoom,
+        patience: Duration,
+    ) -> Result<Option<DeliveredRecords>, ErrorCode> {
+        for _ in 0..MAX_READS {
+            if let FetchOutcome::Records(records) = self.0.fetch(holder, room).await? {
+                return Ok(Some(records));
+            }
+            tokio::time::timeout(patience, self.ready()).await.unwrap_or(Err(ErrorCode::RequestTimedOut))?;
+            if !self.0.has_records() {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits, in line with the members, until one of the partitions has records or has ended. Locks nothing.
+    pub async fn wait_for_any(partitions: &[&LeasedPartition], holder: &Arc<ShareSession>) {
+        let notifier = Arc::<ChangeNotifier>::default();
+        let numbered = partitions.iter().enumerate();
+        let _places = Vec::from_iter(numbered.map(|(number, it)| it.0.wait(holder, &notifier, number)));
+        loop {
+            notifier.changed().await;
+            if notifier.drain_dirty().any(|number| partitions[number].ends_wait()) {
+                return;
+            }
+        }
+    }
+
+    fn ends_wait(&self) -> bool {
+        let (now, offsets) = (self.0.clock.mono(), self.0.log.published().current());
+        let mut inner = self.0.inner.lock();
+        if inner.state.ended().is_some() || inner.can_deliver() && inner.has_records(&offsets, now) {
+            return true;
+        }
+        self.0.serve_next(&mut inner, now);
+        false
+    }
+
+    /// Accepts the record that was delivered in `epoch`, whoever has it now. Fails with OFFSET_OUT_OF_RANGE if the log
+    /// of that epoch has no such record.
+    pub fn accept(
+        &self,
+        holder: &str,
+        offset: Offset,
+        epoch: LeaderEpoch,
+    ) -> Result<WriteOutcome, ErrorCode> {
+        let led = &self.0;
+        led.check_leader()?;
+        if epoch > led.epoch() {
+            return Err(ErrorCode::UnknownLeaderEpoch);
+        }
+        let offsets = led.log.published().current();
+        let end = if epoch == led.epoch() { Some(offsets.log_end) } else { led.log.epoch_end(epoch) };
+        if !(0..end.unwrap_or(0).max(offsets.log_start)).contains(&offset) {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        let mut inner = led.inner.lock();
+        if offset >= offsets.readable_end(inner.isolation()) {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
+        let state = inner.state.loaded_mut().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+        let write = state.accept_leased(holder, offset, led.clock.mono())?;
+        let (outcome, written) = oneshot::channel();
+        inner.acknowledged.push((write, None, outcome));
+        led.wake_task_if_due(&inner);
+        Ok(written)
+    }
+
+    /// Ends a lease after `duration`. Fails with INVALID_RECORD_STATE unless the holder still has the record.
+    pub fn end_in(&self, holder: &str, offset: Offset, duration: Duration) -> Result<(), ErrorCode> {
+        self.0.check_leader()?;
+        let mut outcome = Err(ErrorCode::InvalidRecordState);
+        self.0.change_state(|state, now| {
+            outcome = state.set_lease_end(holder, offset, now.plus(duration), now)
+        });
+        outcome
+    }
+
+    /// The numbers of waiting and of locked records.
+    pub fn counts(&self) -> Result<(i64, i64), ErrorCode> {
+        let offsets = self.0.log.published().current();
+        self.0.change_state(|state, _| state.log_start_moved(offsets.log_start));
+        let stats = self.0.stats().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+        let lag = offsets.high_watermark - stats.start_offset - stats.delivery_complete_count;
+        Ok(((lag - stats.locked).max(0), stats.locked))
+    }
+
+    /// Whether workers without a session have polled the partition within the last minute, or hold records.
+    pub(in crate::leader) fn is_in_use(led: &LedPartition) -> bool {
+        let inner = led.inner.lock();
+        let is_kept = inner.leases.kept_until(led.clock.mono()).is_some();
+        inner.state.loaded().is_some_and(|state| state.has_leases && (is_kept || state.stats().locked > 0))
+    }
+}

@@ -1,0 +1,159 @@
+//! One request of an identified user, and the steps that its actions share.
+
+use crate::caller::SqsCaller;
+use crate::error::{SqsCode, SqsError, SqsResult};
+use crate::host::{SqsBroker, SqsUser};
+use crate::queue::{ACCOUNT, SqsQueue};
+use crate::request::{SqsRequest, required};
+use client::{ClientError, ClusterClient};
+use common::seam;
+use common::types::ErrorCode;
+use metadata::MetadataImage;
+use metadata::change::Operation;
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Longer than a change of the leader takes. The SDKs give up after a few quick attempts.
+const RETRY_TIME: Duration = Duration::from_secs(15);
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// A body of JSON.
+pub type SqsReply = SqsResult<Vec<u8>>;
+
+pub struct SqsCall<'a> {
+    pub broker: &'a dyn SqsBroker,
+    pub caller: Arc<SqsCaller>,
+    /// The scheme and the host that the client has used.
+    pub endpoint: (&'static str, &'a str),
+    pub begun: Instant,
+    pub admin_turns: &'a Arc<Semaphore>,
+}
+
+pub fn reply(body: &impl Serialize) -> SqsReply {
+    serde_json::to_vec(body).map_err(|error| SqsCode::ServiceUnavailable.because(error.to_string()))
+}
+
+impl SqsCall<'_> {
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.broker.metadata().image()
+    }
+
+    pub fn user(&self) -> &dyn SqsUser {
+        &*self.caller.receiving.user
+    }
+
+    pub fn url_of(&self, queue: &str) -> String {
+        format!("{}://{}/{ACCOUNT}/{queue}", self.endpoint.0, self.endpoint.1)
+    }
+
+    /// The queue in the last segment of `QueueUrl`.
+    pub async fn queue(&self, request: &SqsRequest) -> SqsResult<SqsQueue> {
+        let url = required("QueueUrl", &request.queue_url)?;
+        self.queue_named(url.trim_end_matches('/').rsplit('/').next().unwrap_or_default()).await
+    }
+
+    pub async fn queue_named(&self, name: &str) -> SqsResult<SqsQueue> {
+        self.require_on_topic(Operation::Describe, name)?;
+        if let Ok(queue) = SqsQueue::find(&self.image(), name) {
+            return Ok(queue);
+        }
+        self.catch_up().await?;
+        SqsQueue::find(&self.image(), name)
+    }
+
+    /// The client's last request may have changed a queue through another broker.
+    pub async fn catch_up(&self) -> SqsResult<()> {
+        let why = "the controller is not responding: see drave status";
+        if self.broker.catch_up().await { Ok(()) } else { Err(SqsCode::ServiceUnavailable.because(why)) }
+    }
+
+    pub fn require_on_topic(&self, operation: Operation, topic: &str) -> SqsResult<()> {
+        if self.user().permits_on_topic(operation, topic) {
+            Ok(())
+        } else {
+            Err(denied(operation, "topic", topic))
+        }
+    }
+
+    pub fn require_on_group(&self, operation: Operation, group: &str) -> SqsResult<()> {
+        if self.user().permits_on_group(operation, group) {
+            Ok(())
+        } else {
+            Err(denied(operation, "group", group))
+        }
+    }
+
+    /// Prepares another attempt after a leader's error. Returns the error if none can succeed in time.
+    pub async fn prepare_retry(&self, queue: &SqsQueue, error: ClientError) -> SqsResult<()> {
+        if !can_pass(&error) || self.begun.elapsed() >= RETRY_TIME {
+            return Err(error.into());
+        }
+        self.recover(queue, &error).await
+    }
+
+    /// Pauses after an error that can pass. Starts the group if it has no offset, as the heartbeat of a member would.
+    pub async fn recover(&self, queue: &SqsQueue, error: &ClientError) -> SqsResult<()> {
+        sleep(RETRY_INTERVAL).await;
+        let queue = queue.renewed(&self.image())?;
+        if error.code() != Some(ErrorCode::GroupIdNotFound) {
+            return Ok(());
+        }
+        self.administer(async move |cluster| match cluster.start_in_queue(&queue.group, queue.name()).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                Err(SqsCode::UnsupportedOperation.because(format!(
+                    "group {} is no share group: add one to the queue with drave queue create",
+                    queue.group
+                )))
+            }
+            Err(error) if !can_pass(&error) && error.code() != Some(ErrorCode::NonEmptyGroup) => {
+                Err(error.into())
+            }
+            _ => Ok(()),
+        })
+        .await
+    }
+
+    /// Runs administrative requests as the user. They continue if the client disconnects, and have a thread of their
+    /// own because the futures of [`ClusterClient`] cannot change threads.
+    pub async fn administer<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&mut ClusterClient) -> SqsResult<T> + Send + 'static,
+    ) -> SqsResult<T> {
+        let turn = self.admin_turns.clone().acquire_owned().await;
+        let (user, runtime) = (self.caller.receiving.user.clone(), Handle::current());
+        let outcome = seam::run_blocking(move || {
+            let _turn = turn;
+            let connected = async { work(&mut ClusterClient::within(user).await?).await };
+            runtime.block_on(timeout(ADMIN_TIMEOUT, Box::pin(connected)))
+        });
+        outcome.await.unwrap_or_else(|_| Err(timed_out()))
+    }
+}
+
+pub fn timed_out() -> SqsError {
+    SqsCode::ServiceUnavailable.because("the cluster has not completed the request in time: repeat it")
+}
+
+/// Whether a leader or a coordinator is moving, or does not know the queue yet.
+pub fn can_pass(error: &ClientError) -> bool {
+    use ErrorCode::*;
+    let codes = [
+        GroupIdNotFound,
+        ReplicaNotAvailable,
+        RequestTimedOut,
+        ShareSessionNotFound,
+        UnknownTopicId,
+        UnknownTopicOrPartition,
+    ];
+    error.is_transient() || error.code().is_none_or(|code| codes.contains(&code))
+}
+
+fn denied(operation: Operation, kind: &str, name: &str) -> SqsError {
+    SqsCode::AccessDenied
+        .because(format!("this action requires the {operation:?} permission on {kind} {name}"))
+}

@@ -1,0 +1,38 @@
+//! The broker, as this package needs it.
+
+use client::HostBroker;
+use futures_util::future::BoxFuture;
+use metadata::Metadata;
+use metadata::change::Operation;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+pub trait SqsBroker: Send + Sync {
+    fn metadata(&self) -> &Metadata;
+
+    /// Waits until the metadata has all that the controller has decided. Returns false if that fails.
+    fn catch_up(&self) -> BoxFuture<'_, bool>;
+
+    /// The secret access key of a user. `None` if there is no such user.
+    fn secret(&self, user: &str) -> Option<String>;
+
+    /// Records a login, with the reason if it has failed. A failure is delayed as on the Kafka listeners.
+    fn record_login(
+        &self,
+        remote: SocketAddr,
+        user: Option<&str>,
+        failure: Option<&str>,
+    ) -> BoxFuture<'_, ()>;
+
+    /// A client with the permissions of this user, or of `ANONYMOUS`.
+    fn connect(&self, remote: SocketAddr, user: Option<&str>) -> Arc<dyn SqsUser>;
+}
+
+pub trait SqsUser: HostBroker {
+    /// A denial is logged.
+    fn permits_on_topic(&self, operation: Operation, topic: &str) -> bool;
+    fn permits_on_group(&self, operation: Operation, group: &str) -> bool;
+
+    /// Whether a list may include the topic.
+    fn may_see(&self, topic: &str) -> bool;
+}

@@ -1,0 +1,39 @@
+//! Amazon SQS's JSON protocol for standard queues, translated to Kafka requests of the calling user.
+//!
+//! ```text
+//!   server ──► signature ──► request ──┬─► send ─────────────┐
+//!                                      ├─► receive ─► watch ─┼─► caller ──► the leaders: Produce, leases
+//!                                      ├─► acknowledge ──────┘
+//!                                      └─► manage, attributes ──► ClusterClient
+//! ```
+//! The handlers of those requests apply ACLs, quotas and validation, and write the audit log. This package keeps only
+//! connections, so any broker can answer any request.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
+mod acknowledge;
+mod attributes;
+mod batch;
+mod call;
+mod caller;
+mod error;
+mod host;
+mod manage;
+mod message;
+pub mod metrics;
+mod queue;
+mod receipt;
+mod receive;
+mod recent;
+mod request;
+mod send;
+mod server;
+mod signature;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+pub use host::{SqsBroker, SqsUser};
+pub use server::{SqsServer, SqsServerSettings};

@@ -1,0 +1,98 @@
+//! A queue in the metadata: its topic, its share group and its schedule topic.
+
+use crate::error::{SqsCode, SqsResult};
+use config::{Overrides, QUEUE_GROUPS, group_duration, has_share_settings, schedule_target};
+use metadata::MetadataImage;
+use metadata::image::{ConfigResource, TopicImage};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// URLs and ARNs need one. That of a request is ignored.
+pub const ACCOUNT: &str = "123456789012";
+pub const DELAY: &str = "drave.sqs.delay.ms";
+pub const VISIBILITY_TIMEOUT: &str = "drave.sqs.visibility.timeout.ms";
+pub const WAIT: &str = "drave.sqs.wait.ms";
+
+/// A broker, and partitions of a topic that it leads.
+pub type LeaderPartitions = (i32, Vec<i32>);
+
+#[derive(Clone)]
+pub struct SqsQueue {
+    pub topic: Arc<TopicImage>,
+    pub group: String,
+    group_settings: Option<Arc<Overrides>>,
+}
+
+pub fn listed_groups<'a>(image: &'a MetadataImage, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let listed = image.configs.get(&ConfigResource::topic(topic), QUEUE_GROUPS).unwrap_or_default();
+    listed.split(',').map(str::trim).filter(|group| !group.is_empty())
+}
+
+/// Another queue than `topic` that lists the group.
+pub fn other_queue_of<'a>(image: &'a MetadataImage, group: &str, topic: &str) -> Option<&'a str> {
+    let mut names = image.queues().map(|(queue, _)| queue.name.as_str());
+    names.find(|name| *name != topic && image.configs.is_queue_of(name, group))
+}
+
+impl SqsQueue {
+    /// The group is the first one that is known to be a share group, or else the first one.
+    pub fn find(image: &MetadataImage, name: &str) -> SqsResult<SqsQueue> {
+        let missing =
+            |why: &str| SqsCode::QueueDoesNotExist.because(format!("queue {name} does not exist{why}"));
+        let topic = image.topics.by_name(name).ok_or_else(|| missing(""))?;
+        // `drave group redrive` commits offsets as a consumer group of that name.
+        let (group, settings) = listed_groups(image, name)
+            .filter(|group| !group.ends_with(".redrive"))
+            .map(|group| (group, image.configs.of(&ConfigResource::group(group))))
+            .min_by_key(|(_, own)| !own.is_some_and(|own| has_share_settings(own)))
+            .ok_or_else(|| missing(": to convert the topic of this name, run drave queue create"))?;
+        Ok(SqsQueue { topic: topic.clone(), group: group.to_owned(), group_settings: settings.cloned() })
+    }
+
+    /// The same queue in newer metadata.
+    pub fn renewed(&self, image: &MetadataImage) -> SqsResult<SqsQueue> {
+        SqsQueue::find(image, self.name())
+    }
+
+    pub fn name(&self) -> &str {
+        &self.topic.name
+    }
+
+    pub fn setting(&self, key: &str) -> Duration {
+        group_duration(self.group_settings.as_deref(), key).unwrap_or_default()
+    }
+
+    pub fn schedule_name(&self) -> String {
+        format!("delay.sqs.{}", self.name())
+    }
+
+    /// `None` also if the topic of that name has another purpose.
+    pub fn schedule(&self, image: &MetadataImage) -> Option<Arc<TopicImage>> {
+        let topic = image.topics.by_name(&self.schedule_name())?;
+        let target = schedule_target(image.configs.of(&ConfigResource::topic(&topic.name))?)?;
+        (target == self.name()).then(|| topic.clone())
+    }
+}
+
+pub fn leader_of(topic: &TopicImage, partition: i32) -> Option<i32> {
+    Some(topic.partition(partition)?.leader?.0)
+}
+
+/// The partitions of each leader, beginning with one that `turn` selects. Omits those that are offline.
+pub fn by_leader(topic: &TopicImage, turn: u64) -> Vec<LeaderPartitions> {
+    let count = topic.partition_count();
+    let first = (turn % count.max(1) as u64) as i32;
+    grouped((first..count).chain(0..first).filter_map(|index| Some((leader_of(topic, index)?, index))))
+}
+
+/// Keeps the order of the keys and of their items. For few keys.
+pub fn grouped<K: PartialEq, T>(items: impl IntoIterator<Item = (K, T)>) -> Vec<(K, Vec<T>)> {
+    let mut groups: Vec<(K, Vec<T>)> = vec![];
+    for (key, item) in items {
+        match groups.iter_mut().find(|(known, _)| *known == key) {
+            Some((_, group)) => group.push(item),
+            None => groups.push((key, vec![item])),
+        }
+    }
+    groups
+}

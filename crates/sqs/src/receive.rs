@@ -1,0 +1,192 @@
+//! ReceiveMessage. Records are acquired from one leader at a time, because surplus locks would hide messages.
+
+use crate::call::{SqsCall, SqsReply, can_pass, reply};
+use crate::caller::{check_partition, offline};
+use crate::error::{SqsCode, SqsResult};
+use crate::message::WantedAttributes;
+use crate::metrics::WaitingPoll;
+use crate::queue::{SqsQueue, VISIBILITY_TIMEOUT, WAIT, by_leader};
+use crate::receipt;
+use crate::request::{SqsRequest, within};
+use crate::watch::QueueWatch;
+use bytes::Bytes;
+use client::ClientError;
+use common::seam::Clock;
+use common::types::{TopicPartition, Uuid};
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+use storage::batch::{MAX_DECOMPRESSED_BYTES, Record, batches, records};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout_at};
+use transport::wire::leases::{
+    LeaseAction, LeaseReceipt, LeaseRequest, MAX_DURATION_MS, MAX_RECORDS, MAX_WAIT_MS,
+};
+
+/// For so long, a partition that is unavailable keeps a poll from answering that the others are empty.
+const PARTITION_PATIENCE: Duration = Duration::from_secs(2);
+
+struct Poll<'a> {
+    call: &'a SqsCall<'a>,
+    queue: SqsQueue,
+    holder: u64,
+    max_records: usize,
+    duration_ms: u32,
+}
+
+struct Acquired {
+    deliveries: Vec<(LeaseReceipt, i16)>,
+    batch: Bytes,
+}
+
+enum Attempt {
+    Acquired(Acquired),
+    Empty,
+    /// Some partitions are empty, and others have failed.
+    Partial(ClientError),
+    Failed(ClientError),
+}
+
+/// `stopping` ends the wait early.
+pub async fn receive(
+    call: &SqsCall<'_>,
+    queue: SqsQueue,
+    request: &SqsRequest,
+    watch: &Mutex<QueueWatch>,
+    stopping: impl Future<Output = ()>,
+) -> SqsReply {
+    let time = |name, value, max_ms: u32, key| {
+        let seconds = within(name, value, 0..=max_ms / 1000)?;
+        SqsResult::Ok(
+            seconds.map_or_else(|| queue.setting(key), |seconds| Duration::from_secs(seconds.into())),
+        )
+    };
+    let duration =
+        time("VisibilityTimeout", request.visibility_timeout, MAX_DURATION_MS, VISIBILITY_TIMEOUT)?;
+    let deadline = call.begun + time("WaitTimeSeconds", request.wait_time_seconds, MAX_WAIT_MS, WAIT)?;
+    let max_records = within("MaxNumberOfMessages", request.max_number_of_messages, 1..=MAX_RECORDS as u32)?;
+    let wanted = WantedAttributes::of(request)?;
+    let mut poll = Poll {
+        call,
+        queue,
+        holder: Uuid::new_v4().as_u64_pair().1,
+        max_records: max_records.unwrap_or(1) as usize,
+        duration_ms: duration.as_millis() as u32,
+    };
+    let mut acquired = Box::pin(poll.try_all_leaders()).await?;
+    if acquired.is_none() && Instant::now() < deadline {
+        acquired = poll.wait(watch, async { drop(timeout_at(deadline, stopping).await) }).await?;
+    }
+    let Some(acquired) = acquired else { return Ok(b"{}".into()) };
+    let unreadable = || Err(SqsCode::ServiceUnavailable.because("the leader has sent unreadable records"));
+    acquired.respond(&poll.queue, &wanted).unwrap_or_else(unreadable)
+}
+
+impl Poll<'_> {
+    async fn try_all_leaders(&mut self) -> SqsResult<Option<Acquired>> {
+        self.call.caller.receiving.obey_quota().await?;
+        loop {
+            match self.attempt(None).await {
+                Attempt::Acquired(acquired) => return Ok(Some(acquired)),
+                Attempt::Empty => return Ok(None),
+                Attempt::Partial(error)
+                    if can_pass(&error) && self.call.begun.elapsed() >= PARTITION_PATIENCE =>
+                {
+                    return Ok(None);
+                }
+                Attempt::Partial(error) | Attempt::Failed(error) => {
+                    Box::pin(self.call.prepare_retry(&self.queue, error)).await?
+                }
+            }
+            self.queue = self.queue.renewed(&self.call.image())?;
+        }
+    }
+
+    /// `end` interrupts no attempt, which may have locked records.
+    async fn wait(
+        &mut self,
+        watch: &Mutex<QueueWatch>,
+        end: impl Future<Output = ()>,
+    ) -> SqsResult<Option<Acquired>> {
+        let (_counted, mut end, call) = (WaitingPoll::begin(), pin!(end), self.call);
+        let mut watch = tokio::select! {
+            watch = watch.lock() => watch,
+            () = &mut end => return Ok(None),
+        };
+        let mut images = call.broker.metadata().watch();
+        loop {
+            let queue = self.queue.renewed(&images.borrow_and_update())?;
+            if (queue.topic.id, &queue.group) != (self.queue.topic.id, &self.queue.group) {
+                // The watch belongs to the earlier queue of this name.
+                return Ok(None);
+            }
+            self.queue = queue;
+            let throttle_time = call.caller.receiving.throttle_time();
+            let leader = tokio::select! {
+                biased;
+                () = &mut end => return Ok(None),
+                leader = watch.next_leader(&call.caller, &self.queue), if throttle_time.is_zero() => leader,
+                () = sleep(throttle_time), if !throttle_time.is_zero() => continue,
+                Ok(()) = images.changed() => continue,
+            };
+            match Box::pin(self.attempt(Some(leader))).await {
+                Attempt::Acquired(acquired) => return Ok(Some(acquired)),
+                Attempt::Empty => {}
+                Attempt::Partial(error) | Attempt::Failed(error) if can_pass(&error) => {
+                    Box::pin(call.recover(&self.queue, &error)).await?
+                }
+                Attempt::Partial(error) | Attempt::Failed(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Asks one leader, or each in turn. A random partition comes first, so that none starves.
+    async fn attempt(&self, only: Option<i32>) -> Attempt {
+        let Poll { call, ref queue, holder, max_records, duration_ms } = *self;
+        let (mut has_empty, mut failure) = (false, None);
+        for (leader, partitions) in by_leader(&queue.topic, holder) {
+            if only.is_some_and(|only| only != leader) {
+                continue;
+            }
+            let action = LeaseAction::Acquire { holder, max_records, duration_ms };
+            let request =
+                LeaseRequest { group: queue.group.clone(), topic: queue.topic.id, partitions, action };
+            match call.caller.lease(leader, &request).await {
+                Ok((response, batch)) if !response.acquired.is_empty() => {
+                    return Attempt::Acquired(Acquired { deliveries: response.acquired, batch });
+                }
+                Ok((response, _)) => {
+                    has_empty |= response.errors.contains(&0);
+                    let mut codes = request.partitions.iter().zip(response.errors);
+                    failure = failure.or(codes
+                        .find_map(|(index, code)| check_partition(&queue.topic, *index, code, None).err()));
+                }
+                Err(error) => failure = Some(error),
+            }
+        }
+        match failure {
+            None if has_empty => Attempt::Empty,
+            Some(error) if has_empty => Attempt::Partial(error),
+            failure => Attempt::Failed(failure.unwrap_or_else(|| offline(&queue.topic))),
+        }
+    }
+}
+
+impl Acquired {
+    fn respond(&self, queue: &SqsQueue, wanted: &WantedAttributes<'_>) -> Option<SqsReply> {
+        let records = records(&batches(&self.batch).next()?.ok()?, MAX_DECOMPRESSED_BYTES).ok()?;
+        let (mut messages, now) = (vec![], Clock::wall());
+        for (record, (receipt, nth)) in records.iter().zip(&self.deliveries) {
+            let at = TopicPartition { topic: queue.topic.id, partition: receipt.partition };
+            let record = Record { offset: receipt.offset, ..record.ok()? };
+            messages.push(wanted.message(
+                at,
+                &record,
+                *nth,
+                receipt::encode(at.topic, &queue.group, *receipt),
+                now,
+            ));
+        }
+        Some(reply(&BTreeMap::from([("Messages", messages)])))
+    }
+}

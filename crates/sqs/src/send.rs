@@ -1,0 +1,99 @@
+//! SendMessage and SendMessageBatch.
+
+use crate::call::SqsCall;
+use crate::caller::offline;
+use crate::error::{SqsCode, SqsResult};
+use crate::manage::schedule_of;
+use crate::message::{MAX_BYTES, OutgoingMessage, SentMessage};
+use crate::queue::{DELAY, SqsQueue, by_leader, grouped, leader_of};
+use crate::request::SqsParameters;
+use bytes::Bytes;
+use client::{ClientError, partition_of};
+use common::seam::Clock;
+use common::types::Uuid;
+use futures_util::future::join_all;
+use metadata::change::Operation;
+use storage::batch::BatchBuilder;
+use storage::compress::Compression;
+
+#[derive(Clone, Copy, PartialEq)]
+struct Route {
+    is_delayed: bool,
+    /// `None` for messages without a key.
+    partition: Option<i32>,
+}
+
+/// Returns the outcome of each entry. `too_large` is the error for their total size.
+pub async fn send<E: Sync>(
+    call: &SqsCall<'_>,
+    queue: &SqsQueue,
+    entries: &[SqsParameters<E>],
+    too_large: SqsCode,
+) -> SqsResult<Vec<SqsResult<SentMessage>>> {
+    // One random number serves the whole batch.
+    let (random, delay) = (Uuid::new_v4().as_u128(), queue.setting(DELAY));
+    let numbered = (0..).zip(entries);
+    let mut messages = Vec::from_iter(
+        numbered.map(|(nth, entry)| OutgoingMessage::of(entry, Uuid::from_u128(random ^ nth), delay)),
+    );
+    let size: usize = messages.iter().flatten().map(OutgoingMessage::size).sum();
+    if size > MAX_BYTES {
+        return Err(too_large.because(format!(
+            "a request can send at most {MAX_BYTES} bytes of bodies and attributes, but this one has {size}"
+        )));
+    }
+    call.caller.sending.obey_quota().await?;
+    let routes = routes(queue, &messages);
+    let mut appends = vec![];
+    for (route, numbers) in &routes {
+        let (mut batch, now) = (BatchBuilder::new(Compression::NONE), Clock::wall());
+        numbers.iter().flat_map(|nth| &messages[*nth]).for_each(|message| message.add_to(&mut batch, now));
+        let batch = batch.finish().map_err(ClientError::unwritable)?.to_bytes();
+        appends.push(append(call, queue, *route, batch, random as u64));
+    }
+    let outcomes = join_all(appends).await;
+    for ((_, numbers), outcome) in routes.iter().zip(outcomes) {
+        if let Err(error) = outcome {
+            numbers.iter().for_each(|nth| messages[*nth] = Err(error.clone()));
+        }
+    }
+    Ok(messages.into_iter().map(|message| message.map(OutgoingMessage::sent)).collect())
+}
+
+/// The positions of the valid messages, by route.
+fn routes(queue: &SqsQueue, messages: &[SqsResult<OutgoingMessage<'_>>]) -> Vec<(Route, Vec<usize>)> {
+    let count = queue.topic.partition_count() as usize;
+    grouped(messages.iter().enumerate().filter_map(|(nth, message)| {
+        let message = message.as_ref().ok()?;
+        let partition = message.key.map(|key| partition_of(key.as_bytes(), count) as i32);
+        Some((Route { is_delayed: !message.delay.is_zero(), partition }, nth))
+    }))
+}
+
+/// An attempt whose leader fails may have written the batch. SQS promises delivery at least once.
+async fn append(
+    call: &SqsCall<'_>,
+    queue: &SqsQueue,
+    route: Route,
+    batch: Bytes,
+    turn: u64,
+) -> SqsResult<()> {
+    let mut topic = queue.topic.clone();
+    loop {
+        if route.is_delayed {
+            call.require_on_topic(Operation::Write, queue.name())?;
+            topic = Box::pin(schedule_of(call, queue)).await?;
+        }
+        let place = match route.partition.map(|index| index % topic.partition_count()) {
+            Some(index) => leader_of(&topic, index).zip(Some(index)),
+            None => by_leader(&topic, turn).first().map(|(leader, partitions)| (*leader, partitions[0])),
+        };
+        let outcome = match place {
+            Some((leader, partition)) => call.caller.produce(leader, &topic, partition, batch.clone()).await,
+            None => Err(offline(&topic)),
+        };
+        let Err(error) = outcome else { return Ok(()) };
+        Box::pin(call.prepare_retry(queue, error)).await?;
+        topic = queue.renewed(&call.image())?.topic;
+    }
+}
