@@ -14,6 +14,7 @@ pub mod retrying;
 pub mod sasl;
 pub mod share;
 pub mod spread;
+pub mod sqs;
 pub mod tls;
 pub mod topics;
 pub mod wire;

@@ -102,7 +102,16 @@ impl ShareGroup {
             ensure!(Instant::now() < deadline, "a share group cannot be created: error {code}");
             topics::pause();
         }
-        let topic = topics::id(&mut wire, topic)?;
+        ShareGroup::existing(leader, topic, id)
+    }
+
+    /// The group that `CreateQueue` has made.
+    pub fn of_queue(leader: &str, queue: &str) -> Result<ShareGroup> {
+        ShareGroup::existing(leader, queue, GroupId(text(queue.to_owned())))
+    }
+
+    fn existing(leader: &str, topic: &str, id: GroupId) -> Result<ShareGroup> {
+        let topic = topics::id(&mut Wire::connect(leader)?, topic)?;
         Ok(ShareGroup { id, topic, leader: leader.to_owned(), received_bytes: AtomicUsize::new(0) })
     }
 
@@ -148,17 +157,23 @@ pub struct Member<'a> {
 }
 
 impl Member<'_> {
-    fn connect(group: &ShareGroup, nth: usize) -> Result<Member<'_>> {
+    pub fn connect(group: &ShareGroup, nth: usize) -> Result<Member<'_>> {
         let wire = Wire::connect(&group.leader)?;
         Ok(Member { group, id: text(format!("member-{nth}")), wire, epoch: 0 })
     }
 
     /// Locks one more record, and never acknowledges it. Returns its offset.
     pub fn hold_one(&mut self) -> Result<i64> {
+        Ok(*self.hold(1)?[0].start())
+    }
+
+    /// Waits for records, and locks at most `limit` of them.
+    pub fn hold(&mut self, limit: i32) -> Result<Vec<Offsets>> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            if let Some(offsets) = self.take(Some(1))?.first() {
-                return Ok(*offsets.start());
+            let taken = self.take(Some(limit))?;
+            if !taken.is_empty() {
+                return Ok(taken);
             }
             ensure!(Instant::now() < deadline, "no record was delivered within {TIMEOUT:?}");
         }
@@ -218,7 +233,7 @@ impl Member<'_> {
         Ok(acquired.map(|records| records.first_offset..=records.last_offset).collect())
     }
 
-    fn accept(&mut self, batches: &[Offsets]) -> Result<()> {
+    pub fn accept(&mut self, batches: &[Offsets]) -> Result<()> {
         let accept = |offsets: &Offsets| {
             AcknowledgementBatch::default()
                 .with_first_offset(*offsets.start())

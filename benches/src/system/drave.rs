@@ -70,14 +70,17 @@ impl Build {
         Ok(rows.lines().filter_map(|row| Some(row.split_once('\t')?.0.to_owned())).collect())
     }
 
-    /// The metric of a node on a slow volume.
-    pub(super) fn isr_shrinks(&self, node: usize) -> Result<u32> {
+    /// A metric of a node that has an HTTP listener.
+    pub(super) fn metric(&self, node: usize, name: &str) -> Result<u32> {
         let address = format!("127.0.0.1:{}", self.port + HTTP_DISTANCE + node as u16);
         let mut socket = Wire::connect(&address)?.socket;
         write!(socket, "GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
         let page = std::io::read_to_string(socket)?;
-        let line = page.lines().find(|line| line.starts_with("kafka_server_replicamanager_isrshrinks_total"));
-        Ok(line.and_then(|line| line.rsplit(' ').next()).context("no metric of ISR shrinks")?.parse()?)
+        let line = page.lines().find(|line| line.starts_with(name));
+        Ok(line
+            .and_then(|line| line.rsplit(' ').next())
+            .with_context(|| format!("no metric {name}"))?
+            .parse()?)
     }
 
     pub(super) fn spawn(&self, dir: &Path, node: usize) -> Result<Process> {

@@ -14,7 +14,7 @@ pub use confined::Confined;
 pub use drave::Build;
 pub use kafka::home as kafka_home;
 pub use network::{Zones, isolate_ports};
-pub use object_store::{Minio, StoreProxy, read_http_head};
+pub use object_store::{Minio, StoreProxy, read_http_body};
 pub use process::{Process, on_path, said_by};
 pub use volume::Volume;
 
@@ -33,6 +33,8 @@ use tempfile::TempDir;
 const TLS_DISTANCE: u16 = 50;
 /// Likewise for SASL_SSL.
 const SASL_SSL_DISTANCE: u16 = 40;
+/// Likewise for SQS.
+const SQS_DISTANCE: u16 = 30;
 /// From the first port of a system to its listeners for replication between zones, and to those for HTTP.
 const REPLICATION_DISTANCE: u16 = 60;
 const HTTP_DISTANCE: u16 = 70;
@@ -111,6 +113,8 @@ pub struct Setup {
     pub has_zones: bool,
     /// Whether each node has a [`Volume`].
     pub has_slow_volumes: bool,
+    /// Whether each node of Drave serves SQS and its metrics.
+    pub has_sqs: bool,
 }
 
 /// A running system.
@@ -205,7 +209,7 @@ impl System {
     /// The ISR shrinks that the partitions' leaders have counted, on slow volumes.
     pub fn isr_shrinks(&self) -> Result<u32> {
         let of_node = |node| match &self.kind {
-            Kind::Drave(build) => build.isr_shrinks(node),
+            Kind::Drave(build) => build.metric(node, "kafka_server_replicamanager_isrshrinks_total"),
             Kind::Kafka => kafka::isr_shrinks(self.dir(), node),
             Kind::Floor | Kind::Other { .. } => anyhow::bail!("only started brokers count ISR shrinks"),
         };
@@ -223,6 +227,17 @@ impl System {
     /// Bootstrap address with SASL_SSL.
     pub fn sasl_ssl_address(&self) -> String {
         other_listener(self.address(), SASL_SSL_DISTANCE)
+    }
+
+    /// The SQS listener of the node with this id.
+    pub fn sqs_address(&self, node: usize) -> String {
+        other_listener(&self.addresses[node - 1], SQS_DISTANCE)
+    }
+
+    /// A metric of the node with this id.
+    pub fn metric(&self, node: usize, name: &str) -> Result<u32> {
+        let Kind::Drave(build) = &self.kind else { anyhow::bail!("only nodes of Drave serve metrics") };
+        build.metric(node, name)
     }
 
     pub fn nodes(&self) -> usize {
@@ -406,7 +421,10 @@ fn properties(dir: &Path, setup: &Setup, node: usize, port: u16) -> String {
         lines[6] += ",BROKERS:PLAINTEXT";
         lines.push("inter.broker.listener.name=BROKERS".into());
     }
-    if setup.has_slow_volumes {
+    if setup.has_sqs {
+        lines.push(format!("drave.sqs.listeners=127.0.0.1:{}", client + SQS_DISTANCE));
+    }
+    if setup.has_slow_volumes || setup.has_sqs {
         lines.push(format!("drave.http.listeners=127.0.0.1:{}", port + HTTP_DISTANCE + node as u16));
     }
     lines.extend(setup.overrides.iter().map(|(key, value)| format!("{key}={value}")));

@@ -106,12 +106,25 @@ fn curl(query: &str, args: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-pub fn read_http_head(socket: &mut impl BufRead) -> Result<String> {
+fn read_http_head(socket: &mut impl BufRead) -> Result<String> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         ensure!(socket.read_line(&mut head)? > 0, "the connection is closed");
     }
     Ok(head)
+}
+
+/// Reads a response, which must have the status 200.
+pub fn read_http_body(socket: &mut impl BufRead) -> Result<Vec<u8>> {
+    let head = read_http_head(socket)?;
+    let mut body = vec![0; content_length(&head)? as usize];
+    socket.read_exact(&mut body)?;
+    ensure!(head.starts_with("HTTP/1.1 200"), "{head}{}", String::from_utf8_lossy(&body));
+    Ok(body)
+}
+
+fn content_length(head: &str) -> Result<u64> {
+    Ok(head.lines().find_map(|line| line.strip_prefix("content-length: ")).map_or(Ok(0), str::parse)?)
 }
 
 impl StoreProxy {
@@ -139,8 +152,7 @@ fn forward(client: &TcpStream, delay: Duration, writes: &AtomicUsize) -> Result<
         let head = read_http_head(&mut requests)?;
         writes.fetch_add(usize::from(!head.starts_with("GET")), Ordering::Relaxed);
         thread::sleep(delay);
-        let length =
-            head.lines().find_map(|line| line.strip_prefix("content-length: ")).map_or(Ok(0), str::parse)?;
+        let length = content_length(&head)?;
         Ok(io::copy(&mut head.as_bytes().chain(requests.by_ref().take(length)), &mut &*server)?)
     };
     thread::scope(|scope| {

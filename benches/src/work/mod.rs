@@ -20,6 +20,7 @@ mod scale;
 mod schedule;
 mod schemas;
 mod spread;
+mod sqs;
 mod start;
 mod test_broker;
 mod three_nodes;
@@ -236,6 +237,7 @@ impl Bed {
             has_sasl_ssl: self.has_sasl_ssl,
             has_zones: self.has_zones,
             has_slow_volumes: false,
+            has_sqs: false,
         }
     }
 
@@ -345,6 +347,7 @@ pub const BEDS: &[Bed] = &[
     Bed { kafka: false, ..Bed::alone("Balancing", planner::WORKS) },
     Bed { kafka: false, ..Bed::alone("Mirrors", mirror::WORKS) },
     Bed { kafka: false, ..Bed::alone("Schema registry", schemas::WORKS) },
+    Bed { kafka: false, ..Bed::alone("SQS", sqs::WORKS) },
 ];
 
 const THROUGHPUT: &[&str] = &["MB/s", "CPU s/GB", "p50 µs", "p99 µs"];

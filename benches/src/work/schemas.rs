@@ -5,10 +5,10 @@ use super::{DRAVE, Run, Scale, Work, absolute, repair};
 use crate::load::closed::{self, Produce};
 use crate::measure;
 use crate::record::Found;
-use crate::system::{Kind, Programs, System, read_http_head};
-use anyhow::{Context, Result, ensure};
+use crate::system::{Kind, Programs, System, read_http_body};
+use anyhow::{Context, Result};
 use serde_json::json;
-use std::io::{BufReader, Read, Write};
+use std::io::{BufReader, Write};
 use std::net::TcpStream;
 use std::time::Instant;
 use storage::batch::BatchBuilder;
@@ -45,7 +45,7 @@ const REGISTRY: &str = "127.0.0.1:29750";
 const MONITORING: &str = "127.0.0.1:29751";
 const VERSIONS: usize = 10;
 /// The two sides of a comparison alternate this often.
-const TURNS: usize = 20;
+pub(super) const TURNS: usize = 20;
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
 fn measure(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
@@ -134,7 +134,7 @@ fn validation(system: &System, scale: &Scale, record_bytes: usize, codec: Codec)
 }
 
 /// Calls `work` with the side and the turn. Returns the node's CPU time for each side.
-fn cpu_seconds(system: &System, work: impl Fn(usize, usize) -> Result<()>) -> Result<[f64; 2]> {
+pub(super) fn cpu_seconds(system: &System, work: impl Fn(usize, usize) -> Result<()>) -> Result<[f64; 2]> {
     let mut seconds = [0.0; 2];
     for turn in 0..TURNS {
         for side in [turn % 2, 1 - turn % 2] {
@@ -152,11 +152,7 @@ fn get(address: &str, paths: impl IntoIterator<Item = String>) -> Result<()> {
     let mut socket = BufReader::new(TcpStream::connect(address)?);
     for path in paths {
         socket.get_mut().write_all(format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n").as_bytes())?;
-        let head = read_http_head(&mut socket)?;
-        ensure!(head.starts_with("HTTP/1.1 200"), "{path}: {head}");
-        let length =
-            head.lines().find_map(|line| line.strip_prefix("content-length: ")).context("no length")?;
-        socket.read_exact(&mut vec![0; length.parse()?])?;
+        read_http_body(&mut socket).context(path)?;
     }
     Ok(())
 }
