@@ -194,7 +194,8 @@ fn records_in_flight(cx: &Context, topic: &TopicLookup<'_>, partition: i32, grou
     }
     let at = TopicPartition { topic: topic.ok()?.id, partition };
     let stats = cx.node.services.share_leader.stats_of(group, at)?;
-    Some(tagged::encode_numbers([stats.in_flight]))
+    let has_leases = cx.node.services.share_leader.has_lease_holders(group, at);
+    Some(tagged::encode_numbers([stats.in_flight, has_leases.into()]))
 }
 
 fn error_in(version: i16, code: ErrorCode) -> ErrorCode {

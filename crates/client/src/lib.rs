@@ -59,7 +59,7 @@ pub use moves::{DescribedLogDir, ElectionKind, LogDirReplica, OngoingMove, Parti
 pub use offsets::OffsetAt;
 pub use outcomes::ItemOutcomes;
 pub use planned_resource::PlannedResource;
-pub use queue_plan::{FOREVER, QueuePlan, QueuePlanError, QueueSpec};
+pub use queue_plan::{FOREVER, QueuePlan, QueuePlanError, QueueSpec, sqs_schedule_name};
 pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};

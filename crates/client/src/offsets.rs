@@ -130,6 +130,18 @@ impl ClusterClient {
         Ok(found.into_iter().filter_map(count).into_btree())
     }
 
+    /// Whether SQS workers, which are no members of their group, poll one of these partitions or hold its records.
+    pub async fn has_sqs_workers(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        group: &str,
+    ) -> Result<bool, ClientError> {
+        let fields = BTreeMap::from([(tagged::IN_FLIGHT, Bytes::copy_from_slice(group.as_bytes()))]);
+        let found = self.send_to_leaders(partitions, OffsetAt::Start, &move |_| fields.clone()).await?;
+        let mut fields = found.iter().filter_map(|(_, it)| it.unknown_tagged_fields.get(&tagged::IN_FLIGHT));
+        Ok(fields.any(|field| tagged::decode_numbers(field).nth(1) == Some(1)))
+    }
+
     /// Whether the partition belongs to a schedule topic. Every producer and consumer of the topic may ask this.
     pub async fn is_schedule(&mut self, partition: &(NamedPartition, i32)) -> Result<bool, ClientError> {
         let fields = |_: &NamedPartition| BTreeMap::from([(tagged::IS_SCHEDULE, Bytes::new())]);

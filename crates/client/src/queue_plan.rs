@@ -31,6 +31,11 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A value of [`QueueSpec::retry_for`]: the attempts have no limit.
 pub const FOREVER: Duration = Duration::MAX;
 
+/// The schedule topic for the messages that SQS clients send to a queue with a delay.
+pub fn sqs_schedule_name(queue: &str) -> String {
+    format!("delay.sqs.{queue}")
+}
+
 /// The wanted queue. `None` keeps the value of an existing queue, and gives a new one the default.
 #[derive(Clone, Debug, Default)]
 pub struct QueueSpec {

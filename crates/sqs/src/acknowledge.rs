@@ -11,6 +11,8 @@ use common::types::ErrorCode;
 use futures_util::future::join_all;
 use transport::wire::leases::{LeaseAction, LeaseChange, LeaseReceipt, LeaseRequest, MAX_DURATION_MS};
 
+const NO_MESSAGE: &str = "the queue has no message for this receipt";
+
 type Change = (LeaseReceipt, LeaseChange);
 
 pub fn deletion<E>(_: &SqsParameters<E>) -> SqsResult<LeaseChange> {
@@ -35,6 +37,7 @@ pub async fn apply<E: Sync>(
     for (nth, entry) in entries.iter().enumerate() {
         let handle = required("ReceiptHandle", &entry.receipt_handle);
         let receipt = handle.and_then(|handle| receipt::decode(queue.topic.id, &queue.group, handle));
+        let receipt = async { known(call, queue, receipt?).await }.await;
         let change = receipt.and_then(|receipt| Ok((receipt, change_of(entry)?)));
         outcomes.push(change.map(|change| valid.push((change.0.partition, (nth, change)))));
     }
@@ -50,6 +53,20 @@ pub async fn apply<E: Sync>(
         .zip(applied.into_iter().flatten())
         .for_each(|(nth, outcome)| outcomes[nth] = outcome);
     outcomes
+}
+
+/// Refuses a receipt whose partition or leader epoch has never existed, instead of waiting for its leader.
+async fn known(call: &SqsCall<'_>, queue: &SqsQueue, receipt: LeaseReceipt) -> SqsResult<LeaseReceipt> {
+    let is_in = |queue: &SqsQueue| {
+        queue.topic.partition(receipt.partition).is_some_and(|it| receipt.epoch <= it.leader_epoch.0)
+    };
+    if is_in(queue) {
+        return Ok(receipt);
+    }
+    call.catch_up().await?;
+    is_in(&queue.renewed(&call.image())?)
+        .then_some(receipt)
+        .ok_or_else(|| SqsCode::ReceiptHandleIsInvalid.because(NO_MESSAGE))
 }
 
 async fn apply_in(
@@ -90,10 +107,9 @@ async fn attempt(
                  partition has a new leader",
             ),
             (Some(ErrorCode::InvalidRecordState), LeaseChange::Accept) => SqsCode::ReceiptHandleIsInvalid.because(
-                "the receipt has expired: another worker has this message of an ordered queue, or the group's offsets \
-                 were reset",
+                "the receipt has expired: another worker has this message of an ordered queue",
             ),
-            (Some(ErrorCode::OffsetOutOfRange), _) => SqsCode::ReceiptHandleIsInvalid.because("the queue has no message for this receipt"),
+            (Some(ErrorCode::OffsetOutOfRange), _) => SqsCode::ReceiptHandleIsInvalid.because(NO_MESSAGE),
             _ if can_pass(&error) => return Err(error),
             _ => error.into(),
         }))

@@ -74,7 +74,7 @@ pub fn to_set(request: &SqsRequest) -> SqsResult<Vec<QueueAttribute>> {
 
 fn advice_for(name: &str) -> SqsResult<&'static str> {
     let found = UNSETTABLE.into_iter().find(|(names, _)| names.contains(&name)).map(|(_, advice)| advice);
-    found.ok_or_else(|| SqsCode::InvalidAttributeName.because(format!("queues have no attribute {name}")))
+    found.ok_or_else(|| SqsCode::InvalidAttributeName.because(format!("queues have no attribute {name:?}")))
 }
 
 pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsResult<()> {
@@ -107,7 +107,8 @@ pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
         let (visible, hidden) = count(call, &queue, LeaseAction::Count).await?;
         values.extend([(VISIBLE, visible.to_string()), (HIDDEN, hidden.to_string())]);
     }
-    if is_wanted(DELAYED) {
+    // In a mirror, no broker tracks the pending records.
+    if is_wanted(DELAYED) && !queue.schedule(&call.image()).is_some_and(|topic| topic.is_read_only()) {
         values.insert(DELAYED, count(call, &queue, LeaseAction::CountScheduled).await?.0.to_string());
     }
     if is_wanted(MAX_SIZE) {

@@ -23,6 +23,8 @@ use transport::wire::tagged;
 
 /// For a leader's response, unless the request waits for records.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A leader holds back the next request of a throttled producer, and still executes it later.
+const PRODUCE_TIMEOUT: Duration = Duration::from_secs(45);
 /// The requests to one broker at a time, each on its own connection.
 const MAX_CONCURRENT: usize = 32;
 /// A client that exceeds its quota for longer gets an error instead of a late response.
@@ -108,7 +110,8 @@ impl SqsCaller {
 impl BrokerLinks {
     fn throttle(&self, duration: Duration) {
         if !duration.is_zero() {
-            *self.throttled_until.lock() = Instant::now() + duration;
+            let mut until = self.throttled_until.lock();
+            *until = (*until).max(Instant::now() + duration);
         }
     }
 
@@ -116,15 +119,14 @@ impl BrokerLinks {
         *self.throttled_until.lock() - Instant::now()
     }
 
-    /// Waits for the throttle time of the last response, as a Kafka client does (KIP-219).
-    pub async fn obey_quota(&self) -> SqsResult<()> {
-        match self.throttle_time() {
-            Duration::ZERO => {}
-            time if time <= MAX_THROTTLE => sleep(time).await,
-            time => {
-                return Err(SqsCode::RequestThrottled
-                    .because(format!("the user exceeds a quota: retry in {} s", time.as_secs())));
+    /// Waits for the throttle time of the last responses, as a Kafka client does (KIP-219).
+    pub async fn obey_quota(&self, begun: Instant) -> SqsResult<()> {
+        while let Some(time) = Some(self.throttle_time()).filter(|time| !time.is_zero()) {
+            if begun.elapsed() + time > MAX_THROTTLE {
+                let why = format!("the user exceeds a quota: retry in {} s", time.as_secs() + 1);
+                return Err(SqsCode::RequestThrottled.because(why));
             }
+            sleep(time).await;
         }
         Ok(())
     }
@@ -158,9 +160,10 @@ impl BrokerLinks {
         });
         let fenced =
             async { drop(self.metadata.watch().wait_for(|image| epoch_in(image) != Some(epoch)).await) };
+        let limit = if R::KEY == ProduceRequest::KEY { PRODUCE_TIMEOUT } else { wait + RESPONSE_TIMEOUT };
         tokio::select! {
             biased;
-            response = timeout(wait + RESPONSE_TIMEOUT, exchange) => {
+            response = timeout(limit, exchange) => {
                 response.unwrap_or_else(|_| Err(unreachable(to, "it is not responding")))
             }
             () = fenced => Err(unreachable(to, "it is fenced")),

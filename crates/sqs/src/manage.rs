@@ -5,13 +5,14 @@ use crate::call::{RETRY_INTERVAL, SqsCall, SqsReply, reply};
 use crate::error::{SqsCode, SqsResult};
 use crate::message::MAX_BYTES;
 use crate::queue::{SqsQueue, listed_groups, other_queue_of};
-use crate::request::{SqsRequest, is_plain_name, required, within};
-use client::{ClusterClient, ConfigOwner, FOREVER, OffsetAt, QueuePlan, QueueSpec, topics};
+use crate::request::{SqsRequest, is_plain_name, within};
+use client::{ClusterClient, ConfigOwner, FOREVER, NamedPartition, OffsetAt, QueuePlan, QueueSpec, topics};
 use common::types::ErrorCode;
-use config::{DEAD_LETTER_TOPIC, SCHEDULE_TARGET};
+use config::{DEAD_LETTER_TOPIC, QUEUE_GROUPS, SCHEDULE_TARGET};
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, TopicImage};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ const MAX_LISTED: u32 = 1_000;
 
 /// Can be repeated, and completes an interrupted creation.
 pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
-    let name = required("QueueName", &request.queue_name)?;
+    let name = request.queue_name.as_deref().unwrap_or_default();
     if name.ends_with(".fifo") {
         return Err(SqsCode::InvalidParameterValue.because(format!("cannot create a .fifo queue: {NO_FIFO}")));
     }
@@ -92,7 +93,13 @@ async fn try_create(
         return taken(&format!("topic {name} exists and is no queue, and a queue would delete its records"));
     }
     if plan.queue.exists {
-        return Ok(true);
+        let is_same =
+            plan.queue.own(QUEUE_GROUPS) == Some(name) && plan.group.own(DEAD_LETTER_TOPIC).is_some();
+        return if is_same {
+            Ok(true)
+        } else {
+            taken(&format!("queue {name} exists, and has no share group"))
+        };
     }
     let has_other_settings = plan.group.has_own_settings()
         && plan.group.own(DEAD_LETTER_TOPIC) != spec.dead_letter_topic.as_deref();
@@ -128,7 +135,13 @@ pub async fn schedule_of(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Arc<
         let topic = topics::creatable(&name, Some(target.partition_count()), replicas, &settings);
         Ok(topics::create(cluster, vec![topic], true).await?)
     })
-    .await?;
+    .await
+    .map_err(|error| {
+        error.code.because(format!(
+            "cannot create topic {} for delayed messages ({}): have an administrator call CreateQueue for this queue",
+            queue.schedule_name(), error.message
+        ))
+    })?;
     queue.schedule(&call.image()).ok_or_else(|| {
         SqsCode::UnsupportedOperation.because(format!(
             "DelaySeconds needs topic {} to have {SCHEDULE_TARGET}={}",
@@ -186,14 +199,36 @@ async fn own_topics(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<Strin
 
 pub async fn purge(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
     let names = own_topics(call, &queue).await?;
+    call.require_on_group(Operation::Read, &queue.group)?;
     call.administer(async move |cluster| {
+        let mut starts = BTreeMap::new();
         for topic in cluster.topics(&names).await? {
             let ends = cluster.offsets(&topic.leaders()?, OffsetAt::End).await?;
-            cluster.delete_records(&ends).await?;
+            starts = cluster.delete_records(&ends).await?;
         }
-        Ok(())
+        cancel_redrives(cluster, &queue, starts).await
     })
     .await
+}
+
+/// Redriven messages come from their dead letters, until the group's offsets are reset to the queue's new `starts`.
+async fn cancel_redrives(
+    cluster: &mut ClusterClient,
+    queue: &SqsQueue,
+    mut starts: BTreeMap<NamedPartition, i64>,
+) -> SqsResult<()> {
+    let topics = cluster.source_topics(Some(vec![queue.name().to_owned()])).await?;
+    let backlogs = cluster.retry(async |cluster| cluster.share_backlogs(&queue.group, &topics).await).await?;
+    starts.retain(|place, _| backlogs.get(place).is_some_and(|backlog| backlog.redriven > 0));
+    if starts.is_empty() {
+        return Ok(());
+    }
+    cluster.set_shared_offsets(&queue.group, &starts).await.map_err(|error| match error.code() {
+        Some(ErrorCode::NonEmptyGroup) => SqsCode::UnsupportedOperation.because(
+            "the queue was purged, except for its redriven messages: stop its share consumers, and repeat the request",
+        ),
+        _ => error.into(),
+    })
 }
 
 /// The dead letters stay, and so does a group that reads other topics.

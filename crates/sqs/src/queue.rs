@@ -20,7 +20,7 @@ pub type LeaderPartitions = (i32, Vec<i32>);
 pub struct SqsQueue {
     pub topic: Arc<TopicImage>,
     pub group: String,
-    group_settings: Option<Arc<Overrides>>,
+    group_settings: Arc<Overrides>,
 }
 
 pub fn listed_groups<'a>(image: &'a MetadataImage, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
@@ -35,18 +35,19 @@ pub fn other_queue_of<'a>(image: &'a MetadataImage, group: &str, topic: &str) ->
 }
 
 impl SqsQueue {
-    /// The group is the first one that is known to be a share group, or else the first one.
+    /// The group is the first one whose settings show it to be a share group. Starting another one as a share group
+    /// could lock out its consumers.
     pub fn find(image: &MetadataImage, name: &str) -> SqsResult<SqsQueue> {
         let missing =
             |why: &str| SqsCode::QueueDoesNotExist.because(format!("queue {name} does not exist{why}"));
         let topic = image.topics.by_name(name).ok_or_else(|| missing(""))?;
-        // `drave group redrive` commits offsets as a consumer group of that name.
         let (group, settings) = listed_groups(image, name)
-            .filter(|group| !group.ends_with(".redrive"))
-            .map(|group| (group, image.configs.of(&ConfigResource::group(group))))
-            .min_by_key(|(_, own)| !own.is_some_and(|own| has_share_settings(own)))
-            .ok_or_else(|| missing(": to convert the topic of this name, run drave queue create"))?;
-        Ok(SqsQueue { topic: topic.clone(), group: group.to_owned(), group_settings: settings.cloned() })
+            .filter_map(|group| Some((group, image.configs.of(&ConfigResource::group(group))?)))
+            .find(|(_, own)| has_share_settings(own))
+            .ok_or_else(|| {
+                missing(": to give the topic of this name a share group, run drave queue create")
+            })?;
+        Ok(SqsQueue { topic: topic.clone(), group: group.to_owned(), group_settings: settings.clone() })
     }
 
     /// The same queue in newer metadata.
@@ -59,11 +60,11 @@ impl SqsQueue {
     }
 
     pub fn setting(&self, key: &str) -> Duration {
-        group_duration(self.group_settings.as_deref(), key).unwrap_or_default()
+        group_duration(Some(&self.group_settings), key).unwrap_or_default()
     }
 
     pub fn schedule_name(&self) -> String {
-        format!("delay.sqs.{}", self.name())
+        client::sqs_schedule_name(self.name())
     }
 
     /// `None` also if the topic of that name has another purpose.

@@ -84,7 +84,7 @@ pub async fn receive(
 
 impl Poll<'_> {
     async fn try_all_leaders(&mut self) -> SqsResult<Option<Acquired>> {
-        self.call.caller.receiving.obey_quota().await?;
+        self.call.caller.receiving.obey_quota(self.call.begun).await?;
         loop {
             match self.attempt(None).await {
                 Attempt::Acquired(acquired) => return Ok(Some(acquired)),

@@ -10,7 +10,7 @@ use crate::request::SqsParameters;
 use bytes::Bytes;
 use client::{ClientError, partition_of};
 use common::seam::Clock;
-use common::types::Uuid;
+use common::types::{ErrorCode, Uuid};
 use futures_util::future::join_all;
 use metadata::change::Operation;
 use storage::batch::BatchBuilder;
@@ -42,7 +42,7 @@ pub async fn send<E: Sync>(
             "a request can send at most {MAX_BYTES} bytes of bodies and attributes, but this one has {size}"
         )));
     }
-    call.caller.sending.obey_quota().await?;
+    call.caller.sending.obey_quota(call.begun).await?;
     let routes = routes(queue, &messages);
     let mut appends = vec![];
     for (route, numbers) in &routes {
@@ -76,9 +76,9 @@ async fn append(
     queue: &SqsQueue,
     route: Route,
     batch: Bytes,
-    turn: u64,
+    mut turn: u64,
 ) -> SqsResult<()> {
-    let mut topic = queue.topic.clone();
+    let (mut topic, mut refusals) = (queue.topic.clone(), 0);
     loop {
         if route.is_delayed {
             call.require_on_topic(Operation::Write, queue.name())?;
@@ -93,6 +93,14 @@ async fn append(
             None => Err(offline(&topic)),
         };
         let Err(error) = outcome else { return Ok(()) };
+        turn += 1;
+        // Another partition may not be full.
+        if route.partition.is_none() && error.code() == Some(ErrorCode::NotEnoughReplicas) {
+            refusals += 1;
+            if refusals < topic.partition_count() {
+                continue;
+            }
+        }
         Box::pin(call.prepare_retry(queue, error)).await?;
         topic = queue.renewed(&call.image())?.topic;
     }

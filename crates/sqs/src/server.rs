@@ -52,8 +52,9 @@ const ACTION_TIMEOUT: Duration = Duration::from_secs(50);
 /// Each takes a thread.
 const MAX_ADMIN_REQUESTS: usize = 8;
 const XML_REFUSAL: &str = "<ErrorResponse><Error><Type>Sender</Type><Code>AWS.SimpleQueueService.UnsupportedOperation</Code>\
-    <Message>Drave supports only SQS's JSON protocol: upgrade the AWS SDK to a release from 2024 or later, or send the \
-    header Content-Type: application/x-amz-json-1.0</Message></Error></ErrorResponse>";
+    <Message>Drave supports only SQS's JSON protocol, and no other service such as SNS. For SQS, upgrade the AWS SDK to \
+    a release from 2024 or later, or send the header \
+    Content-Type: application/x-amz-json-1.0</Message></Error></ErrorResponse>";
 
 type BrokerSource = Box<dyn Fn() -> Option<Box<dyn SqsBroker>> + Send + Sync>;
 

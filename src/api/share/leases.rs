@@ -190,7 +190,11 @@ async fn change(
     let mut codes = vec![];
     for staged in staged {
         codes.push(code_of(match staged {
-            Ok(Some(written)) => written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)).map(drop),
+            Ok(Some(written)) => match written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) {
+                // The group's offsets were reset, and the partition loads its new state.
+                Err(ErrorCode::InvalidRecordState) => Err(ErrorCode::CoordinatorLoadInProgress),
+                outcome => outcome.map(drop),
+            },
             unwritten => unwritten.map(drop),
         }));
     }

@@ -225,6 +225,9 @@ async fn plan_deletion(
     };
     let unread = counted(lags.iter().flatten().sum::<i64>(), "unread record");
     screen.tell(format!("{group}: offsets in {}, {unread}", counted(lags.len(), "partition")))?;
+    if is_shared {
+        seek::warn_of_sqs_workers(cluster, screen, group).await?;
+    }
     if is_shared && let count @ 1.. = awaiting_redrive(cluster, group).await {
         let letters = counted(count, "dead letter");
         screen.warn(format!("warning: {letters} of group {group} can no longer be redriven afterwards"))?;
@@ -316,6 +319,9 @@ async fn show_shared(
     let in_flight = cluster.records_in_flight(&leaders, name).await?;
     let mut table = Table::with_remarks(SHARE_COLUMNS, OUTCOME_COLUMNS);
     table.add_heading(state_text(&group.state, group.members.len()));
+    if cluster.has_sqs_workers(&leaders, name).await? {
+        table.add_heading("SQS workers are active, which are not members".to_owned());
+    }
     if !ordered_among(cluster, &[name.to_owned()]).await.is_empty() {
         table.add_heading("order: by key".to_owned());
     }

@@ -288,9 +288,23 @@ async fn set(
         outcomes.add("the settings".into(), Ok(()));
     }
     if let Some(count) = partitions {
-        outcomes.add("the partition count".into(), add_partitions(cluster, name, count, None).await);
+        let added = add_partitions(cluster, name, count, None).await;
+        let schedule = if added.is_ok() { smaller_sqs_schedule(cluster, name, count).await } else { None };
+        outcomes.add("the partition count".into(), added);
+        if let Some(schedule) = schedule {
+            outcomes.add(
+                format!("the partition count of {schedule}"),
+                add_partitions(cluster, &schedule, count, None).await,
+            );
+        }
     }
     outcomes.finish("changed").map(drop)
+}
+
+/// The delayed messages of SQS clients reach the partition of their key only if their schedule grows with the queue.
+async fn smaller_sqs_schedule(cluster: &mut ClusterClient, queue: &str, count: i32) -> Option<String> {
+    let schedule = cluster.topics(&[client::sqs_schedule_name(queue)]).await.ok()?.pop()?;
+    (schedule.partitions.len() < count as usize).then_some(schedule.name)
 }
 
 /// Shows new topics, with the defaults of the brokers.

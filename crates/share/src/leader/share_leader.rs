@@ -276,6 +276,7 @@ impl ShareLeader {
             let mut groups = leader.groups.lock();
             if outcome == Err(ErrorCode::InvalidRequest)
                 && let Some(group) = groups.by_name.get_mut(task.group())
+                && !group.sessions.is_empty()
             {
                 group.missing_states.insert(task.partition(), leader.clock.mono());
                 if group.missing_states.len() > MAX_MISSING_STATES {

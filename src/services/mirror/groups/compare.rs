@@ -88,6 +88,7 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         redriven: _,
         given_up: _,
         with_members: _,
+        with_sqs_workers: _,
         in_transaction: _,
         forbidden: _,
         unknown,

@@ -27,6 +27,7 @@ pub(in crate::services::mirror) struct ProgressState {
     pub(super) given_up: BTreeMap<String, i64>,
     /// Only of the source: the groups with members, and those with offsets in an open transaction.
     pub(super) with_members: BTreeSet<String>,
+    pub(super) with_sqs_workers: BTreeSet<String>,
     pub(super) in_transaction: BTreeSet<String>,
     /// The groups that cannot be read, with the reason.
     pub(super) unknown: BTreeMap<String, String>,
@@ -113,6 +114,14 @@ impl ProgressState {
             let topics = scope.topics.iter().filter(|(topic, _)| topics.contains(*topic));
             let topics = BTreeMap::from_iter(topics.map(|(name, topic)| (name.clone(), topic.clone())));
             self.backlogs.insert(name.clone(), source.share_backlogs(name, &topics).await?);
+            let leaders = Vec::from_iter(topics.iter().flat_map(|(name, topic)| {
+                (0..)
+                    .zip(&topic.leaders)
+                    .filter_map(|(index, leader)| Some(((name.clone(), index), leader.as_ref()?.0)))
+            }));
+            if source.has_sqs_workers(&leaders, name).await? {
+                self.with_sqs_workers.insert(name.clone());
+            }
         }
         Ok(())
     }
@@ -189,6 +198,12 @@ impl ProgressState {
         }
         for group in &self.in_transaction {
             active.insert(group, "it has offsets in an open transaction at the source; stop its application");
+        }
+        for group in &self.with_sqs_workers {
+            active.insert(
+                group,
+                "it has SQS workers at the source; stop them, and wait 25 s and until no message is hidden",
+            );
         }
         for group in &self.with_members {
             active.insert(group, "it has members at the source; stop them");

@@ -1,7 +1,7 @@
 //! `drave group seek`
 
 use super::redrive::skip_finished;
-use crate::operations::groups::{SeekTarget, inactive_group, refuse_members};
+use crate::operations::groups::{SeekTarget, inactive_group, leaders_of, refuse_members};
 use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::operations::position::{Position, shift};
 use crate::terminal::error::CommandError;
@@ -13,9 +13,6 @@ use clap::ValueEnum;
 use client::{ClusterClient, ConfigOwner, NamedPartition};
 use common::btree::IntoBTree;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The prefixes of the settings that only share groups use.
-const SHARE_SETTINGS: [&str; 3] = ["share.", "drave.share.", "errors.deadletterqueue."];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum NewGroupType {
@@ -55,6 +52,20 @@ async fn stopped_group(cluster: &mut ClusterClient, name: &str) -> Result<Stoppe
     Ok(StoppedGroup { partitions, committed: started.into_btree(), exists: true, is_shared: true })
 }
 
+/// The broker refuses a reset or a deletion only while the group has members.
+pub async fn warn_of_sqs_workers(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+) -> Result<(), CommandError> {
+    let offsets = cluster.shared_offsets(group).await.unwrap_or_default();
+    let leaders = leaders_of(cluster, &offsets.keys().collect()).await.unwrap_or_default();
+    if cluster.has_sqs_workers(&leaders, group).await.unwrap_or(false) {
+        screen.warn(format!("warning: group {group} has SQS workers, whose hidden and deleted messages can return: stop them first"))?;
+    }
+    Ok(())
+}
+
 /// Says that a group does not exist, and names a similar one.
 async fn absence(cluster: &mut ClusterClient, name: &str) -> String {
     // The suggestion is optional, and needs every broker.
@@ -69,8 +80,8 @@ async fn has_share_settings(cluster: &mut ClusterClient, name: &str) -> Result<b
         described => described?,
     };
     let configs = described.iter().flat_map(|(_, configs)| configs);
-    let mut own = configs.filter(|config| config.source.is_own(ConfigOwner::Group, false));
-    Ok(own.any(|config| SHARE_SETTINGS.iter().any(|prefix| config.name.starts_with(prefix))))
+    let own = configs.filter(|config| config.source.is_own(ConfigOwner::Group, false));
+    Ok(config::has_share_settings(&own.map(|config| (config.name.clone(), String::new())).into_btree()))
 }
 
 /// Whether the offsets are those of a share group. Warns of a new group that the user has not asked for.
@@ -156,6 +167,9 @@ pub async fn seek(
     yes: bool,
 ) -> Result<(), CommandError> {
     let is_shared = is_share_group(cluster, screen, name, &plan.group, create).await?;
+    if plan.group.is_shared {
+        warn_of_sqs_workers(cluster, screen, name).await?;
+    }
     let mut table = Table::new(&["topic", "partition", "offset", "new_offset"]);
     if let SeekTarget::To(Position::Time(ms)) = plan.to {
         table.add_heading(format!("to the first records at or after {}", local_text(ms)));

@@ -94,7 +94,7 @@ async fn readable_offsets(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::topics::{contents, name};
+    use crate::operations::topics::contents;
     use bytes::Bytes;
     use client::scripted_broker::{ScriptedRequest, client_of};
     use transport::messages::ListOffsetsResponse;
@@ -106,7 +106,9 @@ mod tests {
         let partition = ListOffsetsPartitionResponse::default()
             .with_offset(7)
             .with_error_code(error.map_or(0, ErrorCode::code));
-        let topic = ListOffsetsTopicResponse::default().with_name(name("t")).with_partitions(vec![partition]);
+        let topic = ListOffsetsTopicResponse::default()
+            .with_name(transport::wire::text("t").into())
+            .with_partitions(vec![partition]);
         request.respond(&ListOffsetsResponse::default().with_topics(vec![topic]))
     }
 

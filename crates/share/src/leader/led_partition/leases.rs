@@ -11,6 +11,8 @@ use tokio::sync::oneshot;
 
 /// The state stays loaded between the polls of a worker.
 const LINGER: Duration = Duration::from_secs(60);
+/// Longer than a poll can wait.
+const POLL_NOTICE: Duration = Duration::from_secs(25);
 /// Holders are no members, so the group's offsets can be reset at any time. A write reveals that too.
 const SEEK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The reads for one acquisition, while all records are filtered, expired or blocked by their keys.
@@ -20,6 +22,7 @@ const MAX_READS: usize = 32;
 #[derive(Default)]
 pub(super) struct LeaseUse {
     seek_checked_at: Option<Mono>,
+    polled_at: Option<Mono>,
     /// Requests that wait until the partition can deliver. Dropping a sender wakes its request.
     waiting: Vec<oneshot::Sender<()>>,
 }
@@ -99,6 +102,7 @@ impl LeasedPartition {
         room: FetchRoom,
         patience: Duration,
     ) -> Result<Option<DeliveredRecords>, ErrorCode> {
+        self.0.inner.lock().leases.polled_at = Some(self.0.clock.mono());
         for _ in 0..MAX_READS {
             if let FetchOutcome::Records(records) = self.0.fetch(holder, room).await? {
                 return Ok(Some(records));
@@ -183,10 +187,10 @@ impl LeasedPartition {
         Ok(((lag - stats.locked).max(0), stats.locked))
     }
 
-    /// Whether workers without a session have polled the partition within the last minute, or hold records.
+    /// Whether workers without a session are polling the partition, or hold records.
     pub(in crate::leader) fn is_in_use(led: &LedPartition) -> bool {
         let inner = led.inner.lock();
-        let is_kept = inner.leases.kept_until(led.clock.mono()).is_some();
-        inner.state.loaded().is_some_and(|state| state.has_leases && (is_kept || state.stats().locked > 0))
+        let has_locks = || inner.state.loaded().is_some_and(|state| state.stats().locked > 0);
+        inner.leases.polled_at.is_some_and(|at| led.clock.mono().since(at) < POLL_NOTICE || has_locks())
     }
 }
