@@ -61,7 +61,9 @@ impl LeasedPartition {
     pub(in crate::leader) fn rejoined(led: &Arc<LedPartition>) -> Option<LeasedPartition> {
         let mut inner = led.inner.lock();
         let is_recent = led.clock.mono().since(inner.leases.seek_checked_at?) < SEEK_CHECK_INTERVAL;
-        (is_recent && inner.state.ended().is_none()).then(|| {
+        // A purge deletes other records from the log, but ends redriven ones by a seek.
+        let has_redriven = inner.state.loaded().is_some_and(|state| state.is_absent(state.ranges.start()));
+        (is_recent && !has_redriven && inner.state.ended().is_none()).then(|| {
             inner.sessions += 1;
             LeasedPartition(led.clone())
         })
