@@ -145,6 +145,11 @@ def protobuf_files() -> None:
     os.environ["PATH"] = conda("protoc", "'libprotobuf>=5'") + ":" + os.environ["PATH"]
 
 
+def sqs_suite(variable: str) -> None:
+    installed(variable)
+    debian("iproute2", "ip")
+
+
 def docker() -> None:
     if shell("docker info && { docker compose version || docker-compose version; }").status:
         raise Missing("there is no Docker engine with Compose", IS_CI)
@@ -205,7 +210,9 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "earlier Java clients": earlier_java_clients,
     "earlier releases": earlier_releases,
     "keytool": partial(debian, "default-jdk-headless", "keytool"),
+    "kombu suite": partial(sqs_suite, "DRAVE_KOMBU_SUITE"),
     "mkfs.ext4": partial(debian, "e2fsprogs", "mkfs.ext4"),
+    "moto suite": partial(sqs_suite, "DRAVE_MOTO_SUITE"),
     "released data": released_data,
     "root": root,
     "script": partial(debian, "bsdutils", "script"),

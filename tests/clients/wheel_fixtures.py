@@ -4,6 +4,7 @@ import os
 import signal
 import time
 
+import boto3
 import pytest
 from confluent_kafka import Consumer, Producer
 from drave import Cluster, DraveError
@@ -55,6 +56,15 @@ def test_no_record_is_lost_when_the_leader_is_killed(drave_cluster: Cluster) -> 
     drave_cluster.stop(successor)
     assert consume(drave_cluster, "orders", len(values)) == values
     assert len(drave_cluster.run("consume", "orders", "--from=start", "--exit").splitlines()) == len(values)
+
+
+def test_an_sqs_client_receives_a_job(drave: Cluster) -> None:
+    assert drave.sqs_url
+    keys = {"aws_access_key_id": "any", "aws_secret_access_key": "any"}
+    sqs = boto3.client("sqs", endpoint_url=drave.sqs_url, region_name="us-east-1", **keys)
+    url = sqs.create_queue(QueueName="mails")["QueueUrl"]
+    drave.run("produce", "mails", input="ann\n")
+    assert sqs.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"][0]["Body"] == "ann"
 
 
 def test_mistakes_raise_errors(drave: Cluster) -> None:

@@ -90,6 +90,7 @@ fn everything_serves_when_the_line_is_printed() {
     let state = session.state();
     assert_eq!(Wire::connect(text(&state["bootstrap_servers"])).produce("orders", 5, batch()).unwrap(), 0);
     assert_eq!(get(port(&state["schema_registry_url"]), "/subjects").unwrap().1, "[]");
+    assert!(get(port(&state["sqs_url"]), "/").unwrap().1.contains("this port serves only SQS"));
     assert!(text(&state["console_url"]).contains("/console/#key="), "{state}");
     assert!(get(port(&state["console_url"]), "/console/").unwrap().0.contains("200"));
     assert_eq!(text(&state["cluster_id"]).len(), 22);
@@ -115,9 +116,9 @@ fn twenty_simultaneous_starts_do_not_collide() {
         );
     }
     let ports = |state: &Value| {
-        ["bootstrap_servers", "schema_registry_url", "console_url"].map(|it| port(&state[it]))
+        ["bootstrap_servers", "schema_registry_url", "sqs_url", "console_url"].map(|it| port(&state[it]))
     };
-    assert_eq!(states.iter().flat_map(ports).collect::<BTreeSet<_>>().len(), 60);
+    assert_eq!(states.iter().flat_map(ports).collect::<BTreeSet<_>>().len(), 80);
     assert_eq!(entries(&temp).len(), 20);
     for session in &mut sessions {
         drop(session.process.stdin.take());
@@ -230,6 +231,7 @@ fn a_command_gets_the_addresses_and_the_standard_streams() {
     let script = r#"set -e
         test "$DRAVE_BOOTSTRAP" = "$KAFKA_BOOTSTRAP_SERVERS"
         test "${SCHEMA_REGISTRY_URL%:*}" = http://127.0.0.1
+        test "${DRAVE_SQS_URL%:*}" = http://127.0.0.1
         "$0" produce orders >&2
         "$0" consume orders --from start --exit
         exit 7"#;
@@ -316,10 +318,11 @@ fn nodes_restart_with_their_addresses_and_records() {
     let state = session.ask("stop 1");
     assert!(state["nodes"][0]["pid"].is_null() && TcpStream::connect(addresses[0]).is_err(), "{state}");
     assert_eq!(state["schema_registry_url"], first["nodes"][1]["schema_registry_url"]);
+    assert_eq!(state["sqs_url"], first["nodes"][1]["sqs_url"]);
     assert!(session.ask("kill 1 2 3")["console_url"].is_null());
 
     let state = session.ask("start 1 2 3");
-    for same in ["bootstrap_servers", "schema_registry_url", "cluster_id"] {
+    for same in ["bootstrap_servers", "schema_registry_url", "sqs_url", "cluster_id"] {
         assert_eq!(state[same], first[same], "{state}");
     }
     wait_until("the record is back", || {

@@ -48,6 +48,7 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave acl delete User:al --operation read --topic orders", 0),
     ("drave user set al", 0),
     ("drave user list", 0),
+    ("drave user sqs-secret al", 0),
     ("drave user delete al", 0),
     ("drave quota set --user al producer_byte_rate=1M", 0),
     ("drave quota list", 0),
@@ -233,6 +234,7 @@ fn a_closed_pipe_neither_skips_work_nor_hides_a_failure() {
         ("super.users", "User:ANONYMOUS"),
         ("offsets.topic.num.partitions", "1"),
         ("share.coordinator.state.topic.num.partitions", "1"),
+        ("delegation.token.secret.key", "for sqs-secret"),
     ]);
     let user = user_with_files(&broker.address());
     let closed = || pipe().unwrap().1;

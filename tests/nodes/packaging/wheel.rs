@@ -39,7 +39,7 @@ fn the_fixtures_of_an_installed_wheel_serve_tests() {
     let mut pytest = Command::new(bin.join("python"));
     pytest.args(["-m", "pytest", "-q", "test_it.py"]).current_dir(&folder).env("TMPDIR", &temp);
     let report = run_long(&mut pytest, b"").failed();
-    assert!(report.contains("1 failed, 6 passed") && report.contains("::test_that_fails"), "{report}");
+    assert!(report.contains("1 failed, 7 passed") && report.contains("::test_that_fails"), "{report}");
     assert!(report.contains("Drave log") && report.contains("node 1: "), "{report}");
     let names: Vec<_> = fs::read_dir(&temp).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert!(!names.iter().any(|name| name.to_string_lossy().starts_with("drave")), "{names:?}");

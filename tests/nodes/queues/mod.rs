@@ -14,4 +14,5 @@ pub mod share_commands;
 mod share_dead_letters;
 pub mod share_groups;
 mod share_state;
+mod sqs;
 mod workers;

@@ -1,8 +1,9 @@
-//! Java and Python workers of an ordered queue, while workers and brokers are killed and some jobs fail.
+//! Java, Python and SQS workers of an ordered queue, while workers and brokers are killed and some jobs fail.
 
+use super::sqs::cluster::Endpoints;
 use crate::fixtures::share::{GROUP, TOPIC};
 use crate::fixtures::user::User;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{BOTH, Cluster};
 use crate::support::java::java_program;
 use crate::support::process::{Running, wait_until};
 use crate::support::python::client_command;
@@ -35,29 +36,33 @@ struct OrderedQueue {
     workers: Vec<(String, Running)>,
     user: User,
     cluster: Cluster,
+    /// If present, the Python workers use SQS.
+    sqs: Option<Endpoints>,
     produced: usize,
 }
 
 impl OrderedQueue {
-    fn start() -> OrderedQueue {
-        let cluster = Cluster::start(3, &[]);
+    fn start(mut cluster: Cluster, sqs: Option<Endpoints>) -> OrderedQueue {
+        cluster.begin();
         let user = User::of(&cluster.bootstrap());
         user.drave("config set group workers drave.share.backoff.ms=20").ok();
         user.drave("queue create jobs --group workers --partitions 3 --order key").ok();
         std::fs::write(user.home.path().join("history"), "").unwrap();
-        let mut queue = OrderedQueue { workers: vec![], user, cluster, produced: 0 };
+        let mut queue = OrderedQueue { workers: vec![], user, cluster, sqs, produced: 0 };
         queue.workers = (0..WORKERS).map(|number| queue.start_worker(number)).collect();
         queue
     }
 
     fn start_worker(&self, number: usize) -> (String, Running) {
-        let (name, mut command) = if number.is_multiple_of(2) {
-            (format!("java-{number}"), java_program("OrderedWorker", &[]))
+        let (name, mut command, address) = if number.is_multiple_of(2) {
+            (format!("java-{number}"), java_program("OrderedWorker", &[]), self.cluster.bootstrap())
+        } else if let Some(endpoints) = &self.sqs {
+            (format!("sqs-{number}"), client_command("sqs_ordered_worker.py"), endpoints.urls("http"))
         } else {
-            (format!("python-{number}"), client_command("ordered_worker.py"))
+            (format!("python-{number}"), client_command("ordered_worker.py"), self.cluster.bootstrap())
         };
         let home = self.user.home.path();
-        command.args([self.user.address.as_str(), TOPIC, GROUP]).arg(home.join("history")).arg(&name);
+        command.args([address.as_str(), TOPIC, GROUP]).arg(home.join("history")).arg(&name);
         let running = Running::start(&mut command, &home.join(&name));
         (name, running)
     }
@@ -148,7 +153,18 @@ fn check_order(history: &[Attempt], dead_letters: &BTreeSet<usize>) -> BTreeSet<
 #[test]
 #[ignore = "slow, needs Kafka tools, Python clients"]
 fn each_key_stays_in_order_and_every_job_is_accounted_for() {
-    let mut queue = OrderedQueue::start();
+    survive_and_check(OrderedQueue::start(Cluster::prepared(&[BOTH; 3], &[]), None));
+}
+
+#[test]
+#[ignore = "slow, needs Kafka tools, Python clients"]
+fn each_key_stays_in_order_with_sqs_workers_beside_share_consumers() {
+    let mut cluster = Cluster::prepared(&[BOTH; 3], &[]);
+    let endpoints = Endpoints::add(&mut cluster, "drave.sqs.listeners");
+    survive_and_check(OrderedQueue::start(cluster, Some(endpoints)));
+}
+
+fn survive_and_check(mut queue: OrderedQueue) {
     (1..=3).for_each(|node| queue.survive(node));
     wait_until("the group has completed all jobs", || {
         let shown = queue.user.drave("group show workers").ok();

@@ -1,0 +1,143 @@
+"""Checks signatures, ACLs and quotas on each node. Prints `secret TEXT` for each text that no log may contain.
+
+usage: sqs_logins.py URLS
+"""
+
+import subprocess
+from datetime import UTC, datetime, timedelta
+from unittest.mock import patch
+
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+from sqs_support import (
+    URLS,
+    Queue,
+    RoundRobin,
+    bodies,
+    catch_up,
+    create,
+    drave,
+    entries,
+    error_of,
+    exchange,
+    headers_for,
+    receipts,
+    refused,
+    set_password,
+    until,
+)
+
+BODY = "a-confidential-job"
+
+
+def signed(url: str, secret: str, headers: dict[str, str], minutes: int = 0) -> dict[str, str]:
+    request = AWSRequest("POST", url, headers, b"{}")
+    now = datetime.now(UTC) + timedelta(minutes=minutes)
+    with patch("botocore.auth.get_current_datetime", return_value=now):
+        SigV4Auth(Credentials("alice", secret), "sqs", "any-region").add_auth(request)
+    print("secret", request.headers["Authorization"].rpartition("=")[2])
+    return dict(request.headers)
+
+
+def signatures(url: str, secret: str) -> None:
+    unsigned = headers_for("ListQueues")
+    valid = signed(url, secret, unsigned)
+    for expected, headers, body in [
+        ("", valid, "{}"),
+        ("MissingAuthenticationToken", unsigned, "{}"),
+        ("SignatureDoesNotMatch", signed(url, "wrong", unsigned), "{}"),
+        ("SignatureDoesNotMatch", valid, "{ }"),
+        ("SignatureDoesNotMatch", valid | headers_for("PurgeQueue"), "{}"),
+        ("IncompleteSignature", signed(url, secret, {}) | unsigned, "{}"),
+        ("RequestExpired", signed(url, secret, unsigned, -16), "{}"),
+        ("RequestExpired", signed(url, secret, unsigned, 20), "{}"),
+    ]:
+        response, text = exchange("POST", url, headers, body)
+        assert response.headers.get("x-amzn-query-error", "").split(";")[0] == expected, (expected, text)
+    curl = ["curl", "-sSf", url, "-d", "{}", "--aws-sigv4", "aws:amz:us-east-1:sqs", "--user", f"alice:{secret}"]
+    assert subprocess.check_output(curl + [f"-H{name}: {value}" for name, value in unsigned.items()]) == b"{}"
+
+
+def permissions(alice: RoundRobin) -> None:
+    queues = [Queue(node, "mails") for node in alice.nodes]
+    for queue in queues:
+        assert "QueueUrls" not in queue.sqs.list_queues()
+        # The error does not reveal whether a queue exists.
+        for name in ("mails", "missing"):
+            refused("AccessDenied", queue.sqs.get_queue_url, QueueName=name)
+        refused("AccessDenied", create, queue.sqs, "new")
+
+    drave("acl add User:alice --operation read --topic mails")
+    catch_up(alice)
+    for queue in queues:
+        assert len(queue.sqs.list_queues()["QueueUrls"]) == 1
+        refused("AccessDenied", queue.poll)
+        refused("AccessDenied", queue.send_message, MessageBody=BODY)
+        refused("AccessDenied", queue.send_message_batch, Entries=entries(BODY))
+
+    drave("acl add User:alice --operation write --topic mails")
+    drave("acl add User:alice --operation read --group mails")
+    catch_up(alice)
+    for queue in queues:
+        queue.send_message(MessageBody=BODY)
+        refused("AccessDenied", queue.send_message, MessageBody=BODY, DelaySeconds=1)
+        refused("AccessDenied", queue.set_queue_attributes, Attributes={"DelaySeconds": "1"})
+        refused("AccessDenied", queue.attributes, "VisibilityTimeout")
+        refused("AccessDenied", queue.purge_queue)
+        refused("AccessDenied", queue.delete_queue)
+        queue.delete(*queue.take(1))
+
+
+def receipt_of_another_user(alice: RoundRobin, bob: RoundRobin) -> None:
+    own = Queue(alice, "mails")
+    own.send_message(MessageBody=BODY)
+    [message] = own.take(1)
+    for queue in (Queue(node, "mails") for node in bob.nodes):
+        refused("AccessDenied", queue.poll)
+        refused("AccessDenied", queue.delete, message)
+        refused("AccessDenied", queue.delete_message_batch, Entries=receipts([message]))
+        refused("AccessDenied", queue.hide, message, 0)
+    own.hide(message, 0)
+    assert bodies(own.take(1)) == [BODY]
+
+
+def quota(alice: RoundRobin, bob: RoundRobin) -> None:
+    drave("quota set --user bob --client sqs producer_byte_rate=100")
+    catch_up(bob)
+    for node in bob.nodes:
+        send = Queue(node, "mails").send_message
+        error = until("the quota", lambda send=send: error_of(send, MessageBody="x" * 100_000))
+        assert error.startswith("RequestThrottled"), error
+        Queue(alice, "mails").send_message(MessageBody=BODY)
+
+
+def await_refusal(sqs: RoundRobin) -> None:
+    until("the refusal", lambda: all(error_of(it.list_queues).startswith("SignatureDoesNotMatch") for it in sqs.nodes))
+
+
+def main() -> None:
+    drave("queue create mails --group mails")
+    drave("acl add User:bob --operation write --topic mails")
+    drave("acl add User:bob --operation read --group mails")
+    secrets = {user: set_password(user, "first-password") for user in ("alice", "bob")}
+    alice, bob = (RoundRobin(*keys) for keys in secrets.items())
+    for url in URLS:
+        signatures(url, secrets["alice"])
+    permissions(alice)
+    receipt_of_another_user(alice, bob)
+    quota(alice, bob)
+
+    # Both users still have open connections.
+    renewed = set_password("alice", "second-password")
+    await_refusal(alice)
+    drave("user delete bob")
+    await_refusal(bob)
+    for user in ("ANONYMOUS", "nobody"):
+        await_refusal(RoundRobin(user, renewed))
+    for text in (*secrets.values(), renewed, "first-password", "second-password", BODY):
+        print("secret", text)
+    print("ok")
+
+
+main()

@@ -1,0 +1,55 @@
+//! Signatures, ACLs, quotas and the audit log.
+
+use super::cluster::{Endpoints, SCRAM, STEADY, SqsCluster, TOKEN_KEY, with_logins};
+use crate::fixtures::audit::await_event;
+use crate::fixtures::settings::PLAIN;
+use crate::support::cluster::BOTH;
+use serde_json::json;
+
+#[test]
+#[ignore = "needs curl, Python clients"]
+fn a_signed_request_has_the_permissions_and_quotas_of_its_user() {
+    let mut cluster = with_logins(&STEADY[..2], "SASL_PLAINTEXT", &[SCRAM, TOKEN_KEY]);
+    for id in 1..=2 {
+        cluster.node(id).set_variables(&[("RUST_LOG", "info,openraft=off,audit=debug".into())]);
+    }
+    let mut sqs = SqsCluster::start(cluster);
+    let out = sqs.run("sqs_logins.py");
+    let secrets = Vec::from_iter(out.lines().filter_map(|line| line.strip_prefix("secret ")));
+    assert!(!secrets.is_empty(), "{out}");
+
+    let leader = sqs.cluster.metadata(1, "mails").topics[0].partitions[0].leader_id.0;
+    for (event, operation) in [("access", "Read"), ("access", "Write"), ("denied", "Delete")] {
+        let details = json!({ "operation": operation });
+        let part = json!({ "event": event, "principal": "User:alice", "resource": "Topic:mails", "details": details });
+        assert_eq!(await_event(sqs.cluster.node(leader), part)["client_id"], "sqs");
+    }
+    for id in 1..=2 {
+        let node = sqs.cluster.node(id);
+        // The failed login of `nobody` is the last request, so the log is complete after it.
+        for (user, outcome) in [("alice", "success"), ("alice", "failure"), ("nobody", "failure")] {
+            let principal = format!("User:{user}");
+            await_event(
+                node,
+                json!({ "event": "login", "request": "Sqs", "principal": principal, "outcome": outcome }),
+            );
+        }
+        let log = node.log();
+        for secret in secrets.iter().chain([&TOKEN_KEY.1]) {
+            assert!(!log.contains(secret), "node {id} has logged {secret}");
+        }
+    }
+}
+
+#[test]
+fn a_broker_does_not_start_with_logins_that_sqs_clients_cannot_pass() {
+    let plain = [(SCRAM.0, "PLAIN"), ("listener.name.users.plain.sasl.jaas.config", PLAIN), TOKEN_KEY];
+    for (settings, advice) in [(&[SCRAM][..], TOKEN_KEY.0), (&plain[..], "enable SCRAM-SHA-256")] {
+        let mut cluster = with_logins(&[BOTH], "SASL_PLAINTEXT", settings);
+        let _endpoints = Endpoints::add(&mut cluster, "drave.sqs.listeners");
+        let node = cluster.node(1);
+        node.begin();
+        assert!(!node.await_end().success());
+        assert!(node.log().lines().any(|line| line.contains("drave.sqs.listeners") && line.contains(advice)));
+    }
+}
