@@ -295,7 +295,14 @@ fn shown_value(scope: Scope, key: &str, value: Option<&str>) -> Value {
         Scope::Broker => config::is_sensitive(key),
         _ => keys::find(scope, key).is_none_or(|key| key.kind == ValueType::Password),
     };
-    value.map(|value| if is_hidden { "[hidden]" } else { value }).into()
+    // A URL with credentials is refused, but only after its event is written.
+    value
+        .map(
+            |value| {
+                if is_hidden || value.contains("://") && value.contains('@') { "[hidden]" } else { value }
+            },
+        )
+        .into()
 }
 
 /// A JSON object with these fields.
