@@ -1,7 +1,7 @@
 //! HTTP: reads a request within limits, identifies its user, and passes it to its action.
 
 use crate::acknowledge::{self, deletion, visibility};
-use crate::call::{SqsCall, SqsReply, reply, timed_out};
+use crate::call::{RETRY_INTERVAL, SqsCall, SqsReply, reply, timed_out};
 use crate::caller::SqsCaller;
 use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::host::SqsBroker;
@@ -47,6 +47,8 @@ const MAX_BODY_BYTES: usize = 7 * message::MAX_BYTES;
 /// Most clients read a response only after they have sent their whole request.
 const MAX_DISCARDED_BYTES: usize = 64 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(25);
+/// A request waits for a starting broker, because an SDK would use up its attempts within seconds.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Less than the 60 s after which boto3 gives up.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(50);
 /// Each takes a thread.
@@ -99,6 +101,15 @@ impl SqsServer {
             callers: RecentValues::new(),
             watches: RecentValues::new(),
             request_ids: (Uuid::new_v4().as_u64_pair().0, AtomicU64::new(0)),
+        }
+    }
+
+    async fn serving_broker(&self) -> Box<dyn SqsBroker> {
+        loop {
+            match (self.broker)() {
+                Some(broker) => return broker,
+                None => tokio::time::sleep(RETRY_INTERVAL).await,
+            }
         }
     }
 
@@ -174,7 +185,9 @@ impl Connection<'_> {
         let body = timeout(BODY_TIMEOUT, server.read_body(body, limit, &mut charge)).await;
         let (action, body) = (action?, body.map_err(|_| incomplete_body())??);
         let why = "this broker is starting, or the controller cannot reach it: retry, or use another broker";
-        let broker = (server.broker)().ok_or_else(|| SqsCode::ServiceUnavailable.because(why))?;
+        let broker = timeout(START_TIMEOUT, server.serving_broker())
+            .await
+            .map_err(|_| SqsCode::ServiceUnavailable.because(why))?;
         let user = self.identify(&*broker, head, &body).await?;
         self.socket.request_admitted(ACTION_TIMEOUT);
         if !features::has_format_6(&broker.metadata().peek()) {

@@ -182,9 +182,9 @@ async fn change(
                 LeaseChange::Accept => {
                     partition.accept(&holder_name(holder), offset, LeaderEpoch(epoch)).map(Some)
                 }
-                LeaseChange::EndIn(ms) => {
-                    partition.end_in(&holder_name(holder), offset, lease_duration(ms)?).map(|()| None)
-                }
+                LeaseChange::EndIn(ms) => partition
+                    .end_in(&holder_name(holder), offset, LeaderEpoch(epoch), lease_duration(ms)?)
+                    .map(|()| None),
             }
         }));
     let mut codes = vec![];

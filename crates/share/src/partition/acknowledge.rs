@@ -119,7 +119,9 @@ impl SharePartition {
         Ok(self.writes.next)
     }
 
-    /// Fails with INVALID_RECORD_STATE unless the holder still has the record.
+    /// A holder whose lease has ended, as all do with their leader, gets an available record again, and otherwise
+    /// changes nothing. That is no error, which would end a Celery worker. In an ordered group, it fails with
+    /// INVALID_RECORD_STATE, because the worker must stop.
     pub(crate) fn set_lease_end(
         &mut self,
         holder: &str,
@@ -129,10 +131,15 @@ impl SharePartition {
     ) -> Result<(), ErrorCode> {
         self.expire(now);
         let delivery = self.delivery_at(offset);
-        if delivery.state != DeliveryState::Acquired || delivery.member != self.holders.find(holder) {
+        if delivery.state == DeliveryState::Acquired && delivery.member == self.holders.find(holder) {
+            self.update(OffsetRange::single(offset), |old| Delivery { until, ..old });
+        } else if self.is_ordered() {
             return Err(ErrorCode::InvalidRecordState);
+        } else if delivery.is_acquirable() && self.free_locks() > 0 && !self.is_fragmented() {
+            let holder = self.holders.add_lease(holder);
+            let same_attempt = Delivery { count: delivery.count.max(1), ..delivery.acquired(holder, until) };
+            self.update(OffsetRange::single(offset), |_| same_attempt);
         }
-        self.update(OffsetRange::single(offset), |old| Delivery { until, ..old });
         self.expire(now);
         Ok(())
     }

@@ -149,6 +149,18 @@ impl LeasedPartition {
         epoch: LeaderEpoch,
     ) -> Result<WriteOutcome, ErrorCode> {
         let led = &self.0;
+        self.check_record(offset, epoch)?;
+        let mut inner = led.inner.lock();
+        let state = inner.state.loaded_mut().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+        let write = state.accept_leased(holder, offset, led.clock.mono())?;
+        let (outcome, written) = oneshot::channel();
+        inner.acknowledged.push((write, None, outcome));
+        led.wake_task_if_due(&inner);
+        Ok(written)
+    }
+
+    fn check_record(&self, offset: Offset, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+        let led = &self.0;
         led.check_leader()?;
         if epoch > led.epoch() {
             return Err(ErrorCode::UnknownLeaderEpoch);
@@ -158,22 +170,22 @@ impl LeasedPartition {
         if !(0..end.unwrap_or(0).max(offsets.log_start)).contains(&offset) {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let mut inner = led.inner.lock();
-        if offset >= offsets.readable_end(inner.isolation()) {
+        if offset >= offsets.readable_end(led.inner.lock().isolation()) {
             return Err(ErrorCode::OffsetNotAvailable);
         }
-        let state = inner.state.loaded_mut().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
-        let write = state.accept_leased(holder, offset, led.clock.mono())?;
-        let (outcome, written) = oneshot::channel();
-        inner.acknowledged.push((write, None, outcome));
-        led.wake_task_if_due(&inner);
-        Ok(written)
+        Ok(())
     }
 
-    /// Ends a lease after `duration`. Fails with INVALID_RECORD_STATE unless the holder still has the record.
-    pub fn end_in(&self, holder: &str, offset: Offset, duration: Duration) -> Result<(), ErrorCode> {
-        self.0.check_leader()?;
-        let mut outcome = Err(ErrorCode::InvalidRecordState);
+    /// Ends a lease after `duration`. A holder whose lease has ended gets the record again if nobody else has it.
+    pub fn end_in(
+        &self,
+        holder: &str,
+        offset: Offset,
+        epoch: LeaderEpoch,
+        duration: Duration,
+    ) -> Result<(), ErrorCode> {
+        self.check_record(offset, epoch)?;
+        let mut outcome = Err(ErrorCode::CoordinatorLoadInProgress);
         self.0.change_state(|state, now| {
             outcome = state.set_lease_end(holder, offset, now.plus(duration), now)
         });

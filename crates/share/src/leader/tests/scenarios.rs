@@ -295,7 +295,7 @@ impl Runner {
                 "delete" => {
                     drop(partition.accept(&holder.member, offset, epoch)?.await.expect("an outcome")?)
                 }
-                _ => partition.end_in(&holder.member, offset, duration)?,
+                _ => partition.end_in(&holder.member, offset, epoch, duration)?,
             }
             Ok::<String, ErrorCode>("done".into())
         };
