@@ -3,9 +3,11 @@
 use crate::MetadataImage;
 use crate::change::*;
 use crate::controller::*;
-use common::types::{Now, Uuid};
+use common::types::{BrokerId, Now, Uuid};
 use config::BrokerConfig;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use storage::testing::MeasuringAllocator;
+use transport::sasl::{ScramCredential, ScramHash};
 
 #[global_allocator]
 static ALLOCATOR: MeasuringAllocator = MeasuringAllocator;
@@ -14,7 +16,8 @@ const SMALL: usize = 200;
 
 fn apply<C: Command>(image: &mut MetadataImage, command: &C, policy: &Policy) {
     let (now, fresh_id) = (Now::default(), &mut Uuid::new_v4);
-    let mut inputs = Inputs { now, expiry_time: now.wall, index: 1, seed: 0, fresh_id, policy };
+    let seed = BuildHasherDefault::<DefaultHasher>::default().hash_one(image.topics.partition_count());
+    let mut inputs = Inputs { now, expiry_time: now.wall, index: 1, seed, fresh_id, policy };
     let (changes, _) = command.decide(image, &mut inputs).unwrap();
     assert!(!changes.is_empty());
     image.apply_all(&changes).unwrap();
@@ -35,26 +38,45 @@ fn acl(topic: usize, user: usize, host: usize) -> AclBinding {
     }
 }
 
-/// A broker with two disks, and `size` topics that each have a setting and an ACL.
+fn users(numbers: std::ops::Range<usize>) -> AlterScramUsers {
+    let key = || vec![1; 32];
+    let credential =
+        || ScramCredential { salt: key(), stored_key: key(), server_key: key(), iterations: 4096 };
+    let user = |number: usize| ScramUser {
+        name: number.to_string(),
+        hash: ScramHash::Sha256,
+        credential: credential(),
+    };
+    AlterScramUsers { changes: numbers.map(user).map(ScramUserChange::Set).collect() }
+}
+
+/// A broker with two disks, and `size` topics that each have a setting, a user and an ACL.
 fn cluster(size: usize, policy: &Policy) -> MetadataImage {
     let directories = vec![Uuid::from_u128(1), Uuid::from_u128(2)];
     let broker = BrokerRegistration { fenced: false, directories, ..BrokerRegistration::example(1) };
     let mut image = MetadataImage::default();
     image.apply_all(&[Change::feature_level(DRAVE_VERSION, 8), Change::BrokerRegistered(broker)]).unwrap();
     apply(&mut image, &topics(0..size), policy);
-    image.apply_all(&Vec::from_iter((0..size).map(|number| Change::AclAdded(acl(number, 0, 0))))).unwrap();
+    apply(&mut image, &users(0..size), policy);
+    image
+        .apply_all(&Vec::from_iter((0..size).map(|number| Change::AclAdded(acl(number, number, 0)))))
+        .unwrap();
     image
 }
 
 #[test]
-fn one_topic_or_acl_costs_at_most_twice_as_much_at_ten_times_the_size() {
+fn one_topic_user_or_acl_costs_at_most_twice_as_much_at_ten_times_the_size() {
     let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10_000 };
     let deletion = |pattern| DeleteAcls {
         filters: vec![AclFilter { name: Some("t7".into()), pattern, ..AclFilter::default() }],
     };
+    let of_user = AclFilter { principal: Some("User:7".into()), ..AclFilter::default() };
     let [small, large] = [SMALL, 10 * SMALL].map(|size| {
         let before = cluster(size, &policy);
-        let changes: [&dyn Fn(&mut MetadataImage); 3] = [
+        assert!(ALLOCATOR.largest_allocation(|| assert_eq!(of_user.select(&before).count(), 1)) < 1_000);
+        let changes: [&dyn Fn(&mut MetadataImage); 5] = [
+            &|image| apply(image, &users(size..size + 1), &policy),
+            &|image| apply(image, &DeleteAcls { filters: vec![of_user.clone()] }, &policy),
             &|image| apply(image, &topics(size..size + 1), &policy),
             &|image| apply(image, &deletion(AclPatternFilter::Any), &policy),
             &|image| apply(image, &deletion(AclPatternFilter::Match), &policy),
@@ -68,6 +90,34 @@ fn one_topic_or_acl_costs_at_most_twice_as_much_at_ten_times_the_size() {
         })
     });
     assert!(small.iter().zip(large).all(|(small, large)| large <= 2 * small), "{small:?}, {large:?}");
+}
+
+#[test]
+fn no_survivor_inherits_more_than_a_quarter_of_fifty_leaders() {
+    let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10_000 };
+    let broker = |id: i32| {
+        let (rack, directories) = (Some((id % 3).to_string()), vec![Uuid::from_u128(1 + id as u128)]);
+        Change::BrokerRegistered(BrokerRegistration {
+            fenced: false,
+            rack,
+            directories,
+            ..BrokerRegistration::example(id)
+        })
+    };
+    for partitions in [1, 3, 6, 12, 30] {
+        let mut image = MetadataImage::default();
+        image.apply_all(&Vec::from_iter((0..12).map(broker))).unwrap();
+        for number in 0..600 / partitions as usize {
+            let mut request = topics(number..number + 1);
+            (request.topics[0].partitions, request.topics[0].replication_factor) = (partitions, 3);
+            apply(&mut image, &request, &policy);
+        }
+        for leader in (0..12).map(BrokerId) {
+            let inherited = Vec::from_iter((0..12).map(|id| image.topics.successions(leader, BrokerId(id))));
+            let led: usize = inherited.iter().sum();
+            assert!(led > 0 && inherited.iter().all(|count| 4 * count <= led), "{partitions}: {inherited:?}");
+        }
+    }
 }
 
 #[test]

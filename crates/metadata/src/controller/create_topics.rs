@@ -114,7 +114,7 @@ impl PlacementContext {
         replication_factor: usize,
     ) -> ItemResult<Vec<AssignedReplicas>> {
         let placer = Placer::new(self.draft.image(), replication_factor, self.seed)?;
-        Ok(placer.place(partitions))
+        Ok(placer.place(partitions, &self.draft.image().topics))
     }
 
     /// Adds partitions to a topic, starting with number `first`.

@@ -1,9 +1,10 @@
 //! Assigns the replicas of new partitions to brokers.
 
 use super::{ApiError, ItemResult};
-use crate::image::MetadataImage;
+use crate::image::{MetadataImage, TopicsImage};
 use common::types::{BrokerId, ErrorCode};
 use placement::RackRing;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The brokers of one partition. The preferred leader is the first.
@@ -58,10 +59,21 @@ impl Placer {
         })
     }
 
-    pub fn place(&self, partitions: Range<i32>) -> Vec<AssignedReplicas> {
+    /// The first follower succeeds a failed leader, so it is the one that inherits the fewest of the leader's
+    /// partitions in `topics`.
+    pub fn place(&self, partitions: Range<i32>, topics: &TopicsImage) -> Vec<AssignedReplicas> {
+        let mut added = BTreeMap::<_, usize>::new();
         let complete = |active: Vec<i32>| {
-            let active = active.into_iter().map(BrokerId);
-            active.chain(self.inactive.iter().copied()).take(self.replication_factor).collect()
+            let mut active = Vec::from_iter(active.into_iter().map(BrokerId));
+            if let [leader, followers @ ..] = &mut active[..]
+                && !followers.is_empty()
+            {
+                followers.sort_by_key(|id| {
+                    topics.successions(*leader, *id) + added.get(&(*leader, *id)).unwrap_or(&0)
+                });
+                *added.entry((*leader, followers[0])).or_default() += 1;
+            }
+            active.into_iter().chain(self.inactive.iter().copied()).take(self.replication_factor).collect()
         };
         let partitions = partitions.start as usize..partitions.end as usize;
         self.ring.assign(partitions, self.replication_factor).into_iter().map(complete).collect()

@@ -6,7 +6,6 @@ use super::names::topic_name_error;
 use super::{ApiError, ItemResult, coordinator_topics, setting_levels, tiering};
 use crate::features::has_format_4;
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
-use crate::principals::copy_target;
 use common::types::ErrorCode;
 use config::{
     BrokerConfig, CLEANUP_POLICY, Compatibility, FeaturePair, LimitConflict, Overrides, Scope, TopicConfig,
@@ -148,7 +147,6 @@ impl TopicChange<'_> {
             .map_err(|error| self.advise(error, &format!("remove drave.schedule.target from '{target}'")))
     }
 
-    /// Finding a role takes a scan of the schedules or groups, so only roles that would conflict are looked up.
     fn check_roles(&self) -> ItemResult<()> {
         let [old, new] = [self.present, self.after].map(TopicPolicy::of_values);
         let conflict =
@@ -160,7 +158,7 @@ impl TopicChange<'_> {
             return Err(self.advise(self.refusal(pair, Some(source)), &remedy));
         }
         if let Some(pair) = conflict(TopicFeature::DeadLetters)
-            && self.image.configs.groups().any(|(_, values)| copy_target(values) == Some(self.topic))
+            && self.image.configs.is_dead_letter_topic(self.topic)
         {
             // The requester may lack the permission to see the group's name.
             let remedy = "change errors.deadletterqueue.topic.name of that group";

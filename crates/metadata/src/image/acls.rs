@@ -4,7 +4,7 @@ use crate::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
 use common::types::{AclHost, HostRange, unmatchable_acl};
-use rpds::HashTrieMapSync;
+use rpds::{HashTrieMapSync, RedBlackTreeSetSync};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::ops::Bound;
@@ -22,6 +22,8 @@ type PatternRules = BTreeMap<String, BTreeMap<AclRule, Option<HostRange>>>;
 /// Rules by name or prefix. The hasher is not random, so that equal images have equal snapshots.
 type Rules = HashTrieMapSync<String, Arc<PatternRules>, BuildHasherDefault<DefaultHasher>>;
 
+type FoundPattern<'a> = (AclPatternType, &'a String, &'a Arc<PatternRules>);
+
 /// The ACLs of all resources.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclsImage([ResourceRules; AclResourceType::ALL.len()]);
@@ -36,6 +38,8 @@ struct ResourceRules {
     /// The number of prefixes of each length, in bytes. Each check iterates over it: a persistent map would allocate
     /// then.
     prefix_lengths: Arc<BTreeMap<usize, usize>>,
+    /// Each principal with the name and type of every pattern in which it has a rule.
+    by_principal: RedBlackTreeSetSync<(String, String, AclPatternType)>,
 }
 
 /// A client that wants to do something.
@@ -96,12 +100,13 @@ impl AclsImage {
             let ends = rules.prefix_lengths.keys().take_while(|len| **len <= name.len());
             ends.filter_map(|len| name.get(..*len)).any(|prefix| denies(&rules.prefixed, prefix))
         };
-        let literal = rules.literal.iter().filter(|(_, rules)| has(rules, AclPermission::Allow));
-        let prefixed = rules.prefixed.iter().filter(|(_, rules)| has(rules, AclPermission::Allow));
-        literal
-            .into_iter()
-            .any(|(name, _)| name == ANY_NAME || !denies(&rules.literal, name) && !has_denied_prefix(name))
-            || prefixed.into_iter().any(|(name, _)| !has_denied_prefix(name))
+        let own = [requester.principal, ANY_PRINCIPAL].into_iter().flat_map(|it| rules.patterns_of(it));
+        own.filter(|(_, _, rules)| has(rules, AclPermission::Allow)).any(|(kind, name, _)| match kind {
+            AclPatternType::Literal => {
+                name == ANY_NAME || !denies(&rules.literal, name) && !has_denied_prefix(name)
+            }
+            AclPatternType::Prefixed => !has_denied_prefix(name),
+        })
     }
 
     /// All ACLs.
@@ -152,7 +157,11 @@ impl AclsImage {
         host: Option<&'a str>,
     ) -> impl Iterator<Item = AclBinding> + 'a {
         AclResourceType::ALL.iter().flat_map(move |&resource| {
-            self.of(resource).patterns(name, applying).into_iter().flat_map(move |(kind, name, rules)| {
+            let patterns = match (name, principal) {
+                (None, Some(principal)) => self.of(resource).patterns_of(principal).collect(),
+                _ => self.of(resource).patterns(name, applying),
+            };
+            patterns.into_iter().flat_map(move |(kind, name, rules)| {
                 let pattern = move || AclPattern { resource, kind, name: name.clone() };
                 rules_of(rules, principal, host)
                     .map(move |rule| AclBinding { pattern: pattern(), rule: rule.clone() })
@@ -186,14 +195,14 @@ impl AclsImage {
 
     fn insert(&mut self, acl: &AclBinding, with_range: bool) {
         let range = AclHost::parse(&acl.rule.host).range().filter(|_| with_range);
-        self.change(&acl.pattern, |rules| {
+        self.change(acl, |rules| {
             rules.entry(acl.rule.principal.clone()).or_default().insert(acl.rule.clone(), range);
         });
     }
 
     /// Removes one ACL. The others of the resource stay.
     pub(super) fn remove(&mut self, acl: &AclBinding) {
-        self.change(&acl.pattern, |rules| {
+        self.change(acl, |rules| {
             let Some(own) = rules.get_mut(&acl.rule.principal) else { return };
             own.remove(&acl.rule);
             if own.is_empty() {
@@ -202,7 +211,7 @@ impl AclsImage {
         });
     }
 
-    fn change(&mut self, pattern: &AclPattern, change: impl FnOnce(&mut PatternRules)) {
+    fn change(&mut self, AclBinding { pattern, rule }: &AclBinding, change: impl FnOnce(&mut PatternRules)) {
         let all = &mut self.0[place(pattern.resource)];
         // Shared rules would be copied for each change.
         all.wildcard = None;
@@ -214,6 +223,12 @@ impl AclsImage {
         let was_known = known.is_some();
         let mut rules = known.unwrap_or_default();
         change(Arc::make_mut(&mut rules));
+        let indexed = (rule.principal.clone(), pattern.name.clone(), pattern.kind);
+        if rules.contains_key(&rule.principal) {
+            all.by_principal.insert_mut(indexed);
+        } else {
+            all.by_principal.remove_mut(&indexed);
+        }
         let is_known = !rules.is_empty();
         if is_known {
             map.insert_mut(pattern.name.clone(), rules)
@@ -277,12 +292,15 @@ impl ResourceRules {
         literal.into_iter().chain(&self.wildcard).chain(prefixed)
     }
 
+    fn patterns_of<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = FoundPattern<'a>> {
+        let following =
+            self.by_principal.range((principal.to_owned(), String::new(), AclPatternType::Literal)..);
+        let own = following.take_while(move |(owner, ..)| owner == principal);
+        own.filter_map(|(_, name, kind)| Some((*kind, name, self.of_kind(*kind).get(name)?)))
+    }
+
     /// See [`AclsImage::find`].
-    fn patterns(
-        &self,
-        name: Option<&str>,
-        applying: bool,
-    ) -> Vec<(AclPatternType, &String, &Arc<PatternRules>)> {
+    fn patterns(&self, name: Option<&str>, applying: bool) -> Vec<FoundPattern<'_>> {
         let kinds = [AclPatternType::Literal, AclPatternType::Prefixed].into_iter();
         let Some(name) = name else {
             let all = |kind| self.of_kind(kind).iter().map(move |(name, rules)| (kind, name, rules));

@@ -2,9 +2,10 @@
 
 use super::changed_keys::ChangedKeys;
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
+use crate::principals::copy_target;
 use config::{
     GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, ShareGroupDefaults, ShareGroupSettings,
-    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue, schedule_target,
+    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue,
 };
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,8 @@ pub struct ConfigsImage {
     values: RedBlackTreeMapSync<ConfigResource, Arc<BTreeMap<String, String>>>,
     /// The topics that are queues.
     queues: RedBlackTreeSetSync<ConfigResource>,
-    schedules: RedBlackTreeSetSync<ConfigResource>,
+    /// Each target topic with its schedule topics, and each dead-letter topic with its groups.
+    writers: RedBlackTreeSetSync<(String, ConfigResource)>,
     /// The topics that the balancer must not move.
     excluded: RedBlackTreeSetSync<ConfigResource>,
     changed: ChangedKeys<ConfigResource>,
@@ -87,9 +89,18 @@ impl ConfigsImage {
 
     /// The first schedule that delivers to this topic.
     pub(crate) fn schedule_for(&self, target: &str) -> Option<&str> {
-        let delivers =
-            |topic: &&ConfigResource| self.of(topic).is_some_and(|own| schedule_target(own) == Some(target));
-        Some(&self.schedules.iter().find(delivers)?.name)
+        self.first_writer(target, ConfigResource::topic(""))
+    }
+
+    pub(crate) fn is_dead_letter_topic(&self, topic: &str) -> bool {
+        self.first_writer(topic, ConfigResource::group("")).is_some()
+    }
+
+    /// `lowest` has the wanted kind, and no name.
+    fn first_writer(&self, target: &str, lowest: ConfigResource) -> Option<&str> {
+        let kind = lowest.kind;
+        let (found, writer) = self.writers.range((target.to_owned(), lowest)..).next()?;
+        (found == target && writer.kind == kind).then_some(writer.name.as_str())
     }
 
     fn is_set(&self, topic: &str, flag: &str) -> bool {
@@ -163,7 +174,13 @@ impl ConfigsImage {
         edit: impl FnOnce(&mut Arc<BTreeMap<String, String>>) -> T,
     ) -> T {
         let mut values = self.values.get_mut(resource).map(std::mem::take).unwrap_or_default();
+        if let Some(target) = copy_target(&values) {
+            self.writers.remove_mut(&(target.to_owned(), resource.clone()));
+        }
         let result = edit(&mut values);
+        if let Some(target) = copy_target(&values) {
+            self.writers.insert_mut((target.to_owned(), resource.clone()));
+        }
         if values.is_empty() {
             self.values.remove_mut(resource);
         } else {
@@ -179,11 +196,9 @@ impl ConfigsImage {
     fn index(&mut self, topic: &ConfigResource) {
         let own = self.values.get(topic);
         let is_excluded = self.is_excluded_from_balancing(&topic.name);
-        for (set, belongs) in [
-            (&mut self.queues, own.is_some_and(|own| is_queue(own))),
-            (&mut self.schedules, own.is_some_and(|own| schedule_target(own).is_some())),
-            (&mut self.excluded, is_excluded),
-        ] {
+        for (set, belongs) in
+            [(&mut self.queues, own.is_some_and(|own| is_queue(own))), (&mut self.excluded, is_excluded)]
+        {
             match (belongs, set.contains(topic)) {
                 (true, false) => set.insert_mut(topic.clone()),
                 (false, true) => _ = set.remove_mut(topic),

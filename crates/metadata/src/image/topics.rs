@@ -30,6 +30,8 @@ pub struct TopicsImage {
     offline_count: usize,
     /// The number of replicas of existing topics, by log directory. None is 0.
     directory_loads: RedBlackTreeMapSync<Uuid, usize>,
+    /// The number of partitions, by their first two replicas. None is 0.
+    successions: RedBlackTreeMapSync<(BrokerId, BrokerId), usize>,
     /// The topics that have changed in `by_id`, or have left `restorable`.
     changed: ChangedKeys<Uuid>,
 }
@@ -142,6 +144,13 @@ impl TopicImage {
     }
 }
 
+fn add_to_count<K: Ord>(counts: &mut RedBlackTreeMapSync<K, usize>, key: K, added: isize) {
+    match counts.get(&key).copied().unwrap_or(0).wrapping_add_signed(added) {
+        0 => _ = counts.remove_mut(&key),
+        count => counts.insert_mut(key, count),
+    }
+}
+
 impl TopicsImage {
     pub fn by_id(&self, id: Uuid) -> Option<&Arc<TopicImage>> {
         self.by_id.get(&id)
@@ -192,6 +201,11 @@ impl TopicsImage {
     /// The number of replicas in a log directory.
     pub fn replicas_in(&self, directory: Uuid) -> usize {
         self.directory_loads.get(&directory).copied().unwrap_or(0)
+    }
+
+    /// The number of partitions that `successor` takes over if their preferred leader `leader` fails.
+    pub(crate) fn successions(&self, leader: BrokerId, successor: BrokerId) -> usize {
+        self.successions.get(&(leader, successor)).copied().unwrap_or(0)
     }
 
     pub fn len(&self) -> usize {
@@ -274,11 +288,11 @@ impl TopicsImage {
         if partition.leader.is_none() {
             self.offline_count = self.offline_count.wrapping_add_signed(sign);
         }
-        for directory in partition.replicas.iter().map(|replica| replica.directory) {
-            match self.replicas_in(directory).wrapping_add_signed(sign) {
-                0 => _ = self.directory_loads.remove_mut(&directory),
-                load => self.directory_loads.insert_mut(directory, load),
-            }
+        for replica in &partition.replicas {
+            add_to_count(&mut self.directory_loads, replica.directory, sign);
+        }
+        if let [first, second, ..] = &partition.replicas[..] {
+            add_to_count(&mut self.successions, (first.broker, second.broker), sign);
         }
     }
 
