@@ -48,6 +48,12 @@ impl CachedCheckpoints {
         Ok(offsets)
     }
 
+    /// Whether the file is known to have no row for any of `names`.
+    fn lacks(&self, file: OffsetFile, names: &BTreeSet<PartitionName>) -> bool {
+        let known = self.contents.get(file.name()).filter(|_| !self.damaged.contains(file.name()));
+        known.is_some_and(|offsets| !names.iter().any(|name| offsets.contains_key(name)))
+    }
+
     /// Writes `offsets` unless the file has them already. After a failed write, the contents are read again.
     fn replace(
         &mut self,
@@ -161,6 +167,9 @@ pub(super) fn remove_rows(
     let mut cached = cached.lock();
     let copies = copies_in(table, dir);
     for file in ALL {
+        if cached.lacks(*file, names) {
+            continue;
+        }
         let mut offsets = cached.read(dir, *file)?;
         offsets.retain(|name, _| !names.contains(name));
         offsets.extend(rows(*file, &copies));

@@ -242,9 +242,12 @@ impl Reconciler {
         if !self.disk_work.removals.is_empty() {
             return vec![];
         }
-        self.remove_stale_rows();
         let next = || self.disk_work.opens.pop_first().map(|(_, log)| log);
         let mut batch: Vec<LogToOpen> = std::iter::from_fn(next).take(max_opens).collect();
+        // Otherwise the periodic checkpoints drop the rows, which spares a deletion from rewriting those of all logs.
+        if self.has_removals_to_confirm() || batch.iter().any(|log| self.has_stale_rows(log)) {
+            self.remove_stale_rows();
+        }
         self.withhold_missing(&mut batch);
         self.bring_back(&mut batch);
         self.create_directories(&mut batch);
@@ -261,7 +264,7 @@ impl Reconciler {
     /// Whether something failed that may succeed later with the same image.
     pub fn is_waiting(&self) -> bool {
         self.phase == Phase::LoweringRecoveryPoints
-            || !self.disk_work.stale_rows.is_empty()
+            || !self.disk_work.stale_rows.is_empty() && self.has_removals_to_confirm()
             || !self.without_role.is_empty()
             || !self.parts.table.retryable_topics().is_empty()
             || !self.elections.is_empty()
@@ -329,7 +332,7 @@ impl Reconciler {
         }
     }
 
-    /// Whether the checkpoints still have rows of a removed log with this name.
+    /// Whether the checkpoints may still have rows of a removed log with this name.
     fn has_stale_rows(&self, wanted: &LogToOpen) -> bool {
         let names = self.disk_work.stale_rows.get(&wanted.dir.id());
         names.is_some_and(|names| names.contains(&wanted.name()))

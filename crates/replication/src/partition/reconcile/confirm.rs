@@ -109,6 +109,12 @@ impl Reconciler {
         led.collect()
     }
 
+    /// After a confirmation, the image no longer shows that checkpoint rows belong to a removed log.
+    pub(super) fn has_removals_to_confirm(&self) -> bool {
+        !self.confirmation.released.is_empty()
+            || self.last_image.topics.deletions_of(self.parts.me).next().is_some()
+    }
+
     /// None while a directory is offline: it may hold a replica of a deleted topic.
     fn gone_topics(&self, image: &MetadataImage) -> Vec<Uuid> {
         let dirs = &self.parts.dirs;

@@ -66,6 +66,20 @@ fn a_restored_topic_has_its_records_and_no_deleted_ones() {
 }
 
 #[test]
+fn a_deletion_rewrites_the_checkpoints_only_once_its_name_is_needed() {
+    let disk = Arc::new(FaultDisk::new(50));
+    let mut life = half_deleted(&disk);
+    let rows = |life: &BrokerProcess| {
+        let rows = checkpoint::ALL.iter().map(|file| life.dirs.all()[0].read_offsets(*file).unwrap().len());
+        rows.sum::<usize>()
+    };
+    life.reconciler.reconcile(image(2, &deleted_for_now()), NOW);
+    assert_eq!((rows(&life), life.reconciler.is_waiting()), (3, false));
+    life.reconciler.reconcile(image(3, &[deleted_for_now(), created(NEWER, 0)].concat()), NOW);
+    assert_eq!(rows(&life), 0);
+}
+
+#[test]
 fn a_topic_that_is_deleted_for_good_leaves_no_directory() {
     for restarts in [false, true] {
         let disk = Arc::new(FaultDisk::new(52));
