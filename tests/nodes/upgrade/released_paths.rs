@@ -18,11 +18,15 @@ use coordinator::transaction::record::NamedPartition;
 use drave::api::is_internal;
 use drave::broker::BrokerError::Protection;
 use placement::report::BalancerOrder;
-use replication::partition::replica::{Acks, LeaderAppend, LogFault, PinRequest, QueueBacklog, Replica};
+use replication::partition::replica::{
+    Acks, FetchPosition, FollowerRead, LeaderAppend, LogFault, PinRequest, QueueBacklog, ReadRecords, Replica,
+};
 use schedule::ScheduleFigures;
 use share::ShareFigures;
 use transport::tls::{InvalidProtection, ListenerProtection};
 use transport::wire::compacted_copy::{CompactedEnd, CompactedRecords, PartialCopy};
+use transport::wire::fetch_response::PartitionReply;
+use transport::wire::replica_fetch::{ReplicaFetchPartition, ReplicaFetchTarget};
 
 const _: fn(&drave::api::ControllerContext) = |node| {
     let _ = &node.protections;
@@ -38,6 +42,11 @@ const _: fn(&drave::api::ControllerContext) = |node| {
         (broker.services.takes_backups(), broker.services.backup_overview())
     };
     let _ = storage::log::LogWriter::trusted_compacted_end;
+    let _ = |a: FetchPosition, b: FollowerRead, c: ReadRecords| (a.copy, b.copy, c.compaction);
+    let _ = |a: ReplicaFetchTarget, b: ReplicaFetchPartition, c: PartitionReply| {
+        (a.copy, b.compaction, c.compaction)
+    };
+    let _ = replication::partition::state::State::follower_continues_copy;
     let _ = net::BoundListener::protected_by;
     let _ = (BbrRestarts::new, BbrRestarts::before_send, transport::tls::OwnedOutput::socket);
     let _ = share::SharePartition::figures;

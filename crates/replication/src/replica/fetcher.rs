@@ -482,6 +482,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
             last_epoch: position.last_epoch.0,
             log_start: position.log_start,
             max_bytes: self.settings.fetch_max_bytes,
+            copy: None,
         }
     }
 

@@ -120,6 +120,7 @@ impl LeaderStream {
             max_bytes: 0,
             at_least_one: false,
             is_throttled: replica.is_throttled_leader(),
+            copy: None,
         };
         let step = replica.begin_stream(&read, now);
         step.isr_change.into_iter().for_each(|change| isr.propose(replica.clone(), change));

@@ -119,7 +119,7 @@ mod tests {
     }
 
     fn target(offset: Offset) -> ReplicaFetchTarget {
-        ReplicaFetchTarget { leader_epoch: 1, offset, last_epoch: 1, log_start: 0, max_bytes: 9 }
+        ReplicaFetchTarget { leader_epoch: 1, offset, last_epoch: 1, log_start: 0, max_bytes: 9, copy: None }
     }
 
     /// The next request for exactly these partitions: session id, epoch, changed and forgotten partitions.

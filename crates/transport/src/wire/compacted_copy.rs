@@ -1,8 +1,5 @@
 //! Tagged fields of Fetch that only release 0.5.0 uses. Its nodes need no answer to them.
 
-#![deprecated = "a copy of a compacted log starts again in a new leader epoch"]
-#![allow(deprecated, reason = "released types that refer to each other")]
-
 use super::tagged::{COMPACTED_COPY, decode_numbers};
 use bytes::Bytes;
 use common::types::{LeaderEpoch, Offset};

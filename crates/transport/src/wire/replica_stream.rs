@@ -234,6 +234,7 @@ impl StreamStart {
                 last_epoch: body.get_i32(),
                 log_start: body.get_i64(),
                 max_bytes: body.get_i32(),
+                copy: None,
             },
             high_watermark: body.get_i64(),
         }));

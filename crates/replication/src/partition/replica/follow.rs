@@ -31,6 +31,8 @@ pub struct FetchPosition {
     pub may_acknowledge: bool,
     /// The checkpoint has the log start.
     pub is_log_start_checkpointed: bool,
+    /// Has no effect.
+    pub copy: Option<transport::wire::compacted_copy::PartialCopy>,
 }
 
 /// The position of a fetch, to check that its response still applies.
@@ -71,6 +73,7 @@ impl Replica {
             log_start: log_start.min(written),
             may_acknowledge,
             is_log_start_checkpointed,
+            copy: None,
         })
     }
 

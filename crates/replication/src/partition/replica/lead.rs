@@ -24,6 +24,8 @@ pub struct FollowerRead {
     pub at_least_one: bool,
     /// The leader's throttle is exhausted. Followers that the high watermark waits for are read for anyway (KIP-73).
     pub is_throttled: bool,
+    /// Has no effect.
+    pub copy: Option<transport::wire::compacted_copy::PartialCopy>,
 }
 
 /// The result of a follower's read.

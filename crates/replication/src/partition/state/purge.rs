@@ -22,9 +22,17 @@ impl State {
 
     /// Call this after [`State::check_fetching`].
     pub fn follower_starts_empty(&mut self, id: BrokerId, epoch: BrokerEpoch) {
+        self.follower_in(id, epoch).purged_during_copy = Some(0);
+    }
+
+    #[deprecated = "a copy of a compacted log starts again in a new leader epoch"]
+    pub fn follower_continues_copy(&mut self, id: BrokerId, epoch: BrokerEpoch) {
+        self.follower_in(id, epoch).purged_during_copy.get_or_insert(0);
+    }
+
+    fn follower_in(&mut self, id: BrokerId, epoch: BrokerEpoch) -> &mut FollowerState {
         let known = self.followers.remove(&id).filter(|follower| follower.broker_epoch == epoch);
-        let follower = self.followers.entry(id).or_insert(known.unwrap_or_else(|| FollowerState::new(epoch)));
-        follower.purged_during_copy = Some(0);
+        self.followers.entry(id).or_insert(known.unwrap_or_else(|| FollowerState::new(epoch)))
     }
 
     /// Whether this replica can drop its log without the risk of being elected.

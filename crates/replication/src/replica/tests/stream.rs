@@ -257,8 +257,14 @@ fn start(leader: &StreamingLeader, epoch: i32, now: Mono) -> Option<OpenStream> 
 }
 
 fn start_request(epoch: i32) -> StreamStart {
-    let target =
-        ReplicaFetchTarget { leader_epoch: epoch, offset: 0, last_epoch: -1, log_start: 0, max_bytes: 1000 };
+    let target = ReplicaFetchTarget {
+        leader_epoch: epoch,
+        offset: 0,
+        last_epoch: -1,
+        log_start: 0,
+        max_bytes: 1000,
+        copy: None,
+    };
     let at = TopicPartition { topic: TOPIC, partition: 0 };
     StreamStart {
         replica: 2,

@@ -37,6 +37,7 @@ fn partition() -> impl Strategy<Value = PartitionReply> {
             aborted,
             preferred_read_replica: preferred,
             records: records.into_iter().map(|bytes| ResponseChunk::Bytes(bytes.into())).collect(),
+            compaction: None,
         },
     )
 }

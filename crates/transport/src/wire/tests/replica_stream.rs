@@ -28,6 +28,7 @@ fn start() -> StreamRequest {
         last_epoch: 4,
         log_start: 9,
         max_bytes: 1 << 20,
+        copy: None,
     };
     let partitions = vec![StreamStartPartition { at, target, high_watermark: 69_999 }];
     let (max_wait_ms, max_bytes) = (500, 10 << 20);
