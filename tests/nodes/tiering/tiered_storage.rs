@@ -32,6 +32,8 @@ fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
     for (line, expected) in documented(PAGE) {
         assert_eq!(shell(&user, line), expected, "{line}");
     }
+    shell(&user, "drave backup create; drave backup restore --topic events --as copy --yes");
+    assert_eq!(user.drave("consume copy --from start --exit").ok(), all);
     user.drave("topic delete copy --yes").ok();
     user.drave("topic set events local.retention.ms=1").ok();
     await_local_start(&user, 3);

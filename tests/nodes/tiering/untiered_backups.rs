@@ -161,7 +161,8 @@ fn a_bucket_with_object_lock_takes_backups_and_an_erasure_names_its_versions() {
 fn the_manual_leads_to_a_rehearsed_restore() {
     let store = Store::new();
     let ((_original, original), (_rehearsal, rehearsal)) = (store.node(&[]), node(&[]));
-    for (line, expected) in documented(PAGE) {
+    let (on_one_machine, _) = PAGE.split_once("## Back up a production cluster").unwrap();
+    for (line, expected) in documented(on_one_machine) {
         let user = if line.contains("localhost:9192") { &rehearsal } else { &original };
         let line = line.replace("file://$PWD/backups", &store.url()).replace(" -b localhost:9192", "");
         // Ids, times and sizes differ.
