@@ -5,7 +5,7 @@ use crate::fixtures::mirrors::SMALL;
 use crate::fixtures::object_store::settings;
 use crate::fixtures::schemas::REGISTRY;
 use crate::fixtures::transaction_requests::Producer;
-use crate::fixtures::user::{User, shell};
+use crate::fixtures::user::{User, documented, shell};
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
@@ -15,9 +15,9 @@ use crate::support::wire::Wire;
 fn drill() -> Vec<String> {
     let page = include_str!("../../../docs/migrate/switching.md");
     let section = page.split_once("## Rehearse a failover").unwrap().1;
-    let script = section.split("```").nth(1).unwrap();
-    let commands = script.lines().filter_map(|line| line.split('#').next()?.trim().strip_prefix("drave "));
-    commands.map(|command| command.replace(" main", " m")).collect()
+    let section = section.split("\n## ").next().unwrap();
+    let commands = documented(section).filter_map(|(line, _)| line.strip_prefix("drave "));
+    commands.map(|command| command.replace(" main", " m").replace(" --context standby", "")).collect()
 }
 
 #[test]
@@ -27,12 +27,12 @@ fn the_drill_of_the_manual_leaves_no_trace_and_can_be_repeated() {
     let [verify, failover, consume, rejoin, verify_again] = &drill()[..] else { panic!("{:?}", drill()) };
     old.drave("topic create orders -p 1").ok();
     old.write("orders", 0..3);
-    old.values("orders --group billing");
+    old.values("orders --group readers");
     new.follow(&old);
     for round in [3, 7] {
         old.write("orders", round..round + 2);
         new.await_copy(&old, "orders");
-        new.await_text("group show billing", "orders\t0\t3\t");
+        new.await_text("group show readers", "orders\t0\t3\t");
         new.drave(verify).ok();
         assert!(new.drave(failover).err.contains("the source still responds"));
         old.write("orders", round + 2..round + 4);
@@ -42,13 +42,13 @@ fn the_drill_of_the_manual_leaves_no_trace_and_can_be_repeated() {
         new.refused("mirror rejoin m", "Discard 3 records");
         assert_eq!(new.drave(rejoin).ok(), "orders\t1\t2\t3\n", "only the difference is copied");
         new.await_copy(&old, "orders");
-        new.await_text("group show billing", "orders\t0\t3\t");
+        new.await_text("group show readers", "orders\t0\t3\t");
         new.drave(verify_again).ok();
     }
     cluster.node(1).restart();
     cluster.until_whole();
     new.await_text("mirror promote m --yes", "topics made writable: 1");
-    assert_eq!(new.values("orders --group billing"), "3 4 5 6 7 8 9 10");
+    assert_eq!(new.values("orders --group readers"), "3 4 5 6 7 8 9 10");
 }
 
 #[test]
