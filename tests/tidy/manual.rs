@@ -39,6 +39,30 @@ fn links_of_pages_lead_to_their_sections() {
     report(wrong);
 }
 
+/// A new cluster starts at the highest levels, so the readers of a guide need not know them.
+#[test]
+fn guides_do_not_mention_feature_levels() {
+    const EXEMPT: [&str; 5] = [
+        "CHANGELOG.md",
+        "docs/architecture.md",
+        "docs/contribute/",
+        "docs/operate/upgrade.md",
+        "docs/reference/",
+    ];
+    const TERMS: [&str; 3] = ["drave.version", "metadata.version", "feature level"];
+    let mut wrong = vec![];
+    for (path, text) in pages() {
+        if EXEMPT.iter().any(|prefix| path.starts_with(prefix)) {
+            continue;
+        }
+        let text = text.to_lowercase().replace('\n', " ");
+        for term in TERMS.into_iter().filter(|&term| text.contains(term)) {
+            wrong.push(format!("{path}: `{term}` belongs in the upgrade guide or the reference"));
+        }
+    }
+    report(wrong);
+}
+
 /// Messages, comments and scripts name pages by their path from the root.
 #[test]
 fn named_pages_exist() {
