@@ -4,14 +4,13 @@ import argparse
 import os
 import sys
 import threading
-import time
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 
 from .areas import AREAS, CASES, NIGHTLY
 from .builds import SIMULATION, WORKSPACE, Build, BuildError, build
 from .cases import list_cases, run_cases
-from .checks import HEAVY, LINTERS, NIGHTLY_SEED, RELEASED, run_checks
+from .checks import HEAVY, INTERLEAVINGS, LINTERS, NIGHTLY_SEED, RELEASED, run_checks
 from .commands import DRAVE, OUTPUT, echo, shell, step, stop_children_on_signals
 from .prerequisites import PROVIDERS, SHARED, AnyItem, provide, runnable
 from .report import Item, Outcome, Report
@@ -49,36 +48,40 @@ def prepare_and_lint(report: Report) -> None:
 
 
 def simulate_in_idle_time(cargo_is_free: threading.Event, report: Report) -> Build:
-    """Process tests often wait. The simulation needs only CPU time, and does not depend on when it gets it."""
     cargo_is_free.wait()
-    # On Linux, this applies to the calling thread and to the processes that it starts.
-    os.nice(19)
-    simulation = build(SIMULATION)
+    simulation = build_simulation_in_idle_time()
     nextest("simulation", simulation, (test for test in simulation.tests if test.is_plain), report)
     return simulation
 
 
-def run_area(area: str, only: list[str], built: Build, report: Report) -> None:
-    def select(items: Iterable[AnyItem]) -> list[AnyItem]:
-        return [item for item in items if item.area == area and (not only or item.name in only)]
-
-    tests = select(built.tests)
-    crash_seeds = "DRAVE_CRASH_SEEDS=${DRAVE_CRASH_SEEDS:-4000}"
-    nextest(area, built, (test for test in tests if "soak::" not in test.name), report, crash_seeds)
-    nextest(f"{area}-soak", built, (test for test in tests if "soak::" in test.name), report, "PROPTEST_CASES=400")
-    run_checks(select(LINTERS + RELEASED), report)
-    run_checks(select(HEAVY), report, at_once=1)
-    if area in CASES.values():
-        runnable(select([Item(area, f"cases-of-{area}", ("cases",))]), report)
-        run_cases(SHARED / "cases", DRAVE, select(list_cases(SHARED / "cases")), report)
+def build_simulation_in_idle_time() -> Build:
+    """Process tests often wait. The simulation needs only CPU time, and does not depend on when it gets it."""
+    # On Linux, this applies to the calling thread and to the processes that it starts from now on.
+    os.nice(19)
+    return build(SIMULATION)
 
 
 def run_areas(areas: list[str], only: list[str], report: Report) -> None:
-    built = build(WORKSPACE) + build(SIMULATION)
-    for area in areas:
-        started = time.monotonic()
-        run_area(area, only, built, report)
-        step(f"{area} took {time.monotonic() - started:.0f} s")
+    def select(items: Iterable[AnyItem]) -> list[AnyItem]:
+        return [item for item in items if item.area in areas and (not only or item.name in only)]
+
+    def simulate() -> None:
+        simulation = build_simulation_in_idle_time()
+        nextest("simulation", simulation, select(simulation.tests), report)
+        run_checks(select(INTERLEAVINGS), report)
+
+    built = build(WORKSPACE)
+    tests = select(built.tests)
+    with ThreadPoolExecutor() as pool:
+        simulating = pool.submit(simulate)
+        crash_seeds = "DRAVE_CRASH_SEEDS=${DRAVE_CRASH_SEEDS:-4000}"
+        nextest("areas", built, (test for test in tests if "soak::" not in test.name), report, crash_seeds)
+        nextest("soak", built, (test for test in tests if "soak::" in test.name), report, "PROPTEST_CASES=400")
+        run_checks(select(LINTERS + RELEASED), report)
+        runnable(select(Item(area, f"cases-of-{area}", ("cases",)) for area in sorted(set(CASES.values()))), report)
+        run_cases(SHARED / "cases", DRAVE, select(list_cases(SHARED / "cases")), report)
+        run_checks(select(HEAVY), report, at_once=1)
+        simulating.result()
     for name in set(only) - {result.item.name for result in report.results}:
         report.add(Item(areas[0], name, ()), Outcome.FAILED, f"nothing has this name in {', '.join(areas)}")
 

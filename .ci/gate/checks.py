@@ -55,8 +55,7 @@ def fresh_seeds(scenario: str, seconds: int) -> Check:
     return Check(NIGHTLY, f"fresh-{scenario}", (), f"{variables} {limit} {CARGO} sim every_seed")
 
 
-# Each of these occupies the whole machine.
-HEAVY = [
+INTERLEAVINGS = [
     Check("interleavings", "shuttle-storage", (), f"{CARGO} test -p drave-storage --features shuttle --test turns"),
     Check(
         "interleavings",
@@ -64,6 +63,10 @@ HEAVY = [
         (),
         f"{CARGO} test -p drave-replication --features shuttle --lib turns::",
     ),
+]
+
+# Each of these occupies the whole machine.
+HEAVY = [
     Check("packaging", "cargo-package", (), "cargo package --workspace --no-verify --allow-dirty"),
     Check(
         "packaging", "helm", ("Docker", "Kubernetes", "S3 servers", "openssl"), f"python3 tests/helm/run.py {BINARY}"
