@@ -50,7 +50,7 @@ fn users(numbers: std::ops::Range<usize>) -> AlterScramUsers {
     AlterScramUsers { changes: numbers.map(user).map(ScramUserChange::Set).collect() }
 }
 
-/// A broker with two disks, and `size` topics that each have a setting, a user and an ACL.
+/// A broker with two disks, and `size` topics that each have a setting, a user and an ACL. All users share one topic.
 fn cluster(size: usize, policy: &Policy) -> MetadataImage {
     let directories = vec![Uuid::from_u128(1), Uuid::from_u128(2)];
     let broker = BrokerRegistration { fenced: false, directories, ..BrokerRegistration::example(1) };
@@ -58,9 +58,8 @@ fn cluster(size: usize, policy: &Policy) -> MetadataImage {
     image.apply_all(&[Change::feature_level(DRAVE_VERSION, 8), Change::BrokerRegistered(broker)]).unwrap();
     apply(&mut image, &topics(0..size), policy);
     apply(&mut image, &users(0..size), policy);
-    image
-        .apply_all(&Vec::from_iter((0..size).map(|number| Change::AclAdded(acl(number, number, 0)))))
-        .unwrap();
+    let acls = (0..size).flat_map(|number| [acl(number, number, 0), acl(0, number, 0)]);
+    image.apply_all(&Vec::from_iter(acls.map(Change::AclAdded))).unwrap();
     image
 }
 
@@ -73,7 +72,7 @@ fn one_topic_user_or_acl_costs_at_most_twice_as_much_at_ten_times_the_size() {
     let of_user = AclFilter { principal: Some("User:7".into()), ..AclFilter::default() };
     let [small, large] = [SMALL, 10 * SMALL].map(|size| {
         let before = cluster(size, &policy);
-        assert!(ALLOCATOR.largest_allocation(|| assert_eq!(of_user.select(&before).count(), 1)) < 1_000);
+        assert!(ALLOCATOR.largest_allocation(|| assert_eq!(of_user.select(&before).count(), 2)) < 1_000);
         let changes: [&dyn Fn(&mut MetadataImage); 5] = [
             &|image| apply(image, &users(size..size + 1), &policy),
             &|image| apply(image, &DeleteAcls { filters: vec![of_user.clone()] }, &policy),

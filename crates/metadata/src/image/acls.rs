@@ -4,7 +4,7 @@ use crate::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
 use common::types::{AclHost, HostRange, unmatchable_acl};
-use rpds::{HashTrieMapSync, RedBlackTreeSetSync};
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::ops::Bound;
@@ -17,12 +17,13 @@ const ANY_HOST: &str = "*";
 
 /// The rules of one pattern, by principal. There is at least one. A rule has a range if its host is an
 /// [`AclHost::Range`] that is in effect.
-type PatternRules = BTreeMap<String, BTreeMap<AclRule, Option<HostRange>>>;
+type PatternRules = RedBlackTreeMapSync<String, PrincipalRules>;
+type PrincipalRules = BTreeMap<AclRule, Option<HostRange>>;
 
 /// Rules by name or prefix. The hasher is not random, so that equal images have equal snapshots.
-type Rules = HashTrieMapSync<String, Arc<PatternRules>, BuildHasherDefault<DefaultHasher>>;
+type Rules = HashTrieMapSync<String, PatternRules, BuildHasherDefault<DefaultHasher>>;
 
-type FoundPattern<'a> = (AclPatternType, &'a String, &'a Arc<PatternRules>);
+type FoundPattern<'a> = (AclPatternType, &'a String, &'a PatternRules);
 
 /// The ACLs of all resources.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,7 +34,7 @@ pub struct AclsImage([ResourceRules; AclResourceType::ALL.len()]);
 struct ResourceRules {
     literal: Rules,
     /// The literal rules for [`ANY_NAME`]. Each check needs them.
-    wildcard: Option<Arc<PatternRules>>,
+    wildcard: Option<PatternRules>,
     prefixed: Rules,
     /// The number of prefixes of each length, in bytes. Each check iterates over it: a persistent map would allocate
     /// then.
@@ -195,23 +196,19 @@ impl AclsImage {
 
     fn insert(&mut self, acl: &AclBinding, with_range: bool) {
         let range = AclHost::parse(&acl.rule.host).range().filter(|_| with_range);
-        self.change(acl, |rules| {
-            rules.entry(acl.rule.principal.clone()).or_default().insert(acl.rule.clone(), range);
-        });
+        self.change(acl, |own| _ = own.insert(acl.rule.clone(), range));
     }
 
     /// Removes one ACL. The others of the resource stay.
     pub(super) fn remove(&mut self, acl: &AclBinding) {
-        self.change(acl, |rules| {
-            let Some(own) = rules.get_mut(&acl.rule.principal) else { return };
-            own.remove(&acl.rule);
-            if own.is_empty() {
-                rules.remove(&acl.rule.principal);
-            }
-        });
+        self.change(acl, |own| _ = own.remove(&acl.rule));
     }
 
-    fn change(&mut self, AclBinding { pattern, rule }: &AclBinding, change: impl FnOnce(&mut PatternRules)) {
+    fn change(
+        &mut self,
+        AclBinding { pattern, rule }: &AclBinding,
+        change: impl FnOnce(&mut PrincipalRules),
+    ) {
         let all = &mut self.0[place(pattern.resource)];
         // Shared rules would be copied for each change.
         all.wildcard = None;
@@ -222,12 +219,15 @@ impl AclsImage {
         let known = map.get_mut(&pattern.name).map(std::mem::take);
         let was_known = known.is_some();
         let mut rules = known.unwrap_or_default();
-        change(Arc::make_mut(&mut rules));
+        let mut own = rules.get_mut(&rule.principal).map(std::mem::take).unwrap_or_default();
+        change(&mut own);
         let indexed = (rule.principal.clone(), pattern.name.clone(), pattern.kind);
-        if rules.contains_key(&rule.principal) {
-            all.by_principal.insert_mut(indexed);
-        } else {
+        if own.is_empty() {
+            rules.remove_mut(&rule.principal);
             all.by_principal.remove_mut(&indexed);
+        } else {
+            rules.insert_mut(rule.principal.clone(), own);
+            all.by_principal.insert_mut(indexed);
         }
         let is_known = !rules.is_empty();
         if is_known {
@@ -285,7 +285,7 @@ impl ResourceRules {
     }
 
     /// The rules of every pattern that matches the name.
-    fn matching(&self, name: &str) -> impl Iterator<Item = &Arc<PatternRules>> {
+    fn matching(&self, name: &str) -> impl Iterator<Item = &PatternRules> {
         let literal = (name != ANY_NAME).then(|| self.literal.get(name)).flatten();
         let lengths = self.prefix_lengths.keys().take_while(move |len| **len <= name.len());
         let prefixed = lengths.filter_map(move |len| self.prefixed.get(name.get(..*len)?));
