@@ -293,6 +293,9 @@ impl DirMaintenance {
         }
         if is_due(&mut self.recovery_points_due, now, settings.recovery_point_interval) {
             files.push(OffsetFile::RecoveryPoint);
+            if self.table.dirs_with_removals.lock().remove(&self.dir.id()) {
+                self.write(checkpoint::ALL);
+            }
         }
         if is_due(&mut self.log_starts_due, now, settings.log_start_interval) {
             files.push(OffsetFile::LogStart);

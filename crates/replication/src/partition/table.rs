@@ -93,6 +93,8 @@ pub struct PartitionTable {
     roles_assigned: watch::Sender<u64>,
     /// Checkpoint contents, by directory id.
     checkpoints: Mutex<HashMap<Uuid, Arc<Mutex<CachedCheckpoints>>>>,
+    /// The directories whose checkpoints log maintenance must write even if no open log changes.
+    pub(super) dirs_with_removals: Mutex<HashSet<Uuid>>,
     throttles: Throttles,
     traffic: TopicTraffic,
     dirty: Arc<DirtyByTask>,
@@ -113,6 +115,7 @@ impl Default for PartitionTable {
             applied: watch::Sender::new(0),
             roles_assigned: watch::Sender::new(0),
             checkpoints: Mutex::default(),
+            dirs_with_removals: Mutex::default(),
             data_losses: DataLosses::default(),
             start_reasons: StartReasons::default(),
             truncated: TruncatedRecords::default(),

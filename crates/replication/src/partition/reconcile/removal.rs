@@ -204,6 +204,7 @@ impl Reconciler {
     /// The checkpoint rows of `name` belong to a removed log.
     pub(super) fn mark_rows_stale(&mut self, dir: Uuid, name: PartitionName) {
         self.inventory.remove_rows(dir, &name);
+        self.parts.table.dirs_with_removals.lock().insert(dir);
         self.disk_work.stale_rows.entry(dir).or_default().insert(name);
     }
 

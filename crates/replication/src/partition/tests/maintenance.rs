@@ -51,6 +51,16 @@ fn a_failed_checkpoint_is_repeated_and_does_not_hold_back_the_others() {
     assert!(has_record(OffsetFile::HighWatermark));
 }
 
+#[test]
+fn an_idle_directory_drops_the_checkpoint_rows_of_a_deleted_topic() {
+    let mut life = half_deleted(&Arc::new(FaultDisk::new(38)));
+    let mut maintenance = maintenance_of(&life);
+    maintenance.round(NOW);
+    life.reconciler.reconcile(image(2, &restored_topics::deleted_for_now()), NOW);
+    maintenance.round(Now { mono: NOW.mono.plus(Duration::from_mins(1)), ..NOW });
+    assert!(checkpoint::ALL.iter().all(|file| life.dirs.all()[0].read_offsets(*file).unwrap().is_empty()));
+}
+
 /// Two topics with one record each, in separate directories.
 fn two(disk: &Arc<FaultDisk>) -> BrokerProcess {
     let mut life = BrokerProcess::begin_in(disk, &TWO_DIRS);
