@@ -328,4 +328,11 @@ mod tests {
             assert_eq!(shown_value(scope, key, Some("x")) == "x", is_shown, "{key}");
         }
     }
+
+    #[test]
+    fn a_url_is_hidden_if_it_has_credentials() {
+        let shown = |url| shown_value(Scope::Broker, "drave.remote.storage.url", Some(url));
+        assert_eq!(shown("s3://bucket/prefix"), "s3://bucket/prefix");
+        assert_eq!(shown("s3://id:secret@bucket/prefix"), "[hidden]");
+    }
 }

@@ -46,6 +46,17 @@ fn the_heap_takes_less_than_four_bytes_for_each_index_interval() {
 }
 
 #[test]
+fn appends_add_less_than_one_byte_to_the_heap_for_each_index_interval() {
+    let fixture = fixture();
+    let mut log = fixture.open(CRASHED);
+    let [small, large] = [1_000, 10_000].map(|batches| {
+        fill(&mut log, batches);
+        ALLOCATOR.bytes()
+    });
+    assert!(large - small < 9_000, "{small}, {large}");
+}
+
+#[test]
 fn lookups_find_evicted_entries_after_a_crash_a_truncation_and_a_restart() {
     let fixture = fixture();
     let mut log = fixture.open(CRASHED);
