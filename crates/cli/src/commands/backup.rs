@@ -214,6 +214,7 @@ impl RestoreArgs {
             // Errors are left to the restore itself, which may be running already.
             plan.warnings.iter().try_for_each(|line| screen.warn(visible(line)))?;
             warned.extend(plan.warnings);
+            screen.end_plan()?;
         } else {
             show(screen, &plan, partition_table(&plan))?;
             if dry_run || (plan.partitions.is_empty() && !self.accept_loss) {

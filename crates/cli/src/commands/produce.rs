@@ -15,7 +15,6 @@ use crate::terminal::arguments::{assignment, codec};
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
-use crate::terminal::output::visible;
 use crate::terminal::record_lines::{InputRecord, LineFormat};
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
@@ -30,7 +29,7 @@ use std::time::Duration;
 use storage::compress::Codec;
 use storage::schema_id::RecordPart;
 
-const SHOWN_KEY_BYTES: usize = 200;
+const SHOWN_KEY_CHARS: usize = 200;
 
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
@@ -200,14 +199,21 @@ async fn resend(
                 "record {place} has no key, so no tombstone can delete it"
             )));
         };
-        let key = visible(&String::from_utf8_lossy(&key[..key.len().min(SHOWN_KEY_BYTES)]));
-        screen.announce(&format!(
-            "Produce a tombstone for the key of record {place} ({key}) to topic {topic}?"
-        ))?;
+        // Nobody recognises a binary key, such as an Avro one, by its bytes.
+        let text = std::str::from_utf8(key).ok().filter(|text| !text.contains(char::is_control));
+        let key = text.map(|text| format!(" ({text:.SHOWN_KEY_CHARS$})")).unwrap_or_default();
+        let question = format!("Produce a tombstone for the key of record {place}{key} to topic {topic}?");
+        screen.announce(&question)?;
         record.value = None;
         record.headers.retain(|(name, _)| name == RecordPart::Key.header());
         let partition = leaders(cluster, &[PartitionChoice::single(&place.place)]).await?;
         keeps_partition &= schedule_role(cluster, &partition).await? == ScheduleRole::None;
+        if keeps_partition {
+            let limits = TopicLimits::of(cluster, topic).await?;
+            if !limits.is_compacted() && !limits.values.is_empty() {
+                screen.warn(format!("warning: {topic} is not compacted, so a tombstone deletes nothing"))?;
+            }
+        }
     } else {
         warnings.retain(|warning| (warning.applies)(&record));
         warnings.into_iter().try_for_each(|warning| screen.warn(warning.text))?;

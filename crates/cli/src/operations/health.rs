@@ -361,7 +361,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
         return Some(StatusRow {
             problem: format!("{place} is offline: {error}"),
             consequence: "its partitions are under-replicated".into(),
-            remedy: "repair the disk and restart the node".into(),
+            remedy: "repair the disk and restart the node; after a remount, first run drave node mark remounted DIR".into(),
             ..StatusRow::default()
         });
     }

@@ -72,6 +72,12 @@ struct ChosenContext {
     origin: &'static str,
 }
 
+impl ChosenContext {
+    fn text(&self) -> String {
+        format!("context {}{}", self.name, self.origin)
+    }
+}
+
 impl ClusterArgs {
     /// The options in a command line that is not complete yet.
     pub fn in_line(words: &[String]) -> ClusterArgs {
@@ -124,6 +130,12 @@ impl ClusterArgs {
         Ok(self.target.get_or_init(|| Box::new(target)))
     }
 
+    /// The context that supplies the client properties, with its origin.
+    pub fn context_text(&self) -> Option<String> {
+        let context = self.chosen_context().ok()?.filter(|_| self.command_config.is_none())?;
+        Some(context.text())
+    }
+
     /// Options come first, then DRAVE_CONTEXT and DRAVE_BOOTSTRAP, then the current context.
     fn chosen_context(&self) -> Result<Option<ChosenContext>, CommandError> {
         let chosen = |origin| move |name| ChosenContext { name, origin };
@@ -162,7 +174,7 @@ impl ClusterArgs {
         target: &mut ClusterTarget,
     ) -> Result<Option<String>, CommandError> {
         let addresses = |text: &str| ClientConfig::addresses(text).map_err(CommandError::Usage);
-        let described = |it: &ChosenContext| format!("context {}{}", it.name, it.origin);
+        let described = ChosenContext::text;
         let of_file = context.filter(|_| self.command_config.is_none());
         let file = self.command_config.as_ref().map(|path| path.display().to_string());
         if let Some(given) = &self.bootstrap {

@@ -56,7 +56,7 @@ const EXAMPLES: &[&str] = &[
     "drave node undrain 3",
     "drave node remove 3",
     "drave node confirm-clock",
-    "drave node mark restored /var/lib/drave",
+    "drave node mark restored /var/lib/drave/data",
     "drave feature upgrade",
     "drave import /var/lib/kafka/data --topic orders",
     "drave debug bundle report.tar.gz",

@@ -17,8 +17,7 @@ use transport::wire::integrity::{
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The leader rewrites whole segments.
 const TIMEOUT: Duration = Duration::from_secs(600);
-const SIDE_EFFECTS: &str = "a lost tombstone revives a deleted key or a cancelled scheduled record, and a \
-                            redrive skips lost records";
+const SIDE_EFFECTS: &str = "a lost tombstone revives a deleted key or a cancelled scheduled record";
 const UNFINISHED: &str =
     "the leader may still skip the offsets: see drave status, and rerun the command if needed";
 

@@ -78,7 +78,7 @@ impl SchemaArgs {
         }
         match self.registry.http(&self.cluster, &screen).await? {
             Some(http) => {
-                name_registry(format!("schema registry: {http}"));
+                name_registry(self.registry.name(&http, &self.cluster));
                 self.action.perform(&mut RegistryClient::Http(&http), &mut screen).await
             }
             None => {

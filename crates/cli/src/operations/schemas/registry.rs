@@ -63,6 +63,14 @@ pub fn registry_client(
 }
 
 impl RegistryArgs {
+    /// The line for prompts: the URL, and the context if it comes from one.
+    pub fn name(&self, http: &HttpClient, cluster: &ClusterArgs) -> String {
+        match cluster.context_text().filter(|_| self.registry.is_none()) {
+            Some(context) => format!("schema registry: {http} ({context})"),
+            None => format!("schema registry: {http}"),
+        }
+    }
+
     /// `None` for the built-in registry. A console user must not make the broker read files or call other servers.
     pub async fn http(
         &self,
