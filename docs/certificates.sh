@@ -19,7 +19,8 @@ chmod 700 .
 new_key=(-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes)
 if [ ! -f ca.key ]; then
   (umask 077 && touch ca.key)
-  openssl req -x509 "${new_key[@]}" -keyout ca.key -out ca.pem -days 3650 -subj "/CN=Drave authority" 2>/dev/null
+  openssl req -x509 "${new_key[@]}" -keyout ca.key -out ca.pem -days 3650 -subj "/CN=Drave authority" \
+    -addext keyUsage=critical,keyCertSign,cRLSign 2>/dev/null
 fi
 for host in "$@"; do
   openssl req "${new_key[@]}" -keyout "$host.key" -out "$host.csr" -subj "/CN=$host" 2>/dev/null
