@@ -80,7 +80,8 @@ pub(super) async fn delete(
         Ok(backup) => {
             let mut covered = backup.topics.values().filter(|topic| backup.covers(topic));
             covered.try_for_each(|topic| authorize(cx, job, &topic.name))?;
-            job.report.lock().backups.push(backup.summary(id, &image));
+            let summary = with_expiry(backup.summary(id, &image), cx.expiry_times().get(&number));
+            job.report.lock().backups.push(summary);
         }
         Err(error) if error.is_lost_object() => job.warn(format!("backup {number} cannot be read: {error}")),
         Err(error) => return Err(error.into()),
@@ -238,6 +239,13 @@ pub(super) async fn erase(cx: BackupContext<'_>, job: &Job, options: &EraseOptio
     Ok(())
 }
 
+fn with_expiry(mut summary: BackupSummary, time: Option<&i64>) -> BackupSummary {
+    if let Some(details) = &mut summary.details {
+        details.expires_at = time.copied();
+    }
+    summary
+}
+
 /// The topics with this name, each with its backups, the latest first.
 async fn find_topics(
     cx: BackupContext<'_>,
@@ -247,6 +255,7 @@ async fn find_topics(
 ) -> BackupResult<BTreeMap<Uuid, Vec<BackupSummary>>> {
     let (image, mut found) = (cx.services.broker.metadata.image(), BTreeMap::<_, Vec<_>>::new());
     let numbers = Vec::from_iter(image.backups.stored().map(|(number, _)| number));
+    let expiry_times = cx.expiry_times();
     for (nth, &number) in numbers.iter().enumerate() {
         job.set_progress(format!("reading backup {} of {}", nth + 1, numbers.len()));
         match ClusterBackup::load(cx.store, number).await {
@@ -258,7 +267,8 @@ async fn find_topics(
             loaded => {
                 let backup = loaded?;
                 if let Some((id, _)) = backup.topics.iter().find(|(_, topic)| topic.name == name) {
-                    found.entry(*id).or_default().push(backup.summary(store_id, &image));
+                    let summary = with_expiry(backup.summary(store_id, &image), expiry_times.get(&number));
+                    found.entry(*id).or_default().push(summary);
                 }
             }
         }
