@@ -24,8 +24,8 @@ pub(super) const KEYS: &[Key] = &[
         .at_least(1)
         .doc("The maximum lifetime of a delegation token, including all renewals."),
     password("delegation.token.secret.key").doc(
-        "The secret from which delegation token passwords (HMACs) are derived. It must be the same on all \
-         nodes. If not set, delegation tokens are disabled.",
+        "The secret from which delegation token passwords (HMACs) and the secret keys of SQS clients are \
+         derived. It must be the same on all nodes. If not set, delegation tokens are disabled.",
     ),
     list("sasl.enabled.mechanisms").default("GSSAPI").per_broker().doc(
         "The SASL mechanisms that clients can authenticate with. PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, \

@@ -61,7 +61,7 @@ fn describe(feature: TopicFeature) -> [&'static str; 2] {
         Compaction => ["compaction", "`cleanup.policy` contains `compact`"],
         Queue => ["queue", "`drave.queue.groups` is set"],
         Schedule => ["schedule", "`drave.schedule.target` is set"],
-        ScheduleTarget => ["schedule target", "a schedule delivers to it"],
+        ScheduleTarget => ["schedule target", "a schedule topic delivers to it"],
         DeadLetters => ["dead letters", "a group names it in `errors.deadletterqueue.topic.name`"],
         Tiering => ["tiering", "`remote.storage.enable=true`"],
         SuspendedUploads => ["suspended uploads", "it is tiered, and `remote.log.copy.disable=true`"],
@@ -70,7 +70,7 @@ fn describe(feature: TopicFeature) -> [&'static str; 2] {
             "schema validation",
             "`confluent.key.schema.validation` or `confluent.value.schema.validation` is true",
         ],
-        Mirror => ["mirror", "it follows another cluster and has not been promoted"],
+        Mirror => ["mirror", "it replicates a source cluster and has not been promoted"],
         InternalName => ["internal name", "its name begins with `__`"],
     }
 }

@@ -60,8 +60,8 @@ const CLUSTER_STATE: &str = "The topic may hold the cluster's own state.";
 const PAIRS: &[FeaturePair] = &[
     ordered(
         [Schedule, DeletionProtection],
-        "A schedule can be protected, but a protected topic cannot become a schedule, which would empty \
-         it.",
+        "A schedule topic can be protected, but a protected topic cannot become a schedule topic, which \
+         would empty it.",
         "Topic '{topic}' is protected, and a schedule target would empty it: set \
          drave.deletion.protection=false first.",
     ),
@@ -106,7 +106,7 @@ const PAIRS: &[FeaturePair] = &[
     ),
     refused(
         [Queue, Compaction],
-        "Compaction could remove unfinished records.",
+        "Compaction could remove records before they are settled.",
         "A queue requires cleanup.policy=delete.",
     ),
     refused(
@@ -124,7 +124,7 @@ const PAIRS: &[FeaturePair] = &[
     ),
     refused(
         [DeadLetters, Schedule],
-        "The schedule would deliver and delete the dead letters.",
+        "The schedule topic would deliver and delete the dead letters.",
         "Topic '{topic}' is the dead-letter topic of a group and cannot be a schedule topic.",
     )
     .when_named(
@@ -132,18 +132,24 @@ const PAIRS: &[FeaturePair] = &[
          topic.",
     ),
     limited([Tiering, Compaction], "Local segments are not compacted."),
-    limited([Queue, DeletionProtection], "The queue still deletes finished records."),
+    limited([Queue, DeletionProtection], "The queue still deletes settled records."),
     limited([Tiering, DeletionProtection], "Tiering cannot be disabled."),
     limited([SuspendedUploads, DeletionProtection], "Tiering cannot be disabled."),
-    limited([Mirror, Queue], "Until the promotion, only the source decides which records are finished."),
+    limited([Mirror, Queue], "Until the promotion, the source cluster decides which records are settled."),
     limited(
         [Mirror, Schedule],
         "Nothing is delivered until the promotion, which requires a pause at the source.",
     ),
     limited([Mirror, ScheduleTarget], "The topic is read-only until its promotion."),
     limited([Mirror, DeadLetters], "The topic is read-only until its promotion."),
-    limited([Mirror, Tiering], "A failback that would discard records is refused."),
-    limited([Mirror, SuspendedUploads], "A failback that would discard records is refused."),
+    limited(
+        [Mirror, Tiering],
+        "A failback cannot truncate the topic if it is compacted or has a local retention.",
+    ),
+    limited(
+        [Mirror, SuspendedUploads],
+        "A failback cannot truncate the topic if it is compacted or has a local retention.",
+    ),
     limited([Mirror, DeletionProtection], "A failback that would discard records is refused."),
 ];
 
