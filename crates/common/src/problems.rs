@@ -157,6 +157,11 @@ pub fn coverage_note(topics: &[String], all_topics: bool) -> Option<String> {
     ))
 }
 
+/// Puts "node" or "nodes" before ids that are separated by commas.
+pub fn named_nodes(ids: &str) -> String {
+    format!("{} {ids}", if ids.contains(',') { "nodes" } else { "node" })
+}
+
 /// Node ids as commands take them.
 pub fn id_list(ids: &[BrokerId]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")

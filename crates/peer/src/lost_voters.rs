@@ -27,10 +27,10 @@ pub(super) fn lost_majority<'a>(
     let needed = voters.len() / 2 + 1;
     (!lost.is_empty() && remaining < needed).then(|| {
         format!(
-            "{} of {} voters have lost their metadata (nodes {}); restore the metadata of at least {} of them",
+            "{} of {} voters have lost their metadata ({}); restore the metadata of at least {} of them",
             lost.len(),
             voters.len(),
-            lost.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(", "),
+            common::problems::named_nodes(&Vec::from_iter(lost.iter().map(BrokerId::to_string)).join(", ")),
             needed - remaining
         )
     })

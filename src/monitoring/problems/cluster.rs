@@ -2,7 +2,7 @@
 
 use crate::api::ControllerContext;
 use common::btree::IntoBTree;
-use common::problems::{self, Problem, id_list};
+use common::problems::{self, Problem, id_list, named_nodes};
 use common::types::BrokerId;
 use config::HostPort;
 use metadata::MetadataImage;
@@ -48,10 +48,10 @@ pub(super) fn waiting_restores(image: &MetadataImage) -> Vec<Problem> {
         if missing.is_empty() {
             return None;
         }
-        let nodes = id_list(&Vec::from_iter(missing));
+        let nodes = named_nodes(&id_list(&Vec::from_iter(missing)));
         let problem = Problem::new(
             format!(
-                "topic {} has restored or damaged replicas and is waiting for its replicas on nodes {nodes}",
+                "topic {} has restored or damaged replicas and is waiting for its replicas on {nodes}",
                 topic.name
             ),
             "partitions are offline because a missing replica may hold the newest records",

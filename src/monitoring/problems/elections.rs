@@ -1,7 +1,7 @@
 //! Elections that wait for absent replicas, and the records that replicas have truncated.
 
 use crate::api::BrokerContext;
-use common::problems::{Problem, id_list, shell_word};
+use common::problems::{Problem, id_list, named_nodes, shell_word};
 use common::types::{BrokerId, Uuid};
 use metadata::MetadataImage;
 use metadata::image::PartitionImage;
@@ -28,9 +28,9 @@ pub(super) fn waiting(image: &MetadataImage) -> Vec<Problem> {
         if awaited.is_empty() {
             return None;
         }
-        let (name, nodes) = (&topic.name, id_list(&Vec::from_iter(awaited)));
+        let (name, nodes) = (&topic.name, named_nodes(&id_list(&Vec::from_iter(awaited))));
         let problem = Problem::new(
-            format!("the leader election for topic {name} is waiting for its replicas on nodes {nodes}"),
+            format!("the leader election for topic {name} is waiting for its replicas on {nodes}"),
             "partitions are offline because the available replicas may lack acknowledged records",
             format!(
                 "start these nodes with their data; if it is lost, elect the most recent available log: \

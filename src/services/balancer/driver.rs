@@ -6,7 +6,7 @@ use super::plan::{MoveQueue, plan};
 use super::progress::BalancerProgress;
 use super::{BalancerStatus, PlanPremises};
 use crate::services::Services;
-use common::problems::{Problem, Severity, id_list};
+use common::problems::{Problem, Severity, id_list, named_nodes};
 use common::seam;
 use common::types::{BrokerId, TopicPartition};
 use config::BalancerSettings;
@@ -197,9 +197,9 @@ impl<'a> BalancerDriver<'a> {
         };
         let problem = Problem::new(
             format!(
-                "the balancer has cancelled the move of {} to nodes {}: {why}",
+                "the balancer has cancelled the move of {} to {}: {why}",
                 name(image, at),
-                id_list(&running.to)
+                named_nodes(&id_list(&running.to))
             ),
             "it will plan the move again",
             "check the other problems and the logs of these nodes",

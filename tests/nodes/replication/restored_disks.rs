@@ -109,7 +109,7 @@ fn an_administrator_continues_without_a_lost_backup() {
     }
     (1..=2).for_each(|id| cluster.node(id).await_ready());
     let user = User::of(&cluster.node(1).address());
-    let is_reported = || user.drave("status").out.contains("is waiting for its replicas on nodes 3");
+    let is_reported = || user.drave("status").out.contains("is waiting for its replicas on node 3");
     poll(|| is_reported().then_some(())).expect("status names the missing replica");
     user.drave("partition elect --unclean --topic orders --yes").ok();
     assert_eq!(append(&mut cluster), 2);

@@ -1,6 +1,7 @@
 //! Results as tables for people, and as lines for programs.
 
 use super::duration::duration_text;
+use chrono::{DateTime, SecondsFormat};
 use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 use std::io::{self, IsTerminal, Write};
@@ -220,9 +221,15 @@ fn with_unit(column: &str, value: &Value) -> String {
     match value.as_u64() {
         Some(count) if column.ends_with("_bytes") => bytes(count),
         Some(ms) if column.ends_with("_ms") => duration_text(ms),
+        Some(_) if column == "due" => value.as_i64().and_then(time_text).unwrap_or_else(|| text(value)),
         None if column.ends_with("_ms") && value.is_f64() => format!("{value}ms"),
         _ => text(value),
     }
+}
+
+/// A timestamp in UTC, to the second.
+pub fn time_text(ms: i64) -> Option<String> {
+    Some(DateTime::from_timestamp_millis(ms)?.to_rfc3339_opts(SecondsFormat::Secs, true))
 }
 
 fn exact(value: Value) -> Value {

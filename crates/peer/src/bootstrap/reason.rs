@@ -45,10 +45,10 @@ pub(super) fn never_formed(answers: &[Option<NodeDescription>]) -> Option<String
     let nodes: Vec<String> = with_log().map(|answer| answer.node.to_string()).collect();
     (!nodes.is_empty() && with_log().all(|answer| answer.voters.is_empty())).then(|| {
         format!(
-            "nodes {} have voted for a controller that has not formed the cluster; if that controller's \
+            "{} voted for a controller that has not formed the cluster; if that controller's \
              metadata directory is lost, delete drave-metadata, which contains no cluster metadata yet, \
              from the metadata.log.dir of these nodes and restart them",
-            nodes.join(", ")
+            common::problems::named_nodes(&nodes.join(", "))
         )
     })
 }

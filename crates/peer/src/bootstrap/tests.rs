@@ -87,7 +87,7 @@ fn voters_whose_founder_is_lost_are_reported() {
     let voted = |node| Some(NodeDescription { has_log: true, ..empty(node).unwrap() });
     let reason = reason::never_formed(&[empty(1), voted(2), voted(3)]).unwrap();
     assert!(
-        reason.starts_with("nodes 2, 3 have voted for a controller that has not formed the cluster;"),
+        reason.starts_with("nodes 2, 3 voted for a controller that has not formed the cluster;"),
         "{reason}"
     );
     assert_eq!(reason::never_formed(&[empty(1), voted(2), leading(3, &[101, 102, 103])]), None);

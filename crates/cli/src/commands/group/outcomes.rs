@@ -1,7 +1,7 @@
 //! The account in `drave group show`: what has become of the records of a share group.
 
 use crate::terminal::output::Table;
-use chrono::{DateTime, SecondsFormat};
+use crate::terminal::output::time_text;
 use common::types::ShareOutcomes;
 use serde_json::Value;
 
@@ -13,10 +13,6 @@ const NAMES: [&str; OUTCOME_COLUMNS - 1] =
 
 fn counts(it: &ShareOutcomes) -> [i64; OUTCOME_COLUMNS - 1] {
     [it.accepted, it.filtered, it.dead_lettered, it.dropped, it.expired, it.redriven, it.skipped]
-}
-
-fn time_text(ms: i64) -> Option<String> {
-    Some(DateTime::from_timestamp_millis(ms)?.to_rfc3339_opts(SecondsFormat::Secs, true))
 }
 
 pub fn outcome_cells(outcomes: Option<ShareOutcomes>) -> [Value; OUTCOME_COLUMNS] {

@@ -92,6 +92,8 @@ impl MirrorCommand<'_> {
             self.screen
                 .confirm(&format!("{risk} Stop mirroring these topics, and make them writable?"), false)?;
             shown = plan;
+        } else {
+            self.screen.end_plan()?;
         }
         let name = self.name.clone();
         self.screen
@@ -109,8 +111,8 @@ impl MirrorCommand<'_> {
             let copies_acls = result.mirrors.iter().any(|it| it.name == name && it.options.copies_acls);
             let acls = if copies_acls { " --acls" } else { "" };
             self.tell_all(&[
-                format!("to discard this cluster's new records and follow again, as after a drill: run `drave mirror rejoin {name}` here"),
-                format!("to keep them and make the source follow: run `drave mirror create NAME --failback{acls} --from-bootstrap HOST:PORT` there"),
+                format!("to discard this cluster's new records and resume mirroring, as after a drill: run `drave mirror rejoin {name}` on this cluster"),
+                format!("to keep them and replicate them to the source cluster: run `drave mirror create NAME --failback{acls} --from-bootstrap HOST:PORT` on the source cluster, with --from-config for a login"),
             ])?;
         }
         check_errors(&result)

@@ -125,8 +125,9 @@ fn describe_losses(planned: &PartitionMove, present: &[i32], min_insync: usize) 
         return vec![];
     }
     let [old, new, removed] = [present, replicas, &removed].map(node_list);
+    let old = common::problems::named_nodes(&old);
     let mut lines =
-        vec![format!("moving {topic}-{index} from nodes {old} to {new} deletes its replicas on {removed}")];
+        vec![format!("moving {topic}-{index} from {old} to {new} deletes its replicas on {removed}")];
     let (before, after) = (present.len(), replicas.len());
     if after < before {
         let mut line = format!("the replication factor drops from {before} to {after}");

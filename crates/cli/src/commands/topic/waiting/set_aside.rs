@@ -57,6 +57,8 @@ impl SetAsideArgs {
             let listing = SetAsideArgs { discard: false, ..self.clone() };
             listing.process(cluster, screen, &partitions).await?;
             screen.confirm(&format!("Delete these set-aside records from {}?", self.topic), false)?;
+        } else if self.discard {
+            screen.end_plan()?;
         }
         self.process(cluster, screen, &partitions).await
     }
