@@ -209,11 +209,9 @@ impl RestoreArgs {
         let plan = run_job(cluster, screen, BackupOperation::Restore(options.clone())).await?;
         // A broker of release 0.5.0 returns no plan, and chooses again.
         options.plan = plan.plan.clone();
-        let mut warned = BTreeSet::new();
         if yes && !dry_run {
             // Errors are left to the restore itself, which may be running already.
             plan.warnings.iter().try_for_each(|line| screen.warn(visible(line)))?;
-            warned.extend(plan.warnings);
             screen.end_plan()?;
         } else {
             show(screen, &plan, partition_table(&plan))?;
@@ -237,6 +235,7 @@ impl RestoreArgs {
                 error
             }
         })?;
+        let warned = BTreeSet::from_iter(&plan.warnings);
         report.warnings.retain(|line| !warned.contains(line));
         show(screen, &report, partition_table(&report))?;
         let failed = if self.accept_loss {

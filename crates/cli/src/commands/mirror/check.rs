@@ -264,6 +264,10 @@ fn broker_setting(name: &str, value: Option<&str>) -> Option<(Verdict, String)> 
         _ if name.starts_with("delegation.token.") && value.is_none() => {
             (Verdict::NotMirrored, "set it, and issue the delegation tokens again")
         }
+        _ if base.starts_with("ssl.keystore.") => (Verdict::NotMirrored, "give each node its own keystore"),
+        _ if base.starts_with("drave.remote.storage.") => {
+            (Verdict::NotMirrored, "configure an object store if the target needs backups or tiering")
+        }
         Some(key) if !key.has_effect() => (Verdict::NoEffect, "Drave accepts and ignores it"),
         Some(key) if key.mode == UpdateMode::ClusterWide => {
             (Verdict::NotMirrored, "set it with drave config set node default")

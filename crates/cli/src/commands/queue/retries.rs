@@ -46,7 +46,7 @@ impl QueueRetries {
             }
         };
         format!(
-            "Group {} retries a failing job {retries}, and gives a worker {} for each poll (see --lock).",
+            "Group {} retries a failing job {retries}, and gives a share consumer {} for each poll (see --lock).",
             self.group,
             duration_text(self.lock_ms)
         )
