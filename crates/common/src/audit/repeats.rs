@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 const MAX_FAILED_LOGINS: usize = 100;
 const MAX_DENIALS: usize = 1000;
+const COMPARED_REASON_CHARS: usize = 200;
 /// Of the text in the table of all other events.
 const MAX_BYTES: usize = 4 << 20;
 /// The estimated memory of an entry, and of one of its details, besides their text.
@@ -102,8 +103,13 @@ impl Table {
 /// Events with equal keys are repeats. Client ids often contain a random part, and errors a time.
 fn key(event: &AuditEvent, outcome: &AuditOutcome) -> String {
     let line = Line { client_id: None, error: None, ..event.line(outcome, None) };
-    match event.kind {
-        AuditKind::Denied | AuditKind::Access => line.text(),
+    match (event.kind, outcome) {
+        (AuditKind::Denied | AuditKind::Access, _) => line.text(),
+        // A failed Kerberos login or TLS handshake has no principal, so only its reason tells it from the others.
+        (AuditKind::Login, AuditOutcome::Failure(Some(reason))) => {
+            let words = reason.chars().filter(|it| !it.is_ascii_digit()).take(COMPARED_REASON_CHARS);
+            Line { details: &Value::Null, ..line }.text() + &String::from_iter(words)
+        }
         _ => Line { details: &Value::Null, ..line }.text(),
     }
 }
@@ -144,6 +150,14 @@ mod tests {
         let counts =
             Vec::from_iter(repeats.into_counted().map(|repeat| (repeat.event.details, repeat.count)));
         assert_eq!(counts, [(json!({ "omitted": true }), 10_000 - MAX_FAILED_LOGINS as u64)]);
+    }
+
+    #[test]
+    fn each_reason_of_a_failed_login_is_written() {
+        let (mut repeats, login) = (Repeats::new(), event(AuditKind::Login, "", Value::Null));
+        let written = ["expired at 10:01", "not found in keytab", "expired at 10:02"]
+            .map(|reason| repeats.admit(&login, &AuditOutcome::Failure(Some(reason.into()))));
+        assert_eq!(written, [true, true, false]);
     }
 
     #[test]

@@ -102,7 +102,8 @@ fn check_logins(program: Option<&'static Path>) -> Site {
 #[ignore = "slow, needs Kerberos, Kafka tools, Python clients, kcat, keytool, openssl"]
 fn drave_has_these_outcomes() {
     let site = check_logins(Some(this_build()));
-    for reason in ["yields no user name for \"bad@DRAVE.TEST\"", "Ticket expired", "has been used before"] {
+    for reason in [r#"yields no user name for \"bad@DRAVE.TEST\""#, "Ticket expired", "has been used before"]
+    {
         wait_until(reason, || site.node.log(1).contains(reason));
     }
 }
