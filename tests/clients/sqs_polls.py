@@ -69,6 +69,7 @@ def main() -> None:
     until("a job for each poll", lambda: len(received) >= POLLS)
     assert sorted(received) == jobs
     await_polls(0)
+    assert 'drave_sqs_requests_total{action="ReceiveMessage",outcome="success"}' in page("/metrics")
     print("ok")
 
 

@@ -34,6 +34,11 @@ const UNCHANGED: &[&str] = &[
     "drave_schema_registry_leader",
     "drave_schema_registry_successful_requests_total",
     "drave_schema_registry_failed_requests_total",
+    // Need an SQS listener: see `queues::sqs`.
+    "drave_sqs_requests_total",
+    "drave_sqs_waiting_polls",
+    // Needs a blocked stderr: see the tests of `logging`.
+    "drave_audit_lines_lost_total",
     // Needs too many connections: see `open_file_limit`.
     "drave_connections_rejected_total",
     // Need a cordoned directory: see `metrics::cordon`.
