@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tracing::Level;
@@ -32,7 +32,7 @@ const MAX_VALUE_BYTES: usize = 4096;
 pub static LOST_AUDIT_LINES: AtomicU64 = AtomicU64::new(0);
 
 static NODE: OnceLock<i32> = OnceLock::new();
-static REPEATS: Mutex<Repeats> = Mutex::new(Repeats::new());
+static REPEATS: LazyLock<Mutex<Repeats>> = LazyLock::new(|| Mutex::new(Repeats::new()));
 
 /// The sender of a request. Work that the broker does later on behalf of a user has no listener and no client id.
 #[derive(Clone, Debug, Default)]

@@ -118,7 +118,7 @@ impl TopicSettings {
         let TopicsDelta { changed, gone } = image.topics.delta_since(&last.topics);
         let created = changed.iter().filter(|topic| last.topics.by_id(topic.id).is_none());
         let replaced = created.chain(gone.iter().filter_map(|id| last.topics.by_id(*id)));
-        let resolved = self.resolved.get_mut();
+        let mut resolved = self.resolved.lock();
         let targets = replaced.map(|topic| &topic.name).chain(&names);
         let sources = Vec::from_iter(targets.filter_map(|name| resolved.sources.remove(name)).flatten());
         names.extend(sources);
