@@ -136,17 +136,17 @@ fn only_a_new_group_gets_a_long_lock_and_reads_committed() {
     let new = [
         "drave.share.lock.duration.ms 1800000 set",
         "share.isolation.level read_committed set",
-        "worker 30m",
+        "consumer 30m",
     ];
     prints(&user, CREATE, &new);
     user.drave("config set group workers --reset drave.share.lock.duration.ms --reset share.isolation.level")
         .ok();
-    let repeated = prints(&user, CREATE, &["for 15s (5 attempts", "worker 30s"]);
+    let repeated = prints(&user, CREATE, &["for 15s (5 attempts", "consumer 30s"]);
     assert!(!repeated.out.contains("lock") && !repeated.out.contains("isolation"), "{repeated}");
 
     user.drave("config set group workers share.record.lock.duration.ms=20s").ok();
     let longer =
-        ["drave.share.lock.duration.ms 7200000 set", "record.lock.duration.ms - removed", "worker 2h"];
+        ["drave.share.lock.duration.ms 7200000 set", "record.lock.duration.ms - removed", "consumer 2h"];
     prints(&user, &format!("{CREATE} --lock 2h"), &longer);
 }
 
