@@ -15,6 +15,7 @@ use crate::terminal::arguments::{assignment, codec};
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
+use crate::terminal::output::visible;
 use crate::terminal::record_lines::{InputRecord, LineFormat};
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
@@ -201,9 +202,8 @@ async fn resend(
         };
         // Nobody recognises a binary key, such as an Avro one, by its bytes.
         let text = std::str::from_utf8(key).ok().filter(|text| !text.contains(char::is_control));
-        let key = text.map(|text| format!(" ({text:.SHOWN_KEY_CHARS$})")).unwrap_or_default();
+        let key = text.map(|text| visible(&format!(" ({text:.SHOWN_KEY_CHARS$})"))).unwrap_or_default();
         let question = format!("Produce a tombstone for the key of record {place}{key} to topic {topic}?");
-        screen.announce(&question)?;
         record.value = None;
         record.headers.retain(|(name, _)| name == RecordPart::Key.header());
         let partition = leaders(cluster, &[PartitionChoice::single(&place.place)]).await?;
@@ -214,6 +214,7 @@ async fn resend(
                 screen.warn(format!("warning: {topic} is not compacted, so a tombstone deletes nothing"))?;
             }
         }
+        screen.announce(&question)?;
     } else {
         warnings.retain(|warning| (warning.applies)(&record));
         warnings.into_iter().try_for_each(|warning| screen.warn(warning.text))?;
