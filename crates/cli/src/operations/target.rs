@@ -51,6 +51,8 @@ pub struct ClusterTarget {
     pub config: ClientConfig,
     /// The client properties, for the schema registry.
     pub properties: BTreeMap<String, String>,
+    /// The context that supplies them, with its origin.
+    pub context: Option<String>,
     /// The servers and their origin, for plans and prompts.
     name: String,
     /// The sources that the user may expect to apply, but that are overridden or mixed.
@@ -130,12 +132,6 @@ impl ClusterArgs {
         Ok(self.target.get_or_init(|| Box::new(target)))
     }
 
-    /// The context that supplies the client properties, with its origin.
-    pub fn context_text(&self) -> Option<String> {
-        let context = self.chosen_context().ok()?.filter(|_| self.command_config.is_none())?;
-        Some(context.text())
-    }
-
     /// Options come first, then DRAVE_CONTEXT and DRAVE_BOOTSTRAP, then the current context.
     fn chosen_context(&self) -> Result<Option<ChosenContext>, CommandError> {
         let chosen = |origin| move |name| ChosenContext { name, origin };
@@ -158,8 +154,15 @@ impl ClusterArgs {
         };
         let (config, properties) =
             file.as_deref().map(read_once).transpose().map_err(CommandError::Usage)?.unwrap_or_default();
-        let mut target =
-            ClusterTarget { config, properties, name: String::new(), warnings: vec![], bypassed: None };
+        let supplier = context.as_ref().filter(|_| self.command_config.is_none()).map(ChosenContext::text);
+        let mut target = ClusterTarget {
+            config,
+            properties,
+            context: supplier,
+            name: String::new(),
+            warnings: vec![],
+            bypassed: None,
+        };
         let origin = self.choose_servers(context.as_ref(), &mut target)?;
         let servers = Vec::from_iter(target.config.bootstrap.iter().map(ToString::to_string)).join(",");
         target.name = origin.map_or_else(|| servers.clone(), |origin| format!("{servers} ({origin})"));

@@ -1,7 +1,6 @@
 //! The account in `drave group show`: what has become of the records of a share group.
 
-use crate::terminal::output::Table;
-use crate::terminal::output::time_text;
+use crate::terminal::output::{Table, time_text};
 use common::types::ShareOutcomes;
 use serde_json::Value;
 

@@ -65,7 +65,12 @@ pub fn registry_client(
 impl RegistryArgs {
     /// The line for prompts: the URL, and the context if it comes from one.
     pub fn name(&self, http: &HttpClient, cluster: &ClusterArgs) -> String {
-        match cluster.context_text().filter(|_| self.registry.is_none()) {
+        match cluster
+            .target
+            .get()
+            .and_then(|target| target.context.as_ref())
+            .filter(|_| self.registry.is_none())
+        {
             Some(context) => format!("schema registry: {http} ({context})"),
             None => format!("schema registry: {http}"),
         }
