@@ -36,8 +36,8 @@ const FEATURES: &[Feature] = &[
     Feature { name: METADATA_VERSION, min: 7, max: 30, unstable: 33 },
     // 2 allows ACLs and SCRAM users, 3 quotas and delegation tokens, 4 to 6 the settings in `SETTINGS_SINCE`, 5 the
     // restore of deleted topics and requests of other nodes for the users of their consoles, 6 format 4,
-    // 7 format 5, and 8 format 6.
-    Feature { name: DRAVE_VERSION, min: 1, max: 8, unstable: 8 },
+    // 7 format 5, 8 format 6, and 9 format 7.
+    Feature { name: DRAVE_VERSION, min: 1, max: 9, unstable: 9 },
     // 1 enables transactions, 2 gives each of them its own producer epoch (KIP-890).
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2, unstable: 2 },
     // 1 enables the consumer protocol (KIP-848).
@@ -55,7 +55,7 @@ const FIRST_RELEASE: &[Feature] = &[
 ];
 
 /// The levels of `metadata.version` with which the levels of `drave.version` come, from level 2 on.
-const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30, 30, 30];
+const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30, 30, 30, 30];
 
 /// First level of `drave.version` with ACLs and SCRAM users.
 const ACCESS_SINCE: i16 = 2;
