@@ -1,7 +1,11 @@
 //! The start offset of each leader epoch in a log (KIP-101, KIP-279). Followers use it to truncate after a leader
 //! change.
 
+use std::ops::Range;
+
 use thiserror::Error;
+
+use crate::batch::BatchHeader;
 
 crate::integer_newtype! {
     /// Increases with each change of a partition's leader. A coordinator epoch is the leader epoch of the coordinator's
@@ -20,6 +24,27 @@ impl LeaderEpoch {
 pub struct EpochEntry {
     pub epoch: LeaderEpoch,
     pub start_offset: i64,
+}
+
+/// Consecutive batches with the same leader epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct EpochRun {
+    pub epoch: LeaderEpoch,
+    pub offsets: Range<i64>,
+}
+
+impl EpochRun {
+    pub fn of(header: &BatchHeader) -> EpochRun {
+        EpochRun { epoch: header.partition_leader_epoch, offsets: header.base_offset..header.next_offset() }
+    }
+
+    /// Adds the next batch of a log to its `runs`.
+    pub fn extend(runs: &mut Vec<EpochRun>, header: &BatchHeader) {
+        match runs.last_mut().filter(|last| last.epoch == header.partition_leader_epoch) {
+            Some(last) => last.offsets.end = header.next_offset(),
+            None => runs.push(EpochRun::of(header)),
+        }
+    }
 }
 
 /// An invalid entry in the checkpoint file.
@@ -52,7 +77,13 @@ impl EpochCache {
         &self.entries
     }
 
+    /// The entries of the epochs that start below `end`.
+    pub(crate) fn entries_below(&self, end: i64) -> &[EpochEntry] {
+        &self.entries[..self.entries.partition_point(|e| e.start_offset < end)]
+    }
+
     /// Returns whether the entries have changed since the last call.
+    #[deprecated(note = "a log compares its entries with those of its checkpoint file")]
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
@@ -96,6 +127,28 @@ impl EpochCache {
         }
     }
 
+    /// Whether the history gives these batches another epoch, although theirs fits before the later entries.
+    pub(crate) fn is_refuted_by(&self, EpochRun { epoch, offsets }: &EpochRun) -> bool {
+        let differs = |offset| self.epoch_at(offset).is_some_and(|known| known != *epoch);
+        let next = self.entries.get(self.entries_below(offsets.end).len());
+        epoch.known().is_some()
+            && (differs(offsets.start) || differs(offsets.end - 1))
+            && next.is_none_or(|next| *epoch <= next.epoch)
+    }
+
+    /// Gives these batches their epoch, and keeps every entry that they do not contradict: compaction may have removed
+    /// all batches of an epoch. A later epoch that started among the batches starts after them.
+    pub(crate) fn overrule(&mut self, &EpochRun { epoch, offsets: Range { start, end } }: &EpochRun) {
+        if epoch.known().is_none() || [start, end - 1].map(|at| self.epoch_at(at)) == [Some(epoch); 2] {
+            return;
+        }
+        let later = self.entries.split_off(self.entries.partition_point(|e| e.epoch <= epoch));
+        // The first batches of the epoch may be gone. A later start would hide that a follower has diverged.
+        let known = self.entries.pop_if(|last| last.epoch == epoch);
+        self.assign(epoch, known.map_or(start, |known| known.start_offset.min(start)));
+        later.iter().for_each(|entry| self.assign(entry.epoch, entry.start_offset.max(end)));
+    }
+
     /// The largest known epoch up to `epoch`, and its end offset: the start of the next epoch, or the log end offset.
     /// `None` if the epoch is undefined.
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: i64) -> Option<(LeaderEpoch, i64)> {
@@ -120,7 +173,7 @@ impl EpochCache {
 
     /// Removes epochs that start at or above `end_offset`.
     pub fn truncate_from_end(&mut self, end_offset: i64) {
-        let keep = self.entries.partition_point(|e| e.start_offset < end_offset);
+        let keep = self.entries_below(end_offset).len();
         self.changed |= keep < self.entries.len();
         self.entries.truncate(keep);
     }
@@ -161,6 +214,24 @@ mod tests {
         cache.assign(LeaderEpoch(3), 8);
         let left: Vec<_> = cache.entries().iter().map(|e| (e.epoch.0, e.start_offset)).collect();
         assert_eq!(left, [(1, 0), (3, 5)]);
+    }
+
+    #[test]
+    fn batches_overrule_only_the_entries_that_they_contradict() {
+        type Entries = &'static [(i32, i64)];
+        let cases: [(&str, Entries, i32, Range<i64>, Entries); 5] = [
+            ("a leader wrote nothing", &[(1, 0), (2, 4), (5, 6)], 1, 0..6, &[(1, 0), (5, 6)]),
+            ("an epoch starts too early", &[(1, 0), (2, 4)], 1, 2..6, &[(1, 0), (2, 6)]),
+            ("an epoch starts too late", &[(1, 0), (2, 4)], 2, 3..6, &[(1, 0), (2, 3)]),
+            ("an epoch is missing", &[(1, 0), (5, 9)], 3, 4..9, &[(1, 0), (3, 4), (5, 9)]),
+            ("compaction has removed batches", &[(1, 0), (2, 4), (3, 6)], 3, 8..9, &[(1, 0), (2, 4), (3, 6)]),
+        ];
+        for (name, before, epoch, offsets, after) in cases {
+            let (mut history, run) = (cache(before), EpochRun { epoch: LeaderEpoch(epoch), offsets });
+            assert_eq!(history.is_refuted_by(&run), before != after, "{name}");
+            history.overrule(&run);
+            assert_eq!(history.entries(), cache(after).entries(), "{name}");
+        }
     }
 
     #[test]

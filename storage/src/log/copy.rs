@@ -18,7 +18,7 @@ use thiserror::Error;
 
 use crate::checkpoint::{TOPIC_ID_FILE, write_epochs};
 use crate::disk::{File, MOST_LOADED, Open, evict, is_damaged};
-use crate::epochs::EpochCache;
+use crate::epochs::EpochEntry;
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{LOG, OFFSET_INDEX, SNAPSHOT, TIME_INDEX, TXN_INDEX, file_name};
@@ -39,8 +39,9 @@ pub struct LogCopy {
     /// The copied segments, from the first one of the original on.
     parts: Vec<Part>,
     /// The epochs in the checkpoint file of the copy.
-    epochs: Option<Arc<EpochCache>>,
-    purged_end: Option<Offset>,
+    epochs: Option<Vec<EpochEntry>>,
+    /// The offsets in the copy's files of [`OffsetMark::OF_COMPACTION`].
+    marks: [Option<Offset>; 2],
     end: Offset,
 }
 
@@ -89,7 +90,7 @@ impl LogCopy {
             dir: Directory::open(env, dir)?,
             parts: Vec::new(),
             epochs: None,
-            purged_end: None,
+            marks: [None; 2],
             end: 0,
         })
     }
@@ -167,8 +168,8 @@ impl LogCopy {
         if names_changed {
             self.dir.sync()?;
         }
-        self.write_epochs(&view.epochs)?;
-        self.copy_purged_end(view.segments[0].dir())?;
+        self.write_epochs(view.epochs.entries_below(view.log_end_offset))?;
+        self.copy_marks(view.segments[0].dir())?;
         self.end = self.end_in(view);
         let bytes = self.size() - before;
         Ok(Copied { bytes, left: wanted.saturating_sub(bytes) })
@@ -224,21 +225,22 @@ impl LogCopy {
     }
 
     /// Writes the epochs. The recovery point may only advance once they are in the file.
-    fn write_epochs(&mut self, epochs: &Arc<EpochCache>) -> io::Result<()> {
-        let is_known = |known: &Arc<EpochCache>| known.entries() == epochs.entries();
-        if !self.epochs.as_ref().is_some_and(is_known) {
+    fn write_epochs(&mut self, entries: &[EpochEntry]) -> io::Result<()> {
+        if self.epochs.as_deref() != Some(entries) {
             let dir = &self.dir;
-            dir.files().with_free_descriptors(|| write_epochs(dir.disk(), &dir.path(), epochs.entries()))?;
-            self.epochs = Some(epochs.clone());
+            dir.files().with_free_descriptors(|| write_epochs(dir.disk(), &dir.path(), entries))?;
+            self.epochs = Some(entries.to_vec());
         }
         Ok(())
     }
 
-    fn copy_purged_end(&mut self, from: &Directory) -> Result<(), CopyError> {
-        let stored = OffsetMark::PURGED_END.read(from).map_err(CopyError::Source)?;
-        if let Some(end) = stored.filter(|_| stored != self.purged_end) {
-            OffsetMark::PURGED_END.write(&self.dir, end)?;
-            self.purged_end = stored;
+    fn copy_marks(&mut self, from: &Directory) -> Result<(), CopyError> {
+        for (mark, copied) in OffsetMark::OF_COMPACTION.into_iter().zip(&mut self.marks) {
+            let stored = mark.read(from).map_err(CopyError::Source)?;
+            if stored != *copied {
+                stored.map_or_else(|| mark.remove(&self.dir), |offset| mark.write(&self.dir, offset))?;
+                *copied = stored;
+            }
         }
         Ok(())
     }
@@ -262,7 +264,7 @@ impl LogWriter {
         }
         while copy.step(&self.reader(), u64::MAX).map_err(io::Error::from)?.left > 0 {}
         let shared = self.shared.clone();
-        let mut stored_epochs = shared.between_syncs();
+        let mut syncs = shared.between_syncs();
         self.check_alive()?;
         shared.dir.relocate(copy.path());
         let base = self.log_end_offset;
@@ -275,7 +277,8 @@ impl LogWriter {
         self.segments.iter().for_each(|segment| segment.health.lock().distrust(0..segment.len()));
         self.removed.clear();
         self.synced_end_offset = self.log_end_offset;
-        *stored_epochs = self.pending.reset();
+        syncs.moved_in = self.pending.reset();
+        syncs.epochs.replaced_by(copy.epochs.as_deref().unwrap_or_default());
         shared.list_crc.store(0, Ordering::SeqCst);
         self.pending.names_changed();
         self.publish();

@@ -9,11 +9,12 @@ use super::error::{LogError, ReadError};
 use super::reader::LogReader;
 use super::recover::can_replay;
 use super::writer::LogWriter;
-use super::{Finding, LogView, Offset};
+use super::wrong_epochs::{check_epoch, log_correction};
+use super::{Finding, LogView, Offset, WrongEpochs};
 use crate::batch::RawBatch;
 use crate::checkpoint::write_topic_id;
 use crate::disk::{MOST_LOADED, create_dir_durably, parent};
-use crate::epochs::LeaderEpoch;
+use crate::epochs::{EpochRun, LeaderEpoch};
 use crate::index::AbortedTxn;
 use crate::time::Now;
 
@@ -90,6 +91,12 @@ impl LogReader {
         }
     }
 
+    /// Compares the epoch history with the batches where it disagrees with a replica whose records before `end` have
+    /// `epoch`. Blocks.
+    pub fn check_epoch(&self, epoch: LeaderEpoch, end: Offset) -> Result<WrongEpochs, ReadError> {
+        self.with_view(|view| Ok(check_epoch(view, epoch, end)?))
+    }
+
     /// The sealed segments whose faults a rewrite of their own batches removes. Blocks.
     pub fn locally_repairable(&self) -> Result<Vec<Range<Offset>>, LogError> {
         let view = self.view();
@@ -153,11 +160,44 @@ impl LogWriter {
             && header.next_offset() == self.log_end_offset
         {
             Arc::make_mut(&mut self.epochs).truncate_from_end(last.start_offset);
-            self.pending.epochs_changed();
             self.publish();
             segment.suspect();
+            self.store_epochs(self.log_end_offset)?;
         }
         Ok(())
+    }
+
+    /// Lets the batches overrule the history. Returns whether it has changed. Blocks.
+    pub fn correct_epochs(&mut self, wrong: &WrongEpochs) -> Result<bool, LogError> {
+        self.check_alive()?;
+        let (view, mut has_changed) = (self.view(), false);
+        for (segment, run) in &wrong.runs {
+            if view.contains(segment) && self.overrule_epochs(run) {
+                has_changed = true;
+                self.publish();
+                if segment.needs_repair() {
+                    // An inspection may have taken one of the batches for damaged.
+                    segment.suspect();
+                }
+            }
+        }
+        self.store_epochs(self.log_end_offset).map(|()| has_changed)
+    }
+
+    /// Returns whether the history was wrong about these confirmed batches.
+    pub(super) fn overrule_epochs(&mut self, run: &EpochRun) -> bool {
+        if !self.epochs.is_refuted_by(run) {
+            return false;
+        }
+        let (epochs, end) = (Arc::make_mut(&mut self.epochs), self.log_end_offset);
+        let has_begun_epoch = epochs.latest().is_some_and(|latest| latest.start_offset == end);
+        epochs.overrule(run);
+        if !has_begun_epoch {
+            epochs.truncate_from_end(end);
+        }
+        epochs.truncate_from_start(self.log_start_offset);
+        log_correction(&self.shared.dir, run);
+        true
     }
 
     /// Creates the directory again if it was deleted while the log was open. Blocks.
@@ -167,7 +207,8 @@ impl LogWriter {
             create_dir_durably(disk, &path)?;
             write_topic_id(disk, &path, topic)?;
             self.segments.iter().for_each(|segment| segment.suspect());
-            self.pending.epochs_changed();
+            self.shared.between_syncs().epochs.replaced_by(&[]);
+            self.store_epochs(self.log_end_offset)?;
         }
         Ok(())
     }

@@ -6,6 +6,7 @@
 //! I/O thread:              └─ Unsynced::sync() ─┘  on an error the log fails permanently
 //! ```
 
+use super::Offset;
 use super::error::LogError;
 use super::unsynced::{Synced, Unsynced};
 use super::writer::LogWriter;
@@ -45,6 +46,24 @@ impl LogWriter {
         self.shared.sync_alone(|_| file.sync()).inspect_err(|_| self.shared.fail())
     }
 
+    /// The last step of recovery and of every truncation. The files beside the log must not wait for the next sync,
+    /// which in a quiet partition may never come.
+    ///
+    /// The log `needs_snapshot` if its producer state depends on a sealed segment, from which compaction can remove the
+    /// marker of a transaction.
+    pub(super) fn store_side_files(&mut self, needs_snapshot: bool) -> Result<(), LogError> {
+        if needs_snapshot && let Some(file) = self.write_snapshot_file()? {
+            self.sync_now(&*file)?;
+        }
+        self.store_epochs(self.log_end_offset)
+    }
+
+    /// Makes the epochs that start below `end` durable.
+    pub(super) fn store_epochs(&self, end: Offset) -> Result<(), LogError> {
+        let (round, entries) = (self.pending.round(), self.epochs.entries_below(end));
+        self.shared.sync_alone(|state| state.epochs.store(&self.shared.dir, round, entries))
+    }
+
     fn take_unsynced(&mut self) -> Unsynced {
         self.save_resume_point_if_due();
         let active = self.active.unsynced_file();
@@ -54,8 +73,10 @@ impl LogWriter {
     /// Syncs everything and writes indexes and snapshot, so that the next open need not scan the log. Blocks.
     pub fn close(&mut self) -> Result<(), LogError> {
         self.check_alive()?;
+        self.forget_unwritten_epoch();
         let unchanged = self.synced_end_offset >= self.log_end_offset && self.pending.is_empty();
-        if unchanged && !self.pending.has_epochs() && self.snapshot_at == Some(self.log_end_offset) {
+        if unchanged && self.snapshot_at == Some(self.log_end_offset) {
+            self.store_epochs(self.log_end_offset)?;
             return Ok(self.shared.store_final_list()?);
         }
         self.close_active()?;

@@ -18,6 +18,7 @@ mod compact;
 mod config;
 mod copy;
 mod damage;
+mod epoch_file;
 mod error;
 mod flush;
 mod group;
@@ -42,6 +43,7 @@ mod truncated;
 mod unsynced;
 mod view;
 mod writer;
+mod wrong_epochs;
 
 use std::sync::Arc;
 
@@ -71,6 +73,7 @@ pub use truncated::{CopyKind, CopyState, LogTail, TruncatedRange};
 pub use unsynced::{Synced, Unsynced};
 pub use view::LogView;
 pub use writer::LogWriter;
+pub use wrong_epochs::WrongEpochs;
 
 /// The offset of a record.
 pub type Offset = i64;

@@ -5,7 +5,7 @@ use std::io;
 use super::Offset;
 use crate::dirs::read_text;
 use crate::disk::{is_damaged, replace_file};
-use crate::segment::directory::Directory;
+use crate::segment::directory::{Directory, if_exists};
 
 /// The name of the file. It contains the offset twice, which reveals damage.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +14,8 @@ pub(super) struct OffsetMark(pub &'static str);
 impl OffsetMark {
     /// See `purged`.
     pub const PURGED_END: OffsetMark = OffsetMark("drave-purged-end");
+    pub const CLEANER_END: OffsetMark = OffsetMark("drave-cleaner-end");
+    pub const OF_COMPACTION: [OffsetMark; 2] = [OffsetMark::PURGED_END, OffsetMark::CLEANER_END];
     /// The offset at which recovery last truncated the log although intact batches followed.
     pub const INTACT_CUT: OffsetMark = OffsetMark("drave-intact-cut");
 
@@ -29,6 +31,11 @@ impl OffsetMark {
     pub fn write(self, dir: &Directory, offset: Offset) -> io::Result<()> {
         let text = format!("{offset} {offset}\n");
         dir.files().with_free_descriptors(|| replace_file(dir.disk(), &dir.join(self.0), text.as_bytes()))
+    }
+
+    /// Removes the file durably, if it exists.
+    pub fn remove(self, dir: &Directory) -> io::Result<()> {
+        if_exists(dir.remove_file(self.0))?.map_or(Ok(()), |()| dir.sync())
     }
 }
 

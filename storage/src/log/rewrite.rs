@@ -21,7 +21,7 @@ use super::{LogConfig, LogView, Offset};
 use crate::batch::{BatchBuilder, BatchHeader, BuildError, EndTxn, HEADER_LEN, Outcome, Prepared, RawBatch};
 use crate::compress::Compression;
 use crate::disk::FileSlice;
-use crate::epochs::{EpochEntry, LeaderEpoch};
+use crate::epochs::{EpochEntry, EpochRun, LeaderEpoch};
 use crate::index::AbortedTxn;
 use crate::producers::Producers;
 use crate::segment::Segment;
@@ -51,8 +51,7 @@ pub struct SegmentRewrite {
     state: ReplayedProducers,
     /// The verified transaction index of the source. After remaining damage, the batches no longer determine it.
     known_aborted: Option<Vec<AbortedTxn>>,
-    /// The first batch of each leader epoch.
-    epochs: Vec<EpochEntry>,
+    epochs: Vec<EpochRun>,
     current: Option<SegmentBuilder>,
     done: Vec<Arc<Segment>>,
     /// The base offsets of all files that were created.
@@ -134,10 +133,7 @@ impl SegmentRewrite {
         let aborted = self.state.producers.apply(header, marker_of(batch));
         self.builder()?.push(header, &batch.bytes)?;
         self.index_aborted(header.base_offset..header.next_offset(), aborted)?;
-        let epoch = header.partition_leader_epoch;
-        if self.epochs.last().is_none_or(|last| last.epoch != epoch) {
-            self.epochs.push(EpochEntry { epoch, start_offset: header.base_offset });
-        }
+        EpochRun::extend(&mut self.epochs, header);
         (self.rest.start, self.damaged_from) = (header.next_offset(), None);
         Ok(())
     }
@@ -289,9 +285,8 @@ impl LogWriter {
                 }
             }
             Arc::make_mut(&mut log.segments).splice(nth..=nth, rewrite.done.iter().cloned());
-            log.restore_epochs(rewrite);
             log.pending.names_changed();
-            Ok(())
+            log.restore_epochs(rewrite)
         })?;
         Ok(true)
     }
@@ -312,19 +307,21 @@ impl LogWriter {
                 log.shared.dir.sync()?;
             }
             Arc::make_mut(&mut log.segments).splice(..0, rewrite.done.iter().cloned());
-            log.restore_epochs(rewrite);
             log.pending.names_changed();
-            Ok(())
+            log.restore_epochs(rewrite)
         })?;
         Ok(true)
     }
 
-    fn restore_epochs(&mut self, rewrite: &SegmentRewrite) {
-        let start = self.log_start_offset;
-        self.forget_epochs(|epochs| {
-            rewrite.epochs.iter().for_each(|entry| epochs.restore(*entry));
-            epochs.truncate_from_start(start);
-        });
+    /// The batches were verified here, or by the replica that has sent them.
+    fn restore_epochs(&mut self, rewrite: &SegmentRewrite) -> Result<(), LogError> {
+        for run in &rewrite.epochs {
+            let entry = EpochEntry { epoch: run.epoch, start_offset: run.offsets.start };
+            Arc::make_mut(&mut self.epochs).restore(entry);
+            self.overrule_epochs(run);
+        }
+        Arc::make_mut(&mut self.epochs).truncate_from_start(self.log_start_offset);
+        self.store_epochs(self.log_end_offset)
     }
 }
 

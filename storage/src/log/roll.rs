@@ -3,7 +3,7 @@
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
-use crate::disk::Open;
+use crate::disk::{File, Open};
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::health::AbortedIndex;
@@ -120,19 +120,22 @@ impl LogWriter {
     }
 
     fn write_snapshot(&mut self) -> Result<(), LogError> {
+        self.write_snapshot_file()?.map_or(Ok(()), |file| self.sync_later(file))
+    }
+
+    /// Returns the file, which is not synced. `None` if the producer state is incomplete.
+    pub(super) fn write_snapshot_file(&mut self) -> io::Result<Option<Arc<dyn File>>> {
+        self.pending.names_changed();
         if self.lacks_producer_state {
-            self.pending.names_changed();
-            return Ok(());
+            return Ok(None);
         }
         self.producers.advance_to(self.log_end_offset);
         let bytes = self.producers.encode(self.config.has_complete_snapshots);
         let file = self.shared.dir.open_file(&file_name(self.log_end_offset, SNAPSHOT), Open::Create)?;
         file.write_at(&[IoSlice::new(&bytes)], 0)?;
         file.set_len(bytes.len() as u64)?;
-        self.sync_later(file)?;
-        self.pending.names_changed();
         self.snapshot_at = Some(self.log_end_offset);
-        Ok(())
+        Ok(Some(file))
     }
 
     /// A deterministic jitter for each log and segment.

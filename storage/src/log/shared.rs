@@ -8,6 +8,7 @@ use crate::disk::{DiskErrorKind, classify_error, out_of_descriptors};
 use crate::segment::directory::Directory;
 use crate::sync::{AtomicBool, AtomicI64, AtomicU64, Mutex, MutexGuard, RwLock};
 
+use super::epoch_file::EpochFile;
 use super::error::LogError;
 use super::view::LogView;
 
@@ -21,12 +22,20 @@ pub(super) struct Shared {
     failed: AtomicBool,
     /// Held by the writer while files are truncated, removed or renamed, until the matching view is published.
     pub changing_files: RwLock<()>,
-    /// Held during each sync. The value is the flush round of the epochs in the checkpoint file.
-    syncing: Mutex<u64>,
+    /// Held during each sync.
+    syncing: Mutex<SyncState>,
     /// The CRC of the stored segment list. `u64::MAX` if it is unknown.
     pub list_crc: AtomicU64,
     /// Records from this offset on were appended so recently that they are probably in the page cache.
     pub fresh_from: AtomicI64,
+}
+
+/// The state that one sync at a time may use.
+#[derive(Debug, Default)]
+pub(super) struct SyncState {
+    pub epochs: EpochFile,
+    /// The flush round in which the log moved to its directory, where all earlier changes are durable.
+    pub moved_in: u64,
 }
 
 impl Shared {
@@ -39,7 +48,7 @@ impl Shared {
             view: Mutex::new(Arc::new(view)),
             failed: AtomicBool::new(false),
             changing_files: RwLock::new(()),
-            syncing: Mutex::new(0),
+            syncing: Mutex::default(),
         }
     }
 
@@ -81,18 +90,18 @@ impl Shared {
         }
     }
 
-    /// Waits for a running sync and blocks the next one. The value is the flush round of the stored epochs.
-    pub fn between_syncs(&self) -> MutexGuard<'_, u64> {
+    /// Waits for a running sync and blocks the next one.
+    pub fn between_syncs(&self) -> MutexGuard<'_, SyncState> {
         self.syncing.lock()
     }
 
     /// Runs `sync` unless an earlier one failed, one at a time. The kernel reports lost bytes once and then marks their
-    /// pages clean. The argument is the flush round of the stored epochs.
-    pub fn sync_alone(&self, sync: impl FnOnce(&mut u64) -> io::Result<()>) -> Result<(), LogError> {
-        let mut stored_epochs = self.syncing.lock();
+    /// pages clean.
+    pub fn sync_alone(&self, sync: impl FnOnce(&mut SyncState) -> io::Result<()>) -> Result<(), LogError> {
+        let mut state = self.syncing.lock();
         if self.has_failed() {
             return Err(LogError::Failed);
         }
-        Ok(sync(&mut stored_epochs).inspect_err(|error| self.sync_failed(error))?)
+        Ok(sync(&mut state).inspect_err(|error| self.sync_failed(error))?)
     }
 }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use super::recover::read_snapshot;
 use super::{LogError, LogReader, LogView, LogWriter, Offset};
-use crate::checkpoint::write_epochs;
 use crate::disk::{Open, replace_file};
 use crate::epochs::EpochCache;
 use crate::producers::Producers;
@@ -98,10 +97,7 @@ impl LogWriter {
             let dir = &shared.dir;
             log.epochs = Arc::new(start.epochs.clone());
             Arc::make_mut(&mut log.epochs).truncate_from_end(offset);
-            let mut stored_epochs = shared.between_syncs();
-            write_epochs(dir.disk(), &dir.path(), log.epochs.entries())?;
-            *stored_epochs = log.pending.reset();
-            drop(stored_epochs);
+            log.store_epochs(offset)?;
             replace_file(
                 dir.disk(),
                 &dir.join(&file_name(offset, SNAPSHOT)),

@@ -11,7 +11,6 @@
 use std::sync::Arc;
 
 use crate::disk::Open;
-use crate::epochs::EpochCache;
 use crate::index::TimeEntry;
 use crate::segment::Segment;
 use crate::segment::directory::if_exists;
@@ -49,7 +48,10 @@ impl LogWriter {
             self.truncate_fully_and_start_at(offset.min(self.log_start_offset), now)?;
         } else if offset < self.log_end_offset {
             let cut = self.cut_before(offset)?;
-            self.change_files(|log| log.truncate_segment(cut, now))?;
+            self.change_files(|log| {
+                log.truncate_segment(cut, now)?;
+                log.forget_compaction_if_empty()
+            })?;
         }
         Ok(self.log_end_offset)
     }
@@ -104,17 +106,19 @@ impl LogWriter {
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Now) -> Result<(), LogError> {
         self.change_files(|log| {
             log.log_start_offset = offset;
-            log.clear(offset, now)
+            log.clear(offset, now)?;
+            log.forget_compaction_if_empty()
         })
     }
 
-    /// Clears the log, its epochs and its producer state, which do not apply to the new records. Snapshots are removed
+    /// Clears the log, its epochs and its producer state, which do not apply to the new records. Both are removed
     /// first, so that recovery after a crash does not find them with the new start.
     fn clear(&mut self, offset: Offset, now: Now) -> Result<(), LogError> {
         let snapshots = self.snapshots()?;
         self.drop_snapshots(snapshots)?;
         self.shared.dir.sync()?;
-        self.forget_epochs(EpochCache::clear);
+        Arc::make_mut(&mut self.epochs).clear();
+        self.store_epochs(offset)?;
         self.start_segment_at(offset, 0, now)
     }
 
@@ -135,7 +139,7 @@ impl LogWriter {
     pub(super) fn raise_log_start(&mut self, offset: Offset) {
         if offset > self.log_start_offset {
             self.log_start_offset = offset;
-            self.forget_epochs(|epochs| epochs.truncate_from_start(offset));
+            Arc::make_mut(&mut self.epochs).truncate_from_start(offset);
         }
     }
 
@@ -188,8 +192,9 @@ impl LogWriter {
         self.compacted_end = self.compacted_end.min(offset);
         self.purged_end = self.purged_end.min(Some(offset));
         self.pending.invalidate_running();
-        self.forget_epochs(|epochs| epochs.truncate_from_end(offset));
+        Arc::make_mut(&mut self.epochs).truncate_from_end(offset);
         self.restore_producers_at(offset, point)?;
+        self.store_side_files(nth > 0 && self.snapshot_at != Some(offset))?;
         self.shared.dir.sync()?;
         if let Some(marker) = marker {
             self.shared.dir.remove_file(&marker)?;
@@ -211,11 +216,6 @@ impl LogWriter {
     fn remove_segments_from(&mut self, nth: usize, now: Now) -> Result<(), LogError> {
         let removed = Arc::make_mut(&mut self.segments).split_off(nth);
         Ok(removed.iter().rev().try_for_each(|segment| self.remove_files(segment, now))?)
-    }
-
-    pub(super) fn forget_epochs(&mut self, forget: impl FnOnce(&mut EpochCache)) {
-        forget(Arc::make_mut(&mut self.epochs));
-        self.pending.epochs_changed();
     }
 
     /// Restores the producer state at `offset`. Snapshots above it contain truncated batches and are removed.

@@ -3,14 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::checkpoint::write_epochs;
 use crate::disk::File;
 use crate::epochs::EpochCache;
 use crate::files::HeldDescriptor;
 
 use super::Offset;
 use super::error::LogError;
-use super::shared::Shared;
+use super::shared::{Shared, SyncState};
 
 /// Files and names to sync before the recovery point may advance, besides the log file of the active segment.
 #[derive(Debug, Default)]
@@ -19,8 +18,6 @@ pub(super) struct Pending {
     round: u64,
     files: Vec<(u64, Arc<dyn File>, Option<HeldDescriptor>)>,
     names: Option<u64>,
-    /// Set if the epochs differ from the checkpoint file.
-    epochs: Option<u64>,
     /// Syncs that started before this round do not apply to the log after a truncation.
     valid_from: u64,
 }
@@ -43,9 +40,9 @@ impl Pending {
         self.names.is_some()
     }
 
-    /// Records changed epochs. They are written with the next sync, so that a leader change needs no fsync of its own.
-    pub fn epochs_changed(&mut self) {
-        self.epochs = Some(self.round);
+    /// The round of the next sync.
+    pub fn round(&self) -> u64 {
+        self.round
     }
 
     /// Invalidates running syncs after a truncation: the files that they sync may be gone.
@@ -57,13 +54,9 @@ impl Pending {
     /// Clears everything, because all data is durable and running syncs concern old files. Returns the round that
     /// begins.
     pub fn reset(&mut self) -> u64 {
-        (self.files, self.names, self.epochs) = (Vec::new(), None, None);
+        (self.files, self.names) = (Vec::new(), None);
         self.invalidate_running();
         self.round
-    }
-
-    pub fn has_epochs(&self) -> bool {
-        self.epochs.is_some()
     }
 
     /// Whether there are neither files nor names to sync.
@@ -87,7 +80,7 @@ impl Pending {
             shared: shared.clone(),
             files: sealed.chain(active).collect(),
             names: self.has_names(),
-            epochs: self.epochs.map(|_| epochs.clone()),
+            epochs: epochs.clone(),
             up_to,
             round,
         }
@@ -97,7 +90,6 @@ impl Pending {
     pub fn complete(&mut self, round: u64) -> bool {
         self.files.retain(|(at, ..)| *at > round);
         self.names = self.names.filter(|at| *at > round);
-        self.epochs = self.epochs.filter(|at| *at > round);
         round >= self.valid_from
     }
 }
@@ -109,7 +101,7 @@ pub struct Unsynced {
     shared: Arc<Shared>,
     files: Vec<Arc<dyn File>>,
     names: bool,
-    epochs: Option<Arc<EpochCache>>,
+    epochs: Arc<EpochCache>,
     up_to: Offset,
     round: u64,
 }
@@ -131,14 +123,12 @@ impl Unsynced {
     /// Blocks until everything is durable. After an error the log has failed: nothing is retried, and the directory
     /// goes offline. Running out of descriptors is the exception. Then nothing is lost, and the data remains unsynced.
     pub fn sync(self) -> Result<Synced, LogError> {
-        self.shared.sync_alone(|stored_epochs| self.try_sync(stored_epochs))?;
+        self.shared.sync_alone(|state| self.try_sync(state))?;
         Ok(Synced { up_to: self.up_to, round: self.round })
     }
 
-    fn try_sync(&self, stored_epochs: &mut u64) -> io::Result<()> {
-        if self.round < *stored_epochs {
-            // A later sync has covered everything, or the log has moved to another directory, where everything is
-            // durable.
+    fn try_sync(&self, state: &mut SyncState) -> io::Result<()> {
+        if self.round < state.moved_in {
             return Ok(());
         }
         for file in &self.files {
@@ -148,17 +138,6 @@ impl Unsynced {
             self.shared.dir.sync()?;
             self.shared.store_list_in_sync()?;
         }
-        self.store_epochs(stored_epochs)
-    }
-
-    /// The epochs of the later sync win.
-    fn store_epochs(&self, stored: &mut u64) -> io::Result<()> {
-        let Some(epochs) = &self.epochs else { return Ok(()) };
-        if self.round >= *stored {
-            let dir = &self.shared.dir;
-            dir.files().with_free_descriptors(|| write_epochs(dir.disk(), &dir.path(), epochs.entries()))?;
-            *stored = self.round;
-        }
-        Ok(())
+        state.epochs.store(&self.shared.dir, self.round, self.epochs.entries_below(self.up_to))
     }
 }

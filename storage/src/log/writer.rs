@@ -40,6 +40,8 @@ pub struct LogWriter {
     pub(super) compacted_end: Offset,
     /// See `purged`. At most the stored offset, and `None` without one.
     pub(super) purged_end: Option<Offset>,
+    /// See `purged`. `None` without the file.
+    pub(super) cleaner_end: Option<Offset>,
     /// The offset at which recovery last truncated intact batches.
     pub(super) intact_cut: Option<Offset>,
     /// The steps of compaction that have not raised `compacted_end`.
@@ -78,6 +80,7 @@ impl LogWriter {
             removed: Vec::new(),
             compacted_end: 0,
             purged_end: None,
+            cleaner_end: None,
             intact_cut: None,
             steps_within_clean: 0,
             has_compacted: false,
@@ -163,7 +166,7 @@ impl LogWriter {
     pub fn forget_unwritten_epoch(&mut self) {
         let log_end = self.log_end_offset;
         if self.epochs.latest().is_some_and(|latest| latest.start_offset >= log_end) {
-            self.forget_epochs(|epochs| epochs.truncate_from_end(log_end));
+            Arc::make_mut(&mut self.epochs).truncate_from_end(log_end);
             self.publish();
         }
     }
@@ -189,7 +192,6 @@ impl LogWriter {
     pub(super) fn note_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         if self.epochs.latest().is_none_or(|latest| latest.epoch != epoch) {
             Arc::make_mut(&mut self.epochs).assign(epoch, start_offset);
-            self.pending.epochs_changed();
         }
     }
 

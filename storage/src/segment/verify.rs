@@ -4,7 +4,7 @@
 //! |---|---|
 //! | length, magic | parsing, and the CRC of that many bytes |
 //! | base offset | the neighbouring batches; next to a gap, the offset index |
-//! | leader epoch | the epoch history; without one, the neighbouring batches |
+//! | leader epoch | the epoch history, or a neighbouring batch |
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,6 +43,8 @@ pub(crate) struct Expected {
     /// The limits for the offset after the last batch.
     pub min_end: Offset,
     pub max_end: Offset,
+    /// The base offset of an empty segment that ends the log. It is no limit, because a failed roll leaves one too.
+    pub empty_successor: Option<Offset>,
     pub epochs: Arc<EpochCache>,
     /// The history may be outdated from this offset on.
     pub epochs_end: Offset,
@@ -52,7 +54,7 @@ impl Expected {
     /// For the first `len` bytes of a segment, after which the log continues at `end`.
     pub fn new(segment: &Segment, len: u64, end: Offset, epochs: Arc<EpochCache>) -> Expected {
         let min_end = if segment.traits().ends_exactly { end } else { segment.base_offset() };
-        Expected { len, min_end, max_end: end, epochs, epochs_end: end }
+        Expected { len, min_end, max_end: end, empty_successor: None, epochs, epochs_end: end }
     }
 
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
@@ -206,7 +208,8 @@ impl Verifier {
         }
         let joins_previous = self.cursor.end_offset == Some(header.base_offset);
         let is_last = self.cursor.at + header.size() as u64 == len;
-        let next_base = next.map(|next| next.base_offset);
+        let successor = self.expected.empty_successor.filter(|base| is_last && *base == end);
+        let next_base = next.map(|next| next.base_offset).or(successor);
         let next_base = next_base.or((is_last && previous_end < min_end).then_some(min_end));
         if joins_previous && next_base == Some(end) {
             return Ok(true);
@@ -241,11 +244,15 @@ impl Verifier {
         let next = next.map(|next| (next.partition_leader_epoch, next.base_offset));
         match (self.expected.epoch_at(header.base_offset), previous, next) {
             (Some(known), ..) if known == epoch || epoch == LeaderEpoch::NONE => true,
-            // If two batches contradict the history in the same way, the history is wrong.
-            (Some(_), ..) => [previous, next]
-                .into_iter()
-                .flatten()
-                .any(|(other, offset)| other == epoch && self.expected.epoch_at(offset) != Some(epoch)),
+            (Some(known), ..) => {
+                // If two batches contradict the history in the same way, the history is wrong.
+                let mut neighbours = [previous, next].into_iter().flatten();
+                let is_one_of_two = neighbours
+                    .any(|(other, offset)| other == epoch && self.expected.epoch_at(offset) != Some(epoch));
+                // So it is if the batch continues the epoch before it, in place of one in which nothing was written.
+                let before = self.cursor.epoch.or_else(|| self.expected.epoch_at(header.base_offset - 1));
+                is_one_of_two || (before == Some(epoch) && next.is_none_or(|(after, _)| after != known))
+            }
             (None, Some((before, _)), Some((after, _))) => before != after || epoch == before,
             // Even an outdated history is right about the start of an epoch that the next batch has.
             (None, None, Some((after, _))) if epoch != after && epoch != LeaderEpoch::NONE => {

@@ -7,12 +7,12 @@ mod segment;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use super::epoch_file::EpochFile;
 use super::error::LogError;
 use super::reader::LogReader;
 use super::recover::{read_snapshot, snapshots_in};
 use super::segment_list::{SEGMENT_LIST, SegmentList};
-use super::{DamageEvent, LogView, Offset};
-use crate::checkpoint::{CheckpointError, EPOCH_CHECKPOINT, read_epochs, write_epochs};
+use super::{DamageEvent, LogView, Offset, WrongEpochs};
 use crate::disk::is_damaged;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{SNAPSHOT, file_name};
@@ -44,13 +44,15 @@ pub struct LogCheck {
     only_suspects: bool,
     current: Option<SegmentCheck>,
     findings: Vec<Finding>,
+    wrong_epochs: WrongEpochs,
 }
 
 impl LogReader {
     /// Checks the segments from the one with the offset `from` on, and then the other files.
     pub fn check(&self, from: Offset) -> LogCheck {
         let rest = Some(from..self.view().log_end_offset);
-        LogCheck { reader: self.clone(), rest, only_suspects: false, current: None, findings: vec![] }
+        let (findings, wrong_epochs) = Default::default();
+        LogCheck { reader: self.clone(), rest, only_suspects: false, current: None, findings, wrong_epochs }
     }
 
     /// Inspects the segments in which a check has failed.
@@ -78,7 +80,7 @@ impl LogCheck {
         } else if self.reader.settled_view().contains(check.segment()) {
             // Otherwise the segment was replaced while it was read, and its successor is checked next.
             self.rest = Some(check.end_offset()..rest.end);
-            self.findings.extend(check.conclude());
+            self.findings.extend(check.conclude(&mut self.wrong_epochs));
         }
         Ok(Some(bytes))
     }
@@ -100,17 +102,23 @@ impl LogCheck {
         &self.findings
     }
 
+    /// The findings that only the writer can repair.
+    pub fn wrong_epochs(&self) -> &WrongEpochs {
+        &self.wrong_epochs
+    }
+
     fn finish(&mut self) -> Result<(), LogError> {
         self.rest = None;
+        self.findings.extend(self.wrong_epochs.findings());
         let shared = self.reader.shared();
-        let _between_syncs = shared.between_syncs();
+        let mut syncs = shared.between_syncs();
         if !shared.dir.disk().has_dir(&shared.dir.path()) {
             // The repair creates it again.
             self.reader.view().segments.iter().for_each(|segment| segment.suspect());
             return Ok(());
         }
         if !self.only_suspects && !shared.has_failed() {
-            let rebuilt = self.rebuild_small_files()?;
+            let rebuilt = self.rebuild_small_files(&mut syncs.epochs)?;
             rebuilt.iter().for_each(|finding| shared.dir.report(DamageEvent::Rebuilt(finding.clone())));
             self.findings.extend(rebuilt);
         }
@@ -118,7 +126,7 @@ impl LogCheck {
     }
 
     /// The state in memory replaces these files. The log replaces a producer snapshot, so that is only removed.
-    fn rebuild_small_files(&self) -> Result<Vec<Finding>, LogError> {
+    fn rebuild_small_files(&self, epochs: &mut EpochFile) -> Result<Vec<Finding>, LogError> {
         let (shared, view) = (self.reader.shared(), self.reader.view());
         let dir = &shared.dir;
         // A later snapshot may be in the middle of being written.
@@ -127,11 +135,7 @@ impl LogCheck {
         for finding in &findings {
             if_exists(dir.remove_file(&finding.file))?;
         }
-        if let Some(finding) = damaged_epochs(dir, &view)? {
-            write_epochs(dir.disk(), &dir.path(), view.epochs.entries())
-                .inspect_err(|error| shared.replacement_failed(error))?;
-            findings.push(finding);
-        }
+        findings.extend(epochs.check(dir).inspect_err(|error| shared.replacement_failed(error))?);
         let stored = SegmentList::read(dir)?.map_or(u64::MAX, |list| list.crc());
         if ![stored, u64::MAX].contains(&shared.list_crc.swap(stored, Ordering::SeqCst)) {
             findings.push(Finding::of_file(SEGMENT_LIST, "the file differs from the one that was written"));
@@ -151,18 +155,4 @@ fn damaged_snapshots(dir: &Directory, newest: Offset) -> Result<Vec<Finding>, Lo
         }
     }
     Ok(findings)
-}
-
-/// The checkpoint must contain the epochs of all durable records.
-fn damaged_epochs(dir: &Directory, view: &LogView) -> Result<Option<Finding>, LogError> {
-    let stored = match read_epochs(dir.disk(), &dir.path()) {
-        Ok(stored) => stored,
-        Err(CheckpointError::Io(error)) if !is_damaged(&error) => return Err(error.into()),
-        Err(error) => return Ok(Some(Finding::of_file(EPOCH_CHECKPOINT, error))),
-    };
-    let durable = view.log_start_offset..view.synced_end_offset;
-    let mut epochs = view.epochs.entries().iter().filter(|entry| durable.contains(&entry.start_offset));
-    let missing =
-        epochs.find(|entry| stored.binary_search_by_key(&entry.epoch, |known| known.epoch).is_err());
-    Ok(missing.map(|entry| Finding::of_file(EPOCH_CHECKPOINT, format!("epoch {} is missing", entry.epoch))))
 }

@@ -8,11 +8,11 @@ use super::segment::SegmentCheck;
 use super::{Finding, damaged_snapshots};
 use crate::checkpoint::{EPOCH_CHECKPOINT, read_epochs};
 use crate::disk::Disk;
-use crate::epochs::EpochCache;
+use crate::epochs::{EpochCache, EpochRun};
 use crate::files::FileCache;
 use crate::log::recover::Listing;
 use crate::log::segment_list::SEGMENT_LIST;
-use crate::log::{LogCheckpoint, LogEnv, LogError, Offset};
+use crate::log::{LogCheckpoint, LogEnv, LogError, Offset, WrongEpochs};
 use crate::segment::Segment;
 use crate::segment::directory::Directory;
 use crate::segment::names::{LOG, file_name};
@@ -46,7 +46,7 @@ pub fn check_partition_dir(
         let missing = Finding::of_file(&file_name(offsets.start, LOG), "the segment is missing or empty");
         findings.push(Finding { offsets: Some(offsets), ..missing });
     }
-    let found = listing.used_segments();
+    let (found, mut wrong_epochs) = (listing.used_segments(), WrongEpochs::default());
     for (nth, &(base, len)) in found.iter().enumerate() {
         let next = found.get(nth + 1).map(|(next, _)| *next);
         let segment = Arc::new(Segment::new(dir.clone(), base, len));
@@ -58,7 +58,8 @@ pub fn check_partition_dir(
         let has_indexes = start.clean || next.is_some_and(|next| next < durable_end);
         let has_indexes = has_indexes && !listing.has_swap(base);
         let indexes = if has_indexes { IndexCheck::load(&segment, true)? } else { IndexCheck::default() };
-        let found = run(SegmentCheck::new(&segment, expected, indexes)?, progress)?;
+        let found =
+            run(SegmentCheck::new(&segment, expected, indexes)?, progress)?.conclude(&mut wrong_epochs);
         findings.extend(found.into_iter().filter(|finding| match &finding.offsets {
             Some(offsets) => {
                 offsets.end > start.log_start_offset && offsets.start < durable_end.max(start.durable_end())
@@ -66,15 +67,21 @@ pub fn check_partition_dir(
             None => has_indexes,
         }));
     }
+    // The file gets a new epoch only with the next sync.
+    wrong_epochs.runs.retain(|(_, run)| {
+        let durable = EpochRun { offsets: run.offsets.start..run.offsets.end.min(durable_end), ..*run };
+        !durable.offsets.is_empty() && epochs.is_refuted_by(&durable)
+    });
+    findings.extend(wrong_epochs.findings());
     Ok(findings)
 }
 
-fn run(mut check: SegmentCheck, progress: &mut dyn FnMut(u64)) -> Result<Vec<Finding>, LogError> {
+fn run(mut check: SegmentCheck, progress: &mut dyn FnMut(u64)) -> Result<SegmentCheck, LogError> {
     loop {
         let (bytes, is_complete) = check.step()?;
         progress(bytes);
         if is_complete {
-            return Ok(check.conclude());
+            return Ok(check);
         }
     }
 }

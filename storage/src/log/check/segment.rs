@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::Finding;
 use super::indexes::IndexCheck;
 use crate::disk::{Open, evict};
-use crate::log::{DamageEvent, LogView, Offset};
+use crate::epochs::{EpochCache, EpochRun};
+use crate::log::{DamageEvent, LogView, Offset, WrongEpochs};
 use crate::segment::Segment;
 use crate::segment::directory::if_exists;
 use crate::segment::health::Damage;
@@ -26,6 +27,8 @@ pub(super) struct SegmentCheck {
     /// The log file is intact only through its open descriptor, if at all.
     is_replaced: bool,
     damage: Vec<Damage>,
+    history: Arc<EpochCache>,
+    runs: Vec<EpochRun>,
 }
 
 impl SegmentCheck {
@@ -48,6 +51,8 @@ impl SegmentCheck {
             end_offset: expected.max_end,
             was_suspect,
             is_replaced: file.map(|file| file.len()).transpose()? < Some(expected.len),
+            history: expected.epochs.clone(),
+            runs: vec![],
             inspection: Inspection::new(segment, expected, ReadPath::Direct, indexes.index_use()),
             indexes,
             damage: vec![],
@@ -67,7 +72,10 @@ impl SegmentCheck {
         let start = self.inspection.position();
         let is_complete = loop {
             match self.inspection.advance()? {
-                Some(Found::Batch { at, batch }) => self.indexes.add_batch(at, &batch),
+                Some(Found::Batch { at, batch }) => {
+                    self.indexes.add_batch(at, &batch);
+                    EpochRun::extend(&mut self.runs, &batch.header);
+                }
                 Some(Found::Damage { damage, .. }) => {
                     self.indexes.skip(&damage);
                     self.damage.push(damage);
@@ -83,8 +91,9 @@ impl SegmentCheck {
     }
 
     /// Records the result in the segment, and requests the repair.
-    pub fn conclude(self) -> Vec<Finding> {
+    pub fn conclude(self, wrong_epochs: &mut WrongEpochs) -> Vec<Finding> {
         let segment = &self.segment;
+        self.runs.into_iter().for_each(|run| wrong_epochs.add(segment, run, &self.history));
         let mut health = segment.health.lock();
         health.faulty_files = self.indexes.conclude(&mut health.traits);
         if self.is_replaced && self.damage.is_empty() {

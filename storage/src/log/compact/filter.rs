@@ -144,7 +144,7 @@ impl Filter<'_> {
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let last = self.rules.last_batches.get(&header.producer_id);
         last.is_some_and(|last| match last.data {
-            Some(oldest) => header.last_offset() >= oldest && !header.attributes.is_control(),
+            Some(offset) => header.last_offset() == offset,
             None => header.attributes.is_control() && header.producer_epoch == last.epoch,
         })
     }

@@ -190,12 +190,12 @@ fn first_timestamp(segment: &Segment) -> Result<Wall, ScanError> {
     Ok(Wall::from_unix_ms(first.map_or(i64::MAX, |first| first.max_timestamp)))
 }
 
-/// The last batches of a producer. They stay in the log, so that a copy of the log has the state of every known
-/// producer.
+/// The last batch of a producer. It stays in the log, so that a copy of the log has the state of every known producer.
+/// The batches before it must go, as in Kafka: kafka-go panics at two empty batches in a row.
 #[derive(Clone, Copy, Debug)]
-struct LastBatches {
+struct LastBatch {
     epoch: i16,
-    /// The last offset of the oldest data batch that the producer may retry. `None` if the epoch has only markers.
+    /// The last offset of the last data batch of this epoch. `None` if the epoch has only markers.
     data: Option<Offset>,
 }
 
@@ -203,7 +203,7 @@ struct LastBatches {
 #[derive(Clone, Debug)]
 pub struct CompactionRules {
     config: LogConfig,
-    last_batches: BTreeMap<i64, LastBatches>,
+    last_batches: BTreeMap<i64, LastBatch>,
     now: Wall,
     /// Since the log was opened, so an earlier release may have run the previous one.
     is_first_round: bool,
@@ -234,9 +234,9 @@ impl CompactionRules {
 impl LogWriter {
     /// The rules for a round that begins now.
     pub fn compaction_rules(&self, now: Wall) -> CompactionRules {
-        let last = |state: &crate::producers::ProducerState| LastBatches {
+        let last = |state: &crate::producers::ProducerState| LastBatch {
             epoch: state.epoch,
-            data: state.batches().next().map(|batch| batch.last_offset),
+            data: state.last_batch().map(|batch| batch.last_offset),
         };
         let last_batches = self.producers.iter().map(|(id, state)| (id, last(state))).collect();
         CompactionRules {

@@ -80,7 +80,7 @@ impl Compactable {
             let sources = self.segments()[first..next].to_vec();
             let step_end = end.min(self.view.end_offset_of(next - 1));
             let mut step = Compacted::new(self.shared.clone(), basis, sources, step_end);
-            step.purged_end = std::mem::take(&mut filter.purged_end);
+            (step.purged_end, step.round_end) = (std::mem::take(&mut filter.purged_end), end);
             installed.extend_from_slice(&segments);
             step.set_segments(segments).inspect_err(|_| step.discard())?;
             match &mut install {

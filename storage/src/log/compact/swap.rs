@@ -42,6 +42,8 @@ pub struct Compacted {
     segments: Vec<Arc<Segment>>,
     end: Offset,
     pub(super) purged_end: Offset,
+    /// The offset up to which the round has read the keys.
+    pub(super) round_end: Offset,
 }
 
 /// A lock on the log's writer.
@@ -54,7 +56,7 @@ impl Compacted {
         sources: Vec<Arc<Segment>>,
         end: Offset,
     ) -> Compacted {
-        Compacted { shared, basis, sources, segments: Vec::new(), end, purged_end: 0 }
+        Compacted { shared, basis, sources, segments: Vec::new(), end, purged_end: 0, round_end: end }
     }
 
     pub(super) fn set_segments(&mut self, segments: Vec<Arc<Segment>>) -> Result<(), CompactionError> {
@@ -84,11 +86,11 @@ impl Compacted {
 
     /// Replaces the old segments. Returns `false` if the log has changed them since. Blocks, but not under the lock.
     pub fn install(self, with_writer: WithWriter<'_>) -> Result<bool, LogError> {
-        let mut accepted = false;
+        let mut accepted = Ok(false);
         with_writer(&mut |log| accepted = log.accept(&self));
-        if !accepted {
+        if !matches!(accepted, Ok(true)) {
             self.discard();
-            return Ok(false);
+            return accepted;
         }
         self.announce(true);
         let staged = self.shared.store_list().and_then(|()| self.stage());
@@ -146,10 +148,15 @@ impl Compacted {
 
 impl LogWriter {
     /// Whether the log still has the old segments. Until they are replaced, other changes of its files void the round.
-    fn accept(&mut self, compacted: &Compacted) -> bool {
-        self.has_staged_compaction =
+    fn accept(&mut self, compacted: &Compacted) -> Result<bool, LogError> {
+        let is_current =
             !self.has_failed() && !self.view().needs_repair() && self.position_of(&compacted.basis).is_some();
-        self.has_staged_compaction
+        // The file also shows that no round is overdue, so such a round writes it last.
+        if is_current && !self.has_unrecorded_rounds() {
+            self.raise_cleaner_end(compacted.round_end)?;
+        }
+        self.has_staged_compaction = is_current;
+        Ok(is_current)
     }
 
     fn position_of(&self, sources: &[Arc<Segment>]) -> Option<usize> {
@@ -170,6 +177,9 @@ impl LogWriter {
         };
         self.has_staged_compaction = false;
         self.change_files(|log| log.swap_in(first, compacted))?;
+        if compacted.end == compacted.round_end {
+            self.raise_cleaner_end(compacted.round_end)?;
+        }
         Ok(true)
     }
 

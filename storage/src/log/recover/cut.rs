@@ -64,8 +64,7 @@ impl Load<'_> {
     ) -> io::Result<Offset> {
         let segment = Arc::new(Segment::new(self.dir.clone(), base, bytes.end));
         let epochs = self.stored_epochs.clone();
-        let expected =
-            Expected { len: bytes.end, min_end: base, max_end: Offset::MAX, epochs, epochs_end: 0 };
+        let expected = Expected { epochs_end: 0, ..Expected::new(&segment, bytes.end, Offset::MAX, epochs) };
         let mut inspection = Inspection::new(&segment, expected, ReadPath::Buffered, IndexUse::None);
         inspection.seek(Cursor::new(bytes.start, Some(first)));
         let mut rest = TailPart { segment: base, first, bytes, is_removed_whole: false };

@@ -139,7 +139,7 @@ impl Listing {
     }
 
     fn new(entries: Vec<DirEntry>) -> Listing {
-        let marks = [OffsetMark::PURGED_END.0, OffsetMark::INTACT_CUT.0];
+        let marks = [OffsetMark::PURGED_END.0, OffsetMark::CLEANER_END.0, OffsetMark::INTACT_CUT.0];
         let has_offset_marks = entries.iter().any(|entry| marks.contains(&entry.name.as_str()));
         let mut files = BTreeMap::new();
         let (mut is_marked, mut has_resume_points) = (false, false);

@@ -21,9 +21,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::checkpoint::{CheckpointError, read_epochs};
-use crate::disk::{File, Open, is_damaged};
-use crate::epochs::{EpochCache, EpochEntry, LeaderEpoch};
+use crate::disk::{DiskErrorKind, File, Open, classify_error};
+use crate::epochs::{EpochCache, EpochRun, LeaderEpoch};
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{LOCAL_START, SNAPSHOT, file_name};
@@ -31,6 +30,7 @@ use crate::segment::verify::Expected;
 use crate::time::{Now, Wall};
 
 use super::active::Active;
+use super::epoch_file::EpochFile;
 use super::error::LogError;
 use super::offset_mark::OffsetMark;
 use super::resume_point::{RESUME_POINTS, ResumePoint};
@@ -38,7 +38,8 @@ use super::roll::new_segment;
 use super::unsynced::Pending;
 use super::view::LogView;
 use super::writer::LogWriter;
-use super::{LogConfig, LogEnv, Offset};
+use super::wrong_epochs::{add_continuation, log_correction};
+use super::{LogConfig, LogEnv, Offset, WrongEpochs};
 pub use cut::ReplicaCheckpoint;
 pub use listing::stored_segments;
 pub(super) use listing::{Listing, MARKER_FILE};
@@ -96,18 +97,23 @@ impl LogWriter {
         let dir = Directory::open(env, dir)?;
         let mut listing = Listing::cleaned_up(&dir)?;
         listing.mark(&dir)?;
-        let mut load = Load::new(dir.clone(), config.clone(), start, replica, &listing, stored_epochs(&dir)?);
+        let epoch_file = EpochFile::read(&dir)?;
+        let mut load = Load::new(dir.clone(), config.clone(), start, replica, &listing, epoch_file.clone());
         load.segments()?;
         if load.has_stale_epochs {
             tracing::warn!(dir = %dir.path().display(), "leader epoch checkpoint is outdated: scanning all batches instead");
             listing = Listing::read(&dir)?;
-            load = Load::new(dir, config, start, replica, &listing, None);
+            load = Load::new(dir, config, start, replica, &listing, epoch_file);
+            (load.must_scan_epochs, load.stored_epochs) = (true, Arc::default());
             load.segments()?;
         }
         let has_offset_marks = load.has_offset_marks;
         let mut log = load.finish(now)?;
         if has_offset_marks {
             log.purged_end = OffsetMark::PURGED_END.read(&log.shared.dir)?.min(Some(log.log_end_offset));
+            let cleaner_end = OffsetMark::CLEANER_END.read(&log.shared.dir)?;
+            log.cleaner_end =
+                cleaner_end.map(|end| if end == Offset::MAX { log.log_end_offset } else { end });
             log.intact_cut = OffsetMark::INTACT_CUT.read(&log.shared.dir)?;
         }
         log.shared.list_crc.store(listing.list_crc(), Ordering::SeqCst);
@@ -116,6 +122,23 @@ impl LogWriter {
         }
         log.shared.start_list();
         Ok(log)
+    }
+
+    /// Compares the last epoch with its batches, if recovery has scanned none because the active segment is empty.
+    fn check_sealed_epoch(&mut self) -> Result<(), LogError> {
+        let mut wrong = WrongEpochs::default();
+        if let (0, [.., previous, _]) = (self.active.len(), self.epochs.entries()) {
+            add_continuation(&self.view(), previous.epoch, &mut wrong)?;
+        }
+        if wrong.is_empty() { Ok(()) } else { self.correct_epochs(&wrong).map(drop) }
+    }
+
+    /// Whether the file differs from the history at most by an epoch without records.
+    fn has_stored_written_epochs(&self) -> bool {
+        let syncs = self.shared.between_syncs();
+        let written =
+            syncs.epochs.entries().map(|all| all.iter().filter(|e| e.start_offset != self.log_end_offset));
+        written.is_some_and(|written| written.eq(self.epochs.entries()))
     }
 }
 
@@ -128,11 +151,13 @@ struct Load<'a> {
     replica: Option<(ReplicaCheckpoint, Wall)>,
     has_offset_marks: bool,
     listing: &'a Listing,
-    /// The epoch checkpoint is unreadable, so every batch must be scanned for its epoch.
+    /// The epoch checkpoint is unreadable or outdated, so every batch must be scanned for its epoch.
     must_scan_epochs: bool,
     /// Intact, durable batches have an epoch that the checkpoint lacks.
     has_stale_epochs: bool,
+    /// The history with which batches are verified.
     stored_epochs: Arc<EpochCache>,
+    epoch_file: EpochFile,
     epochs: EpochCache,
     segments: Vec<Arc<Segment>>,
     log_end_offset: Offset,
@@ -152,8 +177,9 @@ impl Load<'_> {
         start: LogCheckpoint,
         replica: Option<(ReplicaCheckpoint, Wall)>,
         listing: &Listing,
-        stored_epochs: Option<EpochCache>,
+        epoch_file: EpochFile,
     ) -> Load<'_> {
+        let stored_epochs = history_in(&epoch_file);
         Load {
             dir,
             config,
@@ -165,6 +191,7 @@ impl Load<'_> {
             has_stale_epochs: false,
             epochs: stored_epochs.clone().unwrap_or_default(),
             stored_epochs: Arc::new(stored_epochs.unwrap_or_default()),
+            epoch_file,
             segments: Vec::new(),
             log_end_offset: start.log_start_offset,
             bytes_since_index: 0,
@@ -230,6 +257,7 @@ impl Load<'_> {
         expected.epochs_end = if is_point_lost { Offset::MAX } else { self.start.recovery_point };
         if later.is_empty() || expected.min_end == Offset::MAX {
             expected.min_end = self.start.durable_end();
+            expected.empty_successor = later.last().map(|(base, _)| *base);
         }
         self.segments.push(segment.clone());
         self.log_end_offset = next.unwrap_or(base);
@@ -279,14 +307,16 @@ impl Load<'_> {
         }
         let max_end = Some(self.start.recovery_point).filter(|point| *point > 0).unwrap_or(Offset::MAX);
         let is_expected = |scanned: &ScannedSegment| {
-            (expected.min_end..=max_end).contains(&scanned.end_offset) && !self.lacks_epochs(scanned)
+            (expected.min_end..=max_end).contains(&scanned.end_offset)
+                && !self.lacks_epochs(scanned)
+                && !scanned.epochs.iter().any(|run| self.epochs.is_refuted_by(run))
         };
         Ok(resume(segment, &self.config)?.filter(is_expected))
     }
 
     fn lacks_epochs(&self, scanned: &ScannedSegment) -> bool {
         let latest = self.stored_epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
-        let is_durable = |run: &&EpochEntry| run.start_offset < self.start.recovery_point;
+        let is_durable = |run: &&EpochRun| run.offsets.start < self.start.recovery_point;
         !self.must_scan_epochs && scanned.epochs.iter().filter(is_durable).any(|run| run.epoch > latest)
     }
 
@@ -314,7 +344,7 @@ impl Load<'_> {
             self.truncate(segment, len, &scanned)?;
         }
         if to_the_end {
-            self.replace_epochs(first_scanned, &scanned.epochs);
+            self.adopt_epochs(first_scanned, &scanned.epochs);
         }
         if scanned.end_offset > recovery_point {
             self.schedule_sync(segment.open(Open::Write)?, is_last)?;
@@ -366,25 +396,22 @@ impl Load<'_> {
         Ok(file.sync()?)
     }
 
-    /// Replaces the epochs from `base` on by those of the batches.
-    fn replace_epochs(&mut self, base: Offset, runs: &[EpochEntry]) {
-        let stored = self.epochs.entries().to_vec();
-        self.epochs.truncate_from_end(base);
+    /// Lets the batches from `base` on overrule the history.
+    fn adopt_epochs(&mut self, base: Offset, runs: &[EpochRun]) {
         // Epochs never decrease. The scan of the previous segment had no later batch to compare its last one with.
         if let (Some(last), Some(next), [.., previous, _]) =
-            (self.epochs.latest(), runs.first(), &self.segments[..])
+            (self.epochs.epoch_at(base - 1), runs.first(), &self.segments[..])
             && next.epoch.known().is_some()
-            && next.epoch < last.epoch
+            && next.epoch < last
         {
             previous.suspect();
         }
-        for run in runs {
-            // Compaction may have removed the first batches of the epoch. A later start would hide that a follower has
-            // diverged.
-            let known = stored.iter().find(|entry| entry.epoch == run.epoch).map(|entry| entry.start_offset);
-            self.epochs.assign(run.epoch, known.unwrap_or(run.start_offset).min(run.start_offset));
+        for run in runs.iter().filter(|run| run.offsets.end >= self.start.log_start_offset) {
+            if self.start.clean && self.epochs.is_refuted_by(run) && !self.must_scan_epochs {
+                log_correction(&self.dir, run);
+            }
+            self.epochs.overrule(run);
         }
-        self.pending.epochs_changed();
     }
 
     fn remove_segments(&mut self, found: &[(Offset, u64)]) -> Result<(), LogError> {
@@ -442,7 +469,24 @@ impl Load<'_> {
             is_tiered: self.config.is_tiered,
         };
         let snapshot_at = snapshots.last().copied();
-        Ok(LogWriter::new(self.dir, self.config, view, active, replayed, self.pending, snapshot_at))
+        let base = active.segment.base_offset();
+        let needs_snapshot = view.segments.len() > 1 && (newest < base || snapshot_at < Some(base));
+        let mut log =
+            LogWriter::new(self.dir, self.config, view, active, replayed, self.pending, snapshot_at);
+        log.shared.between_syncs().epochs = self.epoch_file;
+        // Earlier releases stored the epoch of an idle leader when they stopped. That entry describes no record, and
+        // must not cost the first start two fsyncs for each partition.
+        let is_unchanged = self.start.clean && !needs_snapshot && log.has_stored_written_epochs();
+        let stored = if is_unchanged { Ok(()) } else { log.store_side_files(needs_snapshot) };
+        match stored.and_then(|()| log.check_sealed_epoch()) {
+            // Only an open log can free space. The recovery point does not advance until the epochs are stored.
+            Err(LogError::Io(error))
+                if classify_error(&error) == DiskErrorKind::Full && !log.has_failed() =>
+            {
+                Ok(log)
+            }
+            stored => stored.map(|()| log),
+        }
     }
 
     /// Starts an empty segment at the log start offset if the log has no segments or ends below it.
@@ -452,10 +496,12 @@ impl Load<'_> {
             return Ok(());
         }
         self.segments.clear();
-        if self.listing.local_start().is_some() {
-            self.epochs = EpochCache::clone(&self.stored_epochs);
-        }
         self.remove_segments(&self.listing.segments())?;
+        if self.listing.local_start().is_none() {
+            // The record before the new start may have any epoch.
+            self.epoch_file.store(&self.dir, 0, &[])?;
+        }
+        self.epochs = history_in(&self.epoch_file).unwrap_or_default();
         // The scanned segments are gone, so a snapshot at the new start is valid.
         (self.first_rebuilt, self.resume_point) = (None, None);
         self.start_segment(start)
@@ -498,15 +544,7 @@ impl Load<'_> {
     }
 }
 
-/// The epochs in the checkpoint file. `None` if the file is malformed: the batches contain them too.
-fn stored_epochs(dir: &Directory) -> Result<Option<EpochCache>, LogError> {
-    let entries = match read_epochs(dir.disk(), &dir.path()) {
-        Ok(entries) => entries,
-        Err(CheckpointError::Io(e)) if !is_damaged(&e) => return Err(e.into()),
-        Err(why) => {
-            tracing::warn!(%why, "leader epoch checkpoint is unreadable: scanning all batches instead");
-            return Ok(None);
-        }
-    };
-    Ok(EpochCache::from_entries(entries).ok())
+/// `None` if the file is malformed: the batches contain the epochs too.
+fn history_in(file: &EpochFile) -> Option<EpochCache> {
+    EpochCache::from_entries(file.entries()?.to_vec()).ok()
 }

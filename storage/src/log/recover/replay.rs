@@ -1,4 +1,7 @@
 //! Restores the producer state from the newest valid snapshot and the batches after it.
+//!
+//! Compacted batches do not determine the state: the marker that ended a transaction may be gone. After a gap, the
+//! replay therefore continues from the next snapshot that it reaches.
 
 use std::io;
 use std::sync::Arc;
@@ -50,27 +53,28 @@ pub fn replay_onto(
     end: Offset,
 ) -> Result<ReplayedProducers, LogError> {
     let from = producers.end();
-    let mut state = ReplayedProducers { producers, is_complete: true };
+    let state = ReplayedProducers { producers, is_complete: true };
+    let mut replay = Replay { state, dir, snapshots, has_gap: false };
     let skipped = segments.partition_point(|s| s.base_offset() <= from).saturating_sub(1);
     for (nth, segment) in segments.iter().enumerate().skip(skipped) {
         let base = segment.base_offset();
-        if !state.is_complete
+        if !replay.state.is_complete
             && snapshots.contains(&base)
             && let Some(producers) = load(dir, base)
         {
-            state = ReplayedProducers { producers, is_complete: true };
+            (replay.state, replay.has_gap) = (ReplayedProducers { producers, is_complete: true }, false);
         }
-        state.add_segment(
+        replay.add_segment(
             segment,
             from.max(base),
             segments.get(nth + 1).map_or(end, |next| next.base_offset()),
         )?;
-        if !state.is_complete && segment.aborted.in_memory(|_| ()).is_some() {
+        if !replay.state.is_complete && segment.aborted.in_memory(|_| ()).is_some() {
             segment.health.lock().traits.aborted = AbortedIndex::Invalid;
         }
     }
-    state.producers.advance_to(end);
-    Ok(state)
+    replay.advance_to(end);
+    Ok(replay.state)
 }
 
 /// Whether the producer state at the start of the last segment is known.
@@ -114,14 +118,23 @@ pub fn read_snapshot(dir: &Directory, offset: Offset) -> io::Result<Producers> {
     Producers::decode_snapshot(&bytes, offset).map_err(|why| invalid(why.to_string()))
 }
 
-impl ReplayedProducers {
+struct Replay<'a> {
+    state: ReplayedProducers,
+    dir: &'a Directory,
+    /// Their offsets, ascending.
+    snapshots: &'a [Offset],
+    /// Records are missing since the last snapshot.
+    has_gap: bool,
+}
+
+impl Replay<'_> {
     fn add_segment(&mut self, segment: &Arc<Segment>, mut from: Offset, end: Offset) -> Result<(), LogError> {
         while from < end {
             match self.add_intact(segment, from, end) {
                 Err(error) if error.is_damage() => segment.note_error(&error),
                 added => return Ok(added?),
             }
-            self.is_complete = false;
+            self.state.is_complete = false;
             let health = segment.health.lock();
             from = health
                 .damage
@@ -157,8 +170,27 @@ impl ReplayedProducers {
     }
 
     fn add(&mut self, segment: &Segment, header: &BatchHeader, marker: Option<EndTxn>) {
-        if let Some(aborted) = self.producers.apply(header, marker) {
+        self.advance_to(header.base_offset);
+        self.has_gap |= header.count <= header.last_offset_delta;
+        if let Some(aborted) = self.state.producers.apply(header, marker) {
             segment.add_aborted(aborted);
         }
+    }
+
+    /// The log has no further batch below `offset`.
+    fn advance_to(&mut self, offset: Offset) {
+        let end = self.state.producers.end();
+        self.has_gap |= offset > end;
+        if self.has_gap && self.state.is_complete {
+            let reached = &self.snapshots[..self.snapshots.partition_point(|at| *at <= offset)];
+            if let Some(mut saved) =
+                reached.last().filter(|at| **at >= end).and_then(|at| load(self.dir, *at))
+            {
+                saved.keep_unreplicated(&self.state.producers);
+                self.has_gap = saved.end() < offset;
+                self.state.producers = saved;
+            }
+        }
+        self.state.producers.advance_to(offset);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::batch::BatchError;
 use crate::disk::{File, Open, is_unreadable};
-use crate::epochs::EpochEntry;
+use crate::epochs::EpochRun;
 use crate::log::error::LogError;
 use crate::log::resume_point::ResumePoint;
 use crate::log::{LogConfig, Offset};
@@ -36,8 +36,7 @@ pub struct ScannedSegment {
     pub end_offset: Offset,
     /// Log bytes since the last index entry.
     pub bytes_since_index: u64,
-    /// The first offset of each run of batches with the same leader epoch.
-    pub epochs: Vec<EpochEntry>,
+    pub epochs: Vec<EpochRun>,
     /// The torn write at which the log ends.
     pub torn: Option<String>,
 }
@@ -56,11 +55,7 @@ impl ScannedSegment {
         let header = &found.header;
         segment.add_batch(header, found.at, &mut self.bytes_since_index, config.index_interval_bytes);
         self.end_offset = header.next_offset();
-        let epoch = header.partition_leader_epoch;
-        let start_offset = header.base_offset;
-        if self.epochs.last().is_none_or(|run| run.epoch != epoch) {
-            self.epochs.push(EpochEntry { epoch, start_offset });
-        }
+        EpochRun::extend(&mut self.epochs, header);
     }
 }
 
@@ -136,11 +131,6 @@ impl ScannedSegment {
             self.torn = Some(damage.cause.clone());
         }
         if is_kept {
-            let history = expected.epochs.entries().iter().map(|entry| entry.start_offset);
-            let starts = [first].into_iter().chain(history.filter(|start| (first + 1..end).contains(start)));
-            let entry =
-                |start_offset| Some(EpochEntry { epoch: expected.epoch_at(start_offset)?, start_offset });
-            self.epochs.extend(starts.filter_map(entry));
             self.end_offset = end;
             segment.set_len(damage.bytes.end);
             let mut health = segment.health.lock();

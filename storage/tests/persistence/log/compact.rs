@@ -539,7 +539,7 @@ fn a_marker_does_not_replace_a_record_with_the_same_key() {
 }
 
 #[test]
-fn a_copy_of_the_log_knows_five_batches_although_their_records_were_removed() {
+fn only_the_last_batch_of_a_producer_outlasts_its_records() {
     let mut world = World::new();
     (0..6).for_each(|sequence| _ = append(&mut world.log.borrow_mut(), from_producer(7, sequence, false), 1));
     assert!(world.compact_later(100).unwrap());
@@ -549,7 +549,7 @@ fn a_copy_of_the_log_knows_five_batches_although_their_records_were_removed() {
         let read = log.reader().read(copy.log_end_offset(), log.log_end_offset(), 1000, true).unwrap();
         copy.append_as_follower(&read.slice.unwrap().read().unwrap().into(), at(0)).unwrap();
     }
-    assert_eq!(known_retries(&copy), [1, 2, 3, 4, 5]);
+    assert_eq!((known_retries(&copy), known_retries(&log)), (vec![5], vec![1, 2, 3, 4, 5]));
 }
 
 /// A log that takes several steps. Its last records replace or delete the first ones, and some are aborted.

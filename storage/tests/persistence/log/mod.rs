@@ -3,6 +3,8 @@
 mod active_index;
 mod append;
 mod compact;
+mod compacted_recovery;
+mod epochs;
 mod expiry;
 mod fixture;
 mod flush;
