@@ -55,7 +55,10 @@ impl CompactionPolicy {
         let is_overdue = clean.last().map_or(i64::MAX, age) > limits.max_lag_ms;
         let is_due =
             is_overdue || dirty_bytes > limits.min_cleanable_dirty_ratio * (clean_bytes + dirty_bytes);
-        is_due.then_some(start..dirty.last()?.end)
+        let end = dirty.last().filter(|_| is_due).map(|last| last.end);
+        // Release 0.6.0 left up to five empty batches of each producer, and kafka-go cannot read two in a row.
+        let needs_round = !head.has_recent_round && head.compacted_end > head.log_start;
+        Some(start..end.or(needs_round.then_some(start))?)
     }
 
     /// The first segments, which become one.

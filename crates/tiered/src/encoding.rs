@@ -41,6 +41,13 @@ impl<'a> StoredFields<'a> {
     pub fn decode<T: DeserializeOwned>(&self) -> Option<T> {
         postcard::from_bytes(self.bytes).ok()
     }
+
+    /// Decodes the next fields.
+    pub(crate) fn take<T: DeserializeOwned>(&mut self) -> Option<T> {
+        let value;
+        (value, self.bytes) = postcard::take_from_bytes(self.bytes).ok()?;
+        Some(value)
+    }
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Bytes {

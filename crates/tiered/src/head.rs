@@ -42,6 +42,10 @@ pub struct PartitionHead {
     pub compacted_end: Offset,
     #[serde(skip)]
     pub(crate) extension: HeadExtension,
+    /// Release 0.7.0 or a later one has finished a round of compaction. If so, `true` follows all other fields. Earlier
+    /// releases ignore it, and omit it when they write the head.
+    #[serde(skip)]
+    pub(crate) has_recent_round: bool,
 }
 
 /// Follows the other fields in format 2. Only takeovers and backups from `drave.version` 7 fill it.
@@ -57,21 +61,22 @@ pub(crate) struct HeadExtension {
 
 impl VersionedObject for PartitionHead {
     fn to_stored(&self) -> Bytes {
-        if self.extension == HeadExtension::default() {
-            StoredFields::encode(1, self)
-        } else {
-            StoredFields::encode(2, &(self, &self.extension))
+        match (self.extension == HeadExtension::default(), self.has_recent_round) {
+            (true, false) => StoredFields::encode(1, self),
+            (true, true) => StoredFields::encode(1, &(self, true)),
+            (false, false) => StoredFields::encode(2, &(self, &self.extension)),
+            (false, true) => StoredFields::encode(2, &(self, &self.extension, true)),
         }
     }
 
-    fn from_stored(fields: StoredFields<'_>) -> Option<PartitionHead> {
-        match fields.version {
-            1 => fields.decode(),
-            2 => fields
-                .decode::<(PartitionHead, _)>()
-                .map(|(base, extension)| PartitionHead { extension, ..base }),
-            _ => None,
-        }
+    fn from_stored(mut fields: StoredFields<'_>) -> Option<PartitionHead> {
+        let base: PartitionHead = fields.take()?;
+        let extension = match fields.version {
+            1 => HeadExtension::default(),
+            2 => fields.take()?,
+            _ => return None,
+        };
+        Some(PartitionHead { extension, has_recent_round: fields.take() == Some(true), ..base })
     }
 }
 

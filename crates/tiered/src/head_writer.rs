@@ -180,6 +180,17 @@ impl HeadWriter {
         self.commit(next, added.as_slice(), local).await
     }
 
+    /// Like [`HeadWriter::update_compacted`], for the last segment of a round.
+    pub async fn finish_round(
+        mut self,
+        added: RemoteSegment,
+        compacted_end: Offset,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
+        Arc::make_mut(&mut self.head).has_recent_round = true;
+        self.update_compacted(Some(added), compacted_end, local).await
+    }
+
     /// Writes [`PartitionHead::ending_with`]. The `tail` must reach the end of the head.
     pub async fn replace_tail(
         self,

@@ -113,7 +113,12 @@ impl LogWalk {
                 self.open = Some((replica, check));
                 return Some(bytes);
             }
-            Ok(None) => Ok(check.findings().to_vec()),
+            Ok(None) => match replica.correct_epochs(check.wrong_epochs()) {
+                Ok(_) => Ok(check.findings().to_vec()),
+                Err(code) => {
+                    Err(format!("the leader epoch history is wrong, and cannot be corrected: {code}"))
+                }
+            },
             Err(error) => Err(error.to_string()),
         };
         if self.table.get(id).is_ok() {

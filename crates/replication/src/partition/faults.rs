@@ -1,7 +1,8 @@
 //! Failures of a log that leave its replica online.
 
+use common::types::Offset;
 use std::sync::atomic::Ordering;
-use storage::sync::{AtomicBool, Mutex};
+use storage::sync::{AtomicBool, AtomicI64, Mutex};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFault {
@@ -25,12 +26,15 @@ pub(super) struct ReplicaHealth {
     faults: Mutex<Vec<(LogFault, String)>>,
     tail: Mutex<RecoveredTail>,
     has_blocked_client: AtomicBool,
+    /// The offset to which this follower refuses to truncate its log, or -1.
+    conflict: AtomicI64,
 }
 
 impl ReplicaHealth {
     pub fn after_recovery(has_lost_tail: bool) -> ReplicaHealth {
         let tail = Mutex::new(if has_lost_tail { RecoveredTail::Unclaimed } else { RecoveredTail::Intact });
-        ReplicaHealth { faults: Mutex::default(), tail, has_blocked_client: AtomicBool::new(false) }
+        let (has_blocked_client, conflict) = (AtomicBool::new(false), AtomicI64::new(-1));
+        ReplicaHealth { faults: Mutex::default(), tail, has_blocked_client, conflict }
     }
 
     /// The current faults, with their errors.
@@ -43,6 +47,15 @@ impl ReplicaHealth {
         let mut faults = self.faults.lock();
         faults.retain(|(recorded, _)| *recorded != fault);
         faults.extend(error.map(|error| (fault, error)));
+    }
+
+    pub fn conflict(&self) -> Option<Offset> {
+        Some(self.conflict.load(Ordering::Relaxed)).filter(|offset| *offset >= 0)
+    }
+
+    /// `None` ends the conflict.
+    pub fn set_conflict(&self, offset: Option<Offset>) {
+        self.conflict.store(offset.unwrap_or(-1), Ordering::Relaxed);
     }
 
     pub fn had_lost_tail(&self) -> bool {

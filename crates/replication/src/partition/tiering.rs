@@ -321,8 +321,12 @@ impl TieringTask {
         let Some(mut round) = round else { return Ok(writer) };
         self.tier.has_work.notify_one();
         if let Some(segment) = round.step(writer.head(), policy, &|| self.may_write(epoch)).await? {
-            let compacted_end = segment.end.min(round.end());
-            writer = writer.update_compacted(Some(segment), compacted_end, &*self.led_log(epoch)?).await?;
+            let (compacted_end, local) = (segment.end.min(round.end()), self.led_log(epoch)?);
+            writer = if round.is_done() {
+                writer.finish_round(segment, compacted_end, &local).await?
+            } else {
+                writer.update_compacted(Some(segment), compacted_end, &local).await?
+            };
         }
         if round.is_done() {
             tracing::info!(partition = %self.replica.name(), end = round.end(), "compacted a remote log");

@@ -17,7 +17,8 @@ use std::sync::Arc;
 use storage::checkpoint::OffsetFile;
 
 /// Truncates a follower's log to the end of `epoch`, where the leader reported that it diverges. Returns the log end.
-/// If the follower does not have that epoch, finding the last common one takes several fetches. Blocks.
+/// If the follower does not have that epoch, finding the last common one takes several fetches. A compacted log
+/// may have to start again, like [`recopy`]. Fails with POLICY_VIOLATION in a [conflict](Replica::conflict). Blocks.
 pub fn truncate_by_epoch(
     table: &PartitionTable,
     replica: &Replica,
@@ -26,7 +27,13 @@ pub fn truncate_by_epoch(
     end: Offset,
     now: Now,
 ) -> Result<Offset, ErrorCode> {
-    truncate(table, replica, asked, Truncation::ByEpoch { epoch, end }, now)
+    replica.check_epoch(epoch, end)?;
+    let cut = replica.plan_divergence(asked, epoch, end)?;
+    if matches!(cut, Truncation::DivergedCompacted(_)) {
+        check_blank(table, replica, asked)?;
+    }
+    tracing::info!(partition = %replica.name(), diverging = ?(epoch.0, end), "the leader's log diverges");
+    truncate(table, replica, asked, cut, now)
 }
 
 /// Drops all records of a follower, whose log restarts at `offset`: the leader's log starts beyond its end. Blocks.
@@ -40,21 +47,27 @@ pub fn restart_at(
     truncate(table, replica, asked, Truncation::RestartAt(offset), now)
 }
 
-/// Drops all records of a follower that has missed tombstones or transaction markers, so that it copies the leader's
-/// log again. Fails until the replica is blank (`recopies`). Blocks.
+/// Drops all records of a follower that has missed tombstones, transaction markers or values, so that it copies the
+/// leader's log again. Fails until the replica is blank (`recopies`). Blocks.
 pub fn recopy(
     table: &PartitionTable,
     replica: &Replica,
     asked: FetchedAt,
     now: Now,
 ) -> Result<Offset, ErrorCode> {
-    if !replica.may_be_emptied() {
-        table.recopies.add(replica.id(), asked.epoch);
-        return Err(ErrorCode::PositionOutOfRange);
-    }
+    check_blank(table, replica, asked)?;
     tracing::info!(partition = %replica.name(), log_end = asked.offset,
-        "this replica may lack tombstones or transaction markers that the leader has compacted away; copying the log again");
+        "this replica may lack records that compaction has removed; copying the log again");
     truncate(table, replica, asked, Truncation::Recopy, now)
+}
+
+/// Asks the controller to make the replica blank, unless it is.
+fn check_blank(table: &PartitionTable, replica: &Replica, asked: FetchedAt) -> Result<(), ErrorCode> {
+    if replica.may_be_emptied() {
+        return Ok(());
+    }
+    table.recopies.add(replica.id(), asked.epoch);
+    Err(ErrorCode::PositionOutOfRange)
 }
 
 /// Drops the damaged end of a follower's log, from `offset` on, so that it is fetched again. Blocks.
@@ -88,7 +101,7 @@ pub(super) fn truncate_for_failback(
     let (offset, last_epoch) = (replica.published_offsets().log_end, replica.end_for_election().last_epoch);
     if offset > end && last_epoch.map_or(replica.is_read_only(), |last| last < first) {
         // The plan knows only the leader. Here the discarded records may have replaced older ones.
-        let end = if replica.is_compacted() && replica.unseen_by_cleaner() > end { 0 } else { end };
+        let end = if replica.lacks_replaced_records(end) { 0 } else { end };
         tracing::info!(partition = %replica.name(), from = offset, to = end, "truncating the log for a failback");
         truncate(table, replica, FetchedAt { epoch, offset }, Truncation::Failback(end), now)?;
     }
@@ -117,6 +130,7 @@ pub(super) fn truncate(
     let log_end = replica.truncate(asked, cut, now)?;
     let first_lost = match cut {
         Truncation::LostTail(_) | Truncation::Recopy | Truncation::Failback(_) => committed,
+        Truncation::DivergedCompacted(offset) => offset,
         // Such a log may have restarted, although the leader has the records below `end`.
         Truncation::ByEpoch { end, .. }
             if replica.tiering().is_tiered() && log_end == replica.published_offsets().log_start =>

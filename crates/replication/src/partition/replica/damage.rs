@@ -4,17 +4,40 @@ use super::deletion::{DeletionReason, LogDeletion};
 use super::{FetchedAt, LogFault, Replica};
 use crate::partition::changes::BackgroundTask;
 use bytes::Bytes;
-use common::types::{ErrorCode, Offset};
+use common::types::{ErrorCode, LeaderEpoch, Offset};
 use peer::{RepairRange, RepairRefusal, RepairResponse};
 use std::io;
 use std::ops::Range;
 use storage::batch::RawBatch;
-use storage::log::{LogCheck, LogError, LogWriter, ReadError, SegmentRewrite, StoredRange};
+use storage::log::{LogCheck, LogError, LogWriter, ReadError, SegmentRewrite, StoredRange, WrongEpochs};
 
 impl Replica {
     /// Checks the files from the segment with the offset `from` on.
     pub fn check(&self, from: Offset) -> LogCheck {
         self.reader.check(from)
+    }
+
+    /// Lets the batches overrule the leader epoch history. Returns whether it has changed. Blocks.
+    pub fn correct_epochs(&self, wrong: &WrongEpochs) -> Result<bool, ErrorCode> {
+        if wrong.is_empty() {
+            return Ok(false);
+        }
+        self.check_dir()?;
+        let mut inner = self.inner.lock();
+        if inner.state.has_resigned() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        inner.log.correct_epochs(wrong).map_err(|error| self.storage_error(&mut inner, &error))
+    }
+
+    /// Corrects the history if only it disagrees with a replica whose records before `end` have `epoch`. Returns
+    /// whether it has changed. Blocks.
+    pub(in crate::partition) fn check_epoch(
+        &self,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<bool, ErrorCode> {
+        self.correct_epochs(&self.reader.check_epoch(epoch, end).map_err(|error| self.read_error(&error))?)
     }
 
     pub fn needs_repair(&self) -> bool {

@@ -10,6 +10,7 @@ use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use metadata::change::LogEnd;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The leader's offsets in a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,7 +107,8 @@ impl Replica {
         inner.durability.log_start_checkpointed(log_start);
     }
 
-    /// Appends the leader's batches unchanged, and applies its offsets. Returns the log end.
+    /// Appends the leader's batches unchanged, and applies its offsets. Returns the log end. Fails with
+    /// POSITION_OUT_OF_RANGE if the log has to be copied again.
     pub fn append_fetched(
         self: &Arc<Self>,
         fetched_at: FetchedAt,
@@ -117,6 +119,10 @@ impl Replica {
         self.check_dir()?;
         let mut inner = self.inner.lock();
         inner.check_position(fetched_at)?;
+        if !inner.state.matches_leader() {
+            self.check_copy_continues(&inner)?;
+        }
+        self.health.set_conflict(None);
         if !records.is_empty() {
             self.topic.add(TopicCount::ReplicationBytesIn, records.len() as u64);
             let inherited = inner.log.inherit_purged_end(records, leader.high_watermark);
@@ -138,6 +144,20 @@ impl Replica {
             self.flush_if_due(&inner);
         }
         Ok(inner.log.log_end_offset())
+    }
+
+    /// An unfinished copy of a compacted log lacks values whose replacements it has yet to fetch. After an unclean
+    /// election, the leader may have these values instead.
+    fn check_copy_continues(&self, inner: &Inner) -> Result<(), ErrorCode> {
+        let may_lack_keys = self.had_unclean_election.load(Ordering::Relaxed)
+            && inner.lacks_replaced_records(inner.log.log_end_offset());
+        if may_lack_keys && !inner.state.is_eligible() { Err(ErrorCode::PositionOutOfRange) } else { Ok(()) }
+    }
+
+    /// The offset to which this follower refuses to truncate its log, although its leader demands it. Does not lock the
+    /// log.
+    pub fn conflict(&self) -> Option<Offset> {
+        self.health.conflict().filter(|_| self.published_offsets().follows)
     }
 
     fn apply_leader_offsets(
@@ -183,6 +203,13 @@ impl Replica {
 }
 
 impl Inner {
+    /// Whether the records below `end` lack some that compaction has removed because of later ones.
+    pub(super) fn lacks_replaced_records(&self, end: Offset) -> bool {
+        let (log, high_watermark) = (&self.log, self.state.high_watermark());
+        let is_compacted = log.config().compact || log.compacted_end() > 0;
+        is_compacted && log.log_start_offset() < end && end < log.cleaner_end(high_watermark)
+    }
+
     pub(super) fn check_position(&self, fetched_at: FetchedAt) -> Result<(), ErrorCode> {
         self.state.check_follower(fetched_at.epoch)?;
         let is_there = self.log.log_end_offset() == fetched_at.offset;

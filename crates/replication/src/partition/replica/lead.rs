@@ -147,7 +147,7 @@ impl Replica {
     /// Reads whole batches for a follower. The fetch offset acknowledges all records below it and may raise the high
     /// watermark, unless the logs diverge.
     pub fn read_as_follower(&self, read: FollowerRead, now: Mono) -> FollowerReadResult {
-        match self.record_position(&read, now) {
+        match self.compare_logs(&read, now) {
             Ok(PositionOutcome::Accepted(offsets, isr_change)) => {
                 FollowerReadResult { found: self.read_for_follower(&read, &offsets), isr_change }
             }
@@ -158,6 +158,22 @@ impl Replica {
                 FollowerReadResult { found: Ok(ReadRecords::empty(&offsets, Some(at))), isr_change: None }
             }
             Err(code) => FollowerReadResult { found: Err(code), isr_change: None },
+        }
+    }
+
+    /// Like [`Self::record_position`], but the epoch history alone makes no follower delete records.
+    fn compare_logs(&self, read: &FollowerRead, now: Mono) -> Result<PositionOutcome, ErrorCode> {
+        let ReadPosition { offset, last_epoch, .. } = read.wanted;
+        let outcome = self.record_position(read, now);
+        let is_rejected = matches!(
+            outcome,
+            Ok(PositionOutcome::Diverges(..))
+                | Err(ErrorCode::OffsetOutOfRange | ErrorCode::PositionOutOfRange)
+        );
+        if is_rejected && self.check_epoch(last_epoch, offset)? {
+            self.record_position(read, now)
+        } else {
+            outcome
         }
     }
 

@@ -221,7 +221,7 @@ impl Replica {
         if is_synced() { Ok(()) } else { Err(ErrorCode::OffsetOutOfRange) }
     }
 
-    /// The segments to compact, if enough of the log is dirty. May read index files.
+    /// The segments to compact, if enough of the log is dirty or a round is overdue. Blocks.
     pub(in crate::partition) fn compactable(&self, now: Now) -> Result<Option<Compactable>, ReadError> {
         let settings = self.settings.load();
         // The leader compacts a tiered log in the object store. Here, a tombstone could go before a remote record.
@@ -233,10 +233,15 @@ impl Replica {
         {
             return Ok(None);
         }
-        let first_dirty = match self.lock_for(LogDeletion::in_any_epoch(DeletionReason::Compaction)) {
-            Ok(inner) => inner.log.compacted_end(),
-            Err(_) => return Ok(None),
+        let Ok(mut inner) = self.lock_for(LogDeletion::in_any_epoch(DeletionReason::Compaction)) else {
+            return Ok(None);
         };
+        if let Err(error) = inner.log.seal_copied_batches(now) {
+            self.storage_error(&mut inner, &error);
+        }
+        let overdue_from = inner.log.overdue_from();
+        let first_dirty = overdue_from.unwrap_or(inner.log.compacted_end());
+        drop(inner);
         let config = &settings.compaction;
         let last_stable = self.published_offsets().last_stable;
         let newest = (config.min_lag_ms > 0)
@@ -245,7 +250,7 @@ impl Replica {
         Ok(found.filter(|found| {
             let is_overdue =
                 now.wall.unix_ms().saturating_sub(found.oldest_dirty.unix_ms()) > config.max_lag_ms;
-            is_overdue || found.dirty_ratio() > config.min_cleanable_dirty_ratio
+            is_overdue || overdue_from.is_some() || found.dirty_ratio() > config.min_cleanable_dirty_ratio
         }))
     }
 
@@ -284,12 +289,15 @@ impl Replica {
         self.inner.lock().log.indivisible_end()
     }
 
-    /// No record from this offset on has made the cleaner remove another. An unfinished round has read further than its
-    /// end shows, but only sealed segments.
+    /// No record from this offset on has made the cleaner remove another.
     pub fn unseen_by_cleaner(&self) -> Offset {
-        let log = &self.inner.lock().log;
-        let sealed_end = if log.compacted_end() > 0 { log.view().active_base_offset() } else { 0 };
-        sealed_end.max(log.compacted_end()).max(log.purged_end())
+        let inner = self.inner.lock();
+        inner.log.cleaner_end(inner.state.high_watermark()).min(inner.log.log_end_offset())
+    }
+
+    /// Whether a log that is truncated to `end` would lack keys, and has to start again instead.
+    pub(in crate::partition) fn lacks_replaced_records(&self, end: Offset) -> bool {
+        self.inner.lock().lacks_replaced_records(end)
     }
 
     pub(in crate::partition) fn compaction_mark(&self) -> i64 {

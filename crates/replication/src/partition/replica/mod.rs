@@ -86,6 +86,8 @@ pub struct Replica {
     /// Held during all steps of a truncation. That of an earlier leader would undo the limit for the recovery point.
     pub(super) truncating: Mutex<()>,
     is_balancer_copy: AtomicBool,
+    /// Some partition of the topic has had an unclean election.
+    had_unclean_election: AtomicBool,
     /// Retention waits for a round of compaction.
     is_retention_paused: AtomicBool,
     traffic: RecentTraffic,
@@ -153,6 +155,7 @@ impl Replica {
             refused: OnceLock::new(),
             truncating: Mutex::default(),
             is_balancer_copy: AtomicBool::new(false),
+            had_unclean_election: AtomicBool::new(false),
             is_retention_paused: AtomicBool::new(false),
             traffic: RecentTraffic::default(),
             marker,
@@ -256,6 +259,10 @@ impl Replica {
         self.is_balancer_copy.store(is_copy, Ordering::Relaxed);
     }
 
+    pub(super) fn set_unclean_election(&self, has_had: bool) {
+        self.had_unclean_election.store(has_had, Ordering::Relaxed);
+    }
+
     /// Whether the replication throttle (KIP-73) counts records that this replica sends to followers.
     pub fn is_throttled_leader(&self) -> bool {
         let settings = self.settings.load();
@@ -283,6 +290,7 @@ impl Replica {
         if matches!(turn, RoleTransition::Leads | RoleTransition::Follows) {
             inner.verifications = Verifications::default();
             inner.last_markers = LastMarkers::default();
+            self.health.set_conflict(None);
         }
         match turn {
             RoleTransition::Leads => {

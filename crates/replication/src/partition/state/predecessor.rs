@@ -28,6 +28,11 @@ impl SharedLog {
         self.is_beginning_of_leaders = true;
     }
 
+    /// The log has changed in a way that the leader has not compared.
+    pub fn truncated(&mut self) {
+        self.is_beginning_of_leaders = false;
+    }
+
     /// The epoch `next` follows that of `last`. After a skipped epoch nothing is known: its leader may have made the
     /// one before truncate its log. In an epoch without a leader no log changes.
     pub fn end_epoch(&mut self, last: &Assignment, next: LeaderEpoch) {
@@ -41,6 +46,31 @@ impl SharedLog {
 }
 
 impl State {
+    /// Whether the leader of this epoch has found that this log is the beginning of its own.
+    pub(in crate::partition) fn matches_leader(&self) -> bool {
+        self.shared_log.is_beginning_of_leaders
+    }
+
+    pub(in crate::partition) fn note_truncation(&mut self) {
+        self.shared_log.truncated();
+    }
+
+    /// Whether the controller can elect this replica without an unclean election.
+    pub(in crate::partition) fn is_eligible(&self) -> bool {
+        self.is_in_sync(self.me) || self.assignment.elr.contains(&self.me)
+    }
+
+    /// Whether the log may be truncated to `offset` because the leader says that it diverges there.
+    ///
+    /// An election that can lose committed records leaves no other replica eligible, so an eligible one knows better. A
+    /// leader that has accepted this log contradicts itself, and would do so again after each truncation.
+    pub(in crate::partition) fn may_diverge_at(&self, offset: Offset) -> bool {
+        // In a failback, each replica discards records by itself. The new source has those that the leader lacks.
+        let mirror = self.assignment.mirror.as_deref();
+        let fails_back = mirror.is_some_and(|(state, own)| !state.is_writable() && own.truncation.is_some());
+        !self.matches_leader() && (offset >= self.high_watermark || !self.is_eligible() || fails_back)
+    }
+
     /// The end of the records from earlier leader epochs, if all replicas that may be elected have them, and these
     /// replicas are enough.
     pub(super) fn committed_by_predecessor(&self) -> Option<Offset> {

@@ -68,7 +68,10 @@ pub(super) fn act(
         Ok(Sent { diverging: Some((epoch, end)), .. }) => {
             Some(truncation::truncate_by_epoch(table, replica, asked, epoch, end, now))
         }
-        Ok(Sent { marks, records, .. }) => Some(replica.append_fetched(asked, &records, marks, now)),
+        Ok(Sent { marks, records, .. }) => match replica.append_fetched(asked, &records, marks, now) {
+            Err(ErrorCode::PositionOutOfRange) => Some(truncation::recopy(table, replica, asked, now)),
+            appended => Some(appended),
+        },
         Err((ErrorCode::OffsetOutOfRange, start)) if start > asked.offset || is_empty(replica) => {
             Some(truncation::restart_at(table, replica, asked, start, now))
         }

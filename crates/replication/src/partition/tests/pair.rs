@@ -157,24 +157,24 @@ fn responses_from_an_older_leader_epoch_are_ignored() {
 #[test]
 fn records_appended_after_truncating_below_the_log_start_survive_a_crash() {
     let disk = Arc::new(FaultDisk::new(31));
-    let life = begin(&disk, 2, &[]);
+    let mut life = begin(&disk, 2, &[]);
     let replica = life.replica(TOPIC);
     let append = |offset, high_watermark, log_start| {
+        let epoch = replica.published_offsets().leader_epoch;
         let marks = LeaderOffsets { high_watermark, log_start };
-        replica
-            .append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, &batch_at(offset), marks, NOW)
-            .unwrap();
+        replica.append_fetched(FetchedAt { epoch, offset }, &batch_at(offset), marks, NOW).unwrap();
     };
     append(0, 1, 0);
     append(1, 2, 2);
     checkpoint::write(&life.table, &life.dirs.all()[0], checkpoint::ALL).unwrap();
     checkpoint::write_starts(&life.table, std::slice::from_ref(&replica));
-    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 2 };
+    life.reconciler.reconcile(led_by(2, 1, &[]), NOW);
+    let asked = FetchedAt { epoch: LeaderEpoch(1), offset: 2 };
     assert_eq!(truncation::truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch(0), 1, NOW), Ok(1));
     assert_eq!(replica.start_reason(1), None);
     append(1, 1, 1);
     append(2, 2, 2);
-    let position = replica.position(LeaderEpoch(0)).unwrap();
+    let position = replica.position(LeaderEpoch(1)).unwrap();
     assert_eq!((position.log_start, position.is_log_start_checkpointed), (1, false));
     drop((replica, life));
     let marks = begin(&disk, 2, &[]).replica(TOPIC).published_offsets();
@@ -207,20 +207,20 @@ fn followers_below_the_leaders_first_epoch_restart_at_its_log_start() {
 #[test]
 fn a_restart_does_not_restore_a_high_watermark_from_before_a_truncation() {
     let disk = Arc::new(FaultDisk::new(24));
-    let life = begin(&disk, 2, &[]);
+    let mut life = begin(&disk, 2, &[]);
     let replica = life.replica(TOPIC);
     let fetched = |offset, high_watermark| {
+        let epoch = replica.published_offsets().leader_epoch;
         let marks = LeaderOffsets { high_watermark, log_start: 0 };
-        replica
-            .append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, &batch_at(offset), marks, NOW)
-            .unwrap()
+        replica.append_fetched(FetchedAt { epoch, offset }, &batch_at(offset), marks, NOW).unwrap()
     };
     assert_eq!((fetched(0, 1), fetched(1, 2)), (1, 2));
     checkpoint::write(&life.table, &replica.dir(), checkpoint::ALL).unwrap();
+    life.reconciler.reconcile(led_by(2, 1, &[]), NOW);
     truncation::truncate_by_epoch(
         &life.table,
         &replica,
-        FetchedAt { epoch: LeaderEpoch(0), offset: 2 },
+        FetchedAt { epoch: LeaderEpoch(1), offset: 2 },
         LeaderEpoch(0),
         1,
         NOW,
@@ -316,26 +316,27 @@ fn a_log_that_failed_in_a_working_directory_is_reopened() {
         replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, &records, marks, NOW),
         Ok(1)
     );
+    life.reconciler.reconcile(led_by(2, 1, &[]), NOW);
     disk.inject(fault(Op::Open, "/data", Errno::MFILE));
-    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 1 };
+    let asked = FetchedAt { epoch: LeaderEpoch(1), offset: 1 };
     truncation::truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch::NONE, 0, NOW).unwrap_err();
-    assert!(replica.position(LeaderEpoch(0)).is_err() && life.dirs.all()[0].is_online());
+    assert!(replica.position(LeaderEpoch(1)).is_err() && life.dirs.all()[0].is_online());
     assert!(life.reconciler.is_waiting());
     disk.heal();
     while life.roles.try_recv().is_ok() {}
-    life.reconciler.reconcile(led_by(2, 0, &[]), NOW);
+    life.reconciler.reconcile(led_by(2, 1, &[]), NOW);
     assert!(matches!(life.roles.try_recv().unwrap().role, Role::Gone));
     assert!(matches!(life.roles.try_recv().unwrap().role, Role::Follows { .. }));
     assert!(!life.reconciler.is_waiting());
-    let offset = life.replica(TOPIC).position(LeaderEpoch(0)).unwrap().offset;
-    let asked = FetchedAt { epoch: LeaderEpoch(0), offset };
+    let offset = life.replica(TOPIC).position(LeaderEpoch(1)).unwrap().offset;
+    let asked = FetchedAt { epoch: LeaderEpoch(1), offset };
     assert_eq!(
         truncation::truncate_by_epoch(&life.table, &life.replica(TOPIC), asked, LeaderEpoch::NONE, 0, NOW),
         Ok(0)
     );
     assert_eq!(
         life.replica(TOPIC).append_fetched(
-            FetchedAt { epoch: LeaderEpoch(0), offset: 0 },
+            FetchedAt { epoch: LeaderEpoch(1), offset: 0 },
             &records,
             marks,
             NOW

@@ -176,8 +176,8 @@ impl Brokers {
 fn lagging(fenced: Option<i32>) -> Brokers {
     let mut brokers = Brokers::new();
     brokers.put("gone", Some(b"value"));
-    brokers.put("gone", None);
     assert_eq!(brokers.fetch(3), 1);
+    brokers.put("gone", None);
     brokers.assign(fenced);
     brokers.compact();
     brokers
@@ -364,5 +364,67 @@ fn all_replicas_keep_their_tombstones_during_a_copy_to_a_live_broker() {
         brokers.assign(fenced);
         brokers.compact_on(&[2, 1]);
         assert_eq!([1, 2].map(|id| brokers.history(id).len()), [kept; 2]);
+    }
+}
+
+/// Broker 2 has only the first value of `gone`. Broker 1 has replaced it, and has compacted its log.
+fn replaced_on_the_leader() -> Brokers {
+    let brokers = Brokers::new();
+    brokers.put("gone", Some(b"old"));
+    brokers.put("kept", Some(b"value"));
+    brokers.catch_up(2);
+    brokers.put("gone", Some(b"new"));
+    brokers.compact();
+    brokers
+}
+
+#[test]
+fn a_log_that_diverges_below_its_cleaner_end_is_copied_again() {
+    for restarts in [false, true] {
+        let mut brokers = replaced_on_the_leader();
+        if restarts {
+            brokers.restart_with_leader(2)
+        } else {
+            brokers.elect(2)
+        }
+        assert_eq!(brokers.fetch(1), 0);
+        brokers.catch_up(1);
+        assert_eq!(brokers.history(1), [true]);
+        let losses = brokers.lives[0].table.data_losses().all();
+        assert_eq!(Vec::from_iter(losses.into_iter().map(|loss| loss.offsets)), vec![2..7; 1]);
+    }
+}
+
+#[test]
+fn a_truncation_of_uncommitted_records_copies_nothing_again() {
+    let mut brokers = replaced_on_the_leader();
+    brokers.catch_up(2);
+    brokers.change_partition(|partition| partition.isr.push(BrokerId(2)));
+    // Each of them begins a segment.
+    (0..3).for_each(|_| brokers.put("uncommitted", Some(b"value")));
+    brokers.changes.clear();
+    brokers.elect(2);
+    assert_eq!(brokers.fetch(1), 7);
+}
+
+#[test]
+fn a_copy_starts_again_if_an_unclean_election_has_lost_the_records_that_it_awaits() {
+    let mut brokers = replaced_on_the_leader();
+    assert!((0..9).any(|_| brokers.fetch(3) == 2));
+    let election = metadata::change::UncleanElection { topic: TOPIC, index: 1 };
+    brokers.changes.push(Change::UncleanElection(election));
+    brokers.elect(2);
+    brokers.put("other", Some(b"value"));
+    brokers.catch_up(3);
+    assert_eq!(brokers.history(3), [true]);
+}
+
+#[test]
+fn an_unfinished_copy_is_not_kept() {
+    let mut brokers = purged_after(|it| ["a", "b", "c", "d"].iter().for_each(|key| it.put(key, Some(b""))));
+    for leader in [2, 1, 2] {
+        assert_eq!([brokers.fetch(3), brokers.fetch(3)], [1, 2]);
+        brokers.restart_with_leader(leader);
+        assert_eq!((brokers.fetch(3), brokers.kept_logs(3)), (0, 0));
     }
 }

@@ -1,5 +1,5 @@
-//! One partition on three brokers, without a network. Brokers crash and lose power, images arrive late, and responses
-//! arrive in any order. No acknowledged record is lost, and logs are equal below their high watermarks.
+//! One partition on three brokers, without a network. Brokers stop, crash and lose power, images arrive late, and
+//! responses arrive in any order. No acknowledged record is lost, and logs are equal below their high watermarks.
 
 use super::fetch::{Answer, Follower, log_of};
 use super::*;
@@ -340,7 +340,8 @@ impl Trio {
         let table = self.nodes[&to].life.as_ref().unwrap().table.clone();
         let Some(acted) = fetch::act(&table, &replica, answer, self.now) else { return };
         // Only an obsolete response may fail: after a later one, or from an earlier leader epoch.
-        let obsolete = [ErrorCode::FencedLeaderEpoch, ErrorCode::OffsetOutOfRange];
+        let obsolete =
+            [ErrorCode::FencedLeaderEpoch, ErrorCode::OffsetOutOfRange, ErrorCode::PolicyViolation];
         assert!(acted.is_ok() || acted.is_err_and(|code| obsolete.contains(&code)), "{acted:?}");
     }
 
@@ -400,6 +401,10 @@ impl Trio {
                 let loses_power = self.rng.one_in(2) && self.may_lose_power(id);
                 self.crash(id, loses_power);
             }
+            58 => {
+                close(self.nodes[&id].life.as_ref().unwrap());
+                self.crash(id, false);
+            }
             57 => {
                 let nth = self.rng.below(2);
                 self.decide(|truth| truth.elect(nth));
@@ -450,6 +455,8 @@ impl Trio {
                 (replica.published_offsets().log_end, replica.published_offsets().high_watermark),
                 (end, end)
             );
+            assert_eq!(replica.conflict(), None);
+            assert_eq!(self.nodes[&id].life.as_ref().unwrap().table.data_losses().all(), []);
             let log = log_of(&replica, end);
             for (offset, value) in &self.acknowledged {
                 let found = log.iter().find(|(at, _)| at == offset).map(|(_, value)| value);

@@ -28,9 +28,12 @@ fn follower(disk: &Arc<FaultDisk>) -> BrokerProcess {
     life
 }
 
-fn truncate(life: &BrokerProcess, to: Offset) {
+/// The leader of the next epoch lacks the records from `to` on.
+fn truncate(life: &mut BrokerProcess, to: Offset) {
     let replica = life.replica(TOPIC);
-    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: replica.published_offsets().log_end };
+    let epoch = replica.published_offsets().leader_epoch.next();
+    life.reconciler.reconcile(truth(2, epoch.0, &[2]).image(epoch.0 as usize), NOW);
+    let asked = FetchedAt { epoch, offset: replica.published_offsets().log_end };
     assert_eq!(truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch(0), to, NOW), Ok(to));
 }
 
@@ -49,10 +52,10 @@ fn kept_file(disk: &FaultDisk, range: &TruncatedRange, first: Offset) -> Vec<u8>
 fn committed_records_are_kept_until_they_expire_or_their_topic_is_deleted() {
     for (image, time) in [(following(), NOW.wall.plus(RETENTION)), (Arc::default(), NOW.wall)] {
         let disk = Arc::new(FaultDisk::new(1));
-        let life = follower(&disk);
-        truncate(&life, 3);
+        let mut life = follower(&disk);
+        truncate(&mut life, 3);
         assert_eq!(swept(&life, &following(), NOW.wall), []);
-        truncate(&life, 1);
+        truncate(&mut life, 1);
         drop(life);
         disk.crash();
         let life = BrokerProcess::begin(&disk);
@@ -71,12 +74,12 @@ fn records_above_the_checkpointed_high_watermark_are_kept_and_reported_after_an_
     disk.crash();
     let mut life = BrokerProcess::begin(&disk);
     life.reconciler.reconcile(following(), NOW);
-    truncate(&life, 2);
+    truncate(&mut life, 2);
     // This record is newer than the crash, and not committed.
-    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 2 };
+    let asked = FetchedAt { epoch: LeaderEpoch(1), offset: 2 };
     let leader = LeaderOffsets { high_watermark: 2, log_start: 0 };
     life.replica(TOPIC).append_fetched(asked, &batch_at(2), leader, NOW).unwrap();
-    truncate(&life, 2);
+    truncate(&mut life, 2);
     assert!(swept(&life, &following(), NOW.wall).is_empty() && life.table.data_losses().all().is_empty());
     let [range] = &TruncatedRange::list(&*disk, "/data".as_ref()).unwrap()[..] else {
         panic!("not one copy")
@@ -95,11 +98,11 @@ fn records_above_the_checkpointed_high_watermark_are_kept_and_reported_after_an_
 #[test]
 fn kept_records_give_way_on_a_nearly_full_disk() {
     let disk = Arc::new(FaultDisk::new(1));
-    let life = follower(&disk);
-    truncate(&life, 2);
+    let mut life = follower(&disk);
+    truncate(&mut life, 2);
     disk.set_capacity(1 << 29);
     life.disk.measure(Some(1 << 30));
-    truncate(&life, 1);
+    truncate(&mut life, 1);
     let ranges = swept(&life, &following(), NOW.wall);
     assert_eq!(Vec::from_iter(ranges.iter().map(|range| range.state)), [CopyState::Missing; 2]);
     assert!(ranges.iter().all(|range| disk.list(&range.path).unwrap().is_empty()));
@@ -185,4 +188,15 @@ fn a_truncation_for_an_earlier_leader_waits_for_the_running_one() {
     drop(slow_checkpoint);
     assert_eq!(running.join().unwrap(), Ok(3));
     assert!(outdated.join().unwrap().is_err());
+}
+
+#[test]
+fn a_leader_that_has_accepted_a_log_cannot_make_it_diverge() {
+    let mut life = follower(&Arc::new(FaultDisk::new(1)));
+    let replica = life.replica(TOPIC);
+    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 5 };
+    let refused = truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch(0), 4, NOW);
+    assert_eq!((refused, replica.conflict()), (Err(ErrorCode::PolicyViolation), Some(4)));
+    truncate(&mut life, 4);
+    assert_eq!(replica.conflict(), None);
 }

@@ -20,7 +20,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
         partition: ReplicaFetchPartition,
     ) -> Result<(), ErrorCode> {
         let now = self.clock.now();
-        match ErrorCode::from_code(partition.error) {
+        let applied = match ErrorCode::from_code(partition.error) {
             Some(ErrorCode::OffsetOutOfRange) => {
                 self.restart(replica, fetched_at, partition.log_start, now).await
             }
@@ -29,12 +29,6 @@ impl<L: LeaderConnections> FetcherContext<L> {
                 replica.tiering().skip_remote_records(fetched_at, partition.log_start);
                 Err(code)
             }
-            Some(ErrorCode::PositionOutOfRange) => {
-                self.blocking(replica, move |table, replica| {
-                    truncation::recopy(table, replica, fetched_at, now)
-                })
-                .await
-            }
             Some(code) => Err(code),
             None => {
                 let high_watermark = partition.high_watermark;
@@ -42,7 +36,12 @@ impl<L: LeaderConnections> FetcherContext<L> {
                 let offsets = LeaderOffsets { high_watermark, log_start };
                 replica.append_fetched(fetched_at, &partition.records, offsets, now).map(drop)
             }
+        };
+        if applied != Err(ErrorCode::PositionOutOfRange) {
+            return applied;
         }
+        self.blocking(replica, move |table, replica| truncation::recopy(table, replica, fetched_at, now))
+            .await
     }
 
     /// Removes all records and continues at `log_start`, the leader's log start. Only for a log that is empty or ends

@@ -10,6 +10,7 @@ use replicas::{DIR, EPOCH, Node, Replicas};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
+use storage::checkpoint::{read_epochs, write_epochs};
 use storage::disk::Disk;
 use storage::disk::fault::{FaultDisk, Rng};
 
@@ -84,6 +85,19 @@ async fn a_flipped_bit_in_any_header_field_is_repaired() {
                 .await;
         }
     }
+}
+
+#[tokio::test]
+async fn another_replica_confirms_the_epoch_of_a_lone_batch() {
+    let mut all = Replicas::with("delete", MIXED);
+    survives(&mut all, While::Stopped, "a wrong history", |node| {
+        let mut entries = read_epochs(&*node.disk, Path::new(DIR)).unwrap();
+        // Only the first batch of the second epoch disagrees with the history now.
+        entries[1].start_offset += 1;
+        write_epochs(&*node.disk, Path::new(DIR), &entries).unwrap();
+    })
+    .await;
+    assert_eq!(all.0[0].replica().epoch_end(LeaderEpoch(0)), Some((LeaderEpoch(0), 7)));
 }
 
 /// `damage` gets the path of each file, and the position of its middle.
@@ -353,7 +367,10 @@ async fn a_power_failure_at_any_step_of_a_repair_loses_nothing() {
 #[tokio::test]
 async fn a_truncation_keeps_the_damage_below_it() {
     for end in 5..9 {
-        let all = Replicas::with("delete", &unique(0..12));
+        let mut all = Replicas::with("delete", &unique(0..12));
+        all.0[0].stop();
+        all.0[0].is_in_sync = false;
+        all.0[0].start();
         let (node, expected) = (&all.0[0], all.0[0].records());
         (5..7).for_each(|offset| node.flip(offset));
         node.check();

@@ -159,6 +159,8 @@ pub(in crate::partition) enum Truncation<'a> {
     RestartAt(Offset),
     /// All records: the leader has removed tombstones or transaction markers that this log lacks.
     Recopy,
+    /// All records: the log diverges at this offset, and later records have replaced earlier ones.
+    DivergedCompacted(Offset),
     /// All local records: the log continues after those in the object store.
     SkipRemote(&'a RemoteStart),
     /// The damaged offsets from this one to the log end.
@@ -172,7 +174,7 @@ impl Truncation<'_> {
         match self {
             Truncation::ByEpoch { .. } => DeletionReason::Divergence,
             Truncation::RestartAt(_) => DeletionReason::BehindLeader,
-            Truncation::Recopy => DeletionReason::Recopy,
+            Truncation::Recopy | Truncation::DivergedCompacted(_) => DeletionReason::Recopy,
             Truncation::SkipRemote(_) => DeletionReason::SkipRemote,
             Truncation::LostTail(_) => DeletionReason::LostTail,
             Truncation::Failback(_) => DeletionReason::Failback,
@@ -423,6 +425,30 @@ impl Replica {
         Ok(is_installed)
     }
 
+    /// The truncation for a leader whose `epoch` ends at `end`. Fails with POLICY_VIOLATION if this replica has to keep
+    /// its records, which it reports as a conflict.
+    pub(in crate::partition) fn plan_divergence(
+        &self,
+        fetched_at: FetchedAt,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<Truncation<'static>, ErrorCode> {
+        let cut = Truncation::ByEpoch { epoch, end };
+        let inner = self.lock_for(cut.at(fetched_at))?;
+        let to = inner.truncation_offset(cut);
+        if to == fetched_at.offset {
+            return Ok(cut);
+        }
+        let is_refused = !inner.state.may_diverge_at(to);
+        self.health.set_conflict(is_refused.then_some(to));
+        if is_refused {
+            self.marker.mark_dirty(BackgroundTask::ProblemCheck);
+            return Err(ErrorCode::PolicyViolation);
+        }
+        let starts_again = inner.lacks_replaced_records(to) && !inner.state.is_eligible();
+        Ok(if starts_again { Truncation::DivergedCompacted(to) } else { cut })
+    }
+
     /// Keeps a copy of the batches that `cut` removes, if some may be committed. Blocks, but not under the lock.
     pub(in crate::partition) fn keep_committed(
         &self,
@@ -432,18 +458,24 @@ impl Replica {
     ) -> Result<(), ErrorCode> {
         let mut inner = self.lock_for(cut.at(fetched_at))?;
         let to = inner.truncation_offset(cut);
-        // These records are deleted on all replicas, or are in the object store.
-        let is_obsolete = matches!(cut, Truncation::RestartAt(_) | Truncation::SkipRemote(_));
+        let is_obsolete = match cut {
+            // These records are deleted on all replicas, or are in the object store.
+            Truncation::RestartAt(_) | Truncation::SkipRemote(_) => true,
+            // The leader has all of them, or their replacements. A copy can start again many times.
+            Truncation::Recopy => inner.log.is_unfinished_copy(),
+            _ => false,
+        };
         let is_committed = to < inner.state.high_watermark();
         if is_obsolete || !(is_committed || to < inner.durability.recovered_end()) {
             return Ok(());
         }
         let tail = inner.log.tail_from(to).map_err(|error| self.storage_error(&mut inner, &error))?;
         drop(inner);
-        let kind = match cut.reason() {
-            DeletionReason::Recopy => CopyKind::Recopy,
+        let kind = match cut {
+            Truncation::Recopy => CopyKind::Recopy,
             // The user has confirmed a failback.
-            reason if is_committed && reason != DeletionReason::Failback => CopyKind::Reported,
+            Truncation::Failback(_) => CopyKind::Precaution,
+            _ if is_committed => CopyKind::Reported,
             _ => CopyKind::Precaution,
         };
         let kept = tail.keep(self.id.topic, self.id.partition, now.wall, kind);
@@ -471,11 +503,11 @@ impl Replica {
             return Ok(false);
         }
         let limit = match cut {
-            Truncation::RestartAt(_) | Truncation::Recopy | Truncation::SkipRemote(_) => 0,
-            _ => inner
+            Truncation::ByEpoch { .. } | Truncation::LostTail(_) | Truncation::Failback(_) => inner
                 .log
                 .recovery_point_for_truncation(to)
                 .map_err(|error| self.storage_error(&mut inner, &error))?,
+            _ => 0,
         };
         inner.durability.limit_recovery_point(limit);
         Ok(true)
@@ -500,8 +532,11 @@ impl Replica {
                 inner.log.truncate_to(to, now).map(drop)
             }
             Truncation::SkipRemote(start) => inner.log.restart_after_remote(start, now),
-            Truncation::RestartAt(_) | Truncation::Recopy => inner.log.truncate_fully_and_start_at(to, now),
+            Truncation::RestartAt(_) | Truncation::Recopy | Truncation::DivergedCompacted(_) => {
+                inner.log.truncate_fully_and_start_at(to, now)
+            }
         };
+        inner.state.note_truncation();
         let Inner { durability, log, .. } = &mut *inner;
         durability.truncated(log.log_start_offset(), log.log_end_offset());
         // The replay of the producers does not know which markers are committed.
@@ -550,7 +585,7 @@ impl Inner {
                 let own = self.log.view().end_offset_for_epoch(epoch).map_or(log_end, |(_, own)| own);
                 own.min(end).min(log_end)
             }
-            Truncation::Recopy => self.log.log_start_offset(),
+            Truncation::Recopy | Truncation::DivergedCompacted(_) => self.log.log_start_offset(),
             Truncation::SkipRemote(start) => start.producers.end(),
             Truncation::RestartAt(offset) | Truncation::LostTail(offset) | Truncation::Failback(offset) => {
                 offset

@@ -21,6 +21,11 @@
 //! | `delay-metadata 2`, `deliver-metadata 2` | the broker gets no new images; it gets all of them, or with `next` the next one |
 //! | `fence 2`, `unfence 2`, `elect 2`, `reassign 1,4` | commands to the controller |
 //! | `kill 2`, `cut-power 2`, `start 2` | the process or machine stops, and the broker is fenced; a process starts; `unclean`: after a power cut |
+//! | `stop 2` | the broker closes its logs, and is fenced |
+//! | `forget 2` | the stopped broker loses its log, and nothing on its disk reveals that |
+//! | `store-epochs 2 0:0,1:3` | replaces the leader epoch checkpoint of the stopped broker, as `epoch:start offset` |
+//! | `conflicts` | the followers that refuse a truncation |
+//! | `fail-leader` | the controller learns that the leader's log has failed |
 
 mod steps;
 mod world;

@@ -7,6 +7,7 @@ use crate::partition::replica::{
     Acks, ConsumerRead, Isolation, LeaderAppend, ReadPosition, ReadRecords, Replica,
 };
 use crate::partition::state::LagLimits;
+use crate::partition::tests::close;
 use crate::partition::tests::fetch::{self, Answer, Follower, log_of, values};
 use bytes::Bytes;
 use common::testing::Words;
@@ -16,7 +17,10 @@ use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchBuilder, ProducerFields};
+use storage::checkpoint::write_epochs;
 use storage::compress::Compression;
+use storage::disk::fault::FaultDisk;
+use storage::epochs::EpochEntry;
 
 impl World {
     pub fn step(&mut self, line: &str) {
@@ -61,6 +65,14 @@ impl World {
             "reassign" => self.command(&format!("reassign\n  orders/0 to={rest}")),
             "kill" => brokers(&words).for_each(|id| self.kill(id, false)),
             "cut-power" => brokers(&words).for_each(|id| self.kill(id, true)),
+            "stop" => brokers(&words).for_each(|id| {
+                close(self.brokers[&id].life.as_ref().expect("a running broker"));
+                self.kill(id, false);
+            }),
+            "forget" => brokers(&words).for_each(|id| self.broker(id).disk = Arc::new(FaultDisk::new(1))),
+            "store-epochs" => self.store_epochs(&words),
+            "conflicts" => self.conflicts(),
+            "fail-leader" => self.fail_leader(),
             "start" => brokers(&words).for_each(|id| self.start(id, !words.has("unclean"))),
             _ => panic!("unknown step {line:?}"),
         }
@@ -311,6 +323,26 @@ impl World {
         let order: String = others.map(|other| format!(",{other}")).collect();
         self.controller.run(&format!("reassign\n  orders/0 to={id}{order}"));
         self.command("elect-leaders\n  orders/0");
+    }
+
+    fn store_epochs(&mut self, words: &Words<'_>) {
+        let entry = |entry: &str| {
+            let (epoch, start) = entry.split_once(':').expect("epoch:start offset");
+            EpochEntry {
+                epoch: epoch.parse().expect("an epoch"),
+                start_offset: start.parse().expect("an offset"),
+            }
+        };
+        let disk = &self.broker(words.0[0].parse().expect("a broker")).disk;
+        write_epochs(&**disk, "/data/orders-0".as_ref(), &Vec::from_iter(words.0[1].split(',').map(entry)))
+            .unwrap();
+    }
+
+    fn conflicts(&mut self) {
+        let conflict =
+            |id| Some(format!("{id} refuses to truncate to {}", self.replica(id).ok()?.conflict()?));
+        let found: Vec<_> = (1..=4).map(BrokerId).filter_map(conflict).collect();
+        self.print(if found.is_empty() { "none".into() } else { found.join(", ") });
     }
 
     fn kill(&mut self, id: BrokerId, loses_power: bool) {

@@ -12,7 +12,9 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metadata::MetadataImage;
 use metadata::controller::scenarios::World as Controller;
-use metadata::controller::{AlterPartition, ConfirmReleases, IsrProposal, RegisterBroker};
+use metadata::controller::{
+    AlterPartition, ConfirmReleases, FailedLog, IsrProposal, LogsFailed, RegisterBroker,
+};
 use metadata::image::PartitionImage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -249,6 +251,22 @@ impl World {
         self.controller.decide(register).unwrap();
         self.send_image(id);
         self.controller.run(&format!("unfence {id}"));
+        self.decided_since(before);
+    }
+
+    pub fn fail_leader(&mut self) {
+        let before = partition(&self.controller.image);
+        let (at, decided) = before.clone().expect("a topic");
+        let broker = decided.leader.expect("a leader");
+        let log = FailedLog {
+            topic: at.topic,
+            partition: at.partition,
+            leader_epoch: decided.leader_epoch,
+            waits: false,
+        };
+        self.controller
+            .decide(LogsFailed { broker, broker_epoch: self.broker_epoch(broker), logs: vec![log] })
+            .unwrap();
         self.decided_since(before);
     }
 

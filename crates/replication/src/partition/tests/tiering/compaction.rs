@@ -227,3 +227,17 @@ async fn a_follower_serves_no_deleted_value_from_an_old_head() {
     follower.catch_up(&leader).await;
     assert_eq!(follower.entries().await, [(9, Some(9))]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_an_earlier_release_has_compacted_gets_one_more_round() {
+    let (bucket, mut leader, _) = pair().await;
+    leader.learn(1, 0, COMPACTED);
+    leader.put((1, Some(1)), None);
+    leader.compact_remotely().await;
+    let policy = leader.replica.tiering().remote_compaction().unwrap();
+    let due = |head: &PartitionHead| policy.due(head, Offset::MAX, NOW.wall);
+    let own = head(&bucket);
+    // The fields that earlier releases write.
+    let earlier = PartitionHead::decode(&tiered::StoredFields::encode(1, &own)).unwrap();
+    assert_eq!((due(&own), due(&earlier)), (None, Some(own.compacted_end..own.compacted_end)));
+}

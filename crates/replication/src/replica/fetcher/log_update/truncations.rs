@@ -35,7 +35,6 @@ impl<L: LeaderConnections> Fetcher<L> {
         if self.truncations.len() >= MAX_TRUNCATIONS {
             return followed.backoff.failed(SHORT_TRUNCATION);
         }
-        tracing::info!(partition = %followed.replica.name(), ?diverging, "the leader's log diverges");
         let (table, replica, now) =
             (self.context.table.clone(), followed.replica.clone(), self.context.clock.now());
         let (epoch, end) = (LeaderEpoch(diverging.0), diverging.1);
