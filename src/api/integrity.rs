@@ -1,4 +1,5 @@
-//! The private call for checks of stored data, the acceptance of lost records, and the confirmation of the clock.
+//! The private call for checks of stored data, the acceptance of lost records, conflicts between logs, and the
+//! confirmation of the clock.
 
 use super::audit::private_change;
 use super::authorizer::Resource;
@@ -15,6 +16,7 @@ use common::audit::AuditOutcome;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Uuid};
 use metadata::change::Operation;
+use metadata::controller::{FailedLog, LogsFailed};
 use replication::partition::replica::Replica;
 use serde_json::{Value, json};
 use transport::wire::integrity::{
@@ -97,6 +99,9 @@ async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> CallResult<
         IntegrityRequest::Loss { topic, partition, accept } => {
             loss(cx, topic, partition, accept).await.map(IntegrityResponse::Loss)
         }
+        IntegrityRequest::ResolveConflict { topic, partition } => {
+            resolve_conflict(cx, topic, partition).await.map(IntegrityResponse::ConflictResolved)
+        }
         IntegrityRequest::ConfirmClock => {
             let is_confirmed = cx.node.quorum.clock().confirm();
             let outcome =
@@ -158,6 +163,31 @@ async fn loss(
     repairs.accept_loss(replica.id(), consent);
     change.finish(&AuditOutcome::Success);
     Ok(Some(damage))
+}
+
+/// Reports the leader's log as failed, if this follower has records that it contradicts. Returns the new leader.
+async fn resolve_conflict(cx: &Context, topic: Uuid, partition: i32) -> CallResult<Option<i32>> {
+    let image = cx.image();
+    let topic = cx.topic(&image, &TopicKey::Id(topic), Operation::Describe)?;
+    let replica = cx.replica(topic, partition)?;
+    let leader_epoch = replica.published_offsets().leader_epoch;
+    let before = topic.partition(partition).filter(|found| found.leader_epoch == leader_epoch);
+    let leader = before.and_then(|before| image.brokers.get(before.leader?));
+    let (Some(before), Some(leader), Some(offset)) = (before, leader, replica.conflict()) else {
+        return Ok(None);
+    };
+    // Only an eligible replica proves that the leader lacks committed records.
+    let is_eligible = before.isr.contains(&cx.node.id) || before.elr.contains(&cx.node.id);
+    let logs = vec![FailedLog { topic: topic.id, partition, leader_epoch, waits: !is_eligible }];
+    let details = json!({ "action": "resolve-conflict", "partition": partition, "offset": offset, "leader": leader.id.0 });
+    let change = private_change(cx, CALL, Resource::Topic(&topic.name).to_string(), details).begin();
+    let failed = LogsFailed { broker: leader.id, broker_epoch: leader.epoch, logs };
+    let elected = cx.node.metadata.submit(failed).await.and_then(|()| {
+        let next = cx.node.metadata.image().topics.partition(replica.id()).and_then(|after| after.leader);
+        next.filter(|next| *next != leader.id).ok_or(ErrorCode::EligibleLeadersNotAvailable)
+    });
+    change.finish(&elected.map_or_else(AuditOutcome::failure, |_| AuditOutcome::Success));
+    Ok(Some(elected?.0))
 }
 
 /// The part of the prompt that lists the intact records that an accepted loss can abort. Blocks.

@@ -4,7 +4,7 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use bytes::Bytes;
 use common::mirror::{MirrorChangeRequest, MirrorReport, MirrorRequest};
-use common::types::ErrorCode;
+use common::types::{ErrorCode, Uuid};
 use kafka_protocol::messages::DescribeClusterRequest;
 use placement::report::{BalancerReport, BalancerRequest};
 use schema::registry::{RegistryRequest, RegistryResponse};
@@ -58,6 +58,22 @@ impl ClusterClient {
                 address: format!("node {node}"),
                 api: "this command, which needs Drave 0.6.0 or later".into(),
             }),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the new leader, or `None` if the replica on `node` is in no conflict with its leader.
+    pub async fn resolve_conflict(
+        &mut self,
+        node: i32,
+        topic: Uuid,
+        partition: i32,
+    ) -> Result<Option<i32>, ClientError> {
+        match self.integrity(node, &IntegrityRequest::ResolveConflict { topic, partition }).await {
+            Ok(IntegrityResponse::ConflictResolved(leader)) => Ok(leader),
+            Ok(_) => Err(malformed(node)),
+            // The replicas of earlier releases refuse no truncation.
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -1,12 +1,14 @@
-//! Elections that wait for absent replicas, and the records that replicas have truncated.
+//! Elections that wait for absent replicas, and the records that replicas have truncated or refuse to truncate.
 
 use crate::api::BrokerContext;
 use common::problems::{Problem, id_list, named_nodes, shell_word};
 use common::types::{BrokerId, Uuid};
 use metadata::MetadataImage;
 use metadata::image::PartitionImage;
+use replication::partition::replica::Replica;
 use replication::partition::truncated::RETENTION;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use storage::log::{CopyState, TruncatedRange};
 
 /// Topics with offline partitions that an unclean election would bring back.
@@ -47,6 +49,27 @@ fn offers_log(partition: &PartitionImage, id: BrokerId, has_directory: impl Fn(U
     partition.recovery.log_end(id).is_some()
         && partition.replica_on(id).is_some_and(|replica| has_directory(replica.directory))
         && !(partition.last_known_leader == Some(id) && partition.blank.contains(&id))
+}
+
+/// The followers on this node that keep records although their leaders tell them to truncate.
+pub(super) fn conflicts(node: &BrokerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let problem = |replica: Arc<Replica>| {
+        let (offset, leader) = (replica.conflict()?, image.topics.partition(replica.id())?.leader?);
+        let (id, name, topic) = (node.id, replica.name(), replica.topic());
+        let problem = Problem::new(
+            format!(
+                "node {id} refuses to truncate its replica of {name} to offset {offset} for the leader, node {leader}"
+            ),
+            "the leader contradicts records that may be committed, so the replica stays out of sync and writes can fail",
+            format!(
+                "to keep the records, replace the leader: `drave partition resolve-conflict {topic} {} --yes`",
+                replica.id().partition
+            ),
+        );
+        Some(problem.topic(topic).key(name))
+    };
+    node.replicas.with_possible_problems().into_iter().filter_map(problem).collect()
 }
 
 /// Only warnings: records that the partition has lost are reported as `data_loss`.

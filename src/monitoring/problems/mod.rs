@@ -60,6 +60,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("damage", |node| node.services.scrubber.problems()),
     ("data_loss", replicas::data_loss),
     ("truncation", elections::truncated_records),
+    ("log", elections::conflicts),
     ("log", replicas::log_faults),
     ("log", replicas::offline_replicas),
     ("queue", |node| node.services.queues.problems()),

@@ -58,6 +58,7 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave partition watch", 0),
     ("drave partition moving", 0),
     ("drave partition accept-loss orders 0 --yes", 1),
+    ("drave partition resolve-conflict orders 0 --yes", 1),
     ("drave check", 0),
     ("drave status --delays", 0),
     ("drave disk", 0),

@@ -2,6 +2,7 @@
 
 mod balancer;
 mod cluster;
+mod conflicts;
 mod leaderships;
 mod nearest;
 mod restored_disks;

@@ -1,6 +1,7 @@
 //! `drave partition`
 
 mod accept_loss;
+mod resolve_conflict;
 
 use crate::operations::nodes::check_nodes;
 use crate::operations::reassignment::checks::{check_distinct, check_intact, losses};
@@ -70,6 +71,16 @@ enum PartitionAction {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Replaces a leader that tells a follower to truncate committed records
+    ResolveConflict {
+        /// The name of the topic
+        topic: String,
+        /// The number of the partition
+        partition: i32,
+        /// Skips the confirmation prompt
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 impl PartitionArgs {
@@ -115,6 +126,9 @@ impl PartitionArgs {
             PartitionAction::Moving => Ok(screen.show(moving(cluster).await?)?),
             PartitionAction::AcceptLoss { topic, partition, force, yes } => {
                 accept_loss::accept_loss(cluster, screen, (topic, partition), force, yes).await
+            }
+            PartitionAction::ResolveConflict { topic, partition, yes } => {
+                resolve_conflict::resolve_conflict(cluster, screen, (topic, partition), yes).await
             }
         }
     }

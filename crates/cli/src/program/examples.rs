@@ -35,6 +35,7 @@ const EXAMPLES: &[&str] = &[
     "drave partition move orders 0 --to 2,3,4",
     "drave partition elect",
     "drave partition accept-loss orders 0",
+    "drave partition resolve-conflict orders 0",
     "drave check orders",
     "drave backup create",
     "drave backup restore --topic orders --as orders-restored",

@@ -1,5 +1,5 @@
-//! The messages of `drave check`, `drave partition accept-loss` and `drave node confirm-clock`: JSON in
-//! [`super::tagged::INTEGRITY`].
+//! The messages of `drave check`, `drave partition accept-loss`, `drave partition resolve-conflict` and
+//! `drave node confirm-clock`: JSON in [`super::tagged::INTEGRITY`].
 
 use bytes::Bytes;
 use common::types::{Offset, Uuid};
@@ -22,6 +22,9 @@ pub enum IntegrityRequest {
     Loss { topic: Uuid, partition: i32, accept: Option<LossConsent> },
     /// Ends the hold on deletions. Releases up to 0.5.0 refuse it with INVALID_REQUEST.
     ConfirmClock,
+    /// If this follower refuses to truncate its log, it has the controller replace the leader. Releases up to 0.6.0
+    /// refuse the request with INVALID_REQUEST.
+    ResolveConflict { topic: Uuid, partition: i32 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +42,8 @@ pub enum IntegrityResponse {
     Loss(Option<UnrepairedDamage>),
     /// `false` if the node is outvoted.
     ClockConfirmed(bool),
+    /// The new leader. `None` if the follower is in no conflict.
+    ConflictResolved(Option<i32>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
