@@ -61,12 +61,16 @@ impl Scheduler {
 
     /// The role of this broker in a partition has changed, or its leader epoch.
     pub fn role_changed(&self, at: TopicPartition, image: &MetadataImage) {
+        // Roles and settings arrive in different tasks. What one of them has read before the lock may be outdated by
+        // then, and would end the deliveries that the other has just started.
+        let mut running = self.running.lock();
+        let newest = self.context.producer.broker.metadata.image();
+        let image = if newest.last_entry > image.last_entry { &newest } else { image };
         let target = image.topics.by_id(at.topic).and_then(|topic| target_of(image, &topic.name));
         let replica = self.context.producer.broker.replicas.get(at).ok();
         let led = replica.filter(|replica| {
             replica.published_offsets().leads && (target.is_none() || !replica.is_read_only())
         });
-        let mut running = self.running.lock();
         let epoch = led.as_ref().map(|replica| replica.published_offsets().leader_epoch);
         self.tasks.role_changed(at, epoch);
         if let Some(known) = running.get(&at)
