@@ -18,9 +18,11 @@ done
 [ -x "$program" ] || { echo "cannot find the drave binary; put it on the PATH"; exit 1; }
 command="$program $name.properties"
 
-# Prints the node's process ID if it is running.
+# Prints the node's process ID if it is running. Minimal systems have no ps.
 process() {
-  ps -ww -A -o pid= -o args= | awk -v of="$command" '{ pid = $1; sub(/^ *[0-9]+ +/, "") } $0 == of { print pid }'
+  grep -lsF -e "$name.properties" /proc/[0-9]*/cmdline | while IFS=/ read -r _ _ id _; do
+    [ "$(tr '\0' ' ' 2>/dev/null <"/proc/$id/cmdline")" != "$command " ] || echo "$id"
+  done
 }
 
 stop() {
