@@ -47,6 +47,7 @@ CASES = {
     "schedule": "queues",
     "schema": "schemas",
     "share": "queues",
+    "sqs": "queues",
     "tiered": "tiering",
     "txn": "transactions",
 }

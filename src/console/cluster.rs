@@ -101,7 +101,8 @@ fn release(broker: &BrokerRegistration) -> Option<&'static str> {
         6 => "0.4",
         7 => "0.5",
         8 => "0.6",
-        9.. => "later than 0.6",
+        9 => "0.7",
+        10.. => "later than 0.7",
     })
 }
 
