@@ -150,9 +150,8 @@ fn failed_logins_and_denials_name_their_user_and_forge_no_line() {
     assert!(events(&broker, &json!({"event": "forged"})).is_empty() && !broker.log().contains("-secret"));
 }
 
-#[test]
-fn the_manual_finds_who_deleted_a_topic_and_who_read_it() {
-    require(&["jq"]);
+/// Alice writes to the topic `orders`, Bob reads it, and Alice deletes it.
+fn use_and_delete_a_topic() -> (Broker, impl Sized) {
     let users = format!(
         "{PLAIN} required username=admin password=admin user_admin=admin user_alice=alice user_bob=bob;"
     );
@@ -160,7 +159,7 @@ fn the_manual_finds_who_deleted_a_topic_and_who_read_it() {
         ("listener.name.users.plain.sasl.jaas.config", users.as_str()),
         ("super.users", "User:admin;User:ANONYMOUS;User:alice;User:bob"),
     ];
-    let (broker, _ports) = start_with(&settings, "info,openraft=off,audit=debug");
+    let (broker, ports) = start_with(&settings, "info,openraft=off,audit=debug");
     let mut alice = Wire::log_in(&broker.address(), "alice", "alice");
     alice.create_topic("orders", 1);
     alice.produce("orders", 0, crate::support::wire::batch()).unwrap();
@@ -171,7 +170,26 @@ fn the_manual_finds_who_deleted_a_topic_and_who_read_it() {
         &broker,
         json!({"event": "access", "principal": "User:alice", "details": {"operation": "Write"}}),
     );
+    (broker, ports)
+}
 
+#[test]
+fn events_name_who_deleted_a_topic_and_who_read_it() {
+    let (broker, _ports) = use_and_delete_a_topic();
+    let deleted = json!({"request": "DeleteTopics", "resource": "Topic:orders", "outcome": "success"});
+    let read = json!({"event": "access", "resource": "Topic:orders", "details": {"operation": "Read"}});
+    for (part, principal) in [(deleted, "User:alice"), (read, "User:bob")] {
+        let found = events(&broker, &part);
+        let origins = Vec::from_iter(found.iter().map(|event| [&event["principal"], &event["address"]]));
+        assert_eq!(origins, [[principal, "127.0.0.1"]], "{part}");
+    }
+}
+
+#[test]
+#[ignore = "needs jq"]
+fn the_manual_finds_who_deleted_a_topic_and_who_read_it() {
+    require(&["jq"]);
+    let (broker, _ports) = use_and_delete_a_topic();
     std::fs::write(broker.scratch().join("drave.log"), broker.log()).unwrap();
     let commands = Vec::from_iter(documented(include_str!("../../../../docs/operate/audit.md")));
     assert_eq!(commands.len(), 2);
