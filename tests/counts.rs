@@ -202,7 +202,7 @@ impl Client {
     }
 
     /// Cost of one request, from the minimum of several runs, because the broker does other work too.
-    fn each(&mut self, kind: &RequestKind, mut count: impl FnMut() -> usize) -> f64 {
+    fn each(&mut self, kind: &RequestKind, mut count: impl FnMut() -> isize) -> f64 {
         self.ask(kind, WARM_UP);
         let run = |_| {
             let before = count();
@@ -278,7 +278,7 @@ fn a_request_allocates_at_most_its_limit() {
     let mut client = Client::of(&format!("127.0.0.1:{}", port.number()));
     let mut found = Measurements::default();
     for kind in KINDS {
-        let each = client.each(kind, || ALLOCATIONS.load(Ordering::Relaxed));
+        let each = client.each(kind, || ALLOCATIONS.load(Ordering::Relaxed) as isize);
         found.add(kind, "allocations", each, kind.allocations);
     }
     runtime.block_on(node.stop());
@@ -289,16 +289,20 @@ fn a_request_allocates_at_most_its_limit() {
 fn a_request_wakes_threads_at_most_its_limit() {
     let broker = Broker::start(&[]);
     let mut client = Client::of(&broker.address());
+    // The slower a machine, the more timers expire during a run. A broker without requests shows how many.
+    let idle = Broker::start(&[]);
+    let _idle_client = Client::of(&idle.address());
     let mut found = Measurements::default();
     for kind in KINDS {
-        let each = client.each(kind, || wakes(broker.pid().unwrap()));
+        let each = client.each(kind, || wakes(&broker) as isize - wakes(&idle) as isize);
         found.add(kind, "wake-ups", each, kind.wakes);
     }
     found.check();
 }
 
-/// Voluntary context switches of all threads of a process.
-fn wakes(pid: u32) -> usize {
+/// Voluntary context switches of all threads of a broker.
+fn wakes(broker: &Broker) -> usize {
+    let pid = broker.pid().unwrap();
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
     threads.filter_map(|thread| voluntary_switches(&thread.ok()?.path())).sum()
 }
