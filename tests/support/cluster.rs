@@ -68,6 +68,11 @@ impl Cluster {
         Cluster::of(&roles, own)
     }
 
+    /// Like [`Cluster::steady`], for tests that may stop any broker. The only controller is a further node.
+    pub fn of_brokers(count: usize, own: &[(&str, &str)]) -> Cluster {
+        Cluster::of(&[vec![BROKER; count], vec![CONTROLLER]].concat(), own)
+    }
+
     /// Starts a node for each of these roles.
     pub fn of(roles: &[&str], own: &[(&str, &str)]) -> Cluster {
         Cluster::running(this_build(), roles, own)

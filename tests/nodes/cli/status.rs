@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 fn a_missing_node_is_a_problem_until_it_is_back() {
     let mut cluster = Cluster::start(3, &[]);
     let user = User::of(&cluster.bootstrap());
-    user.drave("topic create orders").ok();
+    Wire::connect(&cluster.node(1).address()).create_topic("orders", 1);
     user.wait_for("status");
     cluster.node(3).kill9();
     for problem in ["node 3 is not serving clients", "under-replicated partitions: orders-0"] {

@@ -6,7 +6,7 @@ use crate::fixtures::settings::PLAIN;
 use crate::fixtures::share::{GROUP, Member, REJECT, TOPIC as JOBS, begin_at_start, leader};
 use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
-use crate::support::cluster::{BOTH, Cluster};
+use crate::support::cluster::{BOTH, BROKER, Cluster};
 use crate::support::port::Port;
 use crate::support::process::{hang_limit, poll, wait_until};
 use crate::support::wire::{Wire, batch, batch_of, timestamp};
@@ -152,8 +152,12 @@ fn key(node: &Broker) -> String {
 
 /// A cluster whose first node has a console.
 pub fn with_console(nodes: usize, own: &[(&str, &str)]) -> (Cluster, Visitor) {
+    with_roles(&vec![BOTH; nodes], own)
+}
+
+fn with_roles(roles: &[&str], own: &[(&str, &str)]) -> (Cluster, Visitor) {
     let port = Port::reserve();
-    let mut cluster = Cluster::prepared(&vec![BOTH; nodes], own);
+    let mut cluster = Cluster::prepared(roles, own);
     cluster.node(1).set("drave.http.listeners", &format!("127.0.0.1:{}", port.number()));
     (cluster, Visitor::new(port))
 }
@@ -481,7 +485,7 @@ fn records_of_all_nodes_are_found_and_exact() {
 #[test]
 fn partitions_move_to_another_node() {
     let (mut cluster, page) =
-        with_console(2, &[("default.replication.factor", "1"), ("min.insync.replicas", "1")]);
+        with_roles(&[BOTH, BROKER], &[("default.replication.factor", "1"), ("min.insync.replicas", "1")]);
     cluster.begin();
     let user = page.with_link(cluster.node(1));
     user.drave("topic create orders --partitions 1", "", true);
@@ -506,7 +510,7 @@ fn partitions_move_to_another_node() {
 /// The leader of the partition can be the other node.
 #[test]
 fn a_share_group_shows_records_in_flight_and_returns_dead_letters() {
-    let (mut cluster, page) = with_console(2, &[]);
+    let (mut cluster, page) = with_roles(&[BOTH, BROKER], &[]);
     cluster.begin();
     let topic = Wire::connect(&cluster.node(1).address()).create_topic(JOBS, 1);
     let address = cluster.node(leader(&cluster, 1, 0)).address();

@@ -95,7 +95,7 @@ fn a_promotion_waits_for_members_here_that_would_miss_their_final_offsets() {
 
 #[test]
 fn a_failback_discards_only_the_confirmed_records_also_on_a_stopped_node() {
-    let (mut cluster, (_standby, new)) = (Cluster::start(3, &SMALL), node());
+    let (mut cluster, (_standby, new)) = (Cluster::steady(3, &SMALL), node());
     let old = User::of(&cluster.bootstrap());
     old.drave("topic create orders -p 1").ok();
     old.write("orders", 0..5);

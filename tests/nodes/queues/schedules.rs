@@ -37,7 +37,7 @@ fn waiting(user: &User) -> Vec<String> {
 
 #[test]
 fn each_record_is_delivered_once_when_it_is_due_although_the_leader_fails() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::of_brokers(3, &[]);
     let user = User::of(&cluster.node(1).address());
     user.drave(&format!("topic create {TARGET} --replicas 3")).ok();
     user.drave(&format!("topic create {TOPIC} --replicas 3 --config drave.schedule.target={TARGET}")).ok();
@@ -246,7 +246,7 @@ fn batches_have_a_limited_number_of_records() {
 
 #[test]
 fn a_delivery_reaches_the_successor_of_a_frozen_leader() {
-    let mut cluster = Cluster::start(3, &[SHORT_SESSION]);
+    let mut cluster = Cluster::of_brokers(3, &[SHORT_SESSION]);
     let user = User::of(&cluster.node(1).address());
     user.drave(&format!("topic create {TOPIC} --replicas 3")).ok();
     user.drave(&format!("topic create later -p 3 --replicas 1 --config drave.schedule.target={TOPIC}")).ok();

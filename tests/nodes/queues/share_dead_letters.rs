@@ -5,7 +5,7 @@ use crate::fixtures::http::get;
 use crate::fixtures::share::{GROUP, Member, REJECT, TOPIC, begin_at_start, leader};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::cluster::{BOTH, Cluster};
+use crate::support::cluster::{BOTH, BROKER, Cluster};
 use crate::support::port::Port;
 use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch};
@@ -15,7 +15,7 @@ const DEAD_LETTERS: &str = "dlq.jobs";
 #[test]
 fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     let ports = [Port::reserve(), Port::reserve()];
-    let mut cluster = Cluster::prepared(&[BOTH; 2], &[]);
+    let mut cluster = Cluster::prepared(&[BOTH, BROKER], &[]);
     for (id, port) in (1..).zip(&ports) {
         cluster.node(id).set("drave.http.listeners", &format!("127.0.0.1:{}", port.number()));
     }

@@ -4,7 +4,7 @@ use super::share_commands::{start_member, work};
 use crate::fixtures::share::{GROUP, Member, TOPIC, produce};
 use crate::fixtures::user::User;
 use crate::support::cluster::Cluster;
-use crate::support::process::wait_until;
+use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest, TopicName};
@@ -20,12 +20,28 @@ fn start(overrides: &[(&str, &str)]) -> (Cluster, User, Member) {
 
 #[test]
 fn an_idle_connection_stays_open_while_it_holds_a_job() {
-    let (_cluster, user, mut member) = start(&[("connections.max.idle.ms", "1000")]);
-    assert_eq!(member.receive(1), [0]);
+    let (mut cluster, user, _) = start(&[]);
+    let topic = cluster.metadata(1, TOPIC).topics[0].topic_id;
+    // A stall can exceed the short timeout. So it does not apply to commands, and the member reconnects until it
+    // has the job.
+    let mut restart_with_timeout = |millis| {
+        assert!(cluster.node(1).terminate().success());
+        cluster.node(1).set("connections.max.idle.ms", millis);
+        cluster.node(1).restart();
+    };
+    restart_with_timeout("1000");
+    let holder = poll(|| {
+        let mut member = Member::connect(&user.address, "member", topic);
+        let jobs = poll(|| Some(member.try_fetch(1)).filter(|jobs| !jobs.as_ref().is_ok_and(Vec::is_empty)));
+        Some((jobs.expect("a job").ok()?, member))
+    });
+    let (jobs, mut member) = holder.expect("a connection that stays open");
+    assert_eq!(jobs, [0]);
     for _ in 0..2 {
         assert!(Wire::connect(&user.address).receive().is_err(), "the broker closes another idle connection");
     }
     member.accept(&[0]);
+    restart_with_timeout("600000");
     assert_eq!(work(&user, "--exit"), "");
 }
 

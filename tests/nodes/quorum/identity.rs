@@ -94,8 +94,12 @@ fn damaged_identity_files_are_reported_with_the_right_value() {
 fn a_replaced_voter_is_ready_once_it_votes_although_a_partition_is_lost() {
     let mut cluster = Cluster::start(3, &[("controller.quorum.auto.join.enable", "true")]);
     let (user, port) = (User::of(&cluster.bootstrap()), Port::reserve());
-    user.drave("topic create scratch -p 1 -r 1").ok();
-    user.drave("partition move scratch 0 --to 3 --yes").ok();
+    // A command times out if the controllers hold an election, and may have taken effect nonetheless.
+    wait_until("the topic exists", || {
+        user.drave("topic create scratch -p 1 -r 1");
+        user.drave("topic show scratch").status.success()
+    });
+    user.await_success("partition move scratch 0 --to 3 --yes");
     let lost = until(&mut cluster, 1, "its vote", |quorum| directory(&quorum.voters, 3));
     cluster.wipe(3, 1);
     cluster.node(3).set("drave.http.listeners", &format!("127.0.0.1:{}", port.number()));

@@ -1,6 +1,6 @@
 //! Controllers and brokers join and leave a running cluster.
 
-use crate::fixtures::user::drave;
+use crate::fixtures::user::{User, drave};
 use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, BROKER, Cluster, DEFAULT_TIMEOUTS};
 use crate::support::process::{poll, wait_until};
@@ -86,7 +86,7 @@ fn a_controller_with_an_empty_disk_gets_its_vote_back_by_itself() {
     let new = cluster.join(BOTH);
     until(&mut cluster, 1, "the vote of a new controller", |quorum| directory(&quorum.voters, new));
     check_majority(&mut cluster, 1, "decided-by-all");
-    drave(&cluster.bootstrap(), &format!("node drain {new} --yes")).ok();
+    User::of(&cluster.bootstrap()).await_success(&format!("node drain {new} --yes"));
     cluster.node(new).terminate();
     let remove = format!("node remove {new}");
     let is_removed = || drave(&cluster.bootstrap(), &remove).status.success();

@@ -52,9 +52,12 @@ fn three_nodes_grow_to_five_and_shrink_again_under_load() {
 
 #[test]
 fn moves_are_throttled_cancelled_and_continued_by_another_node() {
-    let mut cluster = Cluster::start(3, &SETTINGS);
+    let mut cluster = Cluster::of_brokers(3, &SETTINGS);
     let user = User::of(&cluster.bootstrap());
-    fill(&user, "orders", 3, &[3; 4]);
+    // The developer's disk may be fuller than the default limit.
+    user.drave("config set node default drave.balancer.disk.max.percent=95").ok();
+    // Three throttled copies of this size take six minutes, which is more than the limit for a hanging test.
+    fill(&user, "orders", 3, &[8; 4]);
     user.drave("topic create fixed -p 4 -c drave.balancer.exclude=true").ok();
     user.drave(SLOW).ok();
     let new = cluster.join(BROKER);
@@ -77,7 +80,7 @@ fn moves_are_throttled_cancelled_and_continued_by_another_node() {
     user.drave("topic set fixed drave.balancer.exclude=false").ok();
     user.await_text("balancer status", "balanced");
     user.drave("node remove 1").ok();
-    assert_eq!(records(&user, "orders"), 120);
+    assert_eq!(records(&user, "orders"), 320);
 }
 
 #[test]

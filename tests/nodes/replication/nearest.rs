@@ -23,7 +23,7 @@ fn start() -> (Cluster, i32, i32) {
         ("replica.lag.time.max.ms", MAX_WAIT_MS),
         ("replica.socket.timeout.ms", MAX_WAIT_MS),
     ];
-    let mut cluster = Cluster::start(3, &keys);
+    let mut cluster = Cluster::steady(3, &keys);
     Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
     let leader = cluster.until(1, TOPIC, "a full ISR", |metadata| {
         let partition = metadata.topics.first()?.partitions.first()?;

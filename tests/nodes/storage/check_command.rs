@@ -57,7 +57,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, (SystemTime, Vec<u8>)> {
 
 #[test]
 fn a_check_waits_for_the_repair_and_fails_without_a_node() {
-    let mut cluster = Cluster::start(3, &[NO_SCRUBBER]);
+    let mut cluster = Cluster::steady(3, &[NO_SCRUBBER]);
     let user = User::of(&cluster.bootstrap());
     user.drave("topic create orders --replicas 3").ok();
     fill(&user, "0");
@@ -123,7 +123,7 @@ fn the_intact_records_and_the_groups_of_a_damaged_topic_remain_accessible() {
 
 #[test]
 fn a_replica_without_space_for_its_repair_hands_over_and_does_not_become_the_only_one() {
-    let mut cluster = Cluster::start(3, &[NO_SCRUBBER]);
+    let mut cluster = Cluster::steady(3, &[NO_SCRUBBER]);
     let user = User::of(&cluster.bootstrap());
     user.drave("topic create orders --replicas 3").ok();
     fill(&user, "0");

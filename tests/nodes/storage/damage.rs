@@ -68,7 +68,7 @@ fn damage_of_the_only_replica_is_an_error_until_the_loss_is_accepted() {
 
 #[test]
 fn the_scrubber_repairs_a_follower_that_nobody_reads() {
-    let mut cluster = Cluster::start(3, &[("drave.scrub.interval.ms", "1000")]);
+    let mut cluster = Cluster::steady(3, &[("drave.scrub.interval.ms", "1000")]);
     let ledger = Ledger::create(&mut cluster, TOPIC, &NODES);
     ledger.append(BATCHES);
     let follower = leader(&cluster) % 3 + 1;

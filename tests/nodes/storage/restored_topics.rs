@@ -10,7 +10,7 @@ use crate::support::wire::Wire;
 
 #[test]
 fn a_deleted_topic_comes_back_although_its_leader_is_gone() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::of_brokers(3, &[]);
     let user = User::of(&cluster.bootstrap());
     user.drave("topic create orders --config retention.ms=7d").ok();
     let lines: String = (0..100).map(|number| format!("{number}\n")).collect();
@@ -68,7 +68,7 @@ fn a_topic_that_was_created_again_is_replaced_on_request() {
 
 #[test]
 fn the_only_replica_with_a_directory_leads_a_restored_topic() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::steady(3, &[]);
     let user = User::of(&cluster.bootstrap());
     user.drave("topic create orders").ok();
     user.run("drave", &["produce", "orders"], "a\nb\n").ok();

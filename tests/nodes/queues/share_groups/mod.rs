@@ -104,7 +104,7 @@ fn a_group_keeps_its_offsets_when_the_broker_crashes() {
 /// The leaders of the two partitions are different brokers.
 #[test]
 fn another_coordinator_continues() {
-    let mut cluster = Cluster::start(3, &[("offsets.topic.num.partitions", "1")]);
+    let mut cluster = Cluster::of_brokers(3, &[("offsets.topic.num.partitions", "1")]);
     let addresses: Vec<String> = (1..=3).map(|id| cluster.node(id).address()).collect();
     let topic = fill_topic(&addresses);
     let dies = coordinator(&mut cluster, GROUP, 1, 0);
