@@ -215,7 +215,6 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "moto suite": partial(sqs_suite, "DRAVE_MOTO_SUITE"),
     "released data": released_data,
     "root": root,
-    "script": partial(debian, "bsdutils", "script"),
 }
 
 # In slots, of which a core has two. A test occupies the sum for its prerequisites, and at least one.

@@ -1,7 +1,8 @@
 //! A broker of this build in a process of its own.
 
+use super::lock::cache_dir;
 use super::port::Port;
-use super::process::{Process, hang_limit, poll, wait_until};
+use super::process::{Process, hang_limit, poll, run, wait_until};
 use rustix::fs::statvfs;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::fs::OpenOptions;
@@ -9,6 +10,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::OnceLock;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -16,10 +18,13 @@ use tempfile::TempDir;
 const API_VERSIONS: &[u8] = &[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
 /// Number of log lines that a failed test prints.
 const MAX_LOG_LINES: usize = 200;
+/// Free bytes for the nodes of all concurrent tests. The `/dev/shm` of a container has only 64 MiB.
+const MIN_ROOM: u64 = 1 << 30;
 
 /// A broker with a port and a directory of its own. Both remain over restarts until it is dropped.
 pub struct Broker {
     dir: TempDir,
+    executables: OnceLock<TempDir>,
     port: Port,
     args: Vec<String>,
     variables: Vec<(&'static str, String)>,
@@ -29,11 +34,20 @@ pub struct Broker {
 }
 
 /// A temporary directory for a node. `drave status` reports a volume with less than 10% free space, which must not fail
-/// the tests on a developer's crowded disk: shared memory is used instead.
+/// the tests on a developer's crowded disk: another volume is used instead, if one has room. It may forbid the
+/// execution of files.
 pub fn data_dir() -> TempDir {
-    let volume = statvfs(std::env::temp_dir()).unwrap();
-    let is_crowded = volume.f_bavail < volume.f_blocks / 8;
-    if is_crowded { tempfile::tempdir_in("/dev/shm") } else { tempfile::tempdir() }.unwrap()
+    let has_room = |dir: &&Path| {
+        statvfs(*dir).is_ok_and(|it| it.f_bavail >= it.f_blocks / 8 && it.f_bavail * it.f_frsize >= MIN_ROOM)
+    };
+    let usual = std::env::temp_dir();
+    let mut roomy = [&usual, cache_dir(), Path::new("/dev/shm")].into_iter().filter(has_room);
+    roomy.find_map(|dir| tempfile::tempdir_in(dir).ok()).unwrap_or_else(|| tempfile::tempdir().unwrap())
+}
+
+/// A temporary directory whose files can be executed. `/tmp` and `/dev/shm` are often mounted with `noexec`.
+pub fn program_dir() -> TempDir {
+    tempfile::tempdir_in(cache_dir()).unwrap()
 }
 
 /// Binary of this build.
@@ -60,7 +74,12 @@ impl Broker {
             "group.initial.rebalance.delay.ms=0".to_owned(),
         ];
         let args = own.into_iter().chain(keys).flat_map(|key| ["--override".to_owned(), key]).collect();
-        Broker { dir, port, args, variables: vec![], program: this_build().into(), child: None }
+        Broker::new(dir, port, args)
+    }
+
+    fn new(dir: TempDir, port: Port, args: Vec<String>) -> Broker {
+        let (executables, program) = (OnceLock::new(), this_build().into());
+        Broker { dir, executables, port, args, variables: vec![], program, child: None }
     }
 
     /// Starts a broker with only this configuration file, in which `{dir}` and `{port}` are filled in.
@@ -72,8 +91,7 @@ impl Broker {
         let file = dir.path().join("server.properties");
         std::fs::write(&file, text).unwrap();
         let args = vec![file.display().to_string()];
-        let mut broker =
-            Broker { args, variables: vec![], dir, port, program: this_build().into(), child: None };
+        let mut broker = Broker::new(dir, port, args);
         broker.restart();
         broker
     }
@@ -135,6 +153,16 @@ impl Broker {
         self.program = program.to_owned();
     }
 
+    /// From the next start on, a shell runs these commands and then becomes this build.
+    pub fn install_after(&mut self, commands: &str) {
+        let program = self.executables().join("drave");
+        let script = format!("#!/bin/sh\n{commands}\nexec '{}' \"$@\"\n", this_build().display());
+        // If this process wrote the script, a child of another test could inherit it open, and make it busy.
+        let write = ["-c", "cat >\"$0\" && chmod +x \"$0\""];
+        run(Command::new("sh").args(write).arg(&program), script.as_bytes()).ok();
+        self.install(&program);
+    }
+
     /// Replaces a text in the listeners from the next start on.
     pub fn replace(&mut self, old: &str, new: &str) {
         let listeners = self.args.iter_mut().filter(|arg| arg.starts_with("listeners="));
@@ -183,6 +211,11 @@ impl Broker {
     /// A directory for files of the test, deleted with the broker.
     pub fn scratch(&self) -> &Path {
         self.dir.path()
+    }
+
+    /// Like [`Broker::scratch`], for programs and shared libraries.
+    pub fn executables(&self) -> &Path {
+        self.executables.get_or_init(program_dir).path()
     }
 
     pub fn pid(&self) -> Option<u32> {
@@ -239,9 +272,6 @@ impl Broker {
     fn spawn(&self) -> Process {
         let log = OpenOptions::new().create(true).append(true).open(self.log_path()).unwrap();
         let mut command = Command::new(&self.program);
-        std::env::vars().filter(|(name, _)| name.starts_with("KAFKA_")).for_each(|(name, _)| {
-            command.env_remove(name);
-        });
         command
             .envs(self.variables.clone())
             .args(&self.args)

@@ -19,6 +19,7 @@ pub mod quorum_table;
 pub mod s3;
 pub mod small_disk;
 pub mod survivors;
+pub mod terminal;
 pub mod throttling_proxy;
 pub mod tool_server;
 pub mod wire;

@@ -45,7 +45,9 @@ impl Port {
 
     fn claim(number: u16) -> Option<Port> {
         let path = std::env::temp_dir().join(format!("drave-test-port-{number}"));
-        let lock = OpenOptions::new().create(true).append(true).open(path).ok()?;
+        // Another user may have created the file. Its lock needs no write access.
+        let create = |_| OpenOptions::new().create(true).append(true).open(&path);
+        let lock = File::open(&path).or_else(create).ok()?;
         lock.try_lock().ok()?;
         TcpListener::bind(("127.0.0.1", number)).ok()?;
         Some(Port { number, _lock: Arc::new(lock) })

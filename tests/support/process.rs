@@ -11,6 +11,34 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+/// The variables that every process inherits. Others, such as `RUST_LOG`, would change what a test observes.
+const INHERITED: &[&str] =
+    &["DRAVE_TEST_TIMEOUT_SCALE", "LLVM_PROFILE_FILE", "PATH", "RUST_BACKTRACE", "TMPDIR"];
+/// The beginnings of the names of further variables for other programs than `drave`. Compilers, package managers and
+/// Docker need them to find their installation and their registries.
+const TOOL_SETTINGS: &[&str] = &[
+    "CARGO",
+    "CURL_CA_",
+    "DOCKER_",
+    "DRAVE_KAFKA_HOME",
+    "GIT_",
+    "GOCACHE",
+    "GOPATH",
+    "GOROOT",
+    "HOME",
+    "HTTPS_PROXY",
+    "HTTP_PROXY",
+    "JAVA_HOME",
+    "LD_LIBRARY_PATH",
+    "NO_PROXY",
+    "PIP_",
+    "PYENV_",
+    "REQUESTS_CA_",
+    "RUSTUP_",
+    "SSL_CERT_",
+    "XDG_RUNTIME_DIR",
+];
+
 /// Output and exit status of a program.
 #[derive(Debug)]
 pub struct Output {
@@ -66,6 +94,7 @@ impl Process {
         watchdog.args(["-c", "trap '' HUP INT TERM; read -r end; kill -s KILL 0"]).process_group(0);
         let watchdog =
             watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        clean_environment(command);
         // All nodes would compete for the default port. An `--override` takes precedence.
         command.env("KAFKA_DRAVE_HTTP_LISTENERS", "");
         let child = command.process_group(watchdog.id() as i32).spawn().unwrap_or_else(|error| {
@@ -77,6 +106,35 @@ impl Process {
     fn signal_group(&self, signal: Signal) {
         kill_process_group(Pid::from_child(&self.watchdog), signal).unwrap();
     }
+}
+
+/// Keeps the variables that the test has set for `command`.
+fn clean_environment(command: &mut Command) {
+    let program = Path::new(command.get_program()).file_name().unwrap_or_default();
+    let is_tool = !program.to_string_lossy().starts_with("drave");
+    for (name, _) in std::env::vars_os() {
+        // The variables for proxies also exist in lower case.
+        let text = name.to_string_lossy().to_uppercase();
+        let is_kept = INHERITED.contains(&&*text)
+            || is_tool && TOOL_SETTINGS.iter().any(|beginning| text.starts_with(beginning))
+            || command.get_envs().any(|(own, _)| own == name);
+        if !is_kept {
+            command.env_remove(name);
+        }
+    }
+}
+
+/// Lets the program receive the signals that it would ignore if the tests run under `nohup` or in the background.
+pub fn reset_signals(command: &mut Command) -> &mut Command {
+    let reset = || {
+        for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGTERM] {
+            // SAFETY: the default action runs no code of this process.
+            unsafe { libc::signal(signal, libc::SIG_DFL) };
+        }
+        Ok(())
+    };
+    // SAFETY: `signal` is async-signal-safe.
+    unsafe { command.pre_exec(reset) }
 }
 
 impl Deref for Process {
@@ -144,7 +202,7 @@ impl Running {
     pub fn start(command: &mut Command, said: &Path) -> Running {
         let file = File::create(said).unwrap();
         command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file);
-        Running { child: Process::spawn(command), said: said.to_owned() }
+        Running { child: Process::spawn(reset_signals(command)), said: said.to_owned() }
     }
 
     pub fn said(&self) -> String {

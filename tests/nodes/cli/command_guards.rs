@@ -79,7 +79,6 @@ fn mistakes_and_losses_are_named() {
 }
 
 #[test]
-#[ignore = "needs script"]
 fn a_loss_needs_a_confirmation_at_a_terminal() {
     let (_broker, user) = run_steps();
     let settings = user.drave("config show topic orders").ok();
@@ -89,7 +88,7 @@ fn a_loss_needs_a_confirmation_at_a_terminal() {
         "drave config set node default log.retention.ms=1",
         "drave topic restore orders --replace",
     ] {
-        let said = user.run("script", &["-qec", line, "/dev/null"], "n\n").failed();
+        let said = user.terminal(line).finish("n\n").failed();
         assert!(said.contains("2 records") && said.contains("[y/N]"), "{said}");
     }
     assert_eq!(user.drave("config show topic orders").ok(), settings);

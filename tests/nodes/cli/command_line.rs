@@ -13,7 +13,6 @@ use std::process::Command;
 pub const PAGE: &str = include_str!("../../../docs/use/command-line.md");
 
 #[test]
-#[ignore = "needs script"]
 fn the_documented_commands_work() {
     follow(PAGE, &Broker::start(&[]).address());
 }

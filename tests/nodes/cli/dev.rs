@@ -2,7 +2,7 @@
 
 use crate::fixtures::http::get;
 use crate::support::broker::this_build;
-use crate::support::process::{Process, poll, run, wait_until};
+use crate::support::process::{Process, poll, reset_signals, run, wait_until};
 use crate::support::wire::{Wire, batch};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -248,11 +248,8 @@ fn a_command_gets_signals_and_keeps_its_cluster_until_it_exits() {
         while :; do sleep 0.05; done"#;
     for signal in [Signal::HUP, Signal::INT, Signal::TERM] {
         let temp = tempdir().unwrap();
-        // `nohup` would make both processes ignore SIGHUP.
-        let mut command = Command::new("env");
-        command.arg("--default-signal").arg(this_build()).env("TMPDIR", temp.path());
-        command.args(["dev", "--topic", "orders", "--", "sh", "-c", script]).arg(this_build());
-        let mut session = Session::start(&mut command);
+        let mut command = dev(&temp, &["--topic", "orders", "--", "sh", "-c", script]);
+        let mut session = Session::start(reset_signals(command.arg(this_build())));
         assert_eq!(session.line(), "started\n");
         session.signal(signal);
         assert_eq!(session.exit_code(), Some(9), "{signal:?}");

@@ -1,7 +1,7 @@
 //! A node keeps serving when its log output fails, blocks or is closed; signals and memory limits.
 
 use crate::support::port::Port;
-use crate::support::process::{Process, poll, wait_until};
+use crate::support::process::{Process, poll, reset_signals, wait_until};
 use crate::support::wire::{Wire, batch};
 use kafka_protocol::messages::ApiVersionsRequest;
 use rustix::process::{Pid, Signal, kill_process};
@@ -35,7 +35,7 @@ impl Node {
         let line = [program, &node].concat();
         let mut command = Command::new(line[0]);
         command.args(&line[1..]).current_dir(&folder).stdin(Stdio::null()).stdout(Stdio::null());
-        let child = Process::spawn(command.stderr(stderr));
+        let child = Process::spawn(reset_signals(command.stderr(stderr)));
         Node { child, port, folder }
     }
 
@@ -128,8 +128,7 @@ fn a_failed_start_does_not_wait_for_a_reader_that_hangs() {
 
 #[test]
 fn sighup_stops_it_cleanly_unless_nohup_started_it() {
-    // The tests may run under `nohup` themselves.
-    let mut node = Node::start_by(&["env", "--default-signal=HUP"], Stdio::null());
+    let mut node = Node::start(Stdio::null());
     node.serves();
     node.stops_on(Signal::HUP);
 

@@ -4,7 +4,6 @@ use crate::fixtures::user::follow;
 use crate::support::broker::Broker;
 
 #[test]
-#[ignore = "needs script"]
 fn the_commands_of_the_page_show_the_answers() {
     follow(include_str!("../../../docs/concepts/questions.md"), &Broker::start(&[]).address());
 }

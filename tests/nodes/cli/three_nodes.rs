@@ -1,6 +1,6 @@
 //! The scripts in docs/ that run a cluster on this machine.
 
-use crate::support::broker::this_build;
+use crate::support::broker::{program_dir, this_build};
 use crate::support::port::Port;
 use crate::support::process::{Running, run, wait_until};
 use std::fs;
@@ -16,7 +16,7 @@ const HTTP: u16 = 312;
 
 #[test]
 fn scripts_start_and_stop_three_nodes() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = program_dir();
     fs::create_dir(folder.path().join("docs")).unwrap();
     for script in ["docs/node.sh", "docs/three-nodes.sh"] {
         fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join(script), folder.path().join(script)).unwrap();
@@ -26,7 +26,7 @@ fn scripts_start_and_stop_three_nodes() {
         Port::reserve_at(&[0, 1, 2, HTTP, HTTP + 1, HTTP + 2, CONTROLLERS, CONTROLLERS + 1, CONTROLLERS + 2]);
     let script = |line: &str| {
         let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(&folder).env_remove("FOLDER");
+        command.args(["-c", line]).current_dir(&folder);
         command.env("PORT", ports[0].number().to_string());
         command
     };
@@ -43,7 +43,9 @@ fn scripts_start_and_stop_three_nodes() {
     let mut cluster = start("docs/three-nodes.sh", &NODES);
     let has_link = |node: &u16| cluster.said().contains(&format!("node {node} console: http://localhost:"));
     wait_until("each node has a console", || NODES.iter().all(has_link));
+    assert_eq!(run(&mut script("docs/node.sh 2"), b"").failed(), "node 2 is already running\n");
     run(&mut script("docs/node.sh 2 stop"), b"").ok();
+    assert_eq!(run(&mut script("docs/node.sh 2 stop"), b"").failed(), "node 2 is not running\n");
     let mut restarted = start("docs/node.sh 2", &[2]);
     restarted.interrupt();
     cluster.interrupt();

@@ -7,7 +7,7 @@ use crate::queues::share_commands::finish_jobs;
 use crate::support::kafka::LocalKafka;
 
 #[test]
-#[ignore = "slow, needs Kafka broker, script"]
+#[ignore = "slow, needs Kafka broker"]
 fn the_documented_commands_work_with_kafka() {
     let kafka = LocalKafka::start();
     follow(PAGE, &kafka.address());

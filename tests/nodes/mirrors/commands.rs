@@ -18,7 +18,8 @@ fn verify_fails_for_a_mismatch_and_for_the_lag_of_only_a_paused_mirror() {
     old.write("orders", 3..5);
     new.refused("mirror verify m", "2 records have not arrived");
     shell(&new, "drave mirror set m --throttle 1KiB --yes; drave mirror resume m");
-    shell(&old, "head -c 6000000 /dev/urandom | base64 | drave produce orders");
+    // The copy would take an hour. Large batches would arrive sooner, because a throttle waits at most 10 s after each.
+    shell(&old, "head -c 3000000 /dev/urandom | base64 -w 4000 | drave produce orders --batch-records 1");
     let behind = new.drave("mirror verify m --deep");
     assert!(behind.status.success() && behind.err.contains("including the records"), "{behind}");
     assert!(behind.out.lines().any(|row| row.starts_with("lag\t") && row.contains("orders")), "{behind}");
@@ -53,8 +54,7 @@ fn a_new_selection_is_planned_and_confirmed_only_on_a_terminal() {
     let ((_source, old), (_destination, new)) = (node(), node());
     old.drave("topic create orders cards logs").ok();
     new.drave(&format!("mirror create m --from-bootstrap {} --exclude-topic cards -y", old.address)).ok();
-    let declined =
-        new.run("script", &["-qec", "drave mirror set m --exclude-topic logs", "/dev/null"], "n\n");
+    let declined = new.terminal("drave mirror set m --exclude-topic logs").finish("n\n");
     assert!(declined.out.contains("cards") && declined.out.contains("nothing was changed"), "{declined}");
     new.drave("mirror set m --add --exclude-topic logs --exclude-topic cards --topic orders").ok();
     assert!(new.drave("mirror show m -o table").ok().contains("topics: all except cards logs;"));

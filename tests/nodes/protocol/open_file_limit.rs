@@ -2,13 +2,11 @@
 
 use crate::fixtures::http::get;
 use crate::fixtures::user::User;
-use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
-use crate::support::process::{poll, run, wait_until};
+use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch_of};
 use std::net::TcpStream;
-use std::process::Command;
 
 #[test]
 fn a_node_at_its_connection_limit_writes_replicates_and_reports_the_leak() {
@@ -16,12 +14,8 @@ fn a_node_at_its_connection_limit_writes_replicates_and_reports_the_leak() {
     let settings = [("log.segment.bytes", "1048576"), ("leader.imbalance.check.interval.seconds", "1")];
     let mut cluster = Cluster::prepared(&[BOTH; 3], &settings);
     let (node, http) = (cluster.node(1), Port::reserve());
-    let (limited, address) = (node.scratch().join("limited"), node.address());
-    let script = format!("#!/bin/sh\nulimit -n 256\nexec '{}' \"$@\"\n", this_build().display());
-    // If this process wrote the script, a child of another test could inherit it open, and make it busy.
-    run(Command::new("sh").args(["-c", "cat >\"$0\"; chmod +x \"$0\""]).arg(&limited), script.as_bytes())
-        .ok();
-    node.install(&limited);
+    let address = node.address();
+    node.install_after("ulimit -n 256");
     node.set("drave.http.listeners", &format!("127.0.0.1:{}", http.number()));
     cluster.begin();
     let (user, mut producer) = (User::of(&address), Wire::connect(&address));

@@ -21,7 +21,6 @@ fn listen<const N: usize>(cluster: &mut Cluster) -> [Port; N] {
 }
 
 #[test]
-#[ignore = "needs script"]
 fn the_page_can_be_followed() {
     follow(include_str!("../../../docs/use/schemas.md"), &Broker::start(&[REGISTRY]).address());
 }

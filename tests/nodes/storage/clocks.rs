@@ -35,15 +35,11 @@ fn jump(node: &Broker, days: i64) {
 fn shift_clock(node: &mut Broker, days: i64) {
     jump(node, days);
     let file = format!("-DDAYS={:?}", node.scratch().join("days"));
-    let (library, program) = (node.scratch().join("clock.so"), node.scratch().join("shifted"));
+    let library = node.executables().join("clock.so");
     let mut compile = Command::new("cc");
     compile.args(["-shared", "-fPIC", &file, "-xc", "-", "-o"]).arg(&library);
     run(&mut compile, SHIFTED_CLOCK.as_bytes()).ok();
-    let script = format!("#!/bin/sh\nLD_PRELOAD={library:?} exec {:?} \"$@\"\n", this_build());
-    // Written by another process: a descriptor that a concurrent test inherits would make the file busy.
-    let write = ["-c", "cat >\"$0\" && chmod +x \"$0\""];
-    run(Command::new("sh").args(write).arg(&program), script.as_bytes()).ok();
-    node.install(&program);
+    node.install_after(&format!("export LD_PRELOAD={library:?}"));
 }
 
 /// Waits until retention has deleted a record from 1970, twice, so that a whole check has passed.

@@ -21,9 +21,6 @@ const MAX_RECOVERY: Duration = Duration::from_secs(15);
 
 fn drave(folder: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_drave"));
-    std::env::vars().filter(|(name, _)| name.starts_with("KAFKA_")).for_each(|(name, _)| {
-        command.env_remove(name);
-    });
     run(command.current_dir(folder).args(args), b"")
 }
 

@@ -24,7 +24,6 @@ fn a_backup_with_only_users_is_chosen_unless_another_has_topics() {
 }
 
 #[test]
-#[ignore = "needs script"]
 fn the_cluster_is_chosen_before_its_backup_and_a_confirmed_plan_is_executed() {
     let store = tempfile::tempdir().unwrap();
     let url = format!("file://{}", store.path().display());
@@ -32,11 +31,10 @@ fn the_cluster_is_chosen_before_its_backup_and_a_confirmed_plan_is_executed() {
     let (production, rehearsal) = (start(), start());
     let user = User::of(&production.address());
     shell(&user, "drave topic create orders; seq 3 | drave produce orders; drave backup create");
-    // The answer arrives only once the plan has been printed.
-    let confirm = "{ until grep -q 'Restore this' ~/plan; do sleep 0.1; done
-        { drave topic empty orders --yes; echo 4 | drave produce orders; drave backup create; } >&2; echo y; }";
-    let restore = "script -qefc 'drave backup restore --topic orders --as saved' ~/plan";
-    shell(&user, &format!("touch ~/plan; {confirm} | {restore}"));
+    let mut restore = user.terminal("drave backup restore --topic orders --as saved");
+    restore.await_text("Restore this");
+    shell(&user, "drave topic empty orders --yes; echo 4 | drave produce orders; drave backup create");
+    restore.finish("y\n").ok();
     assert_eq!(user.values("saved"), "1 2 3");
 
     User::of(&rehearsal.address()).drave("backup restore --yes").ok();

@@ -18,7 +18,6 @@ fn await_local_start(user: &User, offset: usize) {
 }
 
 #[test]
-#[ignore = "needs script"]
 fn the_documented_commands_work_at_a_terminal() {
     let dir = tempfile::tempdir().unwrap();
     follow(PAGE, &Broker::start(&settings(&format!("file://{}", dir.path().display()), "")).address());

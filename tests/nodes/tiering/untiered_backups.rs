@@ -157,7 +157,6 @@ fn a_bucket_with_object_lock_takes_backups_and_an_erasure_names_its_versions() {
 }
 
 #[test]
-#[ignore = "needs script"]
 fn the_manual_leads_to_a_rehearsed_restore() {
     let store = Store::new();
     let ((_original, original), (_rehearsal, rehearsal)) = (store.node(&[]), node(&[]));
