@@ -11,19 +11,22 @@ from xml.etree import ElementTree
 
 from .builds import Build, Test, cargo_metadata
 from .commands import CLIPPY, OUTPUT, SLOTS, TIMEOUT_SCALE, Finished, echo, shell, step
-from .prerequisites import runnable
+from .ordinary_user import ordinary_user
+from .prerequisites import IS_ROOT, runnable
 from .report import Outcome, Report, Result
 
 # libtest has no limit for a test, so each program gets one. It stays in cargo's process group, which Ctrl-C stops.
-PROGRAM_LIMIT = f"target.'cfg(all())'.runner='timeout --foreground --verbose --kill-after=10 {1800 * TIMEOUT_SCALE}'"
+PROGRAM_LIMIT = ["timeout", "--foreground", "--verbose", "--kill-after=10", str(1800 * TIMEOUT_SCALE)]
 
 
 def cargo_test(build: Build, report: Report, on_line: Callable[[str], None]) -> None:
-    """Runs the README's command."""
-    step("cargo test --workspace")
-    skips = empty_file("cargo.skips")
-    cargo = f"cargo {CLIPPY} --config {quote(PROGRAM_LIMIT)} --config term.quiet=false --color never"
-    finished = shell(f"DRAVE_SKIPS={quote(str(skips))} {cargo} test --workspace --no-fail-fast", on_line)
+    """Runs the README's command, with nothing but what the README names."""
+    with ordinary_user() as user:
+        step(f"cargo test --workspace, as {user.name}")
+        runner = f"target.'cfg(all())'.runner={json.dumps([*user.runner, *PROGRAM_LIMIT], ensure_ascii=False)}"
+        cargo = f"cargo {CLIPPY} --config {quote(runner)} --config term.quiet=false --color never"
+        finished = shell(f"{cargo} test --workspace --no-fail-fast", on_line)
+        skips = user.skips.read_text()
     tests = [test for test in build.tests if not test.is_ignored]
     # Two programs can have tests of the same name.
     parts = re.split(r"(?m) {5}Running .*/([\w-]+-[0-9a-f]{16})[)`']+$", finished.output)
@@ -32,7 +35,16 @@ def cargo_test(build: Build, report: Report, on_line: Callable[[str], None]) -> 
     for program, binary in build.binaries["rust-binaries"].items():
         if output := outputs.get(Path(binary["binary-path"]).name):
             results += libtest_results([test for test in tests if test.program == program], output)
-    record(tests, results, skips.read_text(), finished, report)
+    unprivileged = Report()
+    record(tests, results, skips, finished, unprivileged)
+    repeat_skipped_as_root(build, unprivileged, report)
+
+
+def repeat_skipped_as_root(build: Build, unprivileged: Report, report: Report) -> None:
+    """Tests that mount a disk skip themselves without the privilege. Each test gets one result in `report`."""
+    skipped = {result.item for result in unprivileged.having(Outcome.NOT_RUN) if IS_ROOT}
+    report.results.extend(result for result in unprivileged.results if result.item not in skipped)
+    nextest("as-root", build, (test for test in build.tests if test in skipped), report)
 
 
 def libtest_results(tests: list[Test], output: str) -> list[Result]:
