@@ -52,19 +52,29 @@ fn one_service_builds_the_image() {
     assert_eq!((builds(shared), builds(services)), (0, 1));
 }
 
-/// The Dockerfile compiles the skeleton first. That saves time only if it needs the same crates with the same features.
-#[test]
-fn the_cached_layer_of_the_image_contains_all_dependencies_and_no_source() {
-    let root = env!("CARGO_MANIFEST_DIR");
-    let dir = tempfile::tempdir().unwrap();
-    let skeleton = dir.path().to_str().unwrap();
+/// The workspace with empty crates, which the Dockerfile compiles first.
+fn skeleton() -> TempDir {
+    let (root, dir) = (env!("CARGO_MANIFEST_DIR"), tempfile::tempdir().unwrap());
     let script = format!("{root}/packaging/image/skeleton.sh");
-    run(Command::new(script).arg(skeleton).current_dir(root), b"").ok();
+    run(Command::new(script).arg(dir.path()).current_dir(root), b"").ok();
+    dir
+}
+
+/// The skeleton saves time only if it needs the same crates with the same features.
+#[test]
+#[ignore = "needs cargo"]
+fn the_cached_layer_of_the_image_contains_all_dependencies() {
     let crates = |workspace: &str| {
         let manifest = format!("--manifest-path={workspace}/Cargo.toml");
         ok("cargo", &["tree", "--locked", "--edges=no-dev", "--format={lib} {f}", &manifest])
     };
-    assert_eq!(crates(skeleton), crates(root));
+    assert_eq!(crates(skeleton().path().to_str().unwrap()), crates(env!("CARGO_MANIFEST_DIR")));
+}
+
+#[test]
+fn the_cached_layer_of_the_image_contains_no_source() {
+    let dir = skeleton();
+    let skeleton = dir.path().to_str().unwrap();
     assert!(dir.path().join(".cargo/config.toml").exists(), "other compiler flags would rebuild everything");
     let sources = ok("find", &[skeleton, "-name", "*.rs", "-size", "+20c", "-printf", "%P\n"]);
     assert_eq!(sources, "raft/histogram/src/lib.rs");

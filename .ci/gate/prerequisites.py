@@ -204,6 +204,8 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "S3 servers": s3_servers,
     "actionlint": partial(conda_program, "actionlint", "1.7"),
     "axonops suite": partial(installed, "DRAVE_AXONOPS_SUITE"),
+    # With its toolchain and registry, which the user of the quick tests may be unable to read.
+    "cargo": lambda: None,
     "cargo-deny": partial(conda_program, "cargo-deny", "0.19"),
     "cargo-nextest": partial(conda_program, "cargo-nextest", "0.9"),
     "cases": partial(shared, "cases"),
