@@ -69,7 +69,8 @@ def choose_identity(files: list[Path]) -> Identity:
 @contextmanager
 def lend(folder: Path, uid: int) -> Iterator[None]:
     folder.mkdir(parents=True, exist_ok=True)
-    owner = folder.stat().st_uid
+    # A run that was killed has not returned the folder.
+    owner = folder.parent.stat().st_uid
     os.chown(folder, uid, -1)
     try:
         yield
