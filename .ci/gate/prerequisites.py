@@ -204,6 +204,8 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "S3 servers": s3_servers,
     "actionlint": partial(conda_program, "actionlint", "1.7"),
     "axonops suite": partial(installed, "DRAVE_AXONOPS_SUITE"),
+    # With its toolchain and registry, which the user of the quick tests may be unable to read.
+    "cargo": lambda: None,
     "cargo-deny": partial(conda_program, "cargo-deny", "0.19"),
     "cargo-nextest": partial(conda_program, "cargo-nextest", "0.9"),
     "cases": partial(shared, "cases"),
@@ -215,7 +217,6 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "moto suite": partial(sqs_suite, "DRAVE_MOTO_SUITE"),
     "released data": released_data,
     "root": root,
-    "script": partial(debian, "bsdutils", "script"),
 }
 
 # In slots, of which a core has two. A test occupies the sum for its prerequisites, and at least one.
