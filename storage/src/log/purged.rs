@@ -4,7 +4,7 @@
 //! - Below the *purged end*, tombstones and transaction markers may be gone. A replica that ends below it cannot
 //!   continue from this log. It would keep deleted keys, and transactions that never end.
 //! - The records below the *cleaner end* may have replaced older ones. A log that ends below it lacks keys: it is an
-//!   unfinished copy, or was cut there. Only an empty log forgets the offset.
+//!   unfinished copy, or was cut there. Only an empty log and a new leader forget the offset.
 
 use super::offset_mark::OffsetMark;
 use super::{LogError, LogWriter, Offset};
@@ -35,7 +35,7 @@ impl LogWriter {
 
     /// No record from this offset on has replaced another. It is above the log end offset during a copy.
     pub fn cleaner_end(&self, high_watermark: Offset) -> Offset {
-        // Without the file, an unfinished round may have read all sealed segments.
+        // If it was not recorded, an unfinished round may have read all sealed segments.
         let sealed_end = if self.has_unrecorded_rounds() { self.active.segment.base_offset() } else { 0 };
         let assumed = sealed_end.max(self.purged_end()).min(high_watermark);
         assumed.max(self.compacted_end).max(self.cleaner_end.unwrap_or(0))
@@ -46,9 +46,19 @@ impl LogWriter {
         self.log_start_offset < self.log_end_offset && self.cleaner_end > Some(self.log_end_offset)
     }
 
-    /// Whether only Kafka or an earlier release has compacted the log.
+    /// Call this when the replica is elected: whatever the copy lacks is lost then. Blocks for an unfinished copy.
+    pub fn end_copy(&mut self) -> Result<(), LogError> {
+        let end = self.log_end_offset;
+        if self.cleaner_end > Some(end) {
+            OffsetMark::OF_COMPACTION.iter().try_for_each(|mark| mark.write(&self.shared.dir, end))?;
+            (self.purged_end, self.cleaner_end) = (Some(end), Some(end));
+        }
+        Ok(())
+    }
+
+    /// Whether Kafka or an earlier release has run the last round.
     pub(super) fn has_unrecorded_rounds(&self) -> bool {
-        self.cleaner_end.is_none() && self.compacted_end > self.log_start_offset
+        self.cleaner_end < Some(self.compacted_end) && self.compacted_end > self.log_start_offset
     }
 
     pub(super) fn raise_cleaner_end(&mut self, offset: Offset) -> Result<(), LogError> {

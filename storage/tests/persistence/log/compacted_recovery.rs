@@ -140,6 +140,8 @@ fn a_log_that_an_earlier_release_has_compacted_gets_one_more_round() {
     let first_dirty = log.overdue_from().unwrap();
     compact_from(&mut log, first_dirty);
     assert_eq!((log.overdue_from(), reopen().overdue_from()), (None, None));
+    log.set_compacted_end(4);
+    assert!(log.overdue_from().is_some(), "it has compacted the log again after a downgrade");
 }
 
 #[test]

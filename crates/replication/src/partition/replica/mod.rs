@@ -296,6 +296,9 @@ impl Replica {
             RoleTransition::Leads => {
                 let epoch = inner.state.assignment().leader_epoch;
                 inner.log.begin_epoch(epoch);
+                if let Err(error) = inner.log.end_copy() {
+                    self.storage_error(&mut inner, &error);
+                }
                 inner.elected = now.mono;
                 self.health.settle_tail();
                 self.end_interrupted(&mut inner, now);

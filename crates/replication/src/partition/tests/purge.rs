@@ -428,3 +428,14 @@ fn an_unfinished_copy_is_not_kept() {
         assert_eq!((brokers.fetch(3), brokers.kept_logs(3)), (0, 0));
     }
 }
+
+#[test]
+fn a_copy_ends_when_its_replica_is_elected() {
+    let mut brokers = replaced_on_the_leader();
+    assert_eq!(brokers.fetch(3), 2);
+    let election = metadata::change::UncleanElection { topic: TOPIC, index: 1 };
+    brokers.changes.push(Change::UncleanElection(election));
+    brokers.elect(3);
+    brokers.restart_with_leader(2);
+    assert_eq!(brokers.fetch(3), 2);
+}
