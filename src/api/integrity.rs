@@ -14,9 +14,10 @@ use crate::services::scrub::checks::{
 use bytes::Bytes;
 use common::audit::AuditOutcome;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Uuid};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 use metadata::change::Operation;
-use metadata::controller::{FailedLog, LogsFailed};
+use metadata::controller::{FailedLog, LogsFailed, LogsMissing, MissingLog};
+use metadata::image::PartitionImage;
 use replication::partition::replica::Replica;
 use serde_json::{Value, json};
 use transport::wire::integrity::{
@@ -165,29 +166,54 @@ async fn loss(
     Ok(Some(damage))
 }
 
-/// Reports the leader's log as failed, if this follower has records that it contradicts. Returns the new leader.
+/// Has this follower elected if it keeps committed records that its leader contradicts. Returns the new leader.
 async fn resolve_conflict(cx: &Context, topic: Uuid, partition: i32) -> CallResult<Option<i32>> {
     let image = cx.image();
     let topic = cx.topic(&image, &TopicKey::Id(topic), Operation::Describe)?;
     let replica = cx.replica(topic, partition)?;
-    let leader_epoch = replica.published_offsets().leader_epoch;
-    let before = topic.partition(partition).filter(|found| found.leader_epoch == leader_epoch);
-    let leader = before.and_then(|before| image.brokers.get(before.leader?));
-    let (Some(before), Some(leader), Some(offset)) = (before, leader, replica.conflict()) else {
+    let (epoch, me) = (replica.published_offsets().leader_epoch, cx.node.id);
+    // Only an eligible replica proves that the leader lacks committed records.
+    let is_eligible =
+        |it: &PartitionImage| it.leader_epoch == epoch && (it.isr.contains(&me) || it.elr.contains(&me));
+    let Some(offset) =
+        replica.conflict().filter(|_| topic.partition(partition).is_some_and(|it| is_eligible(it)))
+    else {
         return Ok(None);
     };
-    // Only an eligible replica proves that the leader lacks committed records.
-    let is_eligible = before.isr.contains(&cx.node.id) || before.elr.contains(&cx.node.id);
-    let logs = vec![FailedLog { topic: topic.id, partition, leader_epoch, waits: !is_eligible }];
-    let details = json!({ "action": "resolve-conflict", "partition": partition, "offset": offset, "leader": leader.id.0 });
+    let details = json!({ "action": "resolve-conflict", "partition": partition, "offset": offset });
     let change = private_change(cx, CALL, Resource::Topic(&topic.name).to_string(), details).begin();
-    let failed = LogsFailed { broker: leader.id, broker_epoch: leader.epoch, logs };
-    let elected = cx.node.metadata.submit(failed).await.and_then(|()| {
-        let next = cx.node.metadata.image().topics.partition(replica.id()).and_then(|after| after.leader);
-        next.filter(|next| *next != leader.id).ok_or(ErrorCode::EligibleLeadersNotAvailable)
-    });
+    let elected = take_over(cx, replica.id(), epoch).await;
     change.finish(&elected.map_or_else(AuditOutcome::failure, |_| AuditOutcome::Success));
     Ok(Some(elected?.0))
+}
+
+/// Reports the log of the leader in `leader_epoch` as failed. The replicas that the controller would prefer to this one
+/// become blank first: the command has found them in no conflict, so they may have truncated their logs.
+async fn take_over(
+    cx: &Context,
+    at: TopicPartition,
+    leader_epoch: LeaderEpoch,
+) -> Result<BrokerId, ErrorCode> {
+    let (metadata, TopicPartition { topic, partition }) = (&cx.node.metadata, at);
+    let current = || metadata.image().topics.partition(at).cloned().ok_or(ErrorCode::UnknownTopicOrPartition);
+    let (image, before) = (metadata.image(), current()?);
+    let leader =
+        before.leader.filter(|_| before.leader_epoch == leader_epoch).and_then(|id| image.brokers.get(id));
+    let leader = leader.ok_or(ErrorCode::FencedLeaderEpoch)?;
+    let preferred = before.isr.iter().chain(&before.elr).take_while(|id| **id != cx.node.id);
+    let running = preferred.filter_map(|id| image.brokers.get(*id)).filter(|broker| broker.is_active());
+    for other in running.filter(|broker| broker.id != leader.id) {
+        let now = current()?;
+        if now.leader_epoch == leader_epoch {
+            let log = MissingLog { topic, partition, partition_epoch: now.partition_epoch, complete: vec![] };
+            metadata
+                .submit(LogsMissing { broker: other.id, broker_epoch: other.epoch, logs: vec![log] })
+                .await?;
+        }
+    }
+    let logs = vec![FailedLog { topic, partition, leader_epoch, waits: false }];
+    metadata.submit(LogsFailed { broker: leader.id, broker_epoch: leader.epoch, logs }).await?;
+    current()?.leader.filter(|next| *next != leader.id).ok_or(ErrorCode::EligibleLeadersNotAvailable)
 }
 
 /// The part of the prompt that lists the intact records that an accepted loss can abort. Blocks.

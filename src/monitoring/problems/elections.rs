@@ -2,7 +2,7 @@
 
 use crate::api::BrokerContext;
 use common::problems::{Problem, id_list, named_nodes, shell_word};
-use common::types::{BrokerId, Uuid};
+use common::types::{BrokerId, Offset, Uuid};
 use metadata::MetadataImage;
 use metadata::image::PartitionImage;
 use replication::partition::replica::Replica;
@@ -55,21 +55,42 @@ fn offers_log(partition: &PartitionImage, id: BrokerId, has_directory: impl Fn(U
 pub(super) fn conflicts(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
     let problem = |replica: Arc<Replica>| {
-        let (offset, leader) = (replica.conflict()?, image.topics.partition(replica.id())?.leader?);
-        let (id, name, topic) = (node.id, replica.name(), replica.topic());
-        let problem = Problem::new(
-            format!(
-                "node {id} refuses to truncate its replica of {name} to offset {offset} for the leader, node {leader}"
-            ),
-            "the leader contradicts records that may be committed, so the replica stays out of sync and writes can fail",
-            format!(
-                "to keep the records, replace the leader: `drave partition resolve-conflict {topic} {} --yes`",
-                replica.id().partition
-            ),
-        );
-        Some(problem.topic(topic).key(name))
+        let (offset, partition) = (replica.conflict()?, image.topics.partition(replica.id())?);
+        Some(conflict(node.id, replica.topic(), partition, partition.leader?, offset))
     };
     node.replicas.with_possible_problems().into_iter().filter_map(problem).collect()
+}
+
+fn conflict(
+    me: BrokerId,
+    topic: &str,
+    partition: &PartitionImage,
+    leader: BrokerId,
+    offset: Offset,
+) -> Problem {
+    let index = partition.index;
+    let summary = format!(
+        "node {me} refuses to truncate its replica of {topic}-{index} to offset {offset} for the leader, node {leader}"
+    );
+    let problem = if partition.isr.contains(&me) || partition.elr.contains(&me) {
+        Problem::new(
+            summary,
+            "the leader contradicts committed records, so the replica stays out of sync and writes can fail",
+            format!(
+                "to keep the records, elect this replica: `drave partition resolve-conflict {topic} {index} --yes`"
+            ),
+        )
+    } else {
+        Problem::new(
+            summary,
+            "the leader contradicts records that it has accepted or sent, so the replica stays out of sync",
+            format!(
+                "upgrade node {leader} if it runs 0.6.0 or earlier; otherwise correct its leader epochs with \
+                 `drave check {topic}`, and restart node {me}"
+            ),
+        )
+    };
+    problem.topic(topic).key(index.to_string())
 }
 
 /// Only warnings: records that the partition has lost are reported as `data_loss`.
@@ -113,12 +134,12 @@ mod tests {
     use metadata::change::{BackupRecovery, LogEnd, LogEndReport};
     use metadata::image::ReplicaPlacement;
 
-    #[test]
-    fn a_replica_is_awaited_if_its_directory_fails_after_its_report() {
+    /// Its only replica has reported its log.
+    fn leaderless() -> PartitionImage {
         let (broker, directory) = (BrokerId(1), Uuid::from_u128(1));
         let end = LogEnd { last_epoch: Some(LeaderEpoch(0)), offset: 5 };
         let reports = vec![LogEndReport { broker, broker_epoch: BrokerEpoch(1), end }];
-        let partition = PartitionImage {
+        PartitionImage {
             index: 0,
             replicas: vec![ReplicaPlacement { broker, directory }],
             isr: vec![],
@@ -132,8 +153,22 @@ mod tests {
             released: vec![],
             blank: vec![],
             recovery: BackupRecovery { restored: vec![], reports },
-        };
+        }
+    }
+
+    #[test]
+    fn a_replica_is_awaited_if_its_directory_fails_after_its_report() {
+        let (partition, broker, directory) = (leaderless(), BrokerId(1), Uuid::from_u128(1));
         assert!(offers_log(&partition, broker, |online| online == directory));
         assert!(!offers_log(&partition, broker, |online| online != directory));
+    }
+
+    #[test]
+    fn only_an_eligible_replica_is_offered_as_the_leader() {
+        let remedy = |elr| {
+            conflict(BrokerId(1), "orders", &PartitionImage { elr, ..leaderless() }, BrokerId(2), 3).remedy
+        };
+        assert!(remedy(vec![BrokerId(1)]).contains("resolve-conflict orders 0"));
+        assert!(!remedy(vec![]).contains("resolve-conflict"));
     }
 }

@@ -16,7 +16,7 @@ fn the_follower_keeps_its_records_and_the_command_of_the_status_elects_it() {
     place(&cluster.node(1).address(), "orders", &[2, 3], &[("min.insync.replicas", "2")]);
     // The second record tells the follower that the first one is committed.
     user.types("echo first | drave produce orders; echo second | drave produce orders");
-    user.refused(RESOLVE, "no running follower is in conflict");
+    user.refused(RESOLVE, "no running follower");
     for id in [3, 2] {
         assert!(cluster.node(id).terminate().success());
     }

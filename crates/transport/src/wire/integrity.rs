@@ -42,7 +42,7 @@ pub enum IntegrityResponse {
     Loss(Option<UnrepairedDamage>),
     /// `false` if the node is outvoted.
     ClockConfirmed(bool),
-    /// The new leader. `None` if the follower is in no conflict.
+    /// The new leader. `None` unless the follower is eligible and in conflict.
     ConflictResolved(Option<i32>),
 }
 

@@ -4,7 +4,6 @@ use crate::operations::replicas::assignments;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, NamedPartition};
-use common::types::ErrorCode;
 
 pub async fn resolve_conflict(
     cluster: &mut ClusterClient,
@@ -22,21 +21,14 @@ pub async fn resolve_conflict(
     let question =
         format!("Replace node {leader} as the leader of {name}? Records that only it has will be lost.");
     screen.confirm(&question, yes)?;
-    let refused = |why: String| CommandError::Refused(format!("nothing was changed in {name}: {why}"));
+    // The controller prefers the replicas in this order too.
     for follower in replicas.into_iter().filter(|node| *node != leader) {
-        if !cluster.brokers.contains_key(&follower) {
-            continue;
-        }
-        match cluster.resolve_conflict(follower, topic, place.1).await {
-            Ok(Some(next)) => return Ok(screen.tell(format!("node {next} leads {name} now"))?),
-            Ok(None) => {}
-            Err(error) if error.code() == Some(ErrorCode::EligibleLeadersNotAvailable) => {
-                return Err(refused(format!(
-                    "no other replica has all committed records; restart node {leader}"
-                )));
-            }
-            Err(error) => return Err(error.into()),
+        if cluster.brokers.contains_key(&follower)
+            && let Some(next) = cluster.resolve_conflict(follower, topic, place.1).await?
+        {
+            return Ok(screen.tell(format!("node {next} leads {name} now"))?);
         }
     }
-    Err(refused("no running follower is in conflict with its leader; see drave status".into()))
+    let why = "no running follower in the ISR or ELR is in conflict with the leader; see drave status";
+    Err(CommandError::Refused(format!("nothing was changed in {name}: {why}")))
 }
