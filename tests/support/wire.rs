@@ -27,7 +27,7 @@ const FETCH_BY_ID: i16 = 16;
 pub struct Wire {
     pub socket: TcpStream,
     correlation: i32,
-    client_id: &'static str,
+    client_id: Option<&'static str>,
 }
 
 impl Wire {
@@ -56,14 +56,19 @@ impl Wire {
 
     /// Connects with this client id.
     pub fn named(address: &str, client_id: &'static str) -> Wire {
-        Wire { client_id, ..Wire::connect(address) }
+        Wire { client_id: Some(client_id), ..Wire::connect(address) }
+    }
+
+    /// Connects without a client id, as nodes do.
+    pub fn as_node(address: &str) -> Wire {
+        Wire { client_id: None, ..Wire::connect(address) }
     }
 
     pub fn reach(address: &str) -> Result<Wire> {
         let socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(hang_limit()))?;
-        Ok(Wire { socket, correlation: 0, client_id: "test" })
+        Ok(Wire { socket, correlation: 0, client_id: Some("test") })
     }
 
     pub fn send<R: Request>(&mut self, version: i16, request: &R) -> Result<()> {
@@ -72,7 +77,7 @@ impl Wire {
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation)
-            .with_client_id(Some(text(self.client_id)));
+            .with_client_id(self.client_id.map(text));
         let mut frame = BytesMut::new();
         header.encode(&mut frame, R::header_version(version)).unwrap();
         request.encode(&mut frame, version).unwrap_or_else(|error| panic!("{} v{version}: {error}", R::KEY));

@@ -3,6 +3,7 @@
 //! ```text
 //!   socket ── Reader ── frame ── Service ── Outgoing ── Replies ── socket
 //!                                   │ Later: queued in order while the next frame is read
+//!                                   │ Later, for a client's read: the next request waits for it
 //!                                   └ not ready: no frame is read, queued responses are sent
 //! ```
 //! The task shares no state with others: a request with an immediate response costs one read, one write and one
@@ -25,6 +26,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::Request;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tracing::debug;
@@ -43,13 +45,30 @@ use super::stream::{SocketOutput, receive_requests};
 use super::surplus::ConnectionClass;
 use common::metrics::CountedConnection;
 use common::quota::ClientPace;
+use transport::messages;
 use transport::tls::{Output, Stream, StreamInput};
 use transport::wire::deadline;
 use transport::wire::frame_input::FrameInput;
 use transport::wire::header::{HeaderError, PEER_KEYS};
 use transport::wire::node_identity::NodeIdentity;
 use transport::wire::response_stream::StreamHandler;
-use transport::wire::{ClientInfo, Outgoing, RequestFrame};
+use transport::wire::{ClientInfo, Outgoing, RequestFrame, RequestHeader};
+
+/// The APIs that can wait before they read their result. A later request would otherwise return an older state in a
+/// later response, such as an end offset below the high watermark of a Fetch.
+const WAITING_READS: [i16; 11] = [
+    messages::FetchRequest::KEY,
+    messages::ShareFetchRequest::KEY,
+    messages::OffsetFetchRequest::KEY,
+    messages::DescribeShareGroupOffsetsRequest::KEY,
+    messages::ListGroupsRequest::KEY,
+    messages::DescribeGroupsRequest::KEY,
+    messages::ConsumerGroupDescribeRequest::KEY,
+    messages::ShareGroupDescribeRequest::KEY,
+    messages::StreamsGroupDescribeRequest::KEY,
+    messages::ListTransactionsRequest::KEY,
+    messages::DescribeTransactionsRequest::KEY,
+];
 
 /// Serves a connection until it closes. Dropping the slot then frees its place under the connection limits.
 pub(super) fn run(
@@ -204,6 +223,9 @@ impl Connection {
         output: Output<'_>,
         service: &dyn RequestHandler,
     ) -> Result<(), CloseReason> {
+        if self.replies.has_waiting_read() {
+            Box::pin(self.wait_behind_read(source, output)).await?;
+        }
         let (bytes, charge) = self.next_frame(source, output).await?;
         let BegunRequest { grouped, produced, waiting } =
             self.begin_request(source.reader, bytes, service)?;
@@ -294,8 +316,18 @@ impl Connection {
             frame.hold = charge.take().and_then(Charge::hold);
         }
         let refusal = refusal_of(&frame.header);
-        let outgoing = self.outcome(service.call(self.peer.clone(), frame), output).await?;
-        self.queue(outgoing).map_err(refusal)
+        let is_read = self.is_read_of_client(&frame.header, service);
+        match self.outcome(service.call(self.peer.clone(), frame), output).await? {
+            Outgoing::Later(reply) if is_read => self.replies.park_read(reply),
+            outgoing => self.queue(outgoing).map_err(refusal)?,
+        }
+        Ok(())
+    }
+
+    /// Nodes are exempt, because unrelated tasks share their connections. They send no client id.
+    fn is_read_of_client(&self, header: &RequestHeader, service: &dyn RequestHandler) -> bool {
+        WAITING_READS.contains(&header.api_key)
+            && (header.client_id.is_some() || !service.is_node(&self.peer))
     }
 
     /// Queues the responses to a request or a group. Fails if the connection must close.
@@ -357,12 +389,17 @@ impl Connection {
                 return Poll::Ready(received.map_err(CloseReason::Read));
             }
         }
+        self.poll_idle(cx).map(Err)
+    }
+
+    /// Ready once the connection has been idle for too long.
+    fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
         ready!(self.idle.poll(cx));
         if !self.replies.is_blocked() && self.peer.is_in_use() {
             self.idle.last_active = Instant::now();
             ready!(self.idle.poll(cx));
         }
-        Poll::Ready(Err(if self.replies.is_blocked() { CloseReason::Stalled } else { CloseReason::Idle }))
+        Poll::Ready(if self.replies.is_blocked() { CloseReason::Stalled } else { CloseReason::Idle })
     }
 
     /// Runs a handler, and sends earlier responses while it waits.

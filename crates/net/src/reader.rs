@@ -229,6 +229,20 @@ impl FrameReader {
         }
     }
 
+    /// Waits until the next frame has begun to arrive. The reader then has no charge.
+    pub async fn await_first_bytes(
+        &mut self,
+        socket: &mut StreamInput<'_>,
+        budgets: &MemoryBudgets,
+    ) -> Result<(), ReceiveError> {
+        if self.buffer.is_empty() {
+            socket.expect(0);
+            self.fill_buffer(socket, budgets).await?;
+        }
+        self.shrink_buffer();
+        Ok(())
+    }
+
     /// Whether an incomplete frame gets a buffer of its own: it has filled the shared buffer, or its length is trusted.
     fn is_large(&self, len: usize) -> bool {
         self.buffer.len() >= SHARED_BUFFER || len > SHARED_BUFFER && len <= self.trusted_len

@@ -47,6 +47,8 @@ pub(super) struct Replies {
 enum Parked {
     Ready(ResponseFrame),
     Later(BoxFuture<'static, ResponseFrame>),
+    /// Always the last one: no request starts until it is ready.
+    Read(BoxFuture<'static, ResponseFrame>),
 }
 
 impl Replies {
@@ -66,6 +68,14 @@ impl Replies {
 
     pub fn park(&mut self, reply: BoxFuture<'static, ResponseFrame>) {
         self.waiting.push_back((Parked::Later(reply), 0));
+    }
+
+    pub fn park_read(&mut self, reply: BoxFuture<'static, ResponseFrame>) {
+        self.waiting.push_back((Parked::Read(reply), 0));
+    }
+
+    pub fn has_waiting_read(&self) -> bool {
+        matches!(self.waiting.back(), Some((Parked::Read(_), _)))
     }
 
     /// Counts the Produce requests that were just handled, until all responses so far are ready.
@@ -147,7 +157,7 @@ impl Replies {
         while let Some((front, produced)) = self.waiting.front_mut() {
             let reply = match front {
                 Parked::Ready(reply) => std::mem::take(reply),
-                Parked::Later(reply) => match reply.as_mut().poll(cx) {
+                Parked::Later(reply) | Parked::Read(reply) => match reply.as_mut().poll(cx) {
                     Poll::Pending => return Ok(()),
                     Poll::Ready(reply) if reply.is_empty() => {
                         return Err(io::Error::other("a handler produced no response"));

@@ -1,6 +1,6 @@
-//! A Fetch is waiting when its topic or its records are deleted.
+//! A Fetch is waiting when its topic or its records are deleted, or when another request follows it.
 //!
-//! It has no time limit, so only those events can complete it. Requests of one connection take effect in
+//! It has no time limit, so only those events can complete it. The requests of a node stay pipelined and take effect in
 //! order: a later request finds the Fetch waiting.
 
 use crate::support::broker::Broker;
@@ -27,7 +27,7 @@ const UNKNOWN_TOPIC_ID: i16 = 100;
 
 /// A broker with a topic of two records, a connection for waiting Fetches, and one for other requests.
 struct Setup {
-    _broker: Broker,
+    broker: Broker,
     fetching: Wire,
     other: Wire,
     id: uuid::Uuid,
@@ -38,11 +38,11 @@ impl Setup {
         // Only synced records expire.
         let broker =
             Broker::start(&[("log.retention.check.interval.ms", "20"), ("log.flush.interval.messages", "1")]);
-        let fetching = Wire::connect(&broker.address());
+        let fetching = Wire::as_node(&broker.address());
         let mut other = Wire::connect(&broker.address());
         let id = other.create_topic(TOPIC, 1);
         (0..2).for_each(|offset| assert_eq!(other.produce(TOPIC, 0, batch()).unwrap(), offset));
-        Setup { _broker: broker, fetching, other, id }
+        Setup { broker, fetching, other, id }
     }
 
     /// Sends a Fetch whose `min_bytes` are not available yet.
@@ -63,7 +63,7 @@ impl Setup {
         self.fetching.send(version, &request).unwrap();
     }
 
-    /// Sends a request that takes effect while the earlier Fetches wait.
+    /// Sends a request while the earlier Fetches wait.
     fn send_behind<R: Request>(&mut self, version: i16, request: &R) {
         self.fetching.send(version, request).unwrap();
     }
@@ -87,12 +87,15 @@ impl Setup {
     }
 
     fn earliest(&mut self) -> i64 {
-        let partition = ListOffsetsPartition::default().with_timestamp(-2);
-        let asked =
-            ListOffsetsTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
-        self.other.call(1, &request).topics[0].partitions[0].offset
+        self.other.call(1, &offset_at(-2)).topics[0].partitions[0].offset
     }
+}
+
+fn offset_at(timestamp: i64) -> ListOffsetsRequest {
+    let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
+    let asked =
+        ListOffsetsTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![partition]);
+    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked])
 }
 
 fn first_offset(partition: &PartitionData) -> Option<i64> {
@@ -139,4 +142,23 @@ fn a_waiting_fetch_completes_when_its_records_expire() {
         .with_configs(vec![value]);
     setup.send_behind(1, &IncrementalAlterConfigsRequest::default().with_resources(vec![asked]));
     setup.await_deletion_and_append();
+}
+
+/// Kafka Streams computes its lag from the two responses, and stalls if it is negative.
+#[test]
+fn the_end_offset_behind_a_waiting_fetch_is_not_below_its_high_watermark() {
+    let mut setup = Setup::start();
+    setup.fetching = Wire::connect(&setup.broker.address());
+    for end in 2..20 {
+        setup.send_fetch(FETCH_BY_NAME, end, 1);
+        setup.send_behind(1, &offset_at(-1));
+        setup.other.produce(TOPIC, 0, batch()).unwrap();
+        assert_eq!(setup.receive_fetch(FETCH_BY_NAME).high_watermark, end + 1);
+        let mut frame = setup.fetching.receive().unwrap();
+        ResponseHeader::decode(&mut frame, 0).unwrap();
+        assert_eq!(
+            ListOffsetsResponse::decode(&mut frame, 1).unwrap().topics[0].partitions[0].offset,
+            end + 1
+        );
+    }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::Connection;
+use super::{Connection, Source};
 use crate::close::CloseReason;
 use crate::reader::ReceiveError;
 use crate::registry::ShutdownPhase;
@@ -18,6 +18,28 @@ use transport::tls::Output;
 const MAX_DISK_WAIT: Duration = Duration::from_secs(25);
 
 impl Connection {
+    /// Holds back the next request until the waiting read is answered. Up to that request's first bytes, the end of the
+    /// stream shows a disconnect at once. The rest stays in the socket, where it occupies no memory budget.
+    pub(super) async fn wait_behind_read(
+        &mut self,
+        source: &mut Source<'_>,
+        output: Output<'_>,
+    ) -> Result<(), CloseReason> {
+        let mut begun = pin!(source.reader.await_first_bytes(&mut source.input, source.budgets));
+        poll_fn(|cx| self.poll_receive(cx, output, &mut false, |cx| begun.as_mut().poll(cx))).await?;
+        poll_fn(|cx| {
+            self.send_unless_stopped(cx, output)?;
+            if !self.replies.has_waiting_read() {
+                return Poll::Ready(Ok(()));
+            }
+            if self.disconnect.poll(cx, output).is_ready() {
+                return Poll::Ready(Err(CloseReason::Read(ReceiveError::Eof)));
+            }
+            self.poll_idle(cx).map(Err)
+        })
+        .await
+    }
+
     /// The pause of a client that has exceeded a quota.
     pub(super) async fn wait_out_pause(&mut self, output: Output<'_>) -> Result<(), CloseReason> {
         while let Some(until) = self.peer.pace.paused_until() {

@@ -8,7 +8,9 @@ use std::time::Duration;
 use bytes::BufMut;
 use tokio::io::AsyncWriteExt;
 
-use super::service::{BIG_REPLY, Client, TestService, in_time, peer_request, request, serve, settings};
+use super::service::{
+    BIG_REPLY, Client, TestService, fetch_request, in_time, peer_request, request, serve, settings,
+};
 use crate::{BindError, BoundListener};
 use common::testing::until;
 
@@ -73,6 +75,20 @@ async fn a_disconnect_drops_parked_responses() {
     until(|| service.parked.load(Ordering::SeqCst) == 3).await;
     drop(client);
     until(|| service.parked.load(Ordering::SeqCst) == 0 && server.connections() == 0).await;
+}
+
+#[tokio::test]
+async fn a_disconnect_drops_a_waiting_read_and_the_request_behind_it() {
+    for behind in [vec![], request(1, b"n")] {
+        let service = TestService::default();
+        let (server, address) = serve(settings(), &service);
+        let mut client = Client::connect(address).await;
+        client.send(&[fetch_request(0, b"l"), behind].concat()).await;
+        until(|| service.parked.load(Ordering::SeqCst) == 1).await;
+        drop(client);
+        until(|| service.parked.load(Ordering::SeqCst) == 0 && server.connections() == 0).await;
+        assert_eq!(service.started.load(Ordering::SeqCst), 1);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ use storage::disk::{Disk, File, FileSlice, Open, WritePace};
 use storage::time::Mono;
 use tokio::runtime::Builder;
 
-use super::service::{Client, TestService, in_time, request, serve, serve_clients, settings};
+use super::service::{Client, TestService, fetch_request, in_time, request, serve, serve_clients, settings};
 use common::testing::until;
 
 #[tokio::test]
@@ -59,6 +59,21 @@ async fn a_waiting_handler_delays_later_requests_but_not_earlier_responses() {
         client.send(&request(id, body)).await;
     }
     until(|| service.started.load(Ordering::SeqCst) == 2).await;
+    service.open(0);
+    assert_eq!(in_time(client.reply()).await.unwrap().0, 0);
+    assert_eq!(service.started.load(Ordering::SeqCst), 2, "the third waits for the second");
+    service.open(1);
+    assert_eq!(in_time(client.reply()).await.unwrap().0, 1);
+    assert_eq!(in_time(client.reply()).await.unwrap().0, 2);
+}
+
+#[tokio::test]
+async fn a_request_behind_a_waiting_read_starts_once_that_is_answered() {
+    let service = TestService::default();
+    let (_server, address) = serve(settings(), &service);
+    let mut client = Client::connect(address).await;
+    client.send(&[request(0, b"l"), fetch_request(1, b"l"), request(2, b"n")].concat()).await;
+    until(|| service.parked.load(Ordering::SeqCst) == 2).await;
     service.open(0);
     assert_eq!(in_time(client.reply()).await.unwrap().0, 0);
     assert_eq!(service.started.load(Ordering::SeqCst), 2, "the third waits for the second");

@@ -185,6 +185,13 @@ pub fn request(id: i32, body: &[u8]) -> Vec<u8> {
     frame
 }
 
+/// A frame with the header of a client's Fetch request.
+pub fn fetch_request(id: i32, body: &[u8]) -> Vec<u8> {
+    let mut frame = request(id, body);
+    frame[4..6].copy_from_slice(&(ApiKey::Fetch as i16).to_be_bytes());
+    frame
+}
+
 /// A frame with the header of a private request, which is flexible.
 pub fn peer_request(id: i32, body: &[u8]) -> Vec<u8> {
     let mut frame = request(id, &[&[0], body].concat());

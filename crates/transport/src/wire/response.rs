@@ -37,8 +37,8 @@ pub struct ResponseFrame(pub Vec<ResponseChunk>);
 pub enum Outgoing {
     /// The response is ready.
     Now(ResponseFrame),
-    /// The response waits, for example for replicas. Later requests are handled meanwhile, but responses leave in
-    /// order. An empty frame closes the connection.
+    /// The response waits, for example for replicas. Later requests are handled meanwhile, unless this one is a
+    /// client's read. Responses leave in order. An empty frame closes the connection.
     Later(BoxFuture<'static, ResponseFrame>),
     /// The client expects no response (Produce with acks=0).
     Nothing,
