@@ -31,7 +31,7 @@ mod write_back;
 pub use error::BrokerError;
 
 use crate::api::{ControllerContext, Node};
-use crate::services::access::trust_stores;
+use crate::services::access::tls_files;
 use clock_keeper::ClockKeeper;
 use common::seam::{self, Clock, ClockGuard};
 use components::{BrokerComponents, DataLifetime};
@@ -106,7 +106,7 @@ impl Broker {
         full_disks::watch(&components.reserving, config.log_maintenance.min_free_bytes, components.clock);
         write_back::start(&components.reserving, components.clock);
         hanging_disks::watch(&components.reserving, &metadata, components.clock);
-        trust_stores::watch(&components.security, &config.security, components.clock);
+        tls_files::watch(&components.security, &config.security, components.clock);
         let handles = metadata.handles();
         let controller =
             Arc::new(components.controller_context(handles.metadata.clone(), handles.service.admin.clone()));

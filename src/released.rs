@@ -1,6 +1,7 @@
 //! The items of earlier releases that the product no longer uses. Each one forwards to its successor.
 
 use crate::services::Services;
+use crate::services::access::node_security::NodeSecurity;
 use common::types::Wall;
 use transport::wire::backup::BackupOverview;
 
@@ -18,5 +19,12 @@ impl Services {
     #[deprecated = "use `for_backups().backup_overview`"]
     pub fn backup_overview(&self) -> Option<BackupOverview> {
         self.for_backups().backup_overview()
+    }
+}
+
+impl NodeSecurity {
+    #[deprecated = "the node applies changed files by itself"]
+    pub fn refresh_trust_stores(&self) {
+        self.refresh_files();
     }
 }

@@ -2,6 +2,7 @@
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 
 /// A certificate authority with the files that it has signed.
@@ -35,10 +36,15 @@ impl Certificates {
 
     /// Writes such a key and certificate to `path`.
     pub fn write(&self, name: &str, path: &Path) {
+        self.write_expiring(name, path, Duration::from_secs(10 * 365 * 24 * 3600));
+    }
+
+    pub fn write_expiring(&self, name: &str, path: &Path, lifetime: Duration) {
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let mut params = CertificateParams::new(hosts).unwrap();
         params.distinguished_name = Default::default();
         params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = (SystemTime::now() + lifetime).into();
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         std::fs::write(path, format!("{}{}", key.serialize_pem(), certificate.pem())).unwrap();

@@ -38,6 +38,8 @@ pub enum StoreError {
     UnknownFormat(String),
     #[error("{0} contains no private key with a certificate; a PEM file must contain both")]
     NoKey(String),
+    #[error("{0} contains no private key in the PEM format")]
+    NoPemKey(String),
     #[error("{0} contains no trusted certificates")]
     NoCertificates(String),
     #[error("the private key in {0} cannot be decrypted: ssl.key.password is wrong or missing")]
@@ -70,7 +72,7 @@ pub enum TlsRole {
 
 impl TlsRole {
     /// A certificate without an extended key usage permits any role.
-    fn is_permitted_by(self, certificate: &[u8]) -> bool {
+    pub(crate) fn is_permitted_by(self, certificate: &[u8]) -> bool {
         let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return false };
         parsed.extended_key_usage().ok().flatten().is_none_or(|usage| match self {
             TlsRole::Server => usage.value.server_auth,
@@ -88,7 +90,7 @@ enum Content {
 /// The name of a store in error messages.
 pub fn name_of(store: &StoreSettings) -> String {
     match &store.source {
-        StoreSource::File(path) => path.display().to_string(),
+        StoreSource::File(path) | StoreSource::FileAndKey { store: path, .. } => path.display().to_string(),
         StoreSource::Text { .. } => "the PEM text in the configuration".into(),
     }
 }
@@ -111,17 +113,38 @@ pub fn read_key(store: &StoreSettings, role: TlsRole) -> Result<KeyAndChain, Sto
         }
         Content::Pem(text) => {
             let sections = pem::sections(&text).ok_or_else(|| StoreError::UnknownFormat(name.clone()))?;
-            let password = store.key_password.as_ref().or(store.password.as_ref());
-            let key = sections.iter().find_map(|section| private_key(section, password));
-            let key = key.ok_or_else(|| StoreError::NoKey(name.clone()))?;
-            let key = key.map_err(|why| match why {
-                KeyError::Locked => StoreError::LockedKey(name.clone()),
-                KeyError::Encryption(kind) => StoreError::KeyEncryption { name: name.clone(), kind },
-            })?;
+            let key = match (pem_key(&sections, store), &store.source) {
+                (Err(StoreError::NoKey(_)), StoreSource::FileAndKey { key, .. }) => {
+                    separate_key(&StoreSettings { source: StoreSource::File(key.clone()), ..store.clone() })?
+                }
+                (key, _) => key?,
+            };
             let chain = certificates(sections);
             if chain.is_empty() { Err(StoreError::NoKey(name)) } else { Ok(KeyAndChain { key, chain }) }
         }
     }
+}
+
+fn pem_key(sections: &[PemSection], store: &StoreSettings) -> Result<PrivateKeyDer<'static>, StoreError> {
+    let name = name_of(store);
+    let password = store.key_password.as_ref().or(store.password.as_ref());
+    match sections.iter().find_map(|section| private_key(section, password)) {
+        Some(Ok(key)) => Ok(key),
+        Some(Err(KeyError::Locked)) => Err(StoreError::LockedKey(name)),
+        Some(Err(KeyError::Encryption(kind))) => Err(StoreError::KeyEncryption { name, kind }),
+        None => Err(StoreError::NoKey(name)),
+    }
+}
+
+fn separate_key(file: &StoreSettings) -> Result<PrivateKeyDer<'static>, StoreError> {
+    let sections = match content(file)? {
+        Content::Pem(text) => pem::sections(&text).unwrap_or_default(),
+        Content::Jks(_) | Content::Pkcs12(_) => vec![],
+    };
+    pem_key(&sections, file).map_err(|error| match error {
+        StoreError::NoKey(name) => StoreError::NoPemKey(name),
+        error => error,
+    })
 }
 
 /// Each key can have a password of its own, so keys that `ssl.key.password` does not open come last.
@@ -212,7 +235,7 @@ fn open(bytes: &[u8], store: &StoreSettings, policy: Pkcs12ImportPolicy) -> Resu
 
 fn content(store: &StoreSettings) -> Result<Content, StoreError> {
     let path = match &store.source {
-        StoreSource::File(path) => path,
+        StoreSource::File(path) | StoreSource::FileAndKey { store: path, .. } => path,
         StoreSource::Text { key, certificates } => {
             let key = key.as_ref().map_or("", Secret::expose);
             return Ok(Content::Pem(format!("{key}\n{certificates}")));

@@ -7,6 +7,7 @@
 
 pub mod authority;
 pub mod certificate;
+pub mod chain;
 mod jks;
 pub mod key_store;
 mod pem;

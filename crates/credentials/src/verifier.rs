@@ -363,7 +363,7 @@ impl ServerCertVerifier for CertificateVerifier {
 }
 
 /// Whether `issuer` has signed the certificate, whose encoding is `der`. `None` if one of them is malformed.
-fn has_signed(
+pub(crate) fn has_signed(
     algorithms: &[&dyn SignatureVerificationAlgorithm],
     issuer: &X509Certificate<'_>,
     certificate: &X509Certificate<'_>,

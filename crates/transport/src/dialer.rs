@@ -2,7 +2,7 @@
 
 use super::resolver::RESOLVER;
 use crate::sasl::{ClientExchange, KerberosClient, KerberosError};
-use crate::tls::{ClientTls, InvalidSecurity, Stream, TlsError, is_alert};
+use crate::tls::{ChainExpiry, ClientTls, InvalidSecurity, RenewalRefusal, Stream, TlsError, is_alert};
 use crate::wire::sasl_login::{self, LoginAnswer};
 use crate::wrong_addresses::WrongAddresses;
 use arc_swap::ArcSwapOption;
@@ -73,11 +73,20 @@ impl Dialers {
         })
     }
 
-    /// Reads only the trust stores again. The result takes effect with [`Dialers::replace`].
+    #[deprecated = "use `with_current_files`"]
     pub fn with_current_trust(&self, security: &SecurityConfig) -> Result<Dialers, TlsError> {
+        self.with_current_files(security, &mut vec![])
+    }
+
+    /// Reads only the TLS stores again, as a listener does. The result takes effect with [`Dialers::replace`].
+    pub fn with_current_files(
+        &self,
+        security: &SecurityConfig,
+        refusals: &mut Vec<RenewalRefusal>,
+    ) -> Result<Dialers, TlsError> {
         Ok(Dialers {
-            to_brokers: self.to_brokers.with_current_trust(&security.to_brokers)?,
-            to_controllers: self.to_controllers.with_current_trust(&security.to_controllers)?,
+            to_brokers: self.to_brokers.with_current_files(&security.to_brokers, refusals)?,
+            to_controllers: self.to_controllers.with_current_files(&security.to_controllers, refusals)?,
         })
     }
 
@@ -114,10 +123,15 @@ impl Dialer {
         Ok(Dialer::of(settings, tls, login))
     }
 
-    fn with_current_trust(&self, settings: &PeerSecurity) -> Result<Dialer, TlsError> {
+    fn with_current_files(
+        &self,
+        settings: &PeerSecurity,
+        refusals: &mut Vec<RenewalRefusal>,
+    ) -> Result<Dialer, TlsError> {
         let present = self.security.load_full();
         let tls = present.as_ref().and_then(|present| present.tls.clone());
-        let tls = tls.zip(settings.tls.as_ref()).map(|(tls, settings)| tls.with_current_trust(settings));
+        let tls =
+            tls.zip(settings.tls.as_ref()).map(|(tls, settings)| tls.with_current_files(settings, refusals));
         Ok(Dialer::of(settings, tls.transpose()?, present.and_then(|present| present.login.clone())))
     }
 
@@ -136,6 +150,11 @@ impl Dialer {
     /// The name of the listener.
     pub fn listener(&self) -> &str {
         &self.listener
+    }
+
+    /// The first expiry in the chain with which the node identifies itself.
+    pub fn certificate_expiry(&self) -> Option<ChainExpiry> {
+        self.security.load_full()?.tls.as_ref()?.expiry()
     }
 
     /// Waits for a Kerberos ticket that has come too late for a login. Returns whether another attempt can succeed.

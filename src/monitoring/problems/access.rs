@@ -127,3 +127,15 @@ pub(super) fn rejected_trust_store(node: &ControllerContext) -> Vec<Problem> {
         .warning()
     }))
 }
+
+pub(super) fn rejected_key_store(node: &ControllerContext) -> Vec<Problem> {
+    Vec::from_iter(node.security().has_rejected_key_store().then(|| {
+        Problem::new(
+            format!("node {} has not applied a changed key store", node.config.node_id),
+            "it keeps using the previous certificate",
+            "see the node's log for the cause; correct the file, or accept a new subject or CA: set \
+             listener.name.LISTENER.ssl.keystore.location on the node again, or restart the node",
+        )
+        .warning()
+    }))
+}

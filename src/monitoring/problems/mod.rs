@@ -33,6 +33,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("address", cluster::duplicate_addresses),
     ("address", |node| node.quorum.address_problems(node.config.node_id)),
     ("certificate", access::rejected_trust_store),
+    ("certificate", access::rejected_key_store),
     ("certificate", node::certificates),
     (common::problems::CLOCK, clock::untrusted),
     ("connections", node::connection_limit),

@@ -8,6 +8,7 @@ use metadata::image::ConfigResource;
 use net::ConnectionUsage;
 use std::time::Duration;
 use storage::dirs::DirHandle;
+use transport::tls::ChainExpiry;
 
 /// How long a rejected connection remains a warning.
 const REJECTION_NOTICE: Duration = Duration::from_secs(10 * 60);
@@ -70,8 +71,8 @@ pub(super) fn contradictory_settings(node: &ControllerContext) -> Vec<Problem> {
 
 /// Includes the listeners between nodes, which `drave status` does not connect to.
 pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
-    let expiring = |listener: &String| {
-        let left = node.security().of(listener).tls()?.valid_until()?.since(Clock::wall());
+    let expiring = |(listener, expiry): (&str, ChainExpiry)| {
+        let left = expiry.at.since(Clock::wall());
         let (state, consequence) = if left.is_zero() {
             ("has expired".to_owned(), "new connections to this listener fail")
         } else if left < CERTIFICATE_NOTICE {
@@ -81,15 +82,21 @@ pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
             return None;
         };
         let id = node.config.node_id;
-        let key = format!("listener.name.{}.ssl.keystore.location", listener.to_lowercase());
+        let (subject, remedy) = match expiry.authority {
+            None => ("the certificate".to_owned(), "renew it in the keystore; no restart is needed"),
+            Some(name) => (
+                format!("the CA certificate {name}"),
+                "renew the chain in the keystore; for a root CA, first add the new one to all truststores",
+            ),
+        };
         let problem = Problem::new(
-            format!("the certificate of node {id} {state} (listener {listener})"),
+            format!("{subject} of node {id} {state} (listener {listener})"),
             consequence,
-            format!("replace the keystore; then set {key} on the node again, or restart the node"),
+            remedy,
         );
         Some(problem.about(ProblemSubject::Certificate { node: id.0 }).key(listener))
     };
-    node.config.security.listeners.keys().filter_map(expiring).collect()
+    node.security().certificate_expiries().into_iter().filter_map(expiring).collect()
 }
 
 /// Only a warning while earlier keys are still in use. The cause is left to the log, because it contains the URL.

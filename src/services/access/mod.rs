@@ -3,4 +3,4 @@
 pub mod acls;
 pub(super) mod copy_permission;
 pub mod node_security;
-pub mod trust_stores;
+pub mod tls_files;

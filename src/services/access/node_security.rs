@@ -1,6 +1,6 @@
 //! The TLS and SASL state of this node's listeners and of its connections to other nodes. It can change at run time.
 
-use super::trust_stores::TrustStoreFiles;
+use super::tls_files::TlsFiles;
 use config::security::ListenerSecurity;
 use config::{BrokerConfig, InvalidSetting, Overrides, SecurityConfig};
 use metadata::image::ConfigResource;
@@ -12,7 +12,10 @@ use std::time::Duration;
 use storage::sync::Mutex;
 use transport::dialer::Dialers;
 use transport::sasl::KerberosError;
-use transport::tls::{InvalidSecurity, ReloadError, ServerSecurity, TlsError, report_own_certificates};
+use transport::tls::{
+    ChainExpiry, InvalidSecurity, ReloadError, RenewalRefusal, ServerSecurity, TlsError,
+    report_own_certificates,
+};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -24,9 +27,17 @@ pub struct NodeSecurity {
     dialers: Dialers,
     has_rejected_settings: Arc<AtomicBool>,
     /// Locked during each change, so that one cannot undo another.
-    trust_stores: Arc<Mutex<TrustStoreFiles>>,
-    /// The reason why a changed file was not applied.
-    trust_store_error: Arc<Mutex<Option<String>>>,
+    files: Arc<Mutex<TlsFiles>>,
+    file_refusal: Arc<Mutex<Option<FileRefusal>>>,
+}
+
+/// A changed file that is not in effect. Each check tries it again, because a certificate can become valid later.
+#[derive(Debug, thiserror::Error)]
+enum FileRefusal {
+    #[error("a changed trust store was not applied: {0}")]
+    TrustStore(TlsError),
+    #[error("a changed key store was not applied: {0}")]
+    KeyStore(RenewalRefusal),
 }
 
 /// A listener that cannot be secured as configured.
@@ -66,13 +77,13 @@ fn is_same(new: &SharedValues, present: &SharedValues) -> bool {
 impl NodeSecurity {
     /// `dialers` open the connections to other nodes.
     pub fn new(config: &BrokerConfig, dialers: Dialers) -> Result<NodeSecurity, ListenerSecurityError> {
-        let trust_stores = Arc::new(Mutex::new(TrustStoreFiles::read(&config.security)));
+        let files = Arc::new(Mutex::new(TlsFiles::read(&config.security)));
         let secure = |(name, settings): (&String, &ListenerSecurity)| {
             let failed = |reason| ListenerSecurityError { listener: name.clone(), reason };
             Ok((name.clone(), Arc::new(ServerSecurity::new(settings).map_err(failed)?)))
         };
         let listeners = config.security.listeners.iter().map(secure).collect::<Result<_, _>>()?;
-        Ok(NodeSecurity { listeners: Arc::new(listeners), dialers, trust_stores, ..NodeSecurity::default() })
+        Ok(NodeSecurity { listeners: Arc::new(listeners), dialers, files, ..NodeSecurity::default() })
     }
 
     /// The security of a listener. That of a listener with PLAINTEXT is empty.
@@ -87,7 +98,21 @@ impl NodeSecurity {
 
     /// Whether a trust store file has changed, but could not be applied.
     pub fn has_rejected_trust_store(&self) -> bool {
-        self.trust_store_error.lock().is_some()
+        matches!(*self.file_refusal.lock(), Some(FileRefusal::TrustStore(_)))
+    }
+
+    /// Whether a key store file has changed, but is no renewal of the certificate in use.
+    pub(crate) fn has_rejected_key_store(&self) -> bool {
+        matches!(*self.file_refusal.lock(), Some(FileRefusal::KeyStore(_)))
+    }
+
+    /// The first expiry for each listener with TLS that the node has or connects to.
+    pub(crate) fn certificate_expiries(&self) -> BTreeMap<&str, ChainExpiry> {
+        let dialers = [&self.dialers.to_brokers, &self.dialers.to_controllers].into_iter();
+        let dialed = dialers.filter_map(|dialer| Some((dialer.listener(), dialer.certificate_expiry()?)));
+        let own = self.listeners.iter().filter_map(|(name, it)| Some((name.as_str(), it.tls()?.expiry()?)));
+        // An own listener's expiry replaces that of its dialer, which it includes.
+        dialed.chain(own).collect()
     }
 
     /// The reason why this node has recently failed to obtain a Kerberos ticket.
@@ -95,35 +120,53 @@ impl NodeSecurity {
         self.dialers.kerberos_failure()
     }
 
-    /// Applies changed trust store files. Key stores stay as they are: others may not trust a new certificate yet.
-    pub fn refresh_trust_stores(&self) {
-        let mut loaded = self.trust_stores.lock();
-        let outcome = loaded
-            .changed()
-            .map_or(Ok(()), |files| self.replace_trust(&files.security).map(|()| *loaded = files));
-        if let Some(error) = self.new_trust_store_error(outcome.err().map(|error| error.to_string())) {
-            tracing::warn!("a changed trust store was not applied: {error}");
+    /// Applies changed trust stores, and key stores that renew the certificates in use.
+    pub(crate) fn refresh_files(&self) {
+        let mut loaded = self.files.lock();
+        if let Some(refusal) = self.new_refusal(self.apply_changes(&mut loaded).err()) {
+            tracing::warn!("{refusal}");
         }
     }
 
-    /// Stores `error`, and returns it if it differs from the previous one.
-    fn new_trust_store_error(&self, error: Option<String>) -> Option<String> {
-        let previous = std::mem::replace(&mut *self.trust_store_error.lock(), error.clone());
-        error.filter(|error| previous.as_ref() != Some(error))
+    /// Stores `refusal`, and returns its message if that differs from the previous one.
+    fn new_refusal(&self, refusal: Option<FileRefusal>) -> Option<String> {
+        let message = refusal.as_ref().map(ToString::to_string);
+        let previous = std::mem::replace(&mut *self.file_refusal.lock(), refusal);
+        message.filter(|message| previous.is_none_or(|previous| previous.to_string() != *message))
     }
 
-    fn replace_trust(&self, security: &SecurityConfig) -> Result<(), TlsError> {
-        let dialers = self.dialers.with_current_trust(security)?;
-        let mut changes = vec![];
+    fn apply_changes(&self, loaded: &mut TlsFiles) -> Result<(), FileRefusal> {
+        let TlsFiles { security, key_stores, trust_stores } = TlsFiles::read(&loaded.security);
+        if key_stores == loaded.key_stores && trust_stores == loaded.trust_stores {
+            return Ok(());
+        }
+        let mut refusals = self.replace_tls(&security).map_err(FileRefusal::TrustStore)?;
+        if trust_stores != loaded.trust_stores {
+            loaded.trust_stores = trust_stores;
+            tracing::info!("reloaded the changed trust store");
+            report_own_certificates(&security);
+        }
+        if let Some(refusal) = refusals.pop() {
+            return Err(FileRefusal::KeyStore(refusal));
+        }
+        if key_stores != loaded.key_stores {
+            loaded.key_stores = key_stores;
+            tracing::info!("reloaded the renewed key store");
+        }
+        Ok(())
+    }
+
+    /// A rejected trust store changes nothing. A refused key store affects only the listeners and dialers that use it.
+    fn replace_tls(&self, security: &SecurityConfig) -> Result<Vec<RenewalRefusal>, TlsError> {
+        let (mut changes, mut refusals) = (vec![], vec![]);
+        let dialers = self.dialers.with_current_files(security, &mut refusals)?;
         for (name, settings) in &security.listeners {
             let present = self.of(name);
-            changes.push((present.with_current_trust(settings)?, present));
+            changes.push((present.with_current_files(settings, &mut refusals)?, present));
         }
         changes.iter().for_each(|(new, present)| present.replace(new));
         self.dialers.replace(&dialers);
-        tracing::info!("reloaded the changed trust store");
-        report_own_certificates(security);
-        Ok(())
+        Ok(refusals)
     }
 
     /// Applies the dynamic configuration whenever it is set, as long as the node runs. A value that is set again may
@@ -171,8 +214,8 @@ impl NodeSecurity {
             .of(&ConfigResource::all_brokers())
             .map_or_else(Overrides::new, |all| (**all).clone());
         let (security, allowed) = config.dynamic_security(&default, own)?;
-        let mut loaded = self.trust_stores.lock();
-        let files = TrustStoreFiles::read(&security);
+        let mut loaded = self.files.lock();
+        let files = TlsFiles::read(&security);
         let dialers = Dialers::new(&security)?;
         let mut changes = vec![];
         for (name, present) in &*self.listeners {
@@ -186,6 +229,7 @@ impl NodeSecurity {
             self.has_rejected_settings.store(false, Ordering::Relaxed);
             report_own_certificates(&security);
             *loaded = files;
+            *self.file_refusal.lock() = None;
         }
         Ok(())
     }
@@ -203,9 +247,58 @@ mod tests {
     #[test]
     fn each_new_reason_to_reject_a_trust_store_is_logged_once() {
         let security = NodeSecurity::default();
-        let is_logged = |error: Option<&str>| security.new_trust_store_error(error.map(Into::into)).is_some();
+        let refusal = |why: &str| FileRefusal::TrustStore(TlsError::Invalid(why.into()));
+        let is_logged = |error: Option<&str>| security.new_refusal(error.map(refusal)).is_some();
         let errors = [Some("empty"), Some("empty"), Some("wrong CA"), None, Some("wrong CA")];
         assert_eq!(errors.map(is_logged), [true, false, true, false, true]);
+    }
+
+    #[test]
+    fn separate_files_for_key_and_chain_are_applied_once_they_renew_the_certificate() {
+        use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name).display().to_string();
+        let write = |name: &str, text: String| std::fs::write(path(name), text).unwrap();
+        let (mut authority, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        write("ca.crt", authority.self_signed(&key).unwrap().pem());
+        let authority = Issuer::new(authority, key);
+        // Writes the certificate, and returns its key.
+        let issue = |name: &str, year| {
+            let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+            params.distinguished_name.push(DnType::CommonName, name);
+            params.not_after = date_time_ymd(year, 1, 1);
+            write("tls.crt", params.signed_by(&key, &authority).unwrap().pem());
+            key.serialize_pem()
+        };
+        write("tls.key", issue("node", 2020));
+        let fixed = settings(&[
+            ("listeners", "SSL://localhost:9092"),
+            ("inter.broker.listener.name", "SSL"),
+            ("ssl.keystore.location", &path("tls.crt")),
+            ("drave.ssl.keystore.key.location", &path("tls.key")),
+            ("ssl.truststore.location", &path("ca.crt")),
+        ]);
+        let config =
+            BrokerConfig::new(Layers { fixed, ..Layers::default() }, HostEnvironment::default()).unwrap();
+        let security = NodeSecurity::new(&config, Dialers::new(&config.security).unwrap()).unwrap();
+        let expect = |year, is_rejected| {
+            security.refresh_files();
+            let ends = [
+                security.of("SSL").tls().unwrap().expiry(),
+                security.dialers.to_brokers.certificate_expiry(),
+            ];
+            let expected = date_time_ymd(year, 1, 1).unix_timestamp() * 1000;
+            assert_eq!(ends.map(|end| end.unwrap().at.unix_ms()), [expected; 2]);
+            assert_eq!(security.has_rejected_key_store(), is_rejected);
+        };
+        expect(2020, false);
+        let key = issue("node", 3000);
+        expect(2020, true);
+        write("tls.key", key);
+        expect(3000, false);
+        write("tls.key", issue("other", 3001));
+        expect(3000, true);
     }
 
     #[test]

@@ -132,8 +132,8 @@ fn a_replaced_certificate_applies_to_new_connections() {
     let (mut cluster, address) = secure_node(&certificates, &[]);
     let shown = || shown_certificate(&address);
     let first = shown();
-    let path = certificates.create("node");
-    assert_eq!(shown(), first, "the broker has not read the new file yet");
+    let path = cluster.node(1).scratch().join("moved.pem");
+    certificates.write("node", &path);
     let mut reload = |path: &Path| set_key_store(&cluster.node(1).address(), "1", path);
     assert_eq!(reload(&path).error_code, 0);
     let second = poll(|| Some(shown()).filter(|shown| *shown != first));

@@ -3,5 +3,6 @@
 mod access;
 mod kerberos;
 pub mod logins;
+mod renewal;
 pub mod rights;
 pub mod tokens;

@@ -27,6 +27,9 @@ pub(super) const KEYS: &[Key] = &[
         "The secret from which delegation token passwords (HMACs) and the secret keys of SQS clients are \
          derived. It must be the same on all nodes. If not set, delegation tokens are disabled.",
     ),
+    text("drave.ssl.keystore.key.location")
+        .per_broker()
+        .doc("The PEM file with the private key, if ssl.keystore.location contains only the certificate chain."),
     list("sasl.enabled.mechanisms").default("GSSAPI").per_broker().doc(
         "The SASL mechanisms that clients can authenticate with. PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, \
          OAUTHBEARER and GSSAPI are supported.",

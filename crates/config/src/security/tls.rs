@@ -49,6 +49,11 @@ pub struct StoreSettings {
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreSource {
     File(PathBuf),
+    /// A key store, and a PEM file with the private key in case the key store has only certificates.
+    FileAndKey {
+        store: PathBuf,
+        key: PathBuf,
+    },
     /// PEM text in the configuration: the private key, if it is a key store, and the certificates.
     Text {
         key: Option<Secret>,
@@ -133,7 +138,13 @@ fn key_store(reader: &ListenerReader<'_>) -> Option<StoreSettings> {
     let text = reader
         .text("ssl.keystore.certificate.chain")
         .map(|certificates| StoreSource::Text { key: reader.secret("ssl.keystore.key"), certificates });
-    let file = || reader.text("ssl.keystore.location").map(|path| StoreSource::File(path.into()));
+    let file = || {
+        let store = reader.text("ssl.keystore.location")?.into();
+        Some(match reader.text("drave.ssl.keystore.key.location") {
+            Some(key) => StoreSource::FileAndKey { store, key: key.into() },
+            None => StoreSource::File(store),
+        })
+    };
     Some(StoreSettings {
         source: text.or_else(file)?,
         password: reader.secret("ssl.keystore.password"),

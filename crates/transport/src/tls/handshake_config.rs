@@ -2,16 +2,17 @@
 
 use super::stream::Stream;
 use super::tls_stream::{HandshakeError, TlsStream};
+use common::seam::Clock;
 use common::seam::net::TcpStream;
 use common::types::Wall;
 use config::security::{ClientAuth, NameChanges, PrincipalRules, StoreSettings, TlsSettings, TlsVersion};
-use credentials::certificate::{distinguished_name, valid_until};
+use credentials::certificate::distinguished_name;
+use credentials::chain::{ChainChange, ChainExpiry, check_renewal, first_expiry};
 use credentials::key_store::{StoreError, TlsRole, name_of, read_key, read_trusted};
 use credentials::verifier::CertificateVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ResolvesServerCert;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     CipherSuite, ClientConfig, ClientConnection, InconsistentKeys, ServerConfig, ServerConnection,
@@ -53,9 +54,16 @@ pub struct ServerTls {
     /// The same with optional client certificates, if the listener requires them.
     optional: Option<Arc<ServerConfig>>,
     rules: PrincipalRules,
-    certificate: CertificateDer<'static>,
-    /// The certificate of the same key store with which the node connects to others. Usually it is the same one.
-    client_certificate: CertificateDer<'static>,
+    keys: ListenerKeys,
+    expiry: Option<ChainExpiry>,
+}
+
+/// The parts of a listener's key store that the node uses.
+#[derive(Clone, Debug)]
+struct ListenerKeys {
+    server: Arc<CertifiedKey>,
+    /// The chain with which the node connects to others. Usually it is the same one.
+    client_chain: Vec<CertificateDer<'static>>,
 }
 
 /// The TLS configuration of connections to other nodes.
@@ -65,6 +73,18 @@ pub struct ClientTls {
     key: Option<Arc<CertifiedKey>>,
     /// Whether the trust store accepts the certificate of `key`.
     trusts_itself: bool,
+    expiry: Option<ChainExpiry>,
+}
+
+/// A changed key store that the node does not apply by itself.
+#[derive(Debug, thiserror::Error)]
+pub enum RenewalRefusal {
+    #[error(transparent)]
+    Unusable(#[from] TlsError),
+    #[error("{store}: the new certificate has another subject, or omits subject alternative names")]
+    Names { store: String },
+    #[error("{store}: {why}")]
+    Chain { store: String, why: ChainChange },
 }
 
 /// A difference between two certificates of a listener.
@@ -135,32 +155,78 @@ fn has_unnamed_curve(key: &CertifiedKey) -> bool {
     })
 }
 
-impl ServerTls {
-    /// The first expiry among the certificates that the node uses from the key store.
-    pub fn valid_until(&self) -> Option<Wall> {
-        [&self.certificate, &self.client_certificate].into_iter().filter_map(|it| valid_until(it)).min()
-    }
+/// The certificates that can complete the node's own chain. A listener without client authentication works even if its
+/// trust store is unreadable.
+fn known_authorities(settings: &TlsSettings) -> Vec<CertificateDer<'static>> {
+    settings.trust_store.as_ref().and_then(|store| read_trusted(store).ok()).unwrap_or_default()
+}
 
-    pub fn new(settings: &TlsSettings) -> Result<ServerTls, TlsError> {
+/// Checks that the chain `new` can replace `old` without an administrator's decision.
+fn check_renewed(
+    settings: &TlsSettings,
+    old: &[CertificateDer<'static>],
+    new: &[CertificateDer<'static>],
+) -> Result<(), RenewalRefusal> {
+    if old == new {
+        return Ok(());
+    }
+    let store = settings.key_store.as_ref().map(name_of).unwrap_or_default();
+    if distinguished_name(&old[0]) != distinguished_name(&new[0])
+        || !alternative_names(&old[0]).is_subset(&alternative_names(&new[0]))
+    {
+        return Err(RenewalRefusal::Names { store });
+    }
+    check_renewal(old, new, &known_authorities(settings), Clock::wall())
+        .map_err(|why| RenewalRefusal::Chain { store, why })
+}
+
+impl ListenerKeys {
+    fn read(settings: &TlsSettings) -> Result<ListenerKeys, TlsError> {
         let provider = provider(settings)?;
         let store = settings.key_store.as_ref();
         let store = store.ok_or_else(|| TlsError::Invalid("a TLS listener requires a key store".into()))?;
-        let key = certified_key(store, TlsRole::Server, &provider)?;
-        let certificates = [key.cert[0].clone(), read_key(store, TlsRole::Client)?.chain.swap_remove(0)];
-        ServerTls::with_key(settings, Arc::new(SingleCertAndKey::from(key)), certificates)
+        let server = certified_key(store, TlsRole::Server, &provider)?.into();
+        Ok(ListenerKeys { server, client_chain: read_key(store, TlsRole::Client)?.chain })
     }
 
-    /// Reads the trust store again, and keeps the certificate.
-    pub(super) fn with_current_trust(&self, settings: &TlsSettings) -> Result<ServerTls, TlsError> {
-        let certificates = [self.certificate.clone(), self.client_certificate.clone()];
-        ServerTls::with_key(settings, self.config.cert_resolver.clone(), certificates)
+    fn renewed(&self, settings: &TlsSettings) -> Result<ListenerKeys, RenewalRefusal> {
+        let new = ListenerKeys::read(settings)?;
+        check_renewed(settings, &self.server.cert, &new.server.cert)?;
+        check_renewed(settings, &self.client_chain, &new.client_chain)?;
+        Ok(new)
     }
 
-    fn with_key(
+    fn chains(&self) -> [&[CertificateDer<'static>]; 2] {
+        [&self.server.cert, &self.client_chain]
+    }
+}
+
+impl ServerTls {
+    /// The first expiry in the chains that the node uses from the key store.
+    pub fn expiry(&self) -> Option<ChainExpiry> {
+        self.expiry.clone()
+    }
+
+    /// The time of [`ServerTls::expiry`].
+    pub fn valid_until(&self) -> Option<Wall> {
+        self.expiry.as_ref().map(|expiry| expiry.at)
+    }
+
+    pub fn new(settings: &TlsSettings) -> Result<ServerTls, TlsError> {
+        ServerTls::with_keys(settings, ListenerKeys::read(settings)?)
+    }
+
+    /// Reads both stores again. Keys that are no renewal add their reason to `refusals`, and have no effect.
+    pub(super) fn with_current_files(
+        &self,
         settings: &TlsSettings,
-        key: Arc<dyn ResolvesServerCert>,
-        [certificate, client_certificate]: [CertificateDer<'static>; 2],
+        refusals: &mut Vec<RenewalRefusal>,
     ) -> Result<ServerTls, TlsError> {
+        let renewed = self.keys.renewed(settings).map_err(|why| refusals.push(why));
+        ServerTls::with_keys(settings, renewed.unwrap_or_else(|()| self.keys.clone()))
+    }
+
+    fn with_keys(settings: &TlsSettings, keys: ListenerKeys) -> Result<ServerTls, TlsError> {
         let provider = provider(settings)?;
         let config = |client_auth| -> Result<_, TlsError> {
             let builder = ServerConfig::builder_with_provider(provider.clone())
@@ -174,19 +240,21 @@ impl ServerTls {
                     builder.with_client_cert_verifier(Arc::new(verifier))
                 }
             };
-            let mut config = builder.with_cert_resolver(key.clone());
+            let mut config =
+                builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(keys.server.clone())));
             config.ignore_client_order = true;
             Ok(Arc::new(config))
         };
         let optional = (settings.client_auth == ClientAuth::Required)
             .then(|| config(ClientAuth::Requested))
             .transpose()?;
+        let authorities = known_authorities(settings);
         Ok(ServerTls {
             config: config(settings.client_auth)?,
             optional,
             rules: settings.principal_rules.clone(),
-            certificate,
-            client_certificate,
+            expiry: keys.chains().into_iter().filter_map(|chain| first_expiry(chain, &authorities)).min(),
+            keys,
         })
     }
 
@@ -195,7 +263,12 @@ impl ServerTls {
     pub fn shared_with(&self, other: &ServerTls) -> Option<ServerTls> {
         let mut config = ServerConfig::clone(self.optional.as_ref()?);
         config.cert_resolver = other.config.cert_resolver.clone();
-        Some(ServerTls { config: Arc::new(config), certificate: other.certificate.clone(), ..self.clone() })
+        Some(ServerTls {
+            config: Arc::new(config),
+            keys: other.keys.clone(),
+            expiry: other.expiry(),
+            ..self.clone()
+        })
     }
 
     /// Completes the handshake of a client. Returns the name of its principal too, if it has a certificate.
@@ -218,16 +291,17 @@ impl ServerTls {
 
     /// Whether the certificates of `new` have the same names, so that clients and nodes accept them like these.
     pub fn compare(&self, new: &ServerTls, allowed: NameChanges) -> Result<(), IdentityChange> {
-        let names = |tls: &ServerTls| {
-            [&tls.certificate, &tls.client_certificate].map(|it| distinguished_name(it).unwrap_or_default())
-        };
+        let names =
+            |tls: &ServerTls| tls.keys.chains().map(|it| distinguished_name(&it[0]).unwrap_or_default());
         let changed = names(self).into_iter().zip(names(new)).find(|(old, new)| old != new);
         if let Some((old, new)) = changed.filter(|_| !allowed.distinguished_name) {
             return Err(IdentityChange::Name { old, new });
         }
-        let kept = alternative_names(&new.certificate);
-        let lost: Vec<String> =
-            alternative_names(&self.certificate).into_iter().filter(|name| !kept.contains(name)).collect();
+        let kept = alternative_names(&new.keys.server.cert[0]);
+        let lost: Vec<String> = alternative_names(&self.keys.server.cert[0])
+            .into_iter()
+            .filter(|name| !kept.contains(name))
+            .collect();
         if lost.is_empty() || allowed.fewer_alternative_names {
             Ok(())
         } else {
@@ -254,20 +328,38 @@ fn system_authorities() -> Result<Vec<CertificateDer<'static>>, TlsError> {
     Ok(found.certs)
 }
 
+fn client_key(settings: &TlsSettings) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
+    let provider = provider(settings)?;
+    let key = settings.key_store.as_ref().map(|store| certified_key(store, TlsRole::Client, &provider));
+    Ok(key.transpose()?.map(Arc::new))
+}
+
 impl ClientTls {
     pub fn new(settings: &TlsSettings) -> Result<ClientTls, TlsError> {
-        let provider = provider(settings)?;
-        let key = settings
-            .key_store
-            .as_ref()
-            .map(|store| certified_key(store, TlsRole::Client, &provider))
-            .transpose()?;
-        ClientTls::with_key(settings, key.map(Arc::new))
+        ClientTls::with_key(settings, client_key(settings)?)
     }
 
-    /// Reads the trust store again, and keeps the certificate. Refuses to drop its CA, which other nodes use too.
-    pub(crate) fn with_current_trust(&self, settings: &TlsSettings) -> Result<ClientTls, TlsError> {
-        let new = ClientTls::with_key(settings, self.key.clone())?;
+    /// The first expiry in the node's own chain.
+    pub(crate) fn expiry(&self) -> Option<ChainExpiry> {
+        self.expiry.clone()
+    }
+
+    fn renewed_key(&self, settings: &TlsSettings) -> Result<Option<Arc<CertifiedKey>>, RenewalRefusal> {
+        let new = client_key(settings)?;
+        if let (Some(old), Some(new)) = (&self.key, &new) {
+            check_renewed(settings, &old.cert, &new.cert)?;
+        }
+        Ok(new)
+    }
+
+    /// Like [`ServerTls::with_current_files`]. Refuses to drop the CA of its certificate, which other nodes use too.
+    pub(crate) fn with_current_files(
+        &self,
+        settings: &TlsSettings,
+        refusals: &mut Vec<RenewalRefusal>,
+    ) -> Result<ClientTls, TlsError> {
+        let renewed = self.renewed_key(settings).map_err(|why| refusals.push(why));
+        let new = ClientTls::with_key(settings, renewed.unwrap_or_else(|()| self.key.clone()))?;
         if self.trusts_itself && !new.trusts_itself {
             let why = "the new trust store rejects the certificate that this node is using";
             return Err(TlsError::Invalid(why.into()));
@@ -279,7 +371,9 @@ impl ClientTls {
         let provider = provider(settings)?;
         let store = settings.trust_store.as_ref();
         let store = store.ok_or_else(|| TlsError::Invalid("TLS connections require a trust store".into()))?;
-        let verifier = CertificateVerifier::new(provider.clone(), read_trusted(store)?);
+        let trusted = read_trusted(store)?;
+        let expiry = key.as_ref().and_then(|key| first_expiry(&key.cert, &trusted));
+        let verifier = CertificateVerifier::new(provider.clone(), trusted);
         let mut verifier = verifier.map_err(TlsError::Invalid)?;
         verifier.checks_host_names = false;
         let trusts_itself = key.as_ref().is_some_and(|key| {
@@ -295,7 +389,7 @@ impl ClientTls {
             Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
             None => builder.with_no_client_auth(),
         };
-        Ok(ClientTls { config: Arc::new(config), key, trusts_itself })
+        Ok(ClientTls { config: Arc::new(config), key, trusts_itself, expiry })
     }
 
     /// For servers that `store` trusts, or else the certificate authorities of the system.
@@ -311,7 +405,7 @@ impl ClientTls {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier.map_err(TlsError::Invalid)?))
             .with_no_client_auth();
-        Ok(ClientTls { config: Arc::new(config), key: None, trusts_itself: false })
+        Ok(ClientTls { config: Arc::new(config), key: None, trusts_itself: false, expiry: None })
     }
 
     /// Completes the handshake with the node at `host`.

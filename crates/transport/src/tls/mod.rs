@@ -19,8 +19,9 @@ mod unverified;
 
 pub use credentials::authority::report_own_certificates;
 pub use credentials::certificate::distinguished_name;
+pub use credentials::chain::ChainExpiry;
 pub use credentials::key_store::{export_key, export_trusted};
-pub use handshake_config::{ClientTls, ServerTls, TlsError};
+pub use handshake_config::{ClientTls, RenewalRefusal, ServerTls, TlsError};
 pub use server_security::{InvalidSecurity, ReloadError, ServerSecurity};
 pub use stream::{Output, OwnedInput, OwnedOutput, Stream, StreamInput};
 pub use tls_stream::{HandshakeError, is_alert};

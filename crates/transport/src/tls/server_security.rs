@@ -1,6 +1,6 @@
 //! The TLS and SASL state of a listener. It can change while clients are connected, for later connections.
 
-use super::handshake_config::{IdentityChange, ServerTls, TlsError};
+use super::handshake_config::{IdentityChange, RenewalRefusal, ServerTls, TlsError};
 use super::key_source::{self, KeySourceError};
 use crate::sasl::{KerberosError, SaslServer, TokenKeys};
 use arc_swap::ArcSwapOption;
@@ -107,10 +107,20 @@ impl ServerSecurity {
         Ok(new)
     }
 
-    /// Reads only the trust store again. The result takes effect with [`ServerSecurity::replace`].
+    #[deprecated = "use `with_current_files`"]
     pub fn with_current_trust(&self, settings: &ListenerSecurity) -> Result<ServerSecurity, TlsError> {
-        let tls =
-            self.tls().zip(settings.tls.as_ref()).map(|(tls, settings)| tls.with_current_trust(settings));
+        self.with_current_files(settings, &mut vec![])
+    }
+
+    /// Reads only the TLS stores again. A key store that is no renewal adds its reason to `refusals`, and has no
+    /// effect. The result takes effect with [`ServerSecurity::replace`].
+    pub fn with_current_files(
+        &self,
+        settings: &ListenerSecurity,
+        refusals: &mut Vec<RenewalRefusal>,
+    ) -> Result<ServerSecurity, TlsError> {
+        let tls = self.tls().zip(settings.tls.as_ref());
+        let tls = tls.map(|(tls, settings)| tls.with_current_files(settings, refusals));
         Ok(ServerSecurity { tls: ArcSwapOption::from_pointee(tls.transpose()?), ..Default::default() })
     }
 
