@@ -39,7 +39,7 @@ monitoring.dashboard is not JSON: use --set-file monitoring.dashboard=docs/monit
   "(metadata.)?log.dirs?" "use persistence"
   "broker.rack" "use racks"
   "drave.schema.registry.listeners" "use schemaRegistry.enabled"
-  "ssl.(key|trust)store.*" "use tls.existingSecret"
+  "(drave.)?ssl.(key|trust)store.*" "use tls.existingSecret"
   "super.users|authorizer.class.name|sasl.mechanism.*|security.inter.broker.protocol" "use auth"
   "drave.remote.storage.(url|options)" "use objectStorage" }}
 {{- $settings := dict }}

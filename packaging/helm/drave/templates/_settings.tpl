@@ -34,7 +34,8 @@ drave.schema.registry.listeners=:8081
 {{- end }}
 {{- if .Values.tls.existingSecret }}
 ssl.keystore.type=PEM
-ssl.keystore.location=/tmp/keystore.pem
+ssl.keystore.location=/etc/drave-tls/tls.crt
+drave.ssl.keystore.key.location=/etc/drave-tls/tls.key
 ssl.truststore.type=PEM
 ssl.truststore.location=/etc/drave-tls/ca.crt
 {{- end }}
