@@ -117,13 +117,16 @@ fn with_features(
     version: i16,
 ) -> ApiVersionsResponse {
     let image = node.metadata.image();
-    let finalised = image.features.iter().map(|(feature, level)| {
+    let (names, level) = (features::BUILT_IN.map(String::from), features::BUILT_IN_LEVEL);
+    let built_in = names.clone().map(|name| SupportedFeature { name, min: level, max: level });
+    let levels = image.features.iter().chain(names.iter().map(|name| (name, &level)));
+    let finalised = levels.map(|(feature, level)| {
         FinalizedFeatureKey::default()
             .with_name(StrBytes::from_string(feature.clone()))
             .with_min_version_level(*level)
             .with_max_version_level(*level)
     });
-    let supported = node.quorum.supported_features().iter();
+    let supported = node.quorum.supported_features().iter().chain(&built_in);
     let supported = supported.filter(|feature| is_readable(feature, version)).map(|feature| {
         SupportedFeatureKey::default()
             .with_name(StrBytes::from_string(feature.name.clone()))

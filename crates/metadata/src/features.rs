@@ -18,6 +18,13 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 pub const GROUP_VERSION: &str = "group.version";
 pub const SHARE_VERSION: &str = "share.version";
 pub const STREAMS_VERSION: &str = "streams.version";
+pub(crate) const KRAFT_VERSION: &str = "kraft.version";
+
+/// The features of Kafka that are always enabled: changes of the voters (KIP-853), and eligible leader replicas
+/// (KIP-966). Only clients are told of them. Earlier releases would refuse a metadata log that has their levels.
+pub const BUILT_IN: [&str; 2] = [KRAFT_VERSION, "eligible.leader.replicas.version"];
+/// The only level of those features.
+pub const BUILT_IN_LEVEL: i16 = 1;
 
 struct Feature {
     name: &'static str,
@@ -29,7 +36,7 @@ struct Feature {
     unstable: i16,
 }
 
-/// Features of Kafka without a level above 0 are not listed, such as eligible leader replicas.
+/// The features whose levels the metadata log stores.
 const FEATURES: &[Feature] = &[
     // 7 is 3.3-IV3, 29 is 4.2-IV1, 30 is 4.3-IV0. Kafka has not frozen 31 to 33, which announce dead letters, ACLs for
     // ranges and UnregisterController. Here these depend on `drave.version` alone.

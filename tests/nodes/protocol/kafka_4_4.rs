@@ -224,6 +224,16 @@ fn the_levels_of_kafka_4_4_are_unstable() {
 }
 
 #[test]
+fn the_features_that_are_always_enabled_are_listed_and_accept_their_level() {
+    let (_broker, user) = node(&[]);
+    for name in ["eligible.leader.replicas.version", "kraft.version"] {
+        user.drave(&format!("feature upgrade {name}=1 --yes")).ok();
+        user.refused(&format!("feature upgrade {name}=0 --yes"), "always enabled");
+        assert!(user.drave("feature list").ok().contains(&format!("{name}\t1\t1\t1\n")));
+    }
+}
+
+#[test]
 fn a_key_without_effect_is_stored_with_a_warning() {
     let (broker, user) = node(&[]);
     user.drave("topic create orders -p 1").ok();

@@ -157,6 +157,7 @@ fn finalised(cluster: &mut Cluster) -> Vec<(String, i16)> {
     answer
         .finalized_features
         .iter()
+        .filter(|feature| !metadata::features::BUILT_IN.contains(&feature.name.as_str()))
         .map(|feature| (feature.name.to_string(), feature.max_version_level))
         .collect()
 }

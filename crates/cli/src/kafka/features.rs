@@ -136,8 +136,10 @@ impl LevelOptions {
     ) -> Result<Vec<WantedLevel>, CommandError> {
         if let Some(release) = self.release_version {
             let supported = cluster.features(Destination::Any).await?.features;
-            let is_supported =
-                |wanted: &WantedLevel| supported.iter().any(|feature| feature.name == wanted.name);
+            // A feature that is always enabled lacks the level 0 of earlier releases.
+            let is_supported = |wanted: &WantedLevel| {
+                supported.iter().any(|feature| feature.name == wanted.name && feature.min <= wanted.level)
+            };
             return Ok(release.levels().into_iter().filter(is_supported).collect());
         }
         let metadata = self.metadata.map(Release::metadata_version);

@@ -2,16 +2,13 @@
 
 use super::{ApiError, Command, Decision, Inputs, ItemResult};
 use crate::change::{Change, DRAVE_VERSION, SupportedFeature};
-use crate::features::{self, METADATA_VERSION, TRANSACTION_VERSION};
+use crate::features::{self, BUILT_IN, BUILT_IN_LEVEL, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION};
 use crate::image::{BrokerRegistration, MetadataImage};
 use common::types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// A feature that `kafka-features.sh --release-version` names, with all others that Kafka has in a release. Such a
-/// request raises those that this release has too.
-const KRAFT_VERSION: &str = "kraft.version";
 /// Advice about a controller that stands in the way.
 const START: &str = "Upgrade it to this release.";
 
@@ -86,9 +83,14 @@ impl Request<'_> {
     /// The requested updates, and the level of `drave.version` that comes with the requested one of `metadata.version`.
     fn updates(&self) -> Vec<FeatureUpdate> {
         let mut updates = self.command.updates.clone();
-        if updates.iter().any(|update| update.name == KRAFT_VERSION) {
+        // `kafka-features.sh --release-version` names all features of a release. Only stored levels change.
+        if [KRAFT_VERSION, METADATA_VERSION]
+            .iter()
+            .all(|name| updates.iter().any(|update| update.name == *name))
+        {
             updates.retain(|update| self.is_known(&update.name));
         }
+        updates.retain(|update| !(BUILT_IN.contains(&&*update.name) && update.level == BUILT_IN_LEVEL));
         let is_raised = |update: &&FeatureUpdate| {
             update.name == METADATA_VERSION && update.direction == UpdateDirection::Upgrade
         };
@@ -153,6 +155,9 @@ impl Request<'_> {
     /// The first node that does not support the level, if there is one.
     fn missing_support(&self, update: &FeatureUpdate) -> Option<String> {
         let FeatureUpdate { name, level, .. } = update;
+        if BUILT_IN.contains(&name.as_str()) {
+            return Some(format!("This feature is always enabled in Drave, at level {BUILT_IN_LEVEL}."));
+        }
         if !self.is_known(name) {
             return Some(match level {
                 0 => format!("Feature {name} not found."),
