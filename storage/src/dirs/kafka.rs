@@ -65,8 +65,8 @@ pub struct FormattedUser {
 /// A record in a checkpoint.
 enum FormattedRecord {
     User(FormattedUser),
-    /// Follows from this node's settings.
-    Known,
+    /// A level of one of the [`FEATURE_LEVELS`].
+    Level(String, i16),
     /// Describes metadata that cannot be migrated.
     Unsupported(String),
 }
@@ -112,7 +112,7 @@ pub fn write_bootstrap(disk: &dyn Disk, dir: &Path, users: &[FormattedUser]) -> 
     Ok(replace_file(disk, &dir.join(BOOTSTRAP), &prepared.to_bytes())?)
 }
 
-/// Refuses a directory with metadata that would be lost. Changes nothing.
+/// Refuses a directory with metadata that would be lost, and warns of ignored feature levels. Changes nothing.
 pub(super) fn check(disk: &dyn Disk, dir: &Path) -> Result<(), DirsError> {
     let entries = disk.list(dir).unwrap_or_default();
     let log = dir.join(METADATA_LOG);
@@ -126,15 +126,37 @@ pub(super) fn check(disk: &dyn Disk, dir: &Path) -> Result<(), DirsError> {
     }
     let snapshot = has_log.then(|| log.join(FIRST_SNAPSHOT));
     let bootstrap = entries.iter().any(|entry| entry.name == BOOTSTRAP).then(|| dir.join(BOOTSTRAP));
+    let (mut levels, mut unsupported) = (vec![], vec![]);
     for path in bootstrap.into_iter().chain(snapshot) {
-        let unsupported =
-            |record| if let FormattedRecord::Unsupported(found) = record { Some(found) } else { None };
-        let found: Vec<String> = read(disk, &path)?.into_iter().filter_map(unsupported).collect();
-        if !found.is_empty() {
-            return Err(DirsError::KafkaMetadata { path: dir.to_owned(), found: found.join(", ") });
+        for record in read(disk, &path)? {
+            match record {
+                FormattedRecord::Level(name, level) => levels.push((name, level)),
+                FormattedRecord::Unsupported(found) => unsupported.push(found),
+                FormattedRecord::User(_) => {}
+            }
         }
     }
+    if !unsupported.is_empty() {
+        return Err(DirsError::KafkaMetadata { path: dir.to_owned(), found: unsupported.join(", ") });
+    }
+    if let Some(lower) = lower_levels(&levels) {
+        tracing::warn!(
+            "ignoring the feature levels with which {} was formatted: {lower}; a new cluster starts with the \
+             highest levels, which `drave feature list` shows",
+            dir.display()
+        );
+    }
     Ok(())
+}
+
+/// The formatted levels that are below those of a new cluster. They are not adopted, because a lower `metadata.version`
+/// could disable ACLs. Kafka writes no record for level 0.
+fn lower_levels(formatted: &[(String, i16)]) -> Option<String> {
+    let level_of =
+        |name: &str| formatted.iter().find(|(found, _)| found == name).map_or(0, |(_, level)| *level);
+    let lower = FEATURE_LEVELS.iter().filter(|(name, highest)| level_of(name) < *highest);
+    let lower = Vec::from_iter(lower.map(|(name, _)| format!("{name}={}", level_of(name))));
+    (!formatted.is_empty() && !lower.is_empty()).then(|| lower.join(", "))
 }
 
 /// Replaces Kafka's metadata log by a file, so that Kafka cannot start with metadata that this node no longer follows.
@@ -198,7 +220,7 @@ fn metadata_record(mut record: &[u8]) -> Option<FormattedRecord> {
             let level = i16::from_be_bytes(*record.first_chunk()?);
             let known = FEATURE_LEVELS.iter().any(|(known, max_level)| name == *known && level <= *max_level);
             if known {
-                FormattedRecord::Known
+                FormattedRecord::Level(name, level)
             } else {
                 FormattedRecord::Unsupported(format!("{name} {level}"))
             }
@@ -236,4 +258,18 @@ fn string(record: &mut &[u8]) -> Option<String> {
 fn bytes(record: &mut &[u8]) -> Option<Vec<u8>> {
     let len = varint(record)?.checked_sub(1)?;
     record.split_off(..len).map(<[u8]>::to_vec)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lower_and_absent_levels_are_named() {
+        let mut formatted = FEATURE_LEVELS.map(|(name, level)| (name.to_owned(), level)).to_vec();
+        assert_eq!((lower_levels(&formatted), lower_levels(&[])), (None, None));
+        formatted.retain(|(name, _)| name != "share.version" && name != "transaction.version");
+        formatted.push(("transaction.version".into(), 1));
+        assert_eq!(lower_levels(&formatted).unwrap(), "share.version=0, transaction.version=1");
+    }
 }
