@@ -104,7 +104,8 @@ impl ProtocolMap {
     pub fn parse(text: &str, plain: &[String]) -> Result<ProtocolMap, InvalidSetting> {
         let plain = plain.iter().map(|name| (name.clone(), SecurityProtocol::Plaintext));
         let mut map: BTreeMap<_, _> = plain.collect();
-        for item in super::check::split_list(text) {
+        // Kafka ignores empty items only at the end.
+        for item in super::check::split_list(text.trim_end().trim_end_matches(',')) {
             let pair = item.split_once(':');
             let pair = pair.and_then(|(name, protocol)| Some((name, SecurityProtocol::by_name(protocol)?)));
             let (name, protocol) = pair.ok_or_else(|| bad_map(text))?;
