@@ -82,7 +82,7 @@ impl BrokerConfig {
         let names = self.layers.default.keys();
         let keys = names.filter_map(|name| keys::find(Scope::Broker, name));
         let only = Layers { default: self.layers.default.clone(), ..Layers::default() };
-        keys.map(|key| default_of_all(&only, key)).collect()
+        keys.map(|key| default_of_all(&only, key)).chain(unknown(&only)).collect()
     }
 
     /// The settings of a topic with its own values `overrides`, by name.
