@@ -64,7 +64,8 @@ impl Api for ShareFetchRequest {
         let max_wait = if self.min_bytes > 0 { max_wait } else { Duration::ZERO };
         let is_complete = staged.is_empty() && (fetch.is_complete() || max_wait.is_zero());
         let (timer, partitions) = (cx.timer, fetch.partitions());
-        let response = ShareFetchInProgress { cx: cx.parked(), fetch, staged, quota };
+        let is_first = self.share_session_epoch == INITIAL_EPOCH;
+        let response = ShareFetchInProgress { cx: cx.parked(), fetch, staged, quota, is_first };
         if is_complete {
             let response = response.finish(Duration::ZERO).await;
             timer.answered();
@@ -184,6 +185,8 @@ struct ShareFetchInProgress {
     staged: StagedAcknowledgements,
     /// `consumer_byte_rate` of the client.
     quota: Option<Arc<QuotaBucket>>,
+    /// The first response of a session also lists the partitions without records.
+    is_first: bool,
 }
 
 impl ShareFetchInProgress {
@@ -194,10 +197,11 @@ impl ShareFetchInProgress {
         let outcomes = self.staged.outcomes().await;
         let cx = &self.cx;
         let lock_duration = cx.node.services.share_leader.lock_duration(self.fetch.group());
+        let listed = if self.is_first { self.fetch.session_partitions() } else { vec![] };
         let results = self.fetch.into_results();
         let delivered = results.iter().filter_map(|(_, result)| result.as_ref().ok());
         let bytes = delivered.map(|records| records.batches.size()).sum();
-        let response = response(cx, outcomes, results)
+        let response = response(cx, listed, outcomes, results)
             .with_acquisition_lock_timeout_ms(lock_duration.as_millis() as i32)
             .with_throttle_time_ms(pause(cx, self.quota.as_ref(), bytes));
         response.error_codes(|code| cx.timer.count_error(code));
@@ -208,6 +212,7 @@ impl ShareFetchInProgress {
 
 fn response(
     cx: &Context,
+    listed: Vec<TopicPartition>,
     acknowledged: Vec<(TopicPartition, AcknowledgeOutcome)>,
     fetched: Vec<(TopicPartition, FetchResult)>,
 ) -> ShareFetchResponse {
@@ -220,6 +225,7 @@ fn response(
         })
     };
     let mut partitions = BTreeMap::<TopicPartition, PartitionData>::new();
+    partitions.extend(listed.into_iter().map(|at| (at, PartitionData::default())));
     for (at, outcome) in acknowledged {
         let partition = partitions.entry(at).or_default();
         if let Err(code) = outcome {

@@ -24,6 +24,18 @@ fn other_brokers_name_the_leader() {
 }
 
 #[test]
+fn only_the_first_response_of_a_session_lists_a_partition_without_records() {
+    let mut cluster = Cluster::steady(1, &[]);
+    let address = cluster.node(1).address();
+    let topic = Wire::connect(&address).create_topic(TOPIC, 1);
+    initialize(&mut cluster, topic);
+    let mut member = Member::connect(&address, "idle", topic);
+    let listed =
+        [(); 2].map(|()| member.request(1).responses.iter().map(|it| it.partitions.len()).sum::<usize>());
+    assert_eq!(listed, [1, 0]);
+}
+
+#[test]
 fn every_record_is_delivered_until_it_is_acknowledged() {
     let mut cluster = Cluster::start(3, &[]);
     let topic = Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);

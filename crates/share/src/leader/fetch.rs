@@ -85,6 +85,11 @@ impl ShareFetch {
         self.partitions.iter().flatten().count() + self.results.len()
     }
 
+    /// All partitions of its session.
+    pub fn session_partitions(&self) -> Vec<TopicPartition> {
+        self.session.fetched()
+    }
+
     /// Whether waiting would not help.
     pub fn is_complete(&self) -> bool {
         let is_final =

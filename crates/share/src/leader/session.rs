@@ -251,6 +251,12 @@ impl ShareSession {
         FetchTurn { number: NO_TURN, partitions: self.inner.lock().active.list() }
     }
 
+    /// The partitions that the member fetches, including idle ones.
+    pub(super) fn fetched(&self) -> Vec<TopicPartition> {
+        let inner = self.inner.lock();
+        inner.partitions.iter().filter(|(_, partition)| partition.is_fetched).map(|(at, _)| *at).collect()
+    }
+
     /// The topics in which the member would find records now.
     pub(super) fn ready_topics(&self) -> BTreeSet<Uuid> {
         self.topics_with(LedPartition::has_records)
