@@ -6,6 +6,7 @@ pub mod api;
 pub mod broker;
 mod console;
 mod http;
+pub mod log_filter;
 pub mod monitoring;
 pub mod probe;
 mod released;

@@ -1,5 +1,9 @@
 //! Selects log lines by `RUST_LOG`. Filters name modules, so those that name a released path also apply to its new one.
 
+pub(crate) mod levels;
+
+pub use levels::allow_changes;
+
 use common::audit::AUDIT_TARGET;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
@@ -26,10 +30,10 @@ const MOVED: &[(&str, &str)] = &[
 const AUDITED: &[(&str, &str)] =
     &[("authorizer", "denied"), ("drave::api::topic_log", "topic"), ("drave::http::login", "login")];
 
-pub fn from_env() -> EnvFilter {
-    let filter = std::env::var(EnvFilter::DEFAULT_ENV).ok();
-    let filter = filter.and_then(|filter| EnvFilter::try_new(with_audit(&translate(&filter, MOVED))).ok());
-    filter.unwrap_or_else(|| EnvFilter::new(DEFAULT))
+/// The directives with which the process starts.
+pub fn from_env() -> String {
+    let filter = std::env::var(EnvFilter::DEFAULT_ENV).map(|filter| with_audit(&translate(&filter, MOVED)));
+    filter.ok().filter(|filter| EnvFilter::try_new(filter).is_ok()).unwrap_or_else(|| DEFAULT.into())
 }
 
 /// Enables the audit log unless a directive names it, or turns off the whole log.

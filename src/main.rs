@@ -3,7 +3,6 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod dev;
-mod log_filter;
 mod logging;
 mod signals;
 mod systemd;
@@ -14,6 +13,7 @@ use config::{Args, Loaded};
 use dev::DevOptions;
 use dev::node::DevNodeTask;
 use drave::broker::Broker;
+use drave::log_filter;
 use drave::monitoring::Monitoring;
 use signals::Signals;
 use std::backtrace::Backtrace;
@@ -152,15 +152,16 @@ fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
 }
 
 fn start_log() {
-    tracing_subscriber::fmt()
-        .with_env_filter(log_filter::from_env())
+    let directives = log_filter::from_env();
+    let log = tracing_subscriber::fmt()
+        .with_env_filter(&directives)
         .with_writer(logging::Events::default())
         .with_ansi(has_colours())
         .fmt_fields(logging::EscapedFields)
         .event_format(systemd::WithJournalLevel(format()))
-        .finish()
-        .with(systemd::StartStatus)
-        .init();
+        .with_filter_reloading();
+    log_filter::allow_changes(directives, log.reload_handle());
+    log.finish().with(systemd::StartStatus).init();
 }
 
 /// Colours only for a terminal, and without `NO_COLOR`.

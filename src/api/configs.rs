@@ -2,6 +2,7 @@
 
 mod alter;
 pub(super) mod ignored;
+mod loggers;
 mod share_order;
 mod show;
 mod warnings;
@@ -20,14 +21,14 @@ use metadata::principals::ConfigRequester;
 /// Resource types of the protocol.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const BROKER_LOGGER: i8 = 8;
+pub(super) const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// The error for one resource.
 type Refused = (ErrorCode, String);
 
-/// Converts a resource type and name of the protocol.
+/// Converts a resource type and name of the protocol. The metadata has no resource for loggers.
 pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refused> {
     let kind = match kind {
         TOPIC => ResourceKind::Topic,
@@ -37,7 +38,7 @@ pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refused> 
         BROKER_LOGGER => {
             return Err((
                 ErrorCode::InvalidRequest,
-                "set log levels with the environment variable RUST_LOG".into(),
+                "only IncrementalAlterConfigs can change log levels".into(),
             ));
         }
         other => return Err((ErrorCode::InvalidRequest, format!("unknown resource type {other}"))),

@@ -22,6 +22,7 @@ const RESET: i8 = 1;
 pub enum ConfigOwner {
     Topic = 2,
     Node = 4,
+    Loggers = 8,
     ClientMetrics = 16,
     Group = 32,
 }
@@ -48,6 +49,7 @@ impl ConfigOwner {
             ConfigOwner::Topic => format!("topic {name}"),
             ConfigOwner::Node if name.is_empty() => "node default".into(),
             ConfigOwner::Node => format!("node {name}"),
+            ConfigOwner::Loggers => format!("the log of node {name}"),
             ConfigOwner::ClientMetrics => format!("client-metrics {name}"),
             ConfigOwner::Group => format!("group {name}"),
         }
@@ -62,6 +64,7 @@ impl ValueSource {
                 ConfigOwner::Topic => 1,
                 ConfigOwner::Node if is_default => 3,
                 ConfigOwner::Node => 2,
+                ConfigOwner::Loggers => 6,
                 ConfigOwner::ClientMetrics => 7,
                 ConfigOwner::Group => 8,
             }
@@ -131,11 +134,13 @@ impl ClusterClient {
         let mut described = vec![];
         for names in match owner {
             // Each broker knows only its own settings.
-            ConfigOwner::Node => names.chunks(1),
+            ConfigOwner::Node | ConfigOwner::Loggers => names.chunks(1),
             _ => names.chunks(names.len().max(1)),
         } {
             let to = match (owner, names) {
-                (ConfigOwner::Node, [name]) => name.parse().map_or(Destination::Any, Destination::Broker),
+                (ConfigOwner::Node | ConfigOwner::Loggers, [name]) => {
+                    name.parse().map_or(Destination::Any, Destination::Broker)
+                }
                 _ => Destination::Any,
             };
             let resources = names.iter().map(|name| {
@@ -194,7 +199,9 @@ impl ClusterClient {
             .with_resources(vec![resource])
             .with_validate_only(validate_only);
         let to = match owner {
-            ConfigOwner::Node => name.parse().map_or(Destination::Any, Destination::Broker),
+            ConfigOwner::Node | ConfigOwner::Loggers => {
+                name.parse().map_or(Destination::Any, Destination::Broker)
+            }
             _ => Destination::Controller,
         };
         let response = self.call(to, i16::MAX, &request).await?;

@@ -3,6 +3,7 @@
 use super::{BegunChanges, ChangeList, ChangeRequest, object, shown_value};
 use crate::api::authorizer::Resource;
 use crate::api::configs;
+use crate::log_filter::levels::parse_level;
 use common::types::Uuid;
 use config::Scope;
 use metadata::change::Operation;
@@ -25,6 +26,18 @@ fn add_settings<'a>(
     values: impl Iterator<Item = (&'static str, &'a str, Option<&'a str>)>,
     mut details: Value,
 ) {
+    if kind == configs::BROKER_LOGGER {
+        for (operation, logger, value) in values {
+            let shown = |level| if parse_level(level).is_some() { level } else { "[hidden]" };
+            details[operation][logger] = value.filter(|_| operation != "delete").map(shown).into();
+        }
+        return changes.add_keyed(
+            &config_key(kind, name),
+            Resource::Cluster,
+            format!("Loggers:{name}"),
+            details,
+        );
+    }
     let Ok(resource) = configs::resource(kind, name) else { return };
     let (scope, permission_on, resource) = match resource.kind {
         ResourceKind::Topic => (Scope::Topic, Resource::Topic(name), Resource::Topic(name).to_string()),

@@ -2,7 +2,7 @@
 
 use super::ignored::{log_ignored, without_effect};
 use super::share_order::changeable;
-use super::{Refused, authorize, authorize_target, requester, resource, type_code};
+use super::{BROKER_LOGGER, Refused, authorize, authorize_target, loggers, requester, resource, type_code};
 use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
 use crate::api::reply::message;
@@ -47,6 +47,10 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
         let mut resources = vec![];
         let mut rows = vec![];
         for requested in &self.resources {
+            if requested.resource_type == BROKER_LOGGER {
+                rows.push(alter_loggers(&cx, requested, self.validate_only));
+                continue;
+            }
             let values = requested.configs.iter();
             let values = values.map(|config| {
                 (config.name.as_str(), config.value.as_deref().filter(|_| config.config_operation != DELETE))
@@ -65,6 +69,10 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
             }
         }
         let own = own_listeners(&cx, &mut resources, &mut rows);
+        // Log levels must be adjustable while no controller responds.
+        if resources.is_empty() {
+            return Ok(incremental_reply(rows));
+        }
         let known = resources.iter().map(|changed| changed.resource.clone()).collect();
         let ignored =
             Vec::from_iter(resources.iter().filter(|_| !self.validate_only).filter_map(|changed| {
@@ -80,9 +88,24 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
         }
         rows.extend(outcomes);
         finish(&cx, ignored, &rows).await;
-        let responses = rows.into_iter().map(incremental_response).collect();
-        Ok(ApiReply::Now(IncrementalAlterConfigsResponse::default().with_responses(responses)))
+        Ok(incremental_reply(rows))
     }
+}
+
+fn alter_loggers(
+    cx: &Context<Node>,
+    requested: &incremental_alter_configs_request::AlterConfigsResource,
+    validate_only: bool,
+) -> Row {
+    let name = requested.resource_name.to_string();
+    let log = loggers::permitted(cx, Operation::AlterConfigs, &name);
+    let altered = log.and_then(|log| loggers::alter(log, &changes(requested)?, validate_only));
+    Row { kind: BROKER_LOGGER, name, refused: altered.err() }
+}
+
+fn incremental_reply(rows: Vec<Row>) -> ApiReply<IncrementalAlterConfigsResponse> {
+    let responses = rows.into_iter().map(incremental_response).collect();
+    ApiReply::Now(IncrementalAlterConfigsResponse::default().with_responses(responses))
 }
 
 /// Logs the ignored keys that were stored, and waits until the others are in effect on this node.

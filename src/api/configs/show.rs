@@ -1,6 +1,6 @@
 //! DescribeConfigs and ListConfigResources.
 
-use super::{Refused, authorize, resource, type_code};
+use super::{Refused, authorize, loggers, resource, type_code};
 use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
 use crate::api::reply::message;
@@ -57,8 +57,15 @@ impl Api<Node> for DescribeConfigsRequest {
             } else if repeated > MAX_REPEATED {
                 refuse(TOO_MANY_REPEATED)
             } else {
-                match entries(&cx, &image, &broker, requested) {
-                    Ok(entries) => with_principals(&image, requested, described(&self, requested, entries)),
+                let configs = if requested.resource_type == super::BROKER_LOGGER {
+                    loggers::permitted(&cx, Operation::DescribeConfigs, &requested.resource_name)
+                        .map(loggers::describe)
+                } else {
+                    let entries = entries(&cx, &image, &broker, requested);
+                    entries.map(|entries| entries.into_iter().map(|entry| config(&self, entry)).collect())
+                };
+                match configs {
+                    Ok(configs) => with_principals(&image, requested, described(requested, configs)),
                     Err(refusal) => refused(requested, refusal),
                 }
             }
@@ -68,15 +75,15 @@ impl Api<Node> for DescribeConfigsRequest {
 }
 
 fn described(
-    request: &DescribeConfigsRequest,
     requested: &DescribeConfigsResource,
-    entries: Vec<ConfigEntry>,
+    mut configs: Vec<DescribeConfigsResourceResult>,
 ) -> DescribeConfigsResult {
     let keys = requested.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
     let keys: Option<HashSet<&str>> = keys.map(|keys| keys.iter().map(|key| &**key).collect());
-    let is_requested = |entry: &ConfigEntry| keys.as_ref().is_none_or(|keys| keys.contains(&*entry.name));
-    let configs = entries.into_iter().filter(is_requested).map(|entry| config(request, entry));
-    result_for(requested).with_configs(configs.collect())
+    configs.retain(|it| keys.as_ref().is_none_or(|keys| keys.contains(&*it.name)));
+    // A request can ask for one key of thousands of resources.
+    configs.shrink_to_fit();
+    result_for(requested).with_configs(configs)
 }
 
 /// A mirror asks for the stored principals. They take the same permission as the settings that they belong to.

@@ -25,7 +25,7 @@ enum ConfigAction {
         /// The type of the resource
         #[arg(value_name = "RESOURCE_TYPE")]
         owner: ConfigOwner,
-        /// The name of the topic or group, or the id of the node
+        /// The name of the topic or group, or the id of the node, also for loggers
         name: String,
         /// Includes settings that are at their default values
         #[arg(long)]
@@ -63,7 +63,7 @@ impl ConfigArgs {
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         let (ConfigAction::Show { owner, name, .. } | ConfigAction::Set { owner, name, .. }) = &self.action;
-        if let (ConfigOwner::Node, Ok(node)) = (*owner, name.parse::<i32>()) {
+        if let (ConfigOwner::Node | ConfigOwner::Loggers, Ok(node)) = (*owner, name.parse::<i32>()) {
             check_nodes(cluster, &[node]).await?;
         }
         match self.action {

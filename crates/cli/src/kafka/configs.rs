@@ -19,8 +19,6 @@ use std::path::PathBuf;
 use transport::sasl::ScramHash;
 
 const DEFAULT_ITERATIONS: i32 = 4096;
-/// Why the levels of loggers are no settings of a broker here.
-const BROKER_LOGGERS: &str = "set log levels with the server's RUST_LOG environment variable";
 
 #[derive(Clone, Debug, Parser)]
 #[command(
@@ -37,8 +35,8 @@ pub struct ConfigsOptions {
     /// Shows each entity's dynamic settings
     #[arg(long, group = "action")]
     describe: bool,
-    /// topics, brokers, users, clients, ips, groups or client-metrics; combine users and clients for quotas on a user
-    /// and client id pair
+    /// topics, brokers, broker-loggers, users, clients, ips, groups or client-metrics; combine users and clients for
+    /// quotas on a user and client id pair
     #[arg(long, required = true, value_parser = entity_type)]
     entity_type: Vec<String>,
     /// One name per entity type. --entity-default applies to all entities without overrides
@@ -59,18 +57,18 @@ pub struct ConfigsOptions {
 
 fn entity_type(text: &str) -> Result<String, String> {
     match text {
-        "topics" | "brokers" | "users" | "clients" | "ips" | "groups" | "client-metrics" => {
-            Ok(text.to_owned())
-        }
-        "broker-loggers" => Err(BROKER_LOGGERS.to_owned()),
-        _ => Err("expected topics, brokers, users, clients, ips, groups or client-metrics".to_owned()),
+        "topics" | "brokers" | "broker-loggers" | "users" | "clients" | "ips" | "groups"
+        | "client-metrics" => Ok(text.to_owned()),
+        _ => Err("expected topics, brokers, broker-loggers, users, clients, ips, groups or client-metrics"
+            .to_owned()),
     }
 }
 
 /// Options that stand for a type and a name: `--user alice`. With `-defaults`, they take no name.
-const SHORT_FORMS: [(&str, &str); 7] = [
+const SHORT_FORMS: [(&str, &str); 8] = [
     ("--topic", "topics"),
     ("--broker", "brokers"),
+    ("--broker-logger", "broker-loggers"),
     ("--user", "users"),
     ("--client", "clients"),
     ("--ip", "ips"),
@@ -80,7 +78,6 @@ const SHORT_FORMS: [(&str, &str); 7] = [
 
 impl ToolOptions for ConfigsOptions {
     const FAILURE: &'static str = "Error while executing config command with args: ";
-    const MISSING: &'static [(&'static str, &'static str)] = &[("--broker-logger", BROKER_LOGGERS)];
 
     /// An empty name stands for the defaults.
     fn prepared(args: Vec<OsString>) -> Vec<OsString> {
@@ -91,6 +88,7 @@ impl ToolOptions for ConfigsOptions {
         let owner = match &*self.entity_type[0] {
             "topics" => Some((ConfigOwner::Topic, "topic")),
             "brokers" => Some((ConfigOwner::Node, "broker")),
+            "broker-loggers" => Some((ConfigOwner::Loggers, "broker-logger")),
             "groups" => Some((ConfigOwner::Group, "group")),
             "client-metrics" => Some((ConfigOwner::ClientMetrics, "client-metric")),
             _ => None,
@@ -221,7 +219,9 @@ impl ConfigsOptions {
             (Err(_), ConfigOwner::Topic) => {
                 cluster.all_topics().await?.into_iter().map(|topic| topic.name).collect()
             }
-            (Err(_), ConfigOwner::Node) => cluster.brokers.keys().map(ToString::to_string).collect(),
+            (Err(_), ConfigOwner::Node | ConfigOwner::Loggers) => {
+                cluster.brokers.keys().map(ToString::to_string).collect()
+            }
             (Err(_), ConfigOwner::Group | ConfigOwner::ClientMetrics) => cluster.configured(owner).await?,
         };
         let mut out = stdout();

@@ -63,7 +63,7 @@ impl SettingChanges<'_> {
     fn scope(self) -> Scope {
         match self.owner {
             ConfigOwner::Topic => Scope::Topic,
-            ConfigOwner::Node => Scope::Broker,
+            ConfigOwner::Node | ConfigOwner::Loggers => Scope::Broker,
             ConfigOwner::ClientMetrics => Scope::ClientMetrics,
             ConfigOwner::Group => Scope::Group,
         }

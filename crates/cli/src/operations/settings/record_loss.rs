@@ -141,7 +141,7 @@ impl SettingChanges<'_> {
         match self.owner {
             ConfigOwner::Topic => key == topic_key,
             ConfigOwner::Node => key.strip_prefix("log.") == Some(topic_key),
-            ConfigOwner::Group | ConfigOwner::ClientMetrics => false,
+            ConfigOwner::Group | ConfigOwner::ClientMetrics | ConfigOwner::Loggers => false,
         }
     }
 
