@@ -132,7 +132,7 @@ impl MetadataRuntime {
         let found = loop {
             match self.handles.metadata.submit(command.clone()).await {
                 Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => {
-                    tracing::info!("waiting for a controller; {}", self.election_requirement());
+                    tracing::info!("waiting for a controller; {}", self.reason_to_wait());
                     sleep(RETRY_INTERVAL).await;
                 }
                 formed => break formed.map_err(MetadataRuntimeError::Form)?,
@@ -148,8 +148,9 @@ impl MetadataRuntime {
         metadata_dir::write_cluster_id(components, &found)
     }
 
-    fn election_requirement(&self) -> String {
-        self.restore_guard.election_requirement(self.handles.quorum.is_repairing())
+    fn reason_to_wait(&self) -> String {
+        let requirement = self.restore_guard.election_requirement(self.handles.quorum.is_repairing());
+        requirement + &self.handles.client.last_errors()
     }
 
     async fn wait_for_leader(&self) -> Result<(), MetadataRuntimeError> {
@@ -159,7 +160,7 @@ impl MetadataRuntime {
         loop {
             match timeout(REPORT_INTERVAL, status.wait_for(is_settled)).await {
                 Err(_) => {
-                    tracing::info!("still waiting for a controller; {}", self.election_requirement())
+                    tracing::info!("still waiting for a controller; {}", self.reason_to_wait())
                 }
                 Ok(Err(_)) => return Err(MetadataRuntimeError::Failed("it stopped".into())),
                 Ok(Ok(status)) => match &status.state {

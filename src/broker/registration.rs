@@ -58,7 +58,8 @@ pub async fn register(
             }
             Err(ErrorCode::DuplicateBrokerRegistration) => return Err(BrokerError::SameId(id)),
             Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => {
-                tracing::info!("registration is waiting for a controller");
+                let errors = metadata.handles().client.last_errors();
+                tracing::info!("registration is waiting for a controller{errors}");
                 sleep(RETRY_INTERVAL).await;
             }
             Err(ErrorCode::UnsupportedVersion) => return Err(BrokerError::OldRelease),

@@ -81,7 +81,7 @@ impl HeartbeatSender {
             let interval = if is_leader { self.interval.max(OWN_INTERVAL) } else { self.interval };
             let sent_at = Instant::now();
             let is_cut = feed.is_cut(leader, self.quorum.silence());
-            self.is_suspended.send_if_modified(|was| std::mem::replace(was, is_cut) != is_cut);
+            self.note_suspension(is_cut);
             let is_accepted = tokio::select! {
                 is_accepted = async { !is_cut && self.send().await } => is_accepted,
                 Ok(_) = status.wait_for(|status| status.leader != leader) => continue,
@@ -95,6 +95,16 @@ impl HeartbeatSender {
                 Ok(_) = status.wait_for(|status| status.leader != leader) => {}
                 Ok(_) = desired.wait_for(|desired| *desired == DesiredState::Stopped) => return,
             }
+        }
+    }
+
+    fn note_suspension(&self, is_suspended: bool) {
+        let changes = |was: &mut bool| std::mem::replace(was, is_suspended) != is_suspended;
+        if self.is_suspended.send_if_modified(changes) && is_suspended {
+            tracing::warn!(
+                "no contact from an active controller; heartbeats are suspended until contact resumes{}",
+                self.client.last_errors()
+            );
         }
     }
 
@@ -167,12 +177,11 @@ impl HeartbeatSender {
 struct MetadataFeed {
     leader: Option<u64>,
     since: Instant,
-    was_cut: bool,
 }
 
 impl MetadataFeed {
     fn new(leader: Option<u64>) -> MetadataFeed {
-        MetadataFeed { leader, since: Instant::now(), was_cut: false }
+        MetadataFeed { leader, since: Instant::now() }
     }
 
     /// `silence` is the time since the last request of another leader, or zero while this node leads. It counts only
@@ -181,14 +190,7 @@ impl MetadataFeed {
         if silence.is_zero() || leader.is_some() && leader != self.leader {
             *self = MetadataFeed::new(leader);
         }
-        let is_cut = silence.min(self.since.elapsed()) >= MAX_SILENCE;
-        if is_cut && !self.was_cut {
-            tracing::warn!(
-                "no contact from an active controller; heartbeats are suspended until contact resumes"
-            );
-        }
-        self.was_cut = is_cut;
-        is_cut
+        silence.min(self.since.elapsed()) >= MAX_SILENCE
     }
 }
 

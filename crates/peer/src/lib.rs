@@ -45,6 +45,7 @@ mod fetch_progress;
 #[cfg(test)]
 mod golden;
 mod heartbeat;
+mod last_attempts;
 mod late_brokers;
 mod leader_client;
 mod lost_voters;

@@ -53,6 +53,12 @@ pub struct PeerUnreachable {
     pub unsent: bool,
 }
 
+impl PeerUnreachable {
+    pub(super) fn unsent(address: &impl ToString, reason: &str) -> PeerUnreachable {
+        PeerUnreachable { address: address.to_string(), reason: reason.to_owned(), unsent: true }
+    }
+}
+
 /// Connects on the first request. The host name is resolved for each connection.
 #[derive(Debug)]
 pub struct PeerClient {
@@ -91,6 +97,8 @@ struct PendingRequests {
     /// The time of the first request since the last received byte. It counts even after its caller has given up.
     silent_since: Option<Instant>,
     closed: bool,
+    /// The error that has closed the connection. With TLS 1.3, the first read shows that a certificate was refused.
+    error: Option<io::Error>,
 }
 
 impl PendingRequests {
@@ -182,7 +190,7 @@ impl PeerClient {
                 timeout_at(deadline, connection.call(key, version, id, &fields, body)).await
             }
         };
-        self.response_or_error(response.ok())
+        response.ok().flatten().ok_or_else(|| self.unreachable(connection.failure(), false))
     }
 
     async fn connection(&self, deadline: Instant) -> Result<Arc<OpenConnection>, PeerUnreachable> {
@@ -190,15 +198,6 @@ impl PeerClient {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => Err(self.unreachable(error.to_string(), true)),
             Err(_) => Err(self.unreachable("the connection attempt timed out".into(), true)),
-        }
-    }
-
-    /// `response` is `None` after a timeout, and `Some(None)` if the connection closed.
-    fn response_or_error(&self, response: Option<Option<Bytes>>) -> Result<Bytes, PeerUnreachable> {
-        match response {
-            Some(Some(response)) => Ok(response),
-            Some(None) => Err(self.unreachable("the connection was closed".into(), false)),
-            None => Err(self.unreachable("the request timed out".into(), false)),
         }
     }
 
@@ -286,11 +285,22 @@ impl OpenConnection {
             callers: HashMap::new(),
             silent_since: None,
             closed: false,
+            error: None,
         }));
         let tasks =
             [tokio::spawn(write(output, queue, pending.clone())), tokio::spawn(read(input, pending.clone()))];
         let (next_id, reported_age) = Default::default();
         OpenConnection { requests, pending, next_id, expires, reported_age, tasks }
+    }
+
+    /// The reason why a request got no response.
+    fn failure(&self) -> String {
+        let pending = self.pending.lock();
+        match &pending.error {
+            Some(error) if error.kind() != io::ErrorKind::UnexpectedEof => error.to_string(),
+            _ if pending.closed => "the connection was closed".into(),
+            _ => "the request timed out".into(),
+        }
     }
 
     fn next_id(&self) -> i32 {
@@ -423,8 +433,8 @@ async fn write(
 
 async fn read(input: OwnedInput, pending: Arc<Mutex<PendingRequests>>) {
     let mut input = BufReader::with_capacity(READ_BUFFER, input);
-    // Whatever ended the connection, no request gets a response any more.
-    let _ended = read_responses(&mut input, &pending).await;
+    let ended = read_responses(&mut input, &pending).await;
+    pending.lock().error = ended.err();
     close(&pending);
 }
 
@@ -664,7 +674,7 @@ pub(super) mod tests {
             stream.write_all(&i32::MAX.to_be_bytes()).await.unwrap();
             stream
         });
-        assert!(client.call(1, 0, b"", hang_limit()).await.is_err());
+        assert_eq!(client.call(1, 0, b"", hang_limit()).await.unwrap_err().reason, "invalid data");
         server.await.unwrap();
     }
 }

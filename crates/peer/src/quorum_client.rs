@@ -1,6 +1,7 @@
 //! Connections to the members of the quorum, by their addresses.
 
 use super::addressee::Addressees;
+use super::last_attempts::LastAttempts;
 use super::member_address::MemberAddress;
 use super::message::{NodeDescription, decode};
 use super::peer_client::{LateDelivery, PeerClient, PeerUnreachable};
@@ -37,10 +38,14 @@ pub struct QuorumClient {
     dialers: Dialers,
     pub(super) addressees: Addressees,
     clients: Arc<Mutex<HashMap<String, Arc<MemberClients>>>>,
+    attempts: LastAttempts,
 }
 
 #[derive(Debug)]
 struct MemberClients {
+    member: MemberAddress,
+    /// The listener of `member` that this node uses.
+    at: HostPort,
     small: PeerClient,
     large: PeerClient,
     commands: PeerClient,
@@ -49,8 +54,15 @@ struct MemberClients {
 impl QuorumClient {
     /// Connects on the first request. Must be called on the runtime of the quorum.
     pub fn new(me: u64, dialers: Dialers) -> QuorumClient {
-        let (addressees, clients) = (Addressees::new(&dialers.to_brokers), Arc::default());
-        QuorumClient { me, runtime: Handle::current(), dialers, addressees, clients }
+        let addressees = Addressees::new(&dialers.to_brokers);
+        let (clients, attempts) = Default::default();
+        QuorumClient { me, runtime: Handle::current(), dialers, addressees, clients, attempts }
+    }
+
+    /// The controllers that this node fails to reach, each with the error of the last attempt. For the end of a log
+    /// line: it begins with a semicolon, or is empty.
+    pub fn last_errors(&self) -> String {
+        self.attempts.errors()
     }
 
     /// Makes nodes of other clusters refuse the requests of this client.
@@ -79,22 +91,13 @@ impl QuorumClient {
         body: Bytes,
         limit: Duration,
     ) -> Result<Bytes, PeerUnreachable> {
-        let clients = self.clients(address).ok_or_else(|| PeerUnreachable {
-            address: address.to_owned(),
-            reason: "malformed address".into(),
-            unsent: true,
-        })?;
-        let connection = match key {
-            COMMAND => &clients.commands,
-            _ if body.len() <= MAX_SMALL_MESSAGE => &clients.small,
-            _ => &clients.large,
-        };
-        // Terms and epochs fence the other messages, and they are useful even after a timeout.
-        let is_change = matches!(key, COMMAND | QUORUM_ADMIN);
-        let late = if is_change { LateDelivery::Refused } else { LateDelivery::Harmless };
-        let response = connection.call_with(late, key, VERSION, &body, limit).await?;
-        verify_sender(connection, key, &response);
-        Ok(response)
+        let malformed = || PeerUnreachable::unsent(&address, "malformed address");
+        let clients = self.clients(address).ok_or_else(malformed)?;
+        let response = clients.call(key, &body, limit).await;
+        if clients.member.is_controller {
+            self.attempts.note(&clients.at, response.as_ref().err());
+        }
+        response
     }
 
     /// Sends a request that only the member `to` accepts, and returns its response.
@@ -135,13 +138,29 @@ impl QuorumClient {
         let member = MemberAddress::parse(address)?;
         let dialer =
             if member.is_controller { &self.dialers.to_controllers } else { &self.dialers.to_brokers };
-        let at = member.at_listener(dialer.listener());
+        let at = member.at_listener(dialer.listener()).clone();
         let connection =
             || PeerClient::new(at.clone(), dialer.clone()).meant_for(self.addressees.get(member.node));
-        let opened =
-            Arc::new(MemberClients { small: connection(), large: connection(), commands: connection() });
+        let (small, large, commands) = (connection(), connection(), connection());
+        let opened = Arc::new(MemberClients { member, at, small, large, commands });
         clients.insert(address.to_owned(), opened.clone());
         Some(opened)
+    }
+}
+
+impl MemberClients {
+    async fn call(&self, key: i16, body: &[u8], limit: Duration) -> Result<Bytes, PeerUnreachable> {
+        let connection = match key {
+            COMMAND => &self.commands,
+            _ if body.len() <= MAX_SMALL_MESSAGE => &self.small,
+            _ => &self.large,
+        };
+        // Terms and epochs fence the other messages, and they are useful even after a timeout.
+        let is_change = matches!(key, COMMAND | QUORUM_ADMIN);
+        let late = if is_change { LateDelivery::Refused } else { LateDelivery::Harmless };
+        let response = connection.call_with(late, key, VERSION, body, limit).await?;
+        verify_sender(connection, key, &response);
+        Ok(response)
     }
 }
 

@@ -6,3 +6,4 @@ mod identity;
 mod membership;
 mod metadata_repair;
 mod slow_links;
+mod waiting;

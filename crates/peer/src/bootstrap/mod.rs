@@ -54,6 +54,8 @@ const PLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time without a cluster the log has warnings. Most clusters form sooner.
 const WARN_AFTER: Duration = Duration::from_secs(5);
+/// Between two log lines that differ only in the errors of the last attempts, which can alternate.
+const ERRORS_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the wrong node may answer at a voter's address. Kubernetes caches DNS records for 30 s.
 const STALE_ADDRESS_TIMEOUT: Duration = Duration::from_secs(45);
 
@@ -104,7 +106,7 @@ impl Bootstrap {
     /// Returns once this node has a metadata log.
     pub async fn run(&self, quorum: &Quorum, client: &QuorumClient) -> Result<(), BootstrapError> {
         let started = Instant::now();
-        let mut reported = (String::new(), false);
+        let (mut reported, mut reported_errors) = ((String::new(), false), (String::new(), started));
         let (mut is_observer, mut wrong_since) = (false, None);
         while quorum.is_empty() {
             let endpoints = resolve_endpoints(&self.controllers).await;
@@ -130,12 +132,15 @@ impl Bootstrap {
                     .unwrap_or(reason),
             };
             let report = (reason, started.elapsed() >= WARN_AFTER);
-            if report != reported && quorum.is_empty() {
+            let errors = client.last_errors();
+            let has_new_errors =
+                errors != reported_errors.0 && reported_errors.1.elapsed() >= ERRORS_INTERVAL;
+            if (report != reported || has_new_errors) && quorum.is_empty() {
                 match &report {
-                    (reason, false) => tracing::info!("waiting for the cluster: {reason}"),
-                    (reason, true) => tracing::warn!("still waiting for the cluster: {reason}"),
+                    (reason, false) => tracing::info!("waiting for the cluster: {reason}{errors}"),
+                    (reason, true) => tracing::warn!("still waiting for the cluster: {reason}{errors}"),
                 }
-                reported = report;
+                (reported, reported_errors) = (report, (errors, Instant::now()));
             }
             sleep(RETRY_INTERVAL).await;
         }
