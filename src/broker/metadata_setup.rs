@@ -3,6 +3,7 @@
 use super::components::{self, BrokerComponents};
 use super::error::MetadataRuntimeError;
 use super::metadata_dir;
+use super::restore_guard::CopyMarker;
 use crate::services::access::node_security::NodeSecurity;
 use common::types::Uuid;
 use config::{BrokerConfig, HostPort};
@@ -33,6 +34,7 @@ pub struct MetadataSetup {
     pub disk: Arc<dyn Disk>,
     pub controller: ControllerEnv,
     pub bootstrap: Bootstrap,
+    pub copy_marker: CopyMarker,
     /// The listeners for other nodes: name and address to bind.
     pub listeners: Vec<(String, HostPort)>,
     pub backlog: i32,
@@ -90,6 +92,7 @@ impl MetadataSetup {
         };
         Ok(MetadataSetup {
             bootstrap,
+            copy_marker: CopyMarker::read(disk.clone(), &dir)?,
             settings,
             disk,
             controller,

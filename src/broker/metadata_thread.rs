@@ -12,7 +12,7 @@ use net::server::RequestHandler;
 use net::{BindError, BoundListener, NodeCheck, Server};
 use peer::{
     Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, PiggybackedHeartbeats, QuorumAdmin,
-    QuorumClient, QuorumTransport, keep_vote, replace_silent_leaders, report_higher_levels,
+    QuorumClient, QuorumTransport, RestoredCopy, keep_vote, replace_silent_leaders, report_higher_levels,
     take_snapshot_of_lower_levels,
 };
 use raft::{Quorum, QuorumState, QuorumStatus};
@@ -81,6 +81,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         disk,
         controller,
         bootstrap,
+        copy_marker,
         listeners,
         backlog,
         broker_listener,
@@ -93,17 +94,19 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     } = setup;
     let listeners = bind(&listeners, backlog, &security)?;
     let (machine, images) = MetadataMachine::new();
-    let member = settings.node_id;
     let clock = controller.clock;
     let features = features::supported(&controller.policy.config);
     let machine = machine.supporting(features.clone());
     let config = Arc::new(controller.policy.config.clone());
-    let client = QuorumClient::new(member, dialers.clone());
+    let client = QuorumClient::new(settings.node_id, dialers);
+    let is_copy = settings.is_restored || copy_marker.exists;
+    let copy = is_copy.then(|| RestoredCopy::restrict(bootstrap.clone(), client.clone()));
     let (events, queue) = mpsc::channel(EVENT_QUEUE);
     let transport = QuorumTransport::new(client.clone(), late.clone(), events.clone());
     let quorum = Quorum::start(settings, disk, Box::new(machine), transport.clone()).await?;
+    copy.map(|copy| copy_marker.keep_during(copy, quorum.clone())).transpose()?;
     let metadata = Metadata::start(quorum.clone(), images, controller, Arc::new(client.clone()));
-    let admin = QuorumAdmin::new(quorum.clone(), QuorumClient::new(member, dialers), clock, features);
+    let admin = QuorumAdmin::new(quorum.clone(), client.with_own_connections(), clock, features);
     // Brokers enforce the quotas of clients.
     let quotas = Arc::default();
     let context = ControllerContext::new(config, metadata.clone(), admin.clone(), quotas, security);
@@ -136,15 +139,20 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         logged_fences: Arc::default(),
     };
     seam::spawn(detector.run(queue));
+    spawn_tasks(&service, &context, rebalance_interval);
+    Ok(MetadataHandles { metadata, quorum, client, events, service, runtime: Handle::current() })
+}
+
+fn spawn_tasks(service: &PeerService, context: &ControllerContext, rebalance_interval: Option<Duration>) {
+    let PeerService { quorum, admin, metadata, .. } = service;
     seam::spawn(replace_silent_leaders(quorum.clone()));
-    seam::spawn(report_higher_levels(context.quorum.clone(), metadata.clone()));
-    let supported = context.quorum.supported_features().to_vec();
+    seam::spawn(report_higher_levels(admin.clone(), metadata.clone()));
+    let supported = admin.supported_features().to_vec();
     seam::spawn(take_snapshot_of_lower_levels(quorum.clone(), supported, metadata.clone()));
-    seam::spawn(finish_deletions(metadata.clone(), context.config.topics.restore_time, clock));
+    seam::spawn(finish_deletions(metadata.clone(), context.config.topics.restore_time, admin.clock()));
     if let Some(interval) = rebalance_interval {
         seam::spawn(rebalance_leaders(metadata.clone(), interval));
     }
-    Ok(MetadataHandles { metadata, quorum, client, events, service, runtime: Handle::current() })
 }
 
 fn bind(

@@ -2,11 +2,20 @@
 //!
 //! The guard file has the identity of the directory's lock file, which a copy does not preserve. `drave node mark`
 //! deletes the guard file to let a restored controller lead without the missing voters.
+//!
+//! A copy at another address than its original also gets a marker file, until its log has no more addresses of the
+//! original's nodes. That can take longer than the guard lasts.
 
+use common::seam;
+use peer::RestoredCopy;
+use raft::Quorum;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use storage::dirs::{LOCK, RESTORE_GUARD, read_text};
 use storage::disk::{Disk, replace_file};
+
+const MOVED_COPY: &str = "moved-copy";
 
 pub struct RestoreGuard {
     path: PathBuf,
@@ -53,5 +62,38 @@ impl RestoreGuard {
         {
             tracing::warn!(%error, "failed to write {}; retrying at the next startup", self.path.display());
         }
+    }
+}
+
+/// The marker file of a copy that has moved.
+pub struct CopyMarker {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    pub exists: bool,
+}
+
+impl CopyMarker {
+    /// `dir` is the locked directory of the metadata log.
+    pub fn read(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<CopyMarker> {
+        let path = dir.join(MOVED_COPY);
+        Ok(CopyMarker { exists: read_text(&*disk, &path)?.is_some(), disk, path })
+    }
+
+    /// Keeps the marker for as long as `copy` restricts this node's calls. Must precede the node's first response.
+    pub fn keep_during(self, copy: RestoredCopy, quorum: Quorum) -> io::Result<()> {
+        let CopyMarker { disk, path, exists } = self;
+        let has_moved = exists || copy.has_moved(&quorum);
+        if has_moved && !exists {
+            replace_file(&*disk, &path, b"true\n")?;
+        }
+        seam::spawn(async move {
+            if copy.run(quorum, has_moved).await
+                && has_moved
+                && let Ok(Err(error)) = seam::blocking(move || disk.remove(&path)).await
+            {
+                tracing::warn!(%error, "failed to remove {MOVED_COPY}; retrying at the next startup");
+            }
+        });
+        Ok(())
     }
 }

@@ -32,6 +32,11 @@ impl Addressees {
         self.cluster.get_or_init(|| id.to_owned());
     }
 
+    /// Whether this node has joined its cluster since its start.
+    pub fn knows_cluster(&self) -> bool {
+        self.cluster.get().is_some()
+    }
+
     /// `node` is [`BrokerId::NONE`] for a bootstrap server.
     pub fn get(&self, node: BrokerId) -> Addressee {
         Addressee { node: (node != BrokerId::NONE).then_some(node), shared: self.clone() }

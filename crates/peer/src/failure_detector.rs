@@ -148,7 +148,9 @@ impl FailureDetector {
         let now = self.clock.mono();
         sessions.update(&self.metadata.image(), now);
         let due = sessions.due(now).into_iter().filter(|(broker, _)| *broker != self.node);
-        due.for_each(|(broker, epoch)| self.fence(broker, epoch));
+        due.for_each(|(broker, epoch)| {
+            self.fence(broker, epoch, "its session has expired without a heartbeat")
+        });
     }
 
     fn report_late(&self, sessions: &mut BrokerSessions) {
@@ -213,6 +215,10 @@ impl FailureDetector {
             known.epoch == epoch && known.is_active() && known.id != self.node
         };
         let Some(known) = image.brokers.get(broker).filter(serves) else { return };
+        if self.client.confirmed.may_be_clone() {
+            // Clients and followers must not be sent to a broker of the original, which accepts connections.
+            return self.fence(broker, epoch, "it has not contacted this restored copy");
+        }
         let Some(listener) = known.listener(&self.listener).or(known.listeners.first()) else { return };
         let at = HostPort { host: listener.host.clone(), port: listener.port };
         let metadata = self.metadata.clone();
@@ -241,9 +247,9 @@ impl FailureDetector {
         self.quorum.round_trip(found.map_or(status.node_id, |(member, _)| *member))
     }
 
-    fn fence(&self, broker: BrokerId, epoch: BrokerEpoch) {
+    fn fence(&self, broker: BrokerId, epoch: BrokerEpoch, why: &str) {
         if self.logged_fences.lock().insert(broker, epoch) != Some(epoch) {
-            tracing::warn!(%broker, "fencing a broker: its session has expired without a heartbeat");
+            tracing::warn!(%broker, "fencing a broker: {why}");
         }
         seam::spawn(fence(self.metadata.clone(), broker, epoch));
     }

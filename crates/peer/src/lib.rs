@@ -57,6 +57,7 @@ mod piggyback;
 mod quorum_admin;
 mod quorum_client;
 mod repair;
+mod restored_copy;
 mod service;
 mod share_state;
 mod share_turns;
@@ -81,6 +82,7 @@ pub use quorum_admin::{
 };
 pub use quorum_client::QuorumClient;
 pub use repair::{RepairRange, RepairRefusal, RepairRequest, RepairResponse, serve_repair_read};
+pub use restored_copy::RestoredCopy;
 pub use service::PeerService;
 pub use share_state::{
     ShareStateClient, ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult,

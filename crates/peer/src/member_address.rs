@@ -69,15 +69,16 @@ impl MemberAddress {
         self.listeners.iter().find(|(known, _)| known == name).map_or(&self.at, |(_, at)| at)
     }
 
+    /// The addresses of all listeners.
+    pub(super) fn endpoints(&self) -> impl Iterator<Item = &HostPort> {
+        self.listeners.iter().map(|(_, at)| at).chain([&self.at])
+    }
+
     /// Whether both addresses name the same process: no other one can listen at a common host and port.
     pub fn shares_listener(&self, other: &MemberAddress) -> bool {
-        let all = |member: &MemberAddress| -> Vec<HostPort> {
-            member.listeners.iter().map(|(_, at)| at.clone()).chain([member.at.clone()]).collect()
-        };
-        let theirs = all(other);
         self.node == other.node
             && self.directory == other.directory
-            && all(self).iter().any(|at| theirs.contains(at))
+            && self.endpoints().any(|ours| other.endpoints().any(|theirs| ours == theirs))
     }
 }
 

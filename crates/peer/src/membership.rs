@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Timeout of a request to one node.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member without a request from a leader for this time looks for the leader. An election is shorter.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks.

@@ -16,6 +16,13 @@ pub struct DescribeNodeRequest {
     pub cluster_id: Option<String>,
 }
 
+/// Follows a [`DescribeNodeRequest`]. Its answer follows the [`NodeDescription`]. Releases up to 0.6.0 ignore it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DescribeExtension {
+    /// Asks for the addresses of the members that the receiver calls: see [`super::restored_copy`].
+    Addresses,
+}
+
 /// The state of a node and its view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeDescription {
@@ -85,6 +92,17 @@ pub enum HeartbeatResponse {
     NotLeader,
 }
 
+pub fn decode_describe_request(request: &[u8]) -> Option<(DescribeNodeRequest, Option<DescribeExtension>)> {
+    let (request, extension) = postcard::take_from_bytes(request).ok()?;
+    Some((request, decode(extension)))
+}
+
+/// The description, and the answer to a [`DescribeExtension`] if the node knows it.
+pub fn decode_description<T: DeserializeOwned>(response: &[u8]) -> Option<(NodeDescription, Option<T>)> {
+    let (description, answer) = postcard::take_from_bytes(response).ok()?;
+    Some((description, decode(answer)))
+}
+
 /// Encodes a heartbeat with the member id of its node, which subscribes to [`super::piggyback`]. Nodes of earlier
 /// releases read only the heartbeat.
 pub fn encode_heartbeat(heartbeat: HeartbeatRequest, member: u64) -> Bytes {
@@ -128,6 +146,16 @@ mod tests {
         assert_eq!(decode(&request), Some(heartbeat));
         assert_eq!(decode_heartbeat(&request), Some((heartbeat, Some(70_000))));
         assert_eq!(decode_heartbeat(&encode(&heartbeat)), Some((heartbeat, None)));
+    }
+
+    #[test]
+    fn nodes_of_earlier_releases_ignore_the_extension_of_a_request() {
+        let request =
+            DescribeNodeRequest { node: BrokerId(3), member: 7, address: "3@h:1".into(), cluster_id: None };
+        let extended = encode(&(&request, DescribeExtension::Addresses));
+        assert_eq!(extended, [&*encode(&request), &[0]].concat());
+        assert_eq!(decode(&extended), Some(request.clone()));
+        assert_eq!(decode_describe_request(&encode(&request)), Some((request, None)));
     }
 
     #[test]

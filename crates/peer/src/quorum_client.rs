@@ -5,6 +5,7 @@ use super::last_attempts::LastAttempts;
 use super::member_address::MemberAddress;
 use super::message::{NodeDescription, decode};
 use super::peer_client::{LateDelivery, PeerClient, PeerUnreachable};
+use super::restored_copy::{ConfirmedAddresses, UNCONFIRMED};
 use super::{COMMAND, DESCRIBE_NODE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{BrokerId, ErrorCode};
@@ -39,6 +40,7 @@ pub struct QuorumClient {
     pub(super) addressees: Addressees,
     clients: Arc<Mutex<HashMap<String, Arc<MemberClients>>>>,
     attempts: LastAttempts,
+    pub(super) confirmed: ConfirmedAddresses,
 }
 
 #[derive(Debug)]
@@ -55,8 +57,15 @@ impl QuorumClient {
     /// Connects on the first request. Must be called on the runtime of the quorum.
     pub fn new(me: u64, dialers: Dialers) -> QuorumClient {
         let addressees = Addressees::new(&dialers.to_brokers);
-        let (clients, attempts) = Default::default();
-        QuorumClient { me, runtime: Handle::current(), dialers, addressees, clients, attempts }
+        let (clients, attempts, confirmed) = Default::default();
+        QuorumClient { me, runtime: Handle::current(), dialers, addressees, clients, attempts, confirmed }
+    }
+
+    /// A client of the same node, whose requests do not delay those of this one.
+    #[must_use]
+    pub fn with_own_connections(&self) -> QuorumClient {
+        let addressees = Addressees::new(&self.dialers.to_brokers);
+        QuorumClient { addressees, clients: Arc::default(), ..self.clone() }
     }
 
     /// The controllers that this node fails to reach, each with the error of the last attempt. For the end of a log
@@ -77,7 +86,7 @@ impl QuorumClient {
 
     /// Whether the node of `address` accepts connections there.
     pub async fn dial(&self, address: &str, limit: Duration) -> bool {
-        match self.clients(address) {
+        match self.clients(address).filter(|clients| self.confirmed.permits(&clients.member)) {
             Some(clients) => clients.small.dial(limit).await,
             None => false,
         }
@@ -93,7 +102,11 @@ impl QuorumClient {
     ) -> Result<Bytes, PeerUnreachable> {
         let malformed = || PeerUnreachable::unsent(&address, "malformed address");
         let clients = self.clients(address).ok_or_else(malformed)?;
-        let response = clients.call(key, &body, limit).await;
+        let response = if self.confirmed.permits(&clients.member) {
+            clients.call(key, &body, limit).await
+        } else {
+            Err(PeerUnreachable::unsent(&clients.at, UNCONFIRMED))
+        };
         if clients.member.is_controller {
             self.attempts.note(&clients.at, response.as_ref().err());
         }

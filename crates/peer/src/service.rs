@@ -6,9 +6,9 @@ use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
 use super::membership::{LocalMember, is_member_at, set_address};
 use super::message::{
-    DescribeNodeRequest, HeartbeatRequest, HeartbeatResponse, JoinQuorumRequest, JoinQuorumResponse,
-    NodeDescription, PledgeRequest, PledgeResponse, decode, decode_heartbeat, encode,
-    encode_heartbeat_response,
+    DescribeExtension, DescribeNodeRequest, HeartbeatRequest, HeartbeatResponse, JoinQuorumRequest,
+    JoinQuorumResponse, NodeDescription, PledgeRequest, PledgeResponse, decode, decode_describe_request,
+    decode_heartbeat, encode, encode_heartbeat_response,
 };
 use super::piggyback::{self, PiggybackResponse, PiggybackedHeartbeats, QuorumTransport};
 use super::quorum_admin::QuorumAdmin;
@@ -56,9 +56,15 @@ impl PeerService {
         }
         let id = header.correlation_id;
         match header.api_key {
-            DESCRIBE_NODE => {
-                reply(id, decode::<DescribeNodeRequest>(&body).map(|request| encode(&self.describe(request))))
-            }
+            DESCRIBE_NODE => match decode_describe_request(&body) {
+                Some((request, None)) => reply(id, Some(encode(&self.describe(request)))),
+                Some((request, Some(DescribeExtension::Addresses))) => {
+                    let description = self.describe(request);
+                    let addresses = self.client.confirmed.of_members(&self.quorum.status().borrow());
+                    reply(id, Some(encode(&(description, addresses))))
+                }
+                None => reply(id, None),
+            },
             HEARTBEAT => {
                 let request = decode_heartbeat(&body);
                 reply(id, request.map(|(heartbeat, member)| self.heartbeat(&peer, heartbeat, member)))
@@ -94,8 +100,12 @@ impl PeerService {
         let status = self.quorum.status().borrow().clone();
         let cluster_id = self.metadata.image().cluster_id.clone();
         if request.cluster_id == cluster_id {
+            self.client.confirmed.confirm(&request.address);
             self.note_address(request);
         }
+        // A copy must not send a new node to the leader of its original.
+        let is_unconfirmed =
+            status.leader_address().is_some_and(|at| !self.client.confirmed.is_confirmed(at));
         let LocalMember { member, address, .. } = &self.me;
         NodeDescription {
             node: address.node,
@@ -104,7 +114,7 @@ impl PeerService {
             is_controller: address.is_controller,
             cluster_id,
             has_log: !self.quorum.is_empty(),
-            leader: status.leader,
+            leader: status.leader.filter(|_| !is_unconfirmed),
             voters: status.voters.into_iter().collect(),
         }
     }
@@ -243,6 +253,7 @@ impl PeerService {
             );
             return reply(id, Some(encode(&JoinQuorumResponse::OtherCluster(ours.clone()))));
         }
+        self.client.confirmed.confirm(&join.address);
         reply_later(id, async move {
             let joined = match MemberAddress::parse(&join.address) {
                 Some(address) => set_address(&quorum, join.member, &address).await,

@@ -1,5 +1,6 @@
 //! Controllers, the metadata log, and the membership of nodes.
 
+mod clones;
 mod controllers;
 mod gone;
 mod identity;

@@ -1,0 +1,168 @@
+//! A restored copy of a metadata directory finds its cluster only through its configured controllers.
+//!
+//! The copy has the cluster id, the member ids and the addresses of its original, which may still run. No node of the
+//! original could tell it from a member that has moved. So the copy calls only confirmed addresses:
+//!
+//! ```text
+//!   the address is configured, or this node's own
+//!   a node has called this one, and has named the address as its own
+//!   a configured controller calls the address itself
+//! ```
+//! The restriction ends once the node has caught up and all addresses of its membership are confirmed. It also ends
+//! once a leader contacts the node at its original's address, because the copy has then replaced the original.
+
+use super::DESCRIBE_NODE;
+use super::bootstrap::Bootstrap;
+use super::controller_endpoints::{ControllerEndpoint, resolve_endpoints};
+use super::member_address::MemberAddress;
+use super::membership::REQUEST_TIMEOUT;
+use super::message::{DescribeExtension, decode_description, encode};
+use super::quorum_client::QuorumClient;
+use common::types::BrokerId;
+use config::HostPort;
+use futures_util::future::join_all;
+use raft::{Quorum, QuorumState, QuorumStatus};
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::sync::Mutex;
+use tokio::time::{Instant, sleep};
+
+/// Between two rounds of requests to the configured controllers.
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The error of a call to another address.
+pub(super) const UNCONFIRMED: &str = "this node is a restored copy, and none of its configured controllers has \
+                                      confirmed the address";
+
+/// The addresses that a node may call. `None` stands for all. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ConfirmedAddresses(Arc<Mutex<Option<Restriction>>>);
+
+#[derive(Debug, Default)]
+struct Restriction {
+    confirmed: HashSet<HostPort>,
+    has_moved: bool,
+}
+
+impl ConfirmedAddresses {
+    /// An address without a node id is that of a configured bootstrap server.
+    pub fn permits(&self, member: &MemberAddress) -> bool {
+        member.node == BrokerId::NONE || member.endpoints().any(|at| self.contains(at))
+    }
+
+    fn contains(&self, at: &HostPort) -> bool {
+        self.0.lock().as_ref().is_none_or(|restriction| restriction.confirmed.contains(at))
+    }
+
+    /// Whether the metadata may still name running nodes of the original.
+    pub fn may_be_clone(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(|restriction| restriction.has_moved)
+    }
+
+    /// `address` has the format of [`MemberAddress`].
+    pub fn confirm(&self, address: &str) {
+        if let Some(Restriction { confirmed, .. }) = &mut *self.0.lock()
+            && let Some(member) = MemberAddress::parse(address)
+        {
+            confirmed.extend(member.endpoints().cloned());
+        }
+    }
+
+    /// `address` has the format of [`MemberAddress`].
+    pub fn is_confirmed(&self, address: &str) -> bool {
+        MemberAddress::parse(address).is_some_and(|member| self.permits(&member))
+    }
+
+    /// The confirmed addresses of the membership.
+    pub fn of_members(&self, status: &QuorumStatus) -> Vec<String> {
+        addresses(status).filter(|address| self.is_confirmed(address)).cloned().collect()
+    }
+}
+
+fn addresses(status: &QuorumStatus) -> impl Iterator<Item = &String> {
+    status.voters.values().chain(status.learners.values())
+}
+
+/// Restricts the calls of a node whose metadata directory is a restored copy.
+pub struct RestoredCopy {
+    bootstrap: Bootstrap,
+    client: QuorumClient,
+}
+
+impl RestoredCopy {
+    /// Must precede the start of the quorum, which calls the other voters at once.
+    pub fn restrict(bootstrap: Bootstrap, client: QuorumClient) -> RestoredCopy {
+        let configured = bootstrap.controllers.iter().map(|(_, at)| at);
+        let confirmed = configured.chain([&bootstrap.me.address.at]).cloned().collect();
+        *client.confirmed.0.lock() = Some(Restriction { confirmed, has_moved: false });
+        RestoredCopy { bootstrap, client }
+    }
+
+    /// Whether the log has another address of this node. Valid only before the node serves requests.
+    pub fn has_moved(&self, quorum: &Quorum) -> bool {
+        let me = &self.bootstrap.me;
+        let stored = quorum.address_of(me.member).and_then(|stored| MemberAddress::parse(&stored));
+        !stored.is_some_and(|stored| stored.endpoints().any(|at| *at == me.address.at))
+    }
+
+    /// Has addresses confirmed until the restriction ends. Returns `false` if the quorum stops first.
+    pub async fn run(self, quorum: Quorum, has_moved: bool) -> bool {
+        let (confirmed, running) = (&self.client.confirmed, Instant::now());
+        confirmed.0.lock().iter_mut().for_each(|restriction| restriction.has_moved = has_moved);
+        loop {
+            let has_caught_up = self.client.addressees.knows_cluster();
+            let status = quorum.status().borrow().clone();
+            if status.state != QuorumState::Running {
+                return false;
+            }
+            let is_contacted = quorum.other_leader_silence() < running.elapsed();
+            let is_complete =
+                has_caught_up && addresses(&status).all(|address| confirmed.is_confirmed(address));
+            if is_complete || is_contacted && !has_moved {
+                *confirmed.0.lock() = None;
+                return true;
+            }
+            let endpoints = resolve_endpoints(&self.bootstrap.controllers).await;
+            let answers = join_all(endpoints.iter().map(|endpoint| self.ask(endpoint, &status))).await;
+            answers.iter().flatten().flatten().for_each(|address| confirmed.confirm(address));
+            sleep(ROUND_INTERVAL).await;
+        }
+    }
+
+    /// The addresses that a configured controller confirms.
+    async fn ask(&self, endpoint: &ControllerEndpoint, status: &QuorumStatus) -> Option<Vec<String>> {
+        let Bootstrap { me, cluster_id, .. } = &self.bootstrap;
+        let request = encode(&(me.describe_request(cluster_id.clone()), DescribeExtension::Addresses));
+        let response = self.client.call(&endpoint.address(), DESCRIBE_NODE, request, REQUEST_TIMEOUT).await;
+        let (controller, confirmed) = decode_description(&response.ok()?)?;
+        // Releases up to 0.6.0 call all stored addresses.
+        let all = || controller.voters.iter().map(|(_, at)| at).chain(addresses(status)).cloned().collect();
+        (controller.has_log && controller.cluster_id == *cluster_id).then(|| confirmed.unwrap_or_else(all))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::testing::hang_limit;
+    use transport::dialer::Dialers;
+
+    #[tokio::test]
+    async fn a_copy_calls_only_confirmed_addresses() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let original = format!("2@{}", listener.local_addr().unwrap());
+        let client = QuorumClient::new(1, Dialers::default());
+        *client.confirmed.0.lock() = Some(Restriction::default());
+        for client in [client.clone(), client.with_own_connections()] {
+            let refused = client.call(&original, DESCRIBE_NODE, encode(&()), hang_limit()).await.unwrap_err();
+            assert_eq!((&*refused.reason, refused.unsent), (UNCONFIRMED, true));
+            assert!(!client.dial(&original, hang_limit()).await);
+        }
+        client.confirmed.confirm(&original);
+        tokio::select! {
+            response = client.call(&original, DESCRIBE_NODE, encode(&()), hang_limit()) => panic!("{response:?}"),
+            _ = listener.accept() => {}
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Restored copies of a cluster's directories run at other addresses.
+
+use crate::fixtures::user::User;
+use crate::support::cluster::{BOTH, BROKER, Cluster};
+use crate::support::process::{run, wait_until};
+use crate::support::quorum::until;
+use std::net::TcpListener;
+use std::process::Command;
+
+const MARKER: &str = "drave-metadata/moved-copy";
+
+fn copy(from: &mut Cluster, to: &mut Cluster, id: i32) {
+    run(Command::new("cp").arg("-a").args([from.node(id).data(), to.node(id).data()]), b"").ok();
+}
+
+/// The broker has no copy, so its address stays in the clone's log.
+#[test]
+fn a_clone_forms_its_own_cluster_and_never_calls_the_original() {
+    let roles = [BOTH, BOTH, BOTH, BROKER];
+    let mut original = Cluster::of(&roles, &[]);
+    User::of(&original.bootstrap()).drave("topic create orders -r 3").ok();
+    original.until_whole();
+    (1..=4).for_each(|id| original.node(id).kill9());
+    let mut addresses = Vec::from_iter((1..=3).map(|id| original.controller(id)));
+    addresses.push(original.node(4).address());
+    let listeners = Vec::from_iter(addresses.iter().map(|at| TcpListener::bind(at).unwrap()));
+
+    let mut clone = Cluster::prepared(&roles[..3], &[]);
+    (1..=3).for_each(|id| copy(&mut original, &mut clone, id));
+    for topic in ["first-start", "second-start"] {
+        clone.begin();
+        assert!(clone.is_fenced(1, 4));
+        User::of(&clone.bootstrap()).await_success(&format!("topic create {topic} -r 3"));
+        (1..=3).for_each(|id| clone.node(id).kill9());
+    }
+    for listener in listeners {
+        listener.set_nonblocking(true).unwrap();
+        assert!(listener.accept().is_err(), "the clone has called {listener:?}");
+    }
+}
+
+/// Node 3 has only node 1 in its configuration.
+#[test]
+fn a_copy_at_a_new_address_finds_other_voters_through_a_configured_controller() {
+    let mut cluster = Cluster::start(1, &[("controller.quorum.auto.join.enable", "true")]);
+    let [_, moved] = [BOTH; 2].map(|roles| cluster.join(roles));
+    until(&mut cluster, 1, "three voters", |quorum| (quorum.voters.len() == 3).then_some(()));
+    assert!(cluster.node(moved).terminate().success());
+    let data = cluster.node(moved).data();
+    User::of("").drave(&format!("node mark restored {}", data.display())).ok();
+    cluster.move_controller(moved);
+    cluster.node(moved).restart();
+    let at = cluster.controller(moved);
+    until(&mut cluster, 1, "its new address", |quorum| quorum.endpoints.contains(&at).then_some(()));
+    wait_until("the address of node 2 is confirmed", || !data.join(MARKER).exists());
+}
