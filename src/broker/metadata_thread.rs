@@ -12,8 +12,8 @@ use net::server::RequestHandler;
 use net::{BindError, BoundListener, NodeCheck, Server};
 use peer::{
     Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, PiggybackedHeartbeats, QuorumAdmin,
-    QuorumClient, QuorumTransport, RestoredCopy, keep_vote, replace_silent_leaders, report_higher_levels,
-    take_snapshot_of_lower_levels,
+    QuorumClient, QuorumTransport, RestoredCopy, keep_reverse_connections, keep_vote, replace_silent_leaders,
+    report_higher_levels, take_snapshot_of_lower_levels,
 };
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::sync::Arc;
@@ -145,6 +145,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
 
 fn spawn_tasks(service: &PeerService, context: &ControllerContext, rebalance_interval: Option<Duration>) {
     let PeerService { quorum, admin, metadata, .. } = service;
+    seam::spawn(keep_reverse_connections(service.clone()));
     seam::spawn(replace_silent_leaders(quorum.clone()));
     seam::spawn(report_higher_levels(admin.clone(), metadata.clone()));
     let supported = admin.supported_features().to_vec();

@@ -132,10 +132,15 @@ impl Cluster {
 
     /// Starts the next node, which the others do not know yet. Returns its id once it is ready.
     pub fn join(&mut self, roles: &str) -> i32 {
-        self.controllers.push(Port::reserve());
-        let id = self.prepare(roles, format!("controller.quorum.bootstrap.servers={}", self.servers));
+        let id = self.add(roles);
         self.node(id).restart();
         id
+    }
+
+    /// Like [`Cluster::join`], but does not start the node.
+    pub fn add(&mut self, roles: &str) -> i32 {
+        self.controllers.push(Port::reserve());
+        self.prepare(roles, format!("controller.quorum.bootstrap.servers={}", self.servers))
     }
 
     /// Adds a key to the configuration of nodes that join later.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   connection closes ──► a new one is refused ──► the broker is fenced, or the quorum elects another leader
-//!   active broker without a connection ──────────► the same check, until it has one
+//!   active broker without a connection ──────────► the same check, until it has one; see `crash_check`
 //!   no heartbeat for broker.session.timeout.ms ──► the broker is fenced
 //!   no request of the leader ──► a majority of the voters agrees, and elects another one
 //!   no response of the leader ──► the same
@@ -11,12 +11,12 @@
 //! A process that dies closes its connections. A machine that is cut off or suspended does not. Fencing a broker that
 //! is alive does no harm: the broker unfences itself and can lead again.
 
+use super::crash_check::CrashCheck;
 use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
 use super::quorum_client::QuorumClient;
 use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, Mono};
-use config::HostPort;
 use metadata::Metadata;
 use metadata::broker_sessions::BrokerSessions;
 use metadata::controller::FenceBroker;
@@ -114,12 +114,14 @@ impl FailureDetector {
         let mut images = self.metadata.watch();
         let mut leadership: Option<(u64, BrokerSessions)> = None;
         let mut previous_leader = None;
+        let mut crashes = CrashCheck::new(self.quorum.clone(), self.client.clone(), self.listener.clone());
         loop {
             {
                 let now = status.borrow_and_update();
                 self.start_sessions(&now, &mut leadership, previous_leader);
                 previous_leader = self.other_leader(&now).or(previous_leader);
             }
+            crashes.update(&self.metadata);
             let next = |(_, sessions): &(u64, BrokerSessions)| {
                 sessions.next_deadline().into_iter().chain(sessions.next_late()).min()
             };
@@ -138,7 +140,10 @@ impl FailureDetector {
             if let Some((_, sessions)) = &mut leadership {
                 self.fence_expired(sessions);
                 self.report_late(sessions);
-                sessions.to_dial(self.clock.mono()).into_iter().for_each(|broker| self.verify_broker(broker));
+                sessions
+                    .to_dial(self.clock.mono())
+                    .into_iter()
+                    .for_each(|broker| self.verify_broker(&crashes, broker));
             }
         }
     }
@@ -208,7 +213,7 @@ impl FailureDetector {
         }
     }
 
-    fn verify_broker(&self, (broker, epoch): (BrokerId, BrokerEpoch)) {
+    fn verify_broker(&self, crashes: &CrashCheck, (broker, epoch): (BrokerId, BrokerEpoch)) {
         let image = self.metadata.image();
         // A broker that is shutting down fences itself.
         let serves = |known: &&Arc<BrokerRegistration>| {
@@ -219,14 +224,12 @@ impl FailureDetector {
             // Clients and followers must not be sent to a broker of the original, which accepts connections.
             return self.fence(broker, epoch, "it has not contacted this restored copy");
         }
-        let Some(listener) = known.listener(&self.listener).or(known.listeners.first()) else { return };
-        let at = HostPort { host: listener.host.clone(), port: listener.port };
-        let metadata = self.metadata.clone();
-        let client = self.client.broker_client(broker, at);
         let limit = CONNECT_TIMEOUT + self.round_trip(broker);
+        let Some(has_crashed) = crashes.has_crashed(known, limit) else { return };
+        let metadata = self.metadata.clone();
         let logged_fences = self.logged_fences.clone();
         seam::spawn(async move {
-            if !client.dial(limit).await {
+            if has_crashed.await {
                 if logged_fences.lock().insert(broker, epoch) != Some(epoch) {
                     tracing::warn!(
                         %broker,
@@ -372,7 +375,8 @@ mod tests {
     }
 
     /// Registers and unfences broker 2, at `port` of this machine.
-    async fn serve(metadata: &Metadata, port: u16) -> BrokerEpoch {
+    async fn serve(quorum: &Quorum, metadata: &Metadata, port: u16) -> BrokerEpoch {
+        quorum.add_learner(2, format!("2@127.0.0.1:{port};broker")).await.unwrap();
         let name = LISTENER.to_owned();
         let host = "127.0.0.1".to_owned();
         let register = RegisterBroker {
@@ -402,10 +406,26 @@ mod tests {
     async fn a_broker_that_dies_before_its_first_heartbeat_is_fenced() {
         let (detector, metadata) = detector().await;
         let (_events, queue) = mpsc::channel(1);
+        let quorum = detector.quorum.clone();
         seam::spawn(detector.run(queue));
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        serve(&metadata, listener.local_addr().unwrap().port()).await;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        serve(&quorum, &metadata, listener.local_addr().unwrap().port()).await;
+        let _probe = listener.accept().await.unwrap();
         drop(listener);
         wait_until_fenced(&metadata).await;
+    }
+
+    #[tokio::test]
+    async fn a_port_that_never_accepted_a_connection_shows_no_crash() {
+        let (FailureDetector { quorum, client, listener, .. }, metadata) = detector().await;
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        serve(&quorum, &metadata, closed.local_addr().unwrap().port()).await;
+        let mut crashes = CrashCheck::new(quorum, client, listener);
+        crashes.update(&metadata);
+        tokio::task::yield_now().await;
+        assert!(
+            crashes.has_crashed(metadata.image().brokers.get(BrokerId(2)).unwrap(), hang_limit()).is_none()
+        );
     }
 }

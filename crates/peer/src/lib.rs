@@ -16,6 +16,7 @@
 //! | 20011 | `SHARE_TURNS` | a share group and a member | apply priorities to topics with different leaders |
 //! | 20012 | `REPAIR_READ` | `RepairRequest` | read records that are damaged in another replica |
 //! | 20013 | `FETCH_PROGRESS` | `FetchProgress` | stay in the ISR while a long response arrives |
+//! | 20014 | `REVERSE` | a response | answer a controller's request on a connection that the broker has opened |
 //!
 //! [`PeerService`] serves the APIs of the quorum. The other side is a [`QuorumClient`], which connects to its members:
 //!
@@ -26,6 +27,9 @@
 //!                                                                           ▼
 //!                                                FailureDetector ── fences brokers, replaces the leader
 //! ```
+//!
+//! A controller sends its requests to a node that is only a broker over connections that the broker opens
+//! ([`keep_reverse_connections`]).
 //!
 //! [`BrokerConnector`] sends Kafka's own requests to other brokers, and those of a [`ShareStateClient`]. A fetcher gets
 //! a [`FetchConnection`] of its own.
@@ -38,6 +42,7 @@ mod bootstrap;
 mod broker_connector;
 mod console_user;
 mod controller_endpoints;
+mod crash_check;
 mod failure_detector;
 mod feature_levels;
 mod fetch_connection;
@@ -58,6 +63,7 @@ mod quorum_admin;
 mod quorum_client;
 mod repair;
 mod restored_copy;
+mod reverse;
 mod service;
 mod share_state;
 mod share_turns;
@@ -83,6 +89,7 @@ pub use quorum_admin::{
 pub use quorum_client::QuorumClient;
 pub use repair::{RepairRange, RepairRefusal, RepairRequest, RepairResponse, serve_repair_read};
 pub use restored_copy::RestoredCopy;
+pub use reverse::keep_reverse_connections;
 pub use service::PeerService;
 pub use share_state::{
     ShareStateClient, ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult,
@@ -100,6 +107,7 @@ const JOIN_QUORUM: i16 = PEER_KEYS.start + 4;
 const QUORUM_ADMIN: i16 = PEER_KEYS.start + 5;
 const PLEDGE: i16 = PEER_KEYS.start + 6;
 const RAFT_AND_HEARTBEAT: i16 = PEER_KEYS.start + 10;
+const REVERSE: i16 = PEER_KEYS.start + 14;
 
 /// The version of all private APIs.
 const VERSION: i16 = 0;

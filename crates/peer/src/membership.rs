@@ -64,6 +64,7 @@ impl LocalMember {
         leader: &str,
         cluster_id: Option<String>,
     ) -> Option<JoinQuorumResponse> {
+        client.joined_leader.send_replace(Some(leader.to_owned()));
         let join = JoinQuorumRequest { member: self.member, address: self.address.to_string(), cluster_id };
         let joined = decode(&client.call(leader, JOIN_QUORUM, encode(&join), REQUEST_TIMEOUT).await.ok()?);
         if let Some(JoinQuorumResponse::OtherCluster(theirs)) = &joined {

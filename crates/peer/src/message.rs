@@ -1,5 +1,6 @@
 //! The bodies of the private APIs, in postcard. [`super`] lists them.
 
+use super::reverse::ReverseOffer;
 use bytes::Bytes;
 use common::types::{BrokerEpoch, BrokerId, Uuid};
 use serde::de::DeserializeOwned;
@@ -21,6 +22,8 @@ pub struct DescribeNodeRequest {
 pub enum DescribeExtension {
     /// Asks for the addresses of the members that the receiver calls: see [`super::restored_copy`].
     Addresses,
+    /// See [`super::reverse`].
+    Reverse(ReverseOffer),
 }
 
 /// The state of a node and its view of the cluster.

@@ -1,7 +1,7 @@
 //! A connection to another node, with many requests in flight. It is opened again after a failure.
 
-use super::DESCRIBE_NODE;
 use super::addressee::Addressee;
+use super::{DESCRIBE_NODE, REVERSE, VERSION};
 use bytes::{BufMut, Bytes, BytesMut};
 use config::HostPort;
 use std::collections::HashMap;
@@ -25,9 +25,9 @@ use transport::wire::node_identity::NodeIdentity;
 /// Requests that wait to be written.
 const QUEUE_CAPACITY: usize = 64;
 /// A connection without a byte for this time after a request counts as broken.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for opening a connection. The next attempt resolves the host name again.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two replacements of a connection that may well lead to the right node.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that the first attempt of a request has to arrive. A closed connection delays its caller for this long.
@@ -71,7 +71,7 @@ pub struct PeerClient {
 
 /// An open connection. It closes when this is dropped.
 #[derive(Debug)]
-struct OpenConnection {
+pub(super) struct OpenConnection {
     requests: mpsc::Sender<Bytes>,
     pending: Arc<Mutex<PendingRequests>>,
     next_id: AtomicI32,
@@ -79,7 +79,14 @@ struct OpenConnection {
     expires: Option<Instant>,
     /// The last age of this connection that the other node has reported, and when the report arrived.
     reported_age: Mutex<Option<(Duration, Instant)>>,
-    tasks: [JoinHandle<()>; 2],
+    tasks: Vec<JoinHandle<()>>,
+}
+
+/// The other end of an [`OpenConnection`], for the owner of its socket. Dropping it fails the requests in flight.
+pub(super) struct ConnectionEnd {
+    queue: tokio::sync::Mutex<mpsc::Receiver<Bytes>>,
+    requests: mpsc::WeakSender<Bytes>,
+    pending: Arc<Mutex<PendingRequests>>,
 }
 
 /// Whether a request may take effect after its caller has timed out.
@@ -91,7 +98,7 @@ pub(super) enum LateDelivery {
 }
 
 /// The requests in flight, by correlation id.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct PendingRequests {
     callers: HashMap<i32, oneshot::Sender<Bytes>>,
     /// The time of the first request since the last received byte. It counts even after its caller has given up.
@@ -105,6 +112,16 @@ impl PendingRequests {
     /// The kernel reports a broken connection only after many retransmissions.
     fn is_usable(&self) -> bool {
         !self.closed && self.silent_since.is_none_or(|since| since.elapsed() < SILENCE_TIMEOUT)
+    }
+
+    /// `response` has at least [`RESPONSE_HEADER`] bytes.
+    fn deliver(&mut self, response: Bytes) {
+        self.silent_since = None;
+        let id = i32::from_be_bytes([response[0], response[1], response[2], response[3]]);
+        if let Some(caller) = self.callers.remove(&id) {
+            // The caller may have given up.
+            let _ = caller.send(response);
+        }
     }
 }
 
@@ -224,7 +241,7 @@ impl PeerClient {
     /// the listener. A process with too many connections closes them too, but accepts the next one.
     ///
     /// Also `true` if this node lacks the resources to find out. The peer's heartbeats decide then.
-    async fn accepts_connections(&self, limit: Duration) -> bool {
+    pub(super) async fn accepts_connections(&self, limit: Duration) -> bool {
         let attempt = || async { timeout(limit, connect(&self.address)).await? };
         let stream = match attempt().await {
             Ok(stream) => stream,
@@ -274,23 +291,43 @@ pub(super) async fn resolve(address: &HostPort) -> Vec<IpAddr> {
 }
 
 impl OpenConnection {
-    fn is_usable(&self) -> bool {
+    pub fn is_usable(&self) -> bool {
         self.expires.is_none_or(|expires| Instant::now() < expires) && self.pending.lock().is_usable()
     }
 
     fn open(Dialed { stream, expires }: Dialed) -> OpenConnection {
         let (input, output) = stream.into_split();
+        let (mut connection, end) = OpenConnection::without_socket();
+        connection.expires = expires;
+        connection.tasks =
+            vec![tokio::spawn(write(output, end)), tokio::spawn(read(input, connection.pending.clone()))];
+        connection
+    }
+
+    pub fn without_socket() -> (OpenConnection, ConnectionEnd) {
         let (requests, queue) = mpsc::channel(QUEUE_CAPACITY);
-        let pending = Arc::new(Mutex::new(PendingRequests {
-            callers: HashMap::new(),
-            silent_since: None,
-            closed: false,
-            error: None,
-        }));
-        let tasks =
-            [tokio::spawn(write(output, queue, pending.clone())), tokio::spawn(read(input, pending.clone()))];
-        let (next_id, reported_age) = Default::default();
-        OpenConnection { requests, pending, next_id, expires, reported_age, tasks }
+        let pending = Arc::<Mutex<PendingRequests>>::default();
+        let end =
+            ConnectionEnd { queue: queue.into(), requests: requests.downgrade(), pending: pending.clone() };
+        let (next_id, expires, reported_age, tasks) = Default::default();
+        (OpenConnection { requests, pending, next_id, expires, reported_age, tasks }, end)
+    }
+
+    /// Sends a request on a reverse connection, whose other end is known. Returns the body of the response, or the
+    /// reason why there is none.
+    pub async fn request(&self, key: i16, body: &[u8], deadline: Instant) -> Result<Bytes, String> {
+        let fields = tagged_fields(None);
+        let response = timeout_at(deadline, self.call(key, VERSION, self.next_id(), &fields, body)).await;
+        response
+            .ok()
+            .flatten()
+            .map(|response| response.slice(RESPONSE_HEADER..))
+            .ok_or_else(|| self.failure())
+    }
+
+    /// Whether the process at the other end of a reverse connection runs. The response waits for no disk.
+    pub async fn responds(&self, limit: Duration) -> bool {
+        self.request(REVERSE, &[], Instant::now() + limit).await.is_ok()
     }
 
     /// The reason why a request got no response.
@@ -364,6 +401,29 @@ impl Drop for OpenConnection {
     }
 }
 
+impl ConnectionEnd {
+    /// The next frame to send. `None` once the connection should close.
+    pub async fn next_request(&self) -> Option<Bytes> {
+        self.queue.lock().await.recv().await
+    }
+
+    /// Queues a frame whose response nobody awaits, unless the queue is full.
+    pub fn send_unasked(&self, frame: Bytes) {
+        let _ = self.requests.upgrade().map(|requests| requests.try_send(frame));
+    }
+
+    /// `response` has at least [`RESPONSE_HEADER`] bytes.
+    pub fn deliver(&self, response: Bytes) {
+        self.pending.lock().deliver(response);
+    }
+}
+
+impl Drop for ConnectionEnd {
+    fn drop(&mut self) {
+        close(&self.pending);
+    }
+}
+
 /// Removes a request whose caller has given up.
 struct PendingRequest<'a> {
     pending: &'a Mutex<PendingRequests>,
@@ -418,17 +478,12 @@ fn put_request(frame: &mut BytesMut, key: i16, version: i16, id: i32, tagged_fie
     frame.put_slice(body);
 }
 
-async fn write(
-    mut output: OwnedOutput,
-    mut queue: mpsc::Receiver<Bytes>,
-    pending: Arc<Mutex<PendingRequests>>,
-) {
-    while let Some(frame) = queue.recv().await {
+async fn write(mut output: OwnedOutput, end: ConnectionEnd) {
+    while let Some(frame) = end.next_request().await {
         if output.write_all(&frame).await.is_err() || output.flush().await.is_err() {
             break;
         }
     }
-    close(&pending);
 }
 
 async fn read(input: OwnedInput, pending: Arc<Mutex<PendingRequests>>) {
@@ -458,11 +513,7 @@ async fn read_responses(
             // Also if the caller has given up.
             pending.lock().closed = true;
         }
-        let id = i32::from_be_bytes([response[0], response[1], response[2], response[3]]);
-        if let Some(caller) = pending.lock().callers.remove(&id) {
-            // The caller may have given up.
-            let _ = caller.send(response.freeze());
-        }
+        pending.lock().deliver(response.freeze());
     }
 }
 

@@ -4,8 +4,9 @@ use super::addressee::Addressees;
 use super::last_attempts::LastAttempts;
 use super::member_address::MemberAddress;
 use super::message::{NodeDescription, decode};
-use super::peer_client::{LateDelivery, PeerClient, PeerUnreachable};
+use super::peer_client::{CONNECT_TIMEOUT, LateDelivery, PeerClient, PeerUnreachable};
 use super::restored_copy::{ConfirmedAddresses, UNCONFIRMED};
+use super::reverse::{Lane, ReverseConnections};
 use super::{COMMAND, DESCRIBE_NODE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{BrokerId, ErrorCode};
@@ -15,17 +16,16 @@ use futures_util::future::BoxFuture;
 use metadata::{ControllerChannel, NotSent};
 use raft::{PeerMember, Unreachable};
 use std::collections::HashMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::runtime::Handle;
-use transport::dialer::Dialers;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use transport::dialer::{Dialed, Dialer, Dialers};
 use transport::wire::node_identity::NodeIdentity;
 
-/// Bytes of the largest message on the connection for small ones. Votes and heartbeats have a connection of their own,
-/// so that they never wait behind log entries and snapshots. Commands have a third one, because each waits for a
-/// commit.
-const MAX_SMALL_MESSAGE: usize = 512;
 /// The first byte of a response: whether the request was addressed to this member.
 const ACCEPTED: u8 = 0;
 const WRONG_MEMBER: u8 = 1;
@@ -41,6 +41,11 @@ pub struct QuorumClient {
     clients: Arc<Mutex<HashMap<String, Arc<MemberClients>>>>,
     attempts: LastAttempts,
     pub(super) confirmed: ConfirmedAddresses,
+    /// On a controller.
+    pub(super) reverse: ReverseConnections,
+    /// On a broker: the attempts to open reverse connections, and the leader that it has last asked to add it.
+    pub(super) offers: LastAttempts,
+    pub(super) joined_leader: watch::Sender<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -50,15 +55,25 @@ struct MemberClients {
     at: HostPort,
     small: PeerClient,
     large: PeerClient,
+    /// Each command waits for a commit.
     commands: PeerClient,
 }
 
 impl QuorumClient {
     /// Connects on the first request. Must be called on the runtime of the quorum.
     pub fn new(me: u64, dialers: Dialers) -> QuorumClient {
-        let addressees = Addressees::new(&dialers.to_brokers);
-        let (clients, attempts, confirmed) = Default::default();
-        QuorumClient { me, runtime: Handle::current(), dialers, addressees, clients, attempts, confirmed }
+        QuorumClient {
+            me,
+            runtime: Handle::current(),
+            addressees: Addressees::new(&dialers.to_brokers),
+            dialers,
+            clients: Arc::default(),
+            attempts: LastAttempts::default(),
+            confirmed: ConfirmedAddresses::default(),
+            reverse: ReverseConnections::default(),
+            offers: LastAttempts::default(),
+            joined_leader: watch::Sender::default(),
+        }
     }
 
     /// A client of the same node, whose requests do not delay those of this one.
@@ -71,7 +86,9 @@ impl QuorumClient {
     /// The controllers that this node fails to reach, each with the error of the last attempt. For the end of a log
     /// line: it begins with a semicolon, or is empty.
     pub fn last_errors(&self) -> String {
-        self.attempts.errors()
+        Some(self.attempts.errors())
+            .filter(|errors| !errors.is_empty())
+            .unwrap_or_else(|| self.offers.errors())
     }
 
     /// Makes nodes of other clusters refuse the requests of this client.
@@ -102,15 +119,76 @@ impl QuorumClient {
     ) -> Result<Bytes, PeerUnreachable> {
         let malformed = || PeerUnreachable::unsent(&address, "malformed address");
         let clients = self.clients(address).ok_or_else(malformed)?;
-        let response = if self.confirmed.permits(&clients.member) {
-            clients.call(key, &body, limit).await
-        } else {
-            Err(PeerUnreachable::unsent(&clients.at, UNCONFIRMED))
-        };
-        if clients.member.is_controller {
-            self.attempts.note(&clients.at, response.as_ref().err());
+        if !clients.member.is_controller {
+            return self.call_broker(&clients, key, &body, limit).await;
         }
+        let response = self.call_dialled(&clients, key, &body, limit).await;
+        self.attempts.note(&clients.at, response.as_ref().err());
         response
+    }
+
+    /// Uses the broker's reverse connection, also if that opens during the call. All requests that may then arrive
+    /// twice are idempotent.
+    async fn call_broker(
+        &self,
+        clients: &MemberClients,
+        key: i16,
+        body: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, PeerUnreachable> {
+        let is_raft = matches!(key, RAFT | RAFT_AND_HEARTBEAT);
+        if !is_raft && !matches!(key, DESCRIBE_NODE | QUORUM_ADMIN) {
+            // The broker leads: it is a voter that has lost its role as a controller.
+            return self.call_dialled(clients, key, body, limit).await;
+        }
+        let deadline = Instant::now() + limit;
+        let otherwise = async {
+            if !self.reverse.are_required() {
+                return self.call_dialled(clients, key, body, limit).await;
+            }
+            if is_raft {
+                // After a failure, openraft would pause although the broker has connected.
+                sleep(limit).await;
+            }
+            Err(PeerUnreachable::unsent(&clients.at, "the broker has no connection to this controller"))
+        };
+        let connection = tokio::select! {
+            biased;
+            connection = self.reverse.wait_for(&clients.member, Lane::of(body)) => connection,
+            response = otherwise => return response,
+        };
+        let failed = |reason| PeerUnreachable { address: clients.at.to_string(), reason, unsent: false };
+        connection.request(key, body, deadline).await.map_err(failed)
+    }
+
+    async fn call_dialled(
+        &self,
+        clients: &MemberClients,
+        key: i16,
+        body: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, PeerUnreachable> {
+        if !self.confirmed.permits(&clients.member) {
+            return Err(PeerUnreachable::unsent(&clients.at, UNCONFIRMED));
+        }
+        clients.call(key, body, limit).await
+    }
+
+    /// Opens a connection that the caller owns.
+    pub(super) async fn open_connection(&self, member: &MemberAddress) -> io::Result<Dialed> {
+        if !self.confirmed.permits(member) {
+            return Err(io::Error::other(UNCONFIRMED));
+        }
+        timeout(CONNECT_TIMEOUT, self.dialer(member).dial(self.endpoint(member))).await?
+    }
+
+    /// The listener of `member` that this node uses.
+    pub(super) fn endpoint<'a>(&self, member: &'a MemberAddress) -> &'a HostPort {
+        member.at_listener(self.dialer(member).listener())
+    }
+
+    fn dialer(&self, member: &MemberAddress) -> &Dialer {
+        if member.is_controller { &self.dialers.to_controllers } else { &self.dialers.to_brokers }
     }
 
     /// Sends a request that only the member `to` accepts, and returns its response.
@@ -149,9 +227,7 @@ impl QuorumClient {
             return Some(known.clone());
         }
         let member = MemberAddress::parse(address)?;
-        let dialer =
-            if member.is_controller { &self.dialers.to_controllers } else { &self.dialers.to_brokers };
-        let at = member.at_listener(dialer.listener()).clone();
+        let (dialer, at) = (self.dialer(&member), self.endpoint(&member).clone());
         let connection =
             || PeerClient::new(at.clone(), dialer.clone()).meant_for(self.addressees.get(member.node));
         let (small, large, commands) = (connection(), connection(), connection());
@@ -163,10 +239,10 @@ impl QuorumClient {
 
 impl MemberClients {
     async fn call(&self, key: i16, body: &[u8], limit: Duration) -> Result<Bytes, PeerUnreachable> {
-        let connection = match key {
-            COMMAND => &self.commands,
-            _ if body.len() <= MAX_SMALL_MESSAGE => &self.small,
-            _ => &self.large,
+        let connection = match Lane::of(body) {
+            _ if key == COMMAND => &self.commands,
+            Lane::Small => &self.small,
+            Lane::Large => &self.large,
         };
         // Terms and epochs fence the other messages, and they are useful even after a timeout.
         let is_change = matches!(key, COMMAND | QUORUM_ADMIN);

@@ -13,6 +13,7 @@ use super::message::{
 use super::piggyback::{self, PiggybackResponse, PiggybackedHeartbeats, QuorumTransport};
 use super::quorum_admin::QuorumAdmin;
 use super::quorum_client::{QuorumClient, unwrap_request, wrap_response};
+use super::reverse::ReverseOffer;
 use super::{
     COMMAND, DESCRIBE_NODE, HEARTBEAT, JOIN_QUORUM, PLEDGE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION,
 };
@@ -62,6 +63,9 @@ impl PeerService {
                     let description = self.describe(request);
                     let addresses = self.client.confirmed.of_members(&self.quorum.status().borrow());
                     reply(id, Some(encode(&(description, addresses))))
+                }
+                Some((request, Some(DescribeExtension::Reverse(offer)))) => {
+                    self.accept(peer, id, request, offer)
                 }
                 None => reply(id, None),
             },
@@ -117,6 +121,23 @@ impl PeerService {
             leader: status.leader.filter(|_| !is_unconfirmed),
             voters: status.voters.into_iter().collect(),
         }
+    }
+
+    /// Only a controller takes a reverse connection, and only from a node that is not one.
+    fn accept(
+        &self,
+        peer: Arc<ClientInfo>,
+        id: i32,
+        request: DescribeNodeRequest,
+        offer: ReverseOffer,
+    ) -> Outgoing {
+        let broker = MemberAddress::parse(&request.address).filter(|address| !address.is_controller);
+        let Some(broker) = broker.filter(|_| self.me.address.is_controller) else {
+            return reply(id, Some(encode(&self.describe(request))));
+        };
+        self.client.confirmed.confirm(&request.address);
+        let response = response_frame(id, &encode(&(self.describe(request), true)));
+        Outgoing::Stream(response, self.client.reverse.accept(broker, offer, peer))
     }
 
     fn grant_pledge(&self, request: PledgeRequest) -> PledgeResponse {
@@ -301,7 +322,7 @@ where
 }
 
 /// A frame with a flexible header (v1).
-fn response_frame(id: i32, body: &[u8]) -> ResponseFrame {
+pub(super) fn response_frame(id: i32, body: &[u8]) -> ResponseFrame {
     let mut frame = BytesMut::with_capacity(4 + 5 + body.len());
     frame.put_i32((5 + body.len()) as i32);
     frame.put_i32(id);

@@ -4,6 +4,7 @@ mod clones;
 mod controllers;
 mod gone;
 mod identity;
+mod layouts;
 mod membership;
 mod metadata_repair;
 mod slow_links;

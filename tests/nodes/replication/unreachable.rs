@@ -1,5 +1,7 @@
 //! A leader whose port for brokers is closed, while it still reaches the controller and serves clients.
 
+use crate::fixtures::admin::place;
+use crate::fixtures::releases::{has_queues, releases};
 use crate::fixtures::user::User;
 use crate::support::cluster::{BOTH, BROKER, Cluster, DEFAULT_LAG};
 use crate::support::process::{poll, wait_until};
@@ -57,7 +59,7 @@ fn forward(from: &TcpStream, to: &TcpStream) {
     });
 }
 
-/// Three nodes that reach each other through a firewall for each.
+/// Three nodes that reach each other through a firewall for each. They are not started yet.
 fn cluster_with_firewalls(roles: [&str; 3]) -> (Cluster, [Firewall; 3]) {
     let settings = [
         DEFAULT_LAG,
@@ -72,7 +74,6 @@ fn cluster_with_firewalls(roles: [&str; 3]) -> (Cluster, [Firewall; 3]) {
         node.set("advertised.listeners", &advertised);
         firewall
     });
-    cluster.begin();
     (cluster, firewalls)
 }
 
@@ -93,13 +94,22 @@ fn produce(cluster: &mut Cluster) -> i64 {
 
 #[test]
 fn an_unreachable_leader_hands_over_until_its_port_is_open_again() {
-    let (mut cluster, firewalls) = cluster_with_firewalls([BOTH; 3]);
+    check_handover([BOTH; 3]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_unreachable_leader_that_is_only_a_broker_hands_over_too() {
+    check_handover([BOTH, BROKER, BROKER]);
+}
+
+fn check_handover(roles: [&str; 3]) {
+    let (mut cluster, firewalls) = cluster_with_firewalls(roles);
+    cluster.begin();
     let user = User::of(&cluster.bootstrap());
-    Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
+    let preferred = 2;
+    place(&cluster.node(1).address(), TOPIC, &[preferred, 3, 1], &[]);
     let acknowledged = produce(&mut cluster);
-    let preferred = cluster.until(1, TOPIC, "the replicas", |metadata| {
-        Some(metadata.topics.first()?.partitions.first()?.replica_nodes.first()?.0)
-    });
     cluster.until_whole();
     wait_until("the preferred replica leads", || leader(&cluster) == preferred);
 
@@ -117,10 +127,14 @@ fn an_unreachable_leader_hands_over_until_its_port_is_open_again() {
     user.wait_for("status");
 }
 
-/// A broker that is no controller receives its metadata at the closed port, so it cannot learn that it was replaced.
+/// A controller of an earlier release sends the metadata to the closed port, so the broker cannot learn that it was
+/// replaced.
 #[test]
+#[ignore = "slow, needs earlier releases"]
 fn an_unreachable_broker_without_metadata_turns_its_clients_away() {
     let (mut cluster, firewalls) = cluster_with_firewalls([BOTH, BROKER, BROKER]);
+    cluster.node(1).install(&releases().into_iter().find(|released| has_queues(released)).unwrap());
+    cluster.begin();
     let address = cluster.node(2).address();
     let is_served = |wire: &mut Wire| wire.try_call(12, &MetadataRequest::default()).is_ok();
     let mut waiting = Wire::connect(&address);

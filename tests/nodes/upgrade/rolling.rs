@@ -4,7 +4,7 @@ use crate::fixtures::admin::{coordinator, set_password};
 use crate::fixtures::releases::{has_queues, has_users, releases, serves};
 use crate::groups::streams_groups::{self, Story};
 use crate::support::broker::this_build;
-use crate::support::cluster::{BOTH, Cluster, DEFAULT_COORDINATORS, DEFAULT_TIMEOUTS};
+use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster, DEFAULT_COORDINATORS, DEFAULT_TIMEOUTS};
 use crate::support::process::{run, wait_until};
 use crate::support::survivors::Survivors;
 use crate::support::wire::{Wire, batch, text};
@@ -60,6 +60,28 @@ fn rolling_upgrades_and_downgrades_lose_no_record() {
             clients.endure(step, || roll(&mut cluster, program));
         }
         clients.end();
+    }
+}
+
+/// Controllers dial the brokers of earlier releases, and those of earlier releases dial all brokers.
+#[test]
+#[ignore = "slow, needs Python clients, earlier releases"]
+fn dedicated_controllers_are_upgraded_before_or_after_their_brokers() {
+    let released = releases().pop().unwrap();
+    for order in [[1, 2, 3, 4, 5, 6], [4, 5, 6, 1, 2, 3]] {
+        let roles = [[CONTROLLER; 3], [BROKER; 3]].concat();
+        let mut cluster = Cluster::running(&released, &roles, &[NO_NEW_TOPICS]);
+        let bootstrap = cluster.bootstrap();
+        let clients = Survivors::of_script("survive.py", vec!["confluent-kafka"], &bootstrap, &[]);
+        for (step, program) in steps(&released) {
+            order
+                .chunks(3)
+                .for_each(|nodes| clients.endure(step, || roll_nodes(&mut cluster, nodes, program)));
+        }
+        clients.endure("finalise", || _ = drave(&bootstrap, "feature upgrade --yes"));
+        clients.endure("restart", || roll_nodes(&mut cluster, &order, this_build()));
+        clients.end();
+        assert!(!(1..=3).any(|id| cluster.node(id).log().contains("fencing a broker")));
     }
 }
 
@@ -205,7 +227,11 @@ fn steps(released: &Path) -> [(&'static str, &Path); 3] {
 
 /// Restarts one node after the other with `program`. Each restart waits until all replicas are in sync.
 fn roll(cluster: &mut Cluster, program: &Path) {
-    for id in NODES {
+    roll_nodes(cluster, &NODES, program);
+}
+
+fn roll_nodes(cluster: &mut Cluster, nodes: &[i32], program: &Path) {
+    for &id in nodes {
         cluster.until_whole();
         assert!(cluster.node(id).terminate().success(), "node {id} does not stop cleanly");
         cluster.node(id).install(program);
