@@ -62,6 +62,8 @@ struct State {
     unpowered: BTreeSet<Machine>,
     /// The machines whose addresses lead to other ones.
     misdirected: BTreeMap<Machine, Machine>,
+    /// By caller and called machine.
+    firewalls: BTreeMap<(Machine, Machine), Firewall>,
     listening: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<u64, [End; 2]>,
     opened: u64,
@@ -69,6 +71,13 @@ struct State {
     requests: BTreeMap<i16, u64>,
     trace: crate::trace::Trace,
     woken: Vec<Waker>,
+}
+
+/// The reaction of a firewall to a new connection.
+#[derive(Clone, Copy)]
+pub enum Firewall {
+    Drop,
+    Refuse,
 }
 
 /// One direction between two machines.
@@ -152,6 +161,7 @@ impl Net {
             planned_stalls: BTreeMap::new(),
             unpowered: BTreeSet::new(),
             misdirected: BTreeMap::new(),
+            firewalls: BTreeMap::new(),
             listening: BTreeMap::new(),
             connections: BTreeMap::new(),
             opened: 0,
@@ -247,6 +257,11 @@ impl Net {
     /// New connections among the keys of `targets` reach their values instead. Established ones stay as they are.
     pub fn misdirect(&self, targets: BTreeMap<Machine, Machine>) {
         self.with(|state| state.misdirected = targets);
+    }
+
+    /// Blocks new connections in this direction.
+    pub fn block(&self, from: Machine, to: Machine, firewall: Firewall) {
+        self.with(|state| state.firewalls.insert((from, to), firewall));
     }
 
     /// Resets half of the connections between two machines.
@@ -458,9 +473,13 @@ impl State {
         let Some([caller, called]) = self.connections.get_mut(&id) else { return };
         let from = caller.at;
         let at = called.at;
-        let Some(backlog) = self.listening.get_mut(&at) else {
+        let firewall = self.firewalls.get(&(machine(from), machine(at)));
+        let Some(backlog) = self.listening.get_mut(&at).filter(|_| firewall.is_none()) else {
             called.state = EndState::Closed;
-            return self.send(id, 0, Payload::Refused);
+            if !matches!(firewall, Some(Firewall::Drop)) {
+                self.send(id, 0, Payload::Refused);
+            }
+            return;
         };
         called.state = EndState::Open;
         backlog.calls.push_back((id, from));

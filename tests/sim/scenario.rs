@@ -6,6 +6,7 @@ mod balancing;
 mod combined;
 mod damaged_files;
 mod failing_jobs;
+mod firewall;
 mod found_directory;
 mod full_restart;
 mod held_stream;
@@ -92,7 +93,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 33] = [
+pub const SCENARIOS: [Scenario; 34] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
@@ -123,6 +124,7 @@ pub const SCENARIOS: [Scenario; 33] = [
     ("slow_links", slow_links::run),
     ("timing", timing::run),
     ("controllers", timing::run_controllers),
+    ("firewall", firewall::run),
     ("lost_rack", lost_rack::run),
     ("silent_broker", silent_broker::run),
     ("sustained_load", sustained_load::run),
@@ -216,7 +218,7 @@ impl Cluster {
 fn client(seed: u64, world: &World) -> (watch::Sender<Phase>, Client) {
     let (phase, phases) = watch::channel(Phase::Work);
     let client = Client {
-        brokers: world.setup.machines().collect(),
+        brokers: world.setup.brokers().collect(),
         history: world.history.clone(),
         rng: Arc::new(Mutex::new(Rng::new(seed ^ 0x636c_6900))),
         phase: phases,
@@ -227,7 +229,10 @@ fn client(seed: u64, world: &World) -> (watch::Sender<Phase>, Client) {
 
 /// Starts all nodes with random delays.
 fn start(seed: u64, setup: impl FnOnce(&mut Rng) -> Setup) -> World {
-    let mut world = World::new(seed, setup);
+    start_with(seed, World::new(seed, setup))
+}
+
+fn start_with(seed: u64, mut world: World) -> World {
     world.note(&format!("seed {seed}: {:?}", world.setup));
     for at in 0..world.places.len() {
         let late = world.rng.below(MAX_START_DELAY) as u64;

@@ -26,7 +26,7 @@ pub const DELIVERY_LIMIT: i16 = 5;
 /// A setting with which followers use Fetch instead of replication streams.
 pub const WITHOUT_STREAMS: (&str, &str) =
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
-/// A setting for a cluster of three nodes without the broker role.
+/// A setting for a cluster whose first three nodes lack the broker role.
 pub const ONLY_CONTROLLERS: (&str, &str) = ("process.roles", "controller");
 pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
@@ -113,6 +113,10 @@ impl Setup {
         self.first..self.first + self.nodes as Machine
     }
 
+    pub fn brokers(&self) -> impl Iterator<Item = Machine> + use<> {
+        self.machines().skip(if self.overrides.contains(&ONLY_CONTROLLERS) { CONTROLLERS.len() } else { 0 })
+    }
+
     /// Configuration of a node. Nodes beyond the first three are brokers only.
     pub fn node(&self, id: Machine) -> Loaded {
         let voters: Vec<String> = self
@@ -162,7 +166,8 @@ impl Setup {
         if self.has_share_group {
             overrides.extend(share_groups());
         }
-        overrides.extend(self.overrides.iter().map(|(key, value)| (*key, (*value).to_owned())));
+        let own = self.overrides.iter().filter(|setting| **setting != ONLY_CONTROLLERS);
+        overrides.extend(own.map(|(key, value)| (*key, (*value).to_owned())));
         let overrides = overrides.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         load(&Args { overrides, ..Args::default() }, []).expect("a configuration")
     }

@@ -331,7 +331,7 @@ impl World {
                 let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
                 partitions.all(|partition| {
                     partition.isr.len() == partition.replicas.len() && partition.leader.is_some()
-                }) && image.brokers.alive().count() == self.places.len()
+                }) && image.brokers.alive().count() == self.setup.brokers().count()
             })
     }
 
