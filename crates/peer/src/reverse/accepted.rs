@@ -14,8 +14,10 @@ use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use transport::wire::response_stream::{BorrowedFrame, FrameOutput, StreamHandler};
 use transport::wire::{ClientInfo, RequestFrame};
 
@@ -23,6 +25,8 @@ use transport::wire::{ClientInfo, RequestFrame};
 const MAX_RESPONSE: usize = 1 << 20;
 /// The correlation id of the reaction to a ping. No request has it.
 const NO_REQUEST: i32 = -1;
+/// The time in which a process with a running copy can reconnect without losing its precedence.
+pub(super) const RECONNECT_TIME: Duration = Duration::from_secs(3);
 
 /// The reverse connections that this node has accepted. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -42,13 +46,24 @@ struct BrokerProcess {
     address: MemberAddress,
     /// By [`Lane`].
     connections: [Option<Arc<OpenConnection>>; 2],
+    /// A later process has the same address. Otherwise the next one is a successor, which should not wait.
+    has_copy: bool,
+    disconnected_since: Option<Instant>,
 }
 
 impl BrokerProcess {
-    /// Drops the connections that are closed or silent. Returns whether one is left.
+    fn new(id: Uuid, address: MemberAddress) -> BrokerProcess {
+        BrokerProcess { id, address, connections: [None, None], has_copy: false, disconnected_since: None }
+    }
+
+    /// Drops the connections that are closed or silent. Returns whether the process may still run.
     fn prune(&mut self) -> bool {
         self.connections.iter_mut().for_each(|open| _ = open.take_if(|open| !open.is_usable()));
-        self.connections.iter().any(Option::is_some)
+        if self.connections.iter().any(Option::is_some) {
+            self.disconnected_since = None;
+            return true;
+        }
+        self.has_copy && self.disconnected_since.get_or_insert_with(Instant::now).elapsed() < RECONNECT_TIME
     }
 }
 
@@ -99,7 +114,7 @@ impl ReverseConnections {
         let index = known.unwrap_or_else(|| {
             let earlier = processes.iter().filter(|process| process.address.shares_listener(&address));
             earlier.for_each(|earlier| self.check_predecessor(earlier));
-            processes.push(BrokerProcess { id: offer.process, address, connections: [None, None] });
+            processes.push(BrokerProcess::new(offer.process, address));
             processes.len() - 1
         });
         processes[index].connections[offer.lane as usize] = Some(Arc::new(connection));
@@ -113,9 +128,13 @@ impl ReverseConnections {
         let Some(connection) = earlier.connections.iter().flatten().next().cloned() else { return };
         let (shared, id, address) = (self.0.clone(), earlier.id, earlier.address.clone());
         seam::spawn(async move {
-            if connection.responds(REQUEST_TIMEOUT).await {
+            let runs = connection.responds(REQUEST_TIMEOUT).await;
+            let mut all = shared.processes.lock();
+            let Some(processes) = all.get_mut(&address.node) else { return };
+            if runs {
+                processes.iter_mut().for_each(|process| process.has_copy |= process.id == id);
                 tracing::warn!(%address, "two processes run on copies of one directory; using the earlier one");
-            } else if let Some(processes) = shared.processes.lock().get_mut(&address.node) {
+            } else {
                 processes.retain(|process| process.id != id);
                 shared.accepted.notify_waiters();
             }

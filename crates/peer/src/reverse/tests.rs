@@ -117,6 +117,20 @@ async fn a_second_process_at_one_address_replaces_only_a_silent_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_does_not_take_over_while_its_original_reconnects() {
+    let controller = controller();
+    let mut original = Broker::offer(&controller, ADDRESS, 1, Lane::Small);
+    let _copy = Broker::offer(&controller, ADDRESS, 2, Lane::Small);
+    original.respond(b"").await;
+    let has_connection =
+        || controller.reverse.find(&MemberAddress::parse(ADDRESS).unwrap(), Lane::Small).is_some();
+    let unanswered = call(&controller, RAFT, 0);
+    assert!(unanswered.await.unwrap().is_err() && !has_connection());
+    advance(accepted::RECONNECT_TIME).await;
+    assert!(has_connection());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_silent_connection_is_closed_after_its_last_response() {
     let controller = controller();
     let mut broker = Broker::offer(&controller, ADDRESS, 1, Lane::Small);
