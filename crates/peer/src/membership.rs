@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Timeout of a request to one node.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member without a request from a leader for this time looks for the leader. An election is shorter.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks.
@@ -64,6 +64,7 @@ impl LocalMember {
         leader: &str,
         cluster_id: Option<String>,
     ) -> Option<JoinQuorumResponse> {
+        client.joined_leader.send_replace(Some(leader.to_owned()));
         let join = JoinQuorumRequest { member: self.member, address: self.address.to_string(), cluster_id };
         let joined = decode(&client.call(leader, JOIN_QUORUM, encode(&join), REQUEST_TIMEOUT).await.ok()?);
         if let Some(JoinQuorumResponse::OtherCluster(theirs)) = &joined {

@@ -1,8 +1,11 @@
 //! Controllers, the metadata log, and the membership of nodes.
 
+mod clones;
 mod controllers;
 mod gone;
 mod identity;
+mod layouts;
 mod membership;
 mod metadata_repair;
 mod slow_links;
+mod waiting;
