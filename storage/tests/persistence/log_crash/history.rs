@@ -1,7 +1,11 @@
 //! The appended batches, and the possible states of the log after a crash.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use bytes::Bytes;
 use storage::batch::{BatchHeader, EndTxn, RawBatch, records};
+use storage::epochs::LeaderEpoch;
 use storage::index::AbortedTxn;
 use storage::producers::Producers;
 
@@ -17,7 +21,7 @@ impl Batch {
     pub fn new(bytes: Bytes) -> Batch {
         let raw = RawBatch::first(&bytes).unwrap();
         raw.check_crc().unwrap();
-        let marker = raw.header.attributes.is_control().then(|| {
+        let marker = (raw.header.attributes.is_control() && raw.header.count > 0).then(|| {
             let records = records(&raw, 4096).unwrap();
             EndTxn::parse(&records.iter().next().unwrap().unwrap()).unwrap()
         });
@@ -33,9 +37,22 @@ impl Batch {
         let records = records(&RawBatch::first(&self.bytes).unwrap(), 4096).unwrap();
         records.iter().map(|record| record.unwrap()).map(|record| (record.timestamp, record.offset)).collect()
     }
+
+    /// The key and offset of each record.
+    fn keys(&self) -> Vec<(Option<u8>, i64)> {
+        let records = records(&RawBatch::first(&self.bytes).unwrap(), 4096).unwrap();
+        let records = records.iter().map(|record| record.unwrap());
+        records.map(|record| (record.key.map(|key| key[0]), record.offset)).collect()
+    }
+
+    /// The part of the header that compaction never changes.
+    fn identity(&self) -> (i64, i64, LeaderEpoch) {
+        (self.header.base_offset, self.next_offset(), self.header.partition_leader_epoch)
+    }
 }
 
 /// All appended batches in order, the durable ones, and truncated or failed batches that may still exist.
+/// Batches stay here when the log has compacted them away.
 #[derive(Debug, Default)]
 pub struct History {
     pub batches: Vec<Batch>,
@@ -44,16 +61,16 @@ pub struct History {
     /// Alternative states after a crash. A failed write may have reached the disk, and a truncation may not.
     others: Vec<Vec<Batch>>,
     /// The end of all offsets ever used.
-    pub highest: i64,
+    highest: i64,
     /// The highest log start offset so far.
     pub raised: i64,
+    /// The offset at which the log began after it was last emptied.
+    pub origin: i64,
+    /// Batches below this offset may be compacted.
+    pub seen_by_cleaner: i64,
 }
 
 impl History {
-    pub fn end(&self, empty: i64) -> i64 {
-        self.batches.last().map_or(empty, Batch::next_offset)
-    }
-
     /// The number of batches that are completely below `offset`.
     pub fn count_below(&self, offset: i64) -> usize {
         self.batches.partition_point(|batch| batch.next_offset() <= offset)
@@ -90,29 +107,79 @@ impl History {
         self.durable = self.durable.min(kept);
     }
 
+    /// Records that the log is about to start again at `offset`. A crash may leave any prefix of it.
+    pub fn begin_emptying(&mut self, offset: i64) {
+        self.highest = self.highest.max(offset);
+        self.durable = 0;
+    }
+
+    pub fn emptied(&mut self, offset: i64) {
+        *self = History { highest: self.highest, raised: offset, origin: offset, ..History::default() };
+    }
+
     pub fn durable_end(&self, empty: i64) -> i64 {
         self.batches[..self.durable].last().map_or(empty, Batch::next_offset)
     }
 
-    /// Checks the batches `found` from `log_start` on after a crash: durable batches must be present, and unknown ones
-    /// must not.
-    pub fn check_survivors(&mut self, found: &[Batch], log_start: i64) {
-        let visible = |batches: &[Batch]| batches.partition_point(|batch| batch.next_offset() <= log_start);
-        let fits = |all: &Vec<Batch>| all[visible(all)..].starts_with(found);
-        let Some(whole) = std::iter::once(&self.batches).chain(&self.others).find(|all| fits(all)) else {
+    /// Checks the batches `found` at the log's `offsets` after a restart: durable batches must be present, and unknown
+    /// ones must not.
+    pub fn check_survivors(&mut self, found: &[Batch], offsets: Range<i64>) {
+        let log_start = offsets.start;
+        let mut states = std::iter::once(&self.batches).chain(&self.others);
+        let Some(kept) = states.find_map(|all| self.prefix_for(found, all, log_start)) else {
             panic!(
                 "not a prefix of the appended batches\nfound {}\nappended {}",
                 list(found),
                 list(&self.batches)
             );
         };
-        let kept = visible(whole) + found.len();
         let durable = self.durable_end(log_start).max(log_start);
         let end = found.last().map_or(log_start, Batch::next_offset);
         assert!(end >= durable || durable <= self.raised, "synced up to {durable}, found up to {end}");
-        self.batches = whole[..kept].to_vec();
+        // A segment that a follower began after a gap may have survived without its first batch.
+        assert!((end..=self.highest).contains(&offsets.end), "the log ends at {}", offsets.end);
+        self.batches = kept.to_vec();
         self.others.clear();
-        self.durable = self.durable.min(kept);
+        self.durable = self.durable.min(self.batches.len());
+        self.seen_by_cleaner = self.seen_by_cleaner.min(offsets.end);
+        self.raised = self.raised.min(offsets.end);
+    }
+
+    /// Whether `found` begins with all batches at these offsets.
+    pub fn is_copied(&self, found: &[Batch], offsets: Range<i64>) -> bool {
+        let below_end = &found[..found.partition_point(|batch| batch.next_offset() <= offsets.end)];
+        let copied = self.prefix_for(below_end, &self.batches, offsets.start);
+        copied.is_some_and(|copied| copied.len() >= self.count_below(offsets.end))
+    }
+
+    /// The prefix of `all` of which deletion and compaction can have left `found`.
+    fn prefix_for<'a>(&self, found: &[Batch], all: &'a [Batch], log_start: i64) -> Option<&'a [Batch]> {
+        let may_be_compacted = |batch: &Batch| batch.next_offset() <= self.seen_by_cleaner;
+        let mut count = all.partition_point(|batch| batch.next_offset() <= log_start);
+        for batch in found {
+            let is_removed = |old: &&Batch| may_be_compacted(old) && old.identity() < batch.identity();
+            count += all[count..].iter().take_while(is_removed).count();
+            all.get(count)
+                .filter(|old| *old == batch || may_be_compacted(old) && old.identity() == batch.identity())?;
+            count += 1;
+        }
+        Some(&all[..count])
+    }
+
+    /// Compaction keeps the latest record of each key, unless that belongs to a transaction.
+    pub fn check_latest_records(&self, found: &[Batch], log_start: i64) {
+        if self.seen_by_cleaner == 0 {
+            return;
+        }
+        let mut latest = BTreeMap::new();
+        for batch in self.batches.iter().filter(|batch| batch.marker.is_none()) {
+            let is_plain = !batch.header.attributes.is_transactional();
+            latest.extend(batch.keys().into_iter().map(|(key, offset)| (key, is_plain.then_some(offset))));
+        }
+        let stored: Vec<i64> = found.iter().flat_map(Batch::keys).map(|(_, offset)| offset).collect();
+        for offset in latest.into_values().flatten().filter(|offset| *offset >= log_start.max(self.raised)) {
+            assert!(stored.contains(&offset), "the latest record of a key is missing at {offset}");
+        }
     }
 
     /// The expected producer state and aborted transactions.

@@ -1,10 +1,12 @@
 //! A log on a disk that loses power, fails and fills up: only unsynced data may be lost.
 //!
-//! Each seed runs one log through several crashes and restarts. `DRAVE_CRASH_SEEDS=100000` runs more seeds, and
+//! Each seed runs one log through many crashes and restarts. `DRAVE_CRASH_SEEDS=100000` runs more seeds, and
 //! `DRAVE_CRASH_SEED=17` repeats one.
 
 mod checks;
+mod elections;
 mod history;
+mod journal;
 mod scenario;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -15,7 +17,7 @@ fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     match number("DRAVE_CRASH_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("DRAVE_CRASH_SEEDS").unwrap_or(1_000),
+        None => 0..number("DRAVE_CRASH_SEEDS").unwrap_or(500),
     }
 }
 
