@@ -19,6 +19,7 @@ pub mod member;
 pub mod producer;
 pub mod profiles;
 pub mod queue;
+pub mod quiet;
 pub mod reminders;
 pub mod restorer;
 pub mod share_group;

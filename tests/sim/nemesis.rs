@@ -7,6 +7,7 @@ mod network;
 mod stranded;
 
 use crate::client::lossy;
+use crate::client::quiet::QuietTopic;
 use crate::damage::backup::Part;
 use crate::damage::partition::StoredReplica;
 use crate::disk::Speed;
@@ -73,6 +74,8 @@ pub struct Nemesis {
     /// The place whose metadata log was damaged or restored.
     forgetful: Option<usize>,
     has_wiped_metadata: bool,
+    /// The places whose node is stopping, and the time until which it stays down.
+    staying_down: BTreeMap<usize, u64>,
     hunted: Option<Hunted>,
     stranding: Option<Stranding>,
 }
@@ -102,6 +105,8 @@ enum Action {
     DamageCheckpoint(usize),
     /// Kills a node, which stays down until this time.
     KillUntil(usize, u64),
+    /// Stops a node cleanly, which stays down until this time.
+    StopUntil(usize, u64),
     Restore(usize, Part),
     Speed(usize),
     /// Kills all other nodes. A replica that lacks records must not become leader then.
@@ -136,6 +141,7 @@ impl Nemesis {
     /// Ends all faults.
     pub fn heal(&mut self, world: &mut World) {
         self.run_due(world, true);
+        self.staying_down.clear();
         if self.faults.contains(&FaultKind::LateRequest) {
             world.net.end_stalls();
         }
@@ -158,6 +164,8 @@ impl Nemesis {
                 Action::DamageCheckpoint(at) if !with_all => self.damage_checkpoint(world, at),
                 Action::KillOthers(_) | Action::Damage(_) | Action::DamageCheckpoint(_) => {}
                 Action::KillUntil(at, end) => self.kill(world, at, end),
+                Action::StopUntil(at, end) if !with_all => self.stop_until(world, at, end),
+                Action::StopUntil(..) => {}
                 Action::Restore(at, part) => self.restore(world, at, part),
                 Action::CorrectAddresses => world.net.misdirect(BTreeMap::new()),
                 Action::CorrectClock(at) => set_clock(world, at, 0),
@@ -185,7 +193,10 @@ impl Nemesis {
             if let Some(Stage::Ended(why)) = world.stage(at) {
                 world.note(&format!("node {} ended: {why}", world.places[at].hardware.id));
                 world.kill(at);
-                world.start(at);
+                match self.staying_down.remove(&at).filter(|end| world.now() < *end) {
+                    Some(end) => self.due.push((end, Action::Start(at))),
+                    None => world.start(at),
+                }
             }
         }
     }
@@ -199,6 +210,8 @@ impl Nemesis {
             FaultKind::KillAll => self.kill_all(world, None),
             FaultKind::Stop => self.stop(world, at),
             FaultKind::StopAll => (0..world.places.len()).for_each(|at| self.stop(world, at)),
+            FaultKind::LongStop => self.stop_until(world, at, end),
+            FaultKind::LongStopAll => self.stop_one_by_one(world),
             FaultKind::Pause => self.pause(world, at, end),
             FaultKind::Hunt => self.hunt(world),
             FaultKind::Stranding => self.strand(world),
@@ -241,9 +254,10 @@ impl Nemesis {
 
     /// The follower is down until `end`, and the leader from then on.
     fn leave_stale_replica(&mut self, world: &mut World, end: u64) {
-        let replicas = Vec::from_iter(
-            StoredReplica::all(world).into_iter().filter(|it| it.name.topic == lossy::UNCLEAN),
-        );
+        let mut replicas = StoredReplica::all(world);
+        let compacted = QuietTopic::Unclean.name();
+        let is_compacted = replicas.iter().any(|it| it.name.topic == compacted) && world.rng.one_in(2);
+        replicas.retain(|it| it.name.topic == if is_compacted { compacted } else { lossy::UNCLEAN });
         let Some((leader, _)) = replicas.first().and_then(|replica| world.leader(replica.id)) else { return };
         if let Some(follower) = replicas.iter().find(|replica| replica.at != leader) {
             self.kill(world, follower.at, end);
@@ -432,6 +446,22 @@ impl Nemesis {
             let stop = running.node.stop.lock().take();
             world.note(&format!("node {} is stopped", world.places[at].hardware.id));
             stop.map(|stop| stop.send(()));
+        }
+    }
+
+    fn stop_until(&mut self, world: &mut World, at: usize, end: u64) {
+        if self.is_up(world, at) {
+            self.staying_down.insert(at, end);
+            self.stop(world, at);
+        }
+    }
+
+    /// The later nodes lead for a moment, often without writing anything.
+    fn stop_one_by_one(&mut self, world: &mut World) {
+        for at in 0..world.places.len() {
+            let begin = world.now() + 1 + world.rng.below(MAX_PAUSE) as u64;
+            let end = begin + 1 + world.rng.below(MAX_DURATION) as u64;
+            self.due.push((begin, Action::StopUntil(at, end)));
         }
     }
 

@@ -16,6 +16,7 @@ mod lost_rack;
 mod lost_vote;
 mod mirroring;
 mod own_tail;
+mod quiet;
 mod refusals;
 mod restored_disks;
 mod schemas;
@@ -33,6 +34,7 @@ mod two_stops;
 mod wiped_voters;
 
 use crate::client::producer::Producer;
+use crate::client::quiet::QuietTopic;
 use crate::client::{
     Client, Phase, access, admin, committed_reader, committer, consumer, copier, member, profiles, queue,
     reminders, share_group, streams_thread, voters,
@@ -61,9 +63,11 @@ type Configs = &'static [(&'static str, &'static str)];
 /// Partitions that clients write to and read. `events` is compacted: all keys are different, so that its segments are
 /// rewritten and merged without losing a record.
 const TOPICS: [(&str, i32, Configs); 2] = [("orders", 2, &[]), ("events", 1, COMPACTED)];
-/// All topics that are compacted.
+/// The busy and the quiet topics that are compacted.
 pub const COMPACTED_TOPICS: [&str; 5] =
     ["events", profiles::TOPIC, "_schemas", "__consumer_offsets", "__transaction_state"];
+pub const QUIET_COMPACTED_TOPICS: [&str; 3] =
+    [QuietTopic::Compacted.name(), QuietTopic::Transactional.name(), QuietTopic::Unclean.name()];
 const COMPACTED: Configs = &[("cleanup.policy", "compact,delete"), ("min.cleanable.dirty.ratio", "0")];
 const COMMITTERS: usize = 2;
 /// Transactional clients.
@@ -92,9 +96,10 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 33] = [
+pub const SCENARIOS: [Scenario; 34] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
+    ("quiet", quiet::run),
     ("combined", combined::run),
     ("failing_jobs", failing_jobs::run),
     ("rewinds", failing_jobs::rewinds::run),

@@ -33,6 +33,8 @@ pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLogi
 #[derive(Clone, Debug)]
 pub struct Setup {
     pub nodes: usize,
+    /// The first so many nodes are controllers too.
+    pub voters: usize,
     /// The id of the first node.
     pub first: Machine,
     /// The nodes are in so many racks in turn, or in none.
@@ -73,6 +75,7 @@ impl Setup {
         let has_queue = rng.one_in(2);
         Setup {
             nodes,
+            voters: CONTROLLERS.len(),
             first: 1,
             racks: 0,
             syncs,
@@ -93,6 +96,7 @@ impl Setup {
     pub fn plain(nodes: usize, syncs: bool) -> Setup {
         Setup {
             nodes,
+            voters: CONTROLLERS.len(),
             first: 1,
             racks: 0,
             syncs,
@@ -113,19 +117,19 @@ impl Setup {
         self.first..self.first + self.nodes as Machine
     }
 
-    /// Configuration of a node. Nodes beyond the first three are brokers only.
+    /// Configuration of a node. Nodes beyond the voters are brokers only.
     pub fn node(&self, id: Machine) -> Loaded {
         let voters: Vec<String> = self
             .machines()
-            .take(CONTROLLERS.len())
+            .take(self.voters)
             .map(|id| format!("{id}@{}", address(id, CONTROLLER_PORT)))
             .collect();
         let client = format!("PLAINTEXT://{}", address(id, PORT));
         let controller = format!("CONTROLLER://{}", address(id, CONTROLLER_PORT));
-        let (roles, listeners) = match id - self.first {
-            0..3 if self.overrides.contains(&ONLY_CONTROLLERS) => ("controller", controller),
-            0..3 => ("broker,controller", format!("{client},{controller}")),
-            _ => ("broker", client),
+        let (roles, listeners) = match usize::from(id - self.first) < self.voters {
+            true if self.overrides.contains(&ONLY_CONTROLLERS) => ("controller", controller),
+            true => ("broker,controller", format!("{client},{controller}")),
+            false => ("broker", client),
         };
         let protocol = if self.is_secured { "SASL_PLAINTEXT" } else { "PLAINTEXT" };
         let mut overrides = vec![

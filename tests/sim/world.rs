@@ -10,6 +10,7 @@ use crate::invariants::false_alarms;
 use crate::invariants::images::Images;
 use crate::invariants::leaders::Leaders;
 use crate::invariants::logs;
+use crate::invariants::replicas::ReplicaWatch;
 use crate::invariants::share_states;
 use crate::invariants::terms::Terms;
 use crate::machine::{Hardware, Node, Process, Stage, Time};
@@ -44,6 +45,8 @@ pub struct World {
     pub votes: Votes,
     /// A second cluster on the same network. It advances with this one.
     pub standby: Option<Box<World>>,
+    /// It reads files, which brings them into the page cache and can change a run.
+    pub watch: Option<ReplicaWatch>,
     /// Dropped before the process of the clients, in which they run.
     commands: Vec<LocalBoxFuture<'static, ()>>,
     clients: Option<Process>,
@@ -88,6 +91,7 @@ impl World {
             commands: vec![],
             clients: None,
             standby: None,
+            watch: None,
             images: Images::default(),
             leaders: Leaders::default(),
             terms: Terms::default(),
@@ -205,6 +209,10 @@ impl World {
             });
             let wrong = wrong.into_iter().chain(self.terms.check(id, &view.metadata.status().borrow()));
             wrong.for_each(|wrong| self.history.violated(wrong));
+        }
+        if let Some(mut watch) = self.watch.take() {
+            watch.check(self).into_iter().for_each(|wrong| self.history.violated(wrong));
+            self.watch = Some(watch);
         }
         if self.setup.has_share_group {
             self.note_leaders();

@@ -36,7 +36,28 @@ pub async fn create(client: &Client, topic: &str, partitions: i32, replicas: i16
 
 /// Creates a topic whose partitions all have these replicas, with the leader first.
 pub async fn create_on(client: &Client, topic: &str, partitions: i32, brokers: &[Machine]) {
-    let assignment = |partition| {
+    create_assigned(client, topic, vec![brokers.to_vec(); partitions as usize], &[]).await;
+}
+
+/// Creates a topic whose partitions all have these replicas, which take turns as the leader.
+pub async fn create_spread(
+    client: &Client,
+    topic: &str,
+    partitions: i32,
+    brokers: &[Machine],
+    configs: &[(&str, &str)],
+) {
+    let replicas = |partition| brokers.iter().copied().cycle().skip(partition).take(brokers.len()).collect();
+    create_assigned(client, topic, (0..partitions as usize).map(replicas).collect(), configs).await;
+}
+
+async fn create_assigned(
+    client: &Client,
+    topic: &str,
+    replicas: Vec<Vec<Machine>>,
+    configs: &[(&str, &str)],
+) {
+    let assignment = |(partition, brokers): (i32, &Vec<Machine>)| {
         CreatableReplicaAssignment::default()
             .with_partition_index(partition)
             .with_broker_ids(broker_ids(brokers))
@@ -45,8 +66,16 @@ pub async fn create_on(client: &Client, topic: &str, partitions: i32, brokers: &
         .with_name(TopicName(text(topic)))
         .with_num_partitions(-1)
         .with_replication_factor(-1)
-        .with_assignments((0..partitions).map(assignment).collect());
+        .with_assignments((0..).zip(&replicas).map(assignment).collect())
+        .with_configs(topic_configs(configs));
     client.until_done(|| request_topic(client, wanted.clone())).await;
+}
+
+fn topic_configs(configs: &[(&str, &str)]) -> Vec<CreatableTopicConfig> {
+    let config = |(key, value): &(&str, &str)| {
+        CreatableTopicConfig::default().with_name(text(*key)).with_value(Some(text(*value)))
+    };
+    configs.iter().map(config).collect()
 }
 
 fn broker_ids(brokers: &[Machine]) -> Vec<BrokerId> {
@@ -60,14 +89,11 @@ pub(super) async fn try_create(
     replicas: i16,
     configs: &[(&str, &str)],
 ) -> io::Result<()> {
-    let config = |(key, value): &(&str, &str)| {
-        CreatableTopicConfig::default().with_name(text(*key)).with_value(Some(text(*value)))
-    };
     let wanted = CreatableTopic::default()
         .with_name(TopicName(text(topic)))
         .with_num_partitions(partitions)
         .with_replication_factor(replicas)
-        .with_configs(configs.iter().map(config).collect());
+        .with_configs(topic_configs(configs));
     request_topic(client, wanted).await
 }
 

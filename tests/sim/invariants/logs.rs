@@ -2,7 +2,7 @@
 //! leaves the same last value of each key.
 
 use crate::net::Machine;
-use crate::scenario::COMPACTED_TOPICS;
+use crate::scenario::{COMPACTED_TOPICS, QUIET_COMPACTED_TOPICS};
 use bytes::Bytes;
 use replication::partition::replica::Replica;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,7 +75,7 @@ pub fn compare(replicas: &[(Machine, Arc<Replica>)]) -> Option<String> {
     let end = replicas.iter().map(|(_, replica)| replica.published_offsets().high_watermark).min()?;
     let start = replicas.iter().map(|(_, replica)| replica.local_log_start()).max()?;
     let topic = replicas.first()?.1.topic();
-    if COMPACTED_TOPICS.contains(&&**topic) {
+    if COMPACTED_TOPICS.contains(&&**topic) || QUIET_COMPACTED_TOPICS.contains(&&**topic) {
         let logs = replicas.iter().map(|(node, replica)| (*node, last_records(replica, start)));
         return compare_values(logs.collect(), end)
             .map(|key| format!("{topic}: key {key:?} differs below {end}"));
@@ -90,6 +90,34 @@ pub fn compare(replicas: &[(Machine, Arc<Replica>)]) -> Option<String> {
         }
     }
     None
+}
+
+/// The in-sync replicas of a quiet compacted partition serve the same keys, and have the same open transactions, also
+/// after an unclean election. They are compared while all their records are committed.
+pub fn compare_in_sync(replicas: &[(Machine, Arc<Replica>)]) -> Option<String> {
+    let is_quiet = |replica: &Replica| QUIET_COMPACTED_TOPICS.contains(&&**replica.topic());
+    let (first, leader) = replicas.iter().find(|(_, it)| is_quiet(it) && it.published_offsets().leads)?;
+    let (epoch, end) = (leader.published_offsets().leader_epoch, leader.published_offsets().high_watermark);
+    let is_settled = |replica: &Replica| {
+        let offsets = replica.published_offsets();
+        replica.is_in_sync() && (offsets.leader_epoch, offsets.log_end) == (epoch, end)
+    };
+    let known = is_settled(leader).then(|| last_records(leader, 0))?;
+    let mut followers = replicas.iter().filter(|(node, replica)| node != first && is_settled(replica));
+    followers.find_map(|(node, follower)| {
+        let pair = format!("{}: the in-sync nodes {first} and {node}", leader.name());
+        let open = [leader, follower].map(|replica| open_transactions(replica));
+        if open[0] != open[1] {
+            return Some(format!("{pair} have open transactions of different producers: {open:?}"));
+        }
+        let key = compare_values(vec![(*first, known.clone()), (*node, last_records(follower, 0))], end)?;
+        Some(format!("{pair} serve different values of key {key:?}"))
+    })
+}
+
+fn open_transactions(replica: &Replica) -> Vec<i64> {
+    let producers = replica.producers().into_iter();
+    producers.filter(|(_, state)| state.txn_first_offset.is_some()).map(|(id, _)| id).collect()
 }
 
 /// The first key with different last values. Keys with a record at `end` or later are left out: some replicas may lack

@@ -45,6 +45,10 @@ pub enum FaultKind {
     UncleanElection,
     /// One connection stalls, so that a request arrives after its retry.
     LateRequest,
+    /// A node shuts down cleanly, and stays down for a while.
+    LongStop,
+    /// All nodes do so, one after the other, and return in any order.
+    LongStopAll,
 }
 
 /// The faults of most scenarios. Repeated ones are more frequent.
@@ -96,5 +100,13 @@ pub const BASIC: [FaultKind; 22] = [
     WrongDate,
 ];
 
-pub const EXTRA: [FaultKind; 6] =
-    [StopAll, SlowNetwork, StalledMetadata, DamagedCheckpoint, UncleanElection, LateRequest];
+pub const EXTRA: [FaultKind; 8] = [
+    StopAll,
+    SlowNetwork,
+    StalledMetadata,
+    DamagedCheckpoint,
+    UncleanElection,
+    LateRequest,
+    LongStop,
+    LongStopAll,
+];

@@ -8,6 +8,7 @@ mod plan;
 use super::combined::background::BackgroundJobs;
 use super::{Cluster, Outcome, backups, schemas, tiering, wait_until_healthy};
 use crate::client::{Client, command};
+use crate::invariants::replicas::ReplicaWatch;
 use crate::invariants::tiers::Tiers;
 use crate::nemesis::Nemesis;
 use crate::setup::Setup;
@@ -38,6 +39,7 @@ pub fn run(seed: u64) -> Outcome {
         },
     );
     let client = client.expect("the clients have started");
+    cluster.world.watch = plan.has_extras.then(|| ReplicaWatch::new(plan.promises().fragile_topics));
     let mut jobs = None;
     if plan.has(Feature::ShareOptions) {
         let started = BackgroundJobs::start(seed, cluster, &client, plan.has_right_clocks());
@@ -57,6 +59,8 @@ pub fn run(seed: u64) -> Outcome {
     }
     wait_until_healthy(&mut cluster.world);
     let outcome = cluster.verify();
+    // The remaining checks discard records on purpose.
+    cluster.world.watch = None;
     // Its redrives move start offsets back, which `verify` would report.
     if let Some(jobs) = jobs {
         cluster.world = jobs.check(cluster.world);

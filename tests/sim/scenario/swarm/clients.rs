@@ -3,6 +3,7 @@
 use super::plan::Feature::*;
 use super::plan::Plan;
 use crate::client::producer::Producer;
+use crate::client::quiet::{QuietPartition, QuietTopic};
 use crate::client::{
     Client, Phase, admin, command, consumer, copier, expiring_offsets, lossy, profiles, queue, reminders,
     restorer, share_group,
@@ -23,6 +24,7 @@ const MAX_SWITCH_TIME: usize = 5_000;
 pub fn start(cluster: &mut Cluster, client: &Client, plan: &Plan) {
     start_applications(cluster, client, plan);
     start_lossy_topics(cluster, client, plan);
+    start_quiet_topics(cluster, client, plan);
     if plan.has(TopicFsync) {
         cluster.world.complete(sync_checked_topics(client, plan));
     }
@@ -89,6 +91,26 @@ fn start_lossy_topics(cluster: &mut Cluster, client: &Client, plan: &Plan) {
             cluster.world.complete(tiering::enable(client.clone(), lossy::UNCLEAN));
         }
         cluster.add_client(lossy::run(client.clone(), lossy::UNCLEAN));
+    }
+}
+
+fn start_quiet_topics(cluster: &mut Cluster, client: &Client, plan: &Plan) {
+    // A mirror rightly stops at records that its source has lost.
+    let has_unclean_elections = plan.faults.contains(&FaultKind::UncleanElection) && !plan.has(Mirror);
+    let topics = [
+        (QuietTopic::Plain, plan.has(QuietPartitions)),
+        (QuietTopic::Emptied, plan.has(QuietPartitions)),
+        (QuietTopic::Compacted, plan.has(QuietCompaction)),
+        (QuietTopic::Transactional, plan.has(QuietCompaction) && plan.has(Transactions)),
+        (QuietTopic::Unclean, plan.has(QuietCompaction) && has_unclean_elections),
+    ];
+    for (topic, _) in topics.into_iter().filter(|(_, is_used)| *is_used) {
+        let mut settings = topic.settings();
+        settings.extend(plan.has(TopicFsync).then_some(("flush.messages", "1")));
+        // The nemesis leaves a stale replica of one partition with two.
+        let (partitions, replicas) = if topic == QuietTopic::Unclean { (1, 2) } else { (3, -1) };
+        cluster.world.complete(admin::create(client, topic.name(), partitions, replicas, &settings));
+        (0..partitions).for_each(|index| cluster.add_client(QuietPartition::new(client, topic, index).run()));
     }
 }
 

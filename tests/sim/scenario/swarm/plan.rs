@@ -1,6 +1,7 @@
 //! The features and the kinds of faults of a run.
 
 use crate::client::lossy;
+use crate::client::quiet::QuietTopic;
 use crate::nemesis::kinds::{self, FaultKind};
 use crate::nemesis::{MAX_CLOCK_ERROR, Promises};
 use crate::random::choose;
@@ -51,6 +52,10 @@ pub enum Feature {
     MirrorTransitions,
     /// A transactional producer without KIP-890.
     SharedEpochs,
+    /// Partitions with rare bursts of records. Some are emptied.
+    QuietPartitions,
+    /// Compacted ones, also with transactions and unclean elections if the seed has those.
+    QuietCompaction,
 }
 
 /// Each feature is in one seed of this many. Expensive ones are rarer.
@@ -80,7 +85,7 @@ const BASIC_FEATURES: [(Feature, u32); 23] = [
     (Schemas, 5),
 ];
 
-const EXTRA_FEATURES: [(Feature, u32); 9] = [
+const EXTRA_FEATURES: [(Feature, u32); 11] = [
     (TopicFsync, 4),
     (ShareOptions, 4),
     (ExpiringOffsets, 3),
@@ -90,6 +95,8 @@ const EXTRA_FEATURES: [(Feature, u32); 9] = [
     (Mirror, 4),
     (MirrorTransitions, 2),
     (SharedEpochs, 2),
+    (QuietPartitions, 2),
+    (QuietCompaction, 2),
 ];
 
 /// One seed in this many has no extra features or faults. With this salt, the seeds in faults.md are among them, so the
@@ -102,15 +109,18 @@ pub struct Plan {
     nodes: usize,
     features: Vec<Feature>,
     pub faults: Vec<FaultKind>,
+    pub has_extras: bool,
 }
 
 impl Plan {
     pub fn draw(seed: u64) -> Plan {
         let rng = &mut Rng::new(!seed);
-        let mut plan = Plan { nodes: choose(rng, &[3, 3, 3, 4, 4, 5]), features: vec![], faults: vec![] };
+        let has_extras = !Rng::new(seed ^ EXTRAS_SALT).one_in(BASIC_ONE_IN);
+        let mut plan =
+            Plan { nodes: choose(rng, &[3, 3, 3, 4, 4, 5]), features: vec![], faults: vec![], has_extras };
         plan.add_some(rng, &BASIC_FEATURES, &kinds::BASIC);
         plan.faults.push(choose(rng, &kinds::BASIC));
-        if !Rng::new(seed ^ EXTRAS_SALT).one_in(BASIC_ONE_IN) {
+        if has_extras {
             let basic = plan.faults.len();
             plan.add_some(rng, &EXTRA_FEATURES, &kinds::EXTRA);
             plan.faults.extend(plan.has(ExpiringOffsets).then_some(FaultKind::Absence));
@@ -145,7 +155,7 @@ impl Plan {
     }
 
     pub fn promises(&self) -> Promises {
-        let mut fragile_topics = vec![lossy::UNCLEAN];
+        let mut fragile_topics = vec![lossy::UNCLEAN, QuietTopic::Unclean.name()];
         if self.has(TopicFsync) {
             fragile_topics.extend([lossy::UNSYNCED, TRANSACTIONS_TOPIC]);
             fragile_topics.extend((!self.relies_on_groups()).then_some(OFFSETS_TOPIC));
