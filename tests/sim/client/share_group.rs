@@ -43,8 +43,9 @@ const SLOW_ONE_IN: usize = 15;
 const MAX_SLOW_WORK: usize = 2 * RECORD_LOCK_MS as usize;
 /// After one connection in this many, another member takes the place of this one.
 const REPLACE_ONE_IN: usize = 8;
-/// The longest time until all records are finished in a cluster without faults.
-const MAX_BACKLOG: Duration = Duration::from_secs(30);
+/// The longest time in which no record is finished in a cluster without faults. The members are slow, so the backlog of
+/// a long outage can take longer.
+const MAX_STANDSTILL: Duration = Duration::from_secs(20);
 
 /// One member after another.
 struct Member {
@@ -78,14 +79,18 @@ pub async fn run(client: Client, has_dead_letters: bool) {
     while client.phase() != Phase::Verify {
         sleep(RETRY_INTERVAL).await;
     }
-    let finished = async {
-        while !client.history.unfinished().is_empty() {
-            sleep(RETRY_INTERVAL).await;
+    while let left @ 1.. = client.history.unfinished().len() {
+        let progress = async {
+            while client.history.unfinished().len() >= left {
+                sleep(RETRY_INTERVAL).await;
+            }
+        };
+        if timeout(MAX_STANDSTILL, progress).await.is_err() {
+            let lost = client.history.unfinished();
+            return client
+                .history
+                .violated(format!("nobody has finished these records of {TOPIC}: {lost:?}"));
         }
-    };
-    if timeout(MAX_BACKLOG, finished).await.is_err() {
-        let lost = client.history.unfinished();
-        client.history.violated(format!("nobody has finished these records of {TOPIC}: {lost:?}"));
     }
     client.history.final_read_done();
 }
