@@ -59,7 +59,7 @@ pub struct Damage {
     len: usize,
     /// The affected records, if any.
     pub offsets: Option<Range<i64>>,
-    contents: Vec<u8>,
+    pub contents: Vec<u8>,
 }
 
 impl Harm {

@@ -10,6 +10,7 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use storage::batch::BatchHeader;
 use storage::checkpoint::OffsetFile;
 use storage::dirs::PartitionName;
 use storage::disk::fault::Rng;
@@ -151,12 +152,29 @@ fn plan_segment(
     let harm = if rng.one_in(3) { *pick(rng, OUTSIDE_CRC)? } else { Harm::any(rng) };
     let mut damage = harm.plan(rng, path, bytes, stale)?;
     let batches = layout(bytes);
+    if may_continue_epoch(&batches, &layout(&damage.contents.clone().into())) {
+        return None;
+    }
     let before = batches.iter().rfind(|(bytes, _)| bytes.end <= damage.bytes.start);
     let after = batches.iter().find(|(bytes, _)| bytes.start >= damage.bytes.end);
     let segment_end = segments.get(index + 1).map_or(log_end, |(next, _)| base_offset(next));
     let start = before.map_or(base_offset(path), |(_, header)| header.next_offset());
     damage.offsets = Some(start..after.map_or(segment_end, |(_, header)| header.base_offset));
     Some(damage)
+}
+
+/// Whether a damaged batch may have the leader epoch of the batch before it. Nothing tells that from a wrong entry in the
+/// epoch history, unless the next batch has the original epoch.
+fn may_continue_epoch(old: &[(Range<usize>, BatchHeader)], new: &[(Range<usize>, BatchHeader)]) -> bool {
+    let epoch = |nth: usize| old.get(nth).map(|(_, header)| header.partition_leader_epoch);
+    old.iter().zip(new).enumerate().any(|(nth, ((_, intact), (_, damaged)))| {
+        let (original, wrong) = (intact.partition_leader_epoch, damaged.partition_leader_epoch);
+        let is_previous = if nth == 0 { wrong.known().is_some() } else { epoch(nth - 1) == Some(wrong) };
+        intact.base_offset == damaged.base_offset
+            && wrong < original
+            && is_previous
+            && epoch(nth + 1) != Some(original)
+    })
 }
 
 fn base_offset(segment: &Path) -> i64 {

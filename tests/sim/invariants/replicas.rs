@@ -53,8 +53,10 @@ impl ReplicaWatch {
 
     fn check_truncations(&mut self, world: &World) -> Option<String> {
         world.views().iter().find_map(|(node, view)| {
-            let repeated = view.replicas.all().iter().find_map(|it| self.truncations.check(*node, it));
-            repeated.or_else(|| truncations::check_losses(*node, &view.replicas, &self.lossy_topics))
+            let wrong = view.replicas.all().iter().find_map(|replica| {
+                self.truncations.check(*node, replica).or_else(|| truncations::check_conflict(*node, replica))
+            });
+            wrong.or_else(|| truncations::check_losses(*node, &view.replicas, &self.lossy_topics))
         })
     }
 

@@ -30,6 +30,12 @@ impl Truncations {
     }
 }
 
+/// A follower refuses to truncate only if its leader has lost committed records without an unclean election.
+pub fn check_conflict(node: Machine, replica: &Replica) -> Option<String> {
+    let offset = replica.conflict()?;
+    Some(format!("{}: node {node} is in conflict with its leader from offset {offset} on", replica.name()))
+}
+
 /// A node reports lost records only after an unclean election, or if all replicas have lost writes.
 pub fn check_losses(node: Machine, table: &PartitionTable, lossy_topics: &[&str]) -> Option<String> {
     table.data_losses().all().into_iter().find_map(|loss| {
