@@ -231,11 +231,17 @@ impl Scenario {
 
     /// Compacts the synced records. The checkpoints stay behind. A transaction marker needs three rounds to go.
     fn compact(&mut self, log: &mut LogWriter) -> Result<(), AppendError> {
-        if self.rng.one_in(2) {
-            self.sync(log)?;
+        // The producer snapshot at the synced end may be of a later roll. If a power failure destroys it, only another
+        // replica can restore the state of a producer whose batches are compacted away.
+        let mut high_watermark = log.synced_end_offset() - 1;
+        if !self.rng.one_in(3) {
+            if let Some(unsynced) = log.unsynced()? {
+                log.synced(unsynced.sync()?);
+            }
+            high_watermark = log.log_end_offset();
+            self.history.synced(high_watermark);
         }
         self.copy = None;
-        let high_watermark = log.synced_end_offset();
         log.on_high_watermark(high_watermark);
         let last_stable = log.view().first_unstable_offset.unwrap_or(high_watermark).min(high_watermark);
         for _ in 0..1 + self.rng.below(3) {
