@@ -198,6 +198,13 @@ impl Shared {
         self.replace_list(&SegmentList::of(&self.view(), true))
     }
 
+    /// Call this before all segments are replaced by a later one. The row of a segment that was truncated earlier would
+    /// pass for a missing first segment.
+    pub fn remove_list(&self) -> io::Result<()> {
+        let _between_syncs = self.between_syncs();
+        self.replace_list(&SegmentList::default())
+    }
+
     fn replace_list(&self, list: &SegmentList) -> io::Result<()> {
         // The files of a failed log may belong to its successor by now.
         if !self.has_failed() && list.crc() != self.list_crc.load(Ordering::SeqCst) {

@@ -116,6 +116,7 @@ impl LogWriter {
     fn clear(&mut self, offset: Offset, now: Now) -> Result<(), LogError> {
         let snapshots = self.snapshots()?;
         self.drop_snapshots(snapshots)?;
+        self.shared.remove_list()?;
         self.shared.dir.sync()?;
         Arc::make_mut(&mut self.epochs).clear();
         self.store_epochs(offset)?;

@@ -179,3 +179,18 @@ fn followers_accept_a_log_start_offset_within_a_batch() {
     let log = fixture.open(LogCheckpoint { log_start_offset: 7, ..CLEAN });
     assert_eq!(read_all(&log, 7, 1 << 20), [(6, 7), (8, 9), (10, 11)]);
 }
+
+#[test]
+fn an_emptied_log_does_not_miss_a_segment_that_was_truncated_before_a_crash() {
+    let fixture = Fixture::new(small());
+    let mut log = fixture.open(CLEAN);
+    (0..20).for_each(|_| _ = append(&mut log, batch(1, 90, 0), 1));
+    sync(&mut log);
+    // No sync follows, so the segment list keeps the segment at 12.
+    log.truncate_to(6, at(0)).unwrap();
+    let mut log = fixture.open(CRASHED);
+    log.truncate_fully_and_start_at(40, at(0)).unwrap();
+
+    let log = fixture.open(CRASHED);
+    assert_eq!((log.log_start_offset(), log.view().damaged_ranges()), (40, vec![]));
+}
