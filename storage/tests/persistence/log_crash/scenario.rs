@@ -142,9 +142,25 @@ impl Scenario {
         if end == End::PowerFailure {
             self.disk.crash();
         }
+        if !self.start.clean && self.rng.one_in(2) {
+            self.let_checkpoints_lag();
+        }
         let has_all_writes = end == End::Kill && !self.start.clean;
         self.start.written_end = has_all_writes.then_some(self.high_watermark);
         self.journal.add((end, self.start));
+    }
+
+    /// The broker may have written its checkpoints after any earlier batch, however much was compacted since.
+    fn let_checkpoints_lag(&mut self) {
+        let Some(batch) = self.history.batches.get(self.rng.below(self.history.batches.len())) else {
+            return;
+        };
+        self.lower_checkpoints_to(batch.next_offset());
+    }
+
+    fn lower_checkpoints_to(&mut self, limit: i64) {
+        self.start.recovery_point = self.start.recovery_point.min(limit);
+        self.high_watermark = self.high_watermark.min(limit);
     }
 
     fn open(&mut self) -> Result<LogWriter, LogError> {

@@ -59,17 +59,19 @@ const EVERYTHING: Mix = &[
 ];
 
 // Some states need a long sequence of particular steps. These mixes reach them often.
-const EMPTY_EPOCHS: Mix = &[(WinElection, 3), (AppendAsFollower, 3), (Truncate, 1), (Sync, 1)];
+const EMPTY_EPOCHS: Mix =
+    &[(WinElection, 3), (AppendAsFollower, 3), (Truncate, 1), (Sync, 1), (DeleteRecords, 1)];
 const COMPACTED_TRANSACTIONS: Mix =
-    &[(AppendIdempotent, 6), (EndTransaction, 3), (Compact, 2), (WriteCheckpoints, 1), (Truncate, 1)];
-const COMPACTED_TAILS: Mix = &[(AppendPlain, 4), (WriteCheckpoints, 1), (Truncate, 2), (Compact, 2)];
+    &[(AppendPlain, 5), (AppendIdempotent, 5), (EndTransaction, 2), (Compact, 2), (Truncate, 1)];
+const COMPACTED_TAILS: Mix = &[(AppendPlain, 4), (WriteCheckpoints, 2), (Truncate, 2), (Compact, 2)];
 
 /// What a seed does to its log.
 pub struct Workload {
     /// Repeated ones are more frequent.
     steps: Vec<Step>,
     keys: usize,
-    producers: usize,
+    /// The ids of the active ones.
+    producers: Vec<i64>,
     pub max_quiet_steps: usize,
     /// So many of four runs end with a clean shutdown, after which no checkpoint lags.
     pub closes_of_four: usize,
@@ -89,10 +91,9 @@ impl Workload {
         }
         let (max_quiet_steps, closes_of_four) = match mix {
             Some(EMPTY_EPOCHS) => (2, 3),
-            Some(_) => (5, 1),
-            None => (5, 2),
+            _ => (5, 2),
         };
-        let (keys, producers) = ([1, 3, 30][rng.below(3)], [1, 2, 6][rng.below(3)]);
+        let (keys, producers) = ([1, 3, 30][rng.below(3)], (0..[1, 2, 6][rng.below(3)]).collect());
         Workload { steps, keys, producers, max_quiet_steps, closes_of_four }
     }
 
@@ -206,8 +207,7 @@ impl Scenario {
 
     /// Lowers the checkpoints first, like the broker.
     fn prepare_truncation(&mut self, limit: i64) {
-        self.start.recovery_point = self.start.recovery_point.min(limit);
-        self.high_watermark = self.high_watermark.min(limit);
+        self.lower_checkpoints_to(limit);
         self.elections.resign();
         self.last.clear();
         // Until its next step the copy contains the truncated batches.
@@ -244,7 +244,7 @@ impl Scenario {
         self.copy = None;
         log.on_high_watermark(high_watermark);
         let last_stable = log.view().first_unstable_offset.unwrap_or(high_watermark).min(high_watermark);
-        for _ in 0..1 + self.rng.below(3) {
+        for _ in 0..[1, 3][self.rng.below(2)] {
             // As after the loss of the cleaner's checkpoint, a round then runs without new records.
             let first_dirty = if self.rng.one_in(4) { log.compacted_end() } else { 0 };
             let limits = CompactionLimits { first_dirty, last_stable, newest: None };
@@ -300,14 +300,22 @@ impl Scenario {
     }
 
     fn append_idempotent(&mut self, log: &mut LogWriter) -> Result<(), AppendError> {
-        let id = self.rng.below(self.workload.producers) as i64;
+        let id = self.workload.producers[self.rng.below(self.workload.producers.len())];
+        // An open transaction contains only transactional batches.
+        let is_transactional = log.producers().has_open_transaction(id) || self.rng.one_in(2);
+        self.append_as_producer(log, id, is_transactional)
+    }
+
+    fn append_as_producer(
+        &mut self,
+        log: &mut LogWriter,
+        id: i64,
+        is_transactional: bool,
+    ) -> Result<(), AppendError> {
         let (mut epoch, mut base_sequence) = self.producers.get(&id).copied().unwrap_or((0, 0));
-        if self.rng.one_in(4) {
+        if self.rng.one_in(5) {
             (epoch, base_sequence) = (epoch + 1, 0);
         }
-        // An open transaction contains only transactional batches. One that is open by mistake stays so if its producer
-        // goes on without transactions.
-        let is_transactional = log.producers().has_open_transaction(id) || self.rng.one_in(3);
         let batch = self.batch(ProducerFields { id, epoch, base_sequence }, is_transactional);
         if let Some(done) = self.append(log, batch.clone())? {
             self.producers.insert(id, (epoch, next_sequence(done.header.last_sequence())));
@@ -325,7 +333,16 @@ impl Scenario {
         let leader_epoch = self.lead(log);
         bytes.assign(log.log_end_offset(), leader_epoch);
         let result = log.append_marker((id, epoch), marker, false, leader_epoch, self.now);
-        self.record(vec![Batch::new(bytes.to_bytes())], result.map(drop))
+        self.record(vec![Batch::new(bytes.to_bytes())], result.map(drop))?;
+        if self.rng.one_in(3) { Ok(()) } else { self.retire_producer(log, id) }
+    }
+
+    /// A last batch lets compaction remove the producer's transaction. No later marker ends it if recovery reopens it.
+    fn retire_producer(&mut self, log: &mut LogWriter, id: i64) -> Result<(), AppendError> {
+        let producers = &mut self.workload.producers;
+        let step = producers.len() as i64;
+        producers.iter_mut().filter(|active| **active == id).for_each(|active| *active += step);
+        self.append_as_producer(log, id, false)
     }
 
     /// Appends batches from a leader, with gaps between them.
@@ -402,7 +419,8 @@ impl Scenario {
         for _ in 0..1 + self.rng.below(3) {
             let timestamp = self.now.wall.unix_ms() - self.rng.below(300) as i64;
             let value = vec![self.rng.next_u64() as u8; self.rng.below(90)];
-            let key = [self.rng.below(self.workload.keys) as u8];
+            // A marker goes only after all records of its transaction, so these have the same key.
+            let key = [if transactional { 0 } else { self.rng.below(self.workload.keys) as u8 }];
             builder.push(timestamp, Some(&key), Some(&value), &[]);
         }
         builder.finish().unwrap()
