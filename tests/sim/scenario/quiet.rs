@@ -65,6 +65,8 @@ struct Focus {
     episodes: usize,
     /// The number of brokers that leave in an episode. Here and in `steps`, repeated choices are more frequent.
     absent: &'static [usize],
+    /// The steps after each of them has left, besides those after the last.
+    steps_between: usize,
     steps: &'static [Step],
 }
 
@@ -72,20 +74,33 @@ const EPOCHS: Focus = Focus {
     topics: &[(QuietTopic::Plain, 6), (QuietTopic::Emptied, 3)],
     episodes: 4,
     absent: &[1, 3, 3, 3],
+    steps_between: 0,
     steps: &[Burst, FillAndEmpty, FillAndEmpty, ElectPreferred, Restart, Restart, RestartAll],
 };
 const COMPACTION: Focus = Focus {
     topics: &[(QuietTopic::Compacted, 9), (QuietTopic::Unclean, 3)],
     episodes: 2,
     absent: &[1, 1, 1, 3],
+    steps_between: 0,
     steps: &[Burst, Compact, Compact, Compact, Restart, Restart, RestartAll, Freeze],
+};
+const UNCLEAN_ELECTIONS: Focus = Focus {
+    topics: &[(QuietTopic::Unclean, 6), (QuietTopic::Compacted, 3)],
+    episodes: 3,
+    absent: &[3],
+    steps_between: 2,
+    steps: &[Burst, Compact, Compact, Restart],
 };
 const TRANSACTIONS: Focus = Focus {
     topics: &[(QuietTopic::Transactional, 6)],
     episodes: 2,
     absent: &[0, 0, 1, 2],
+    steps_between: 0,
     steps: &[Burst, Compact, Compact, Compact, Restart, RestartAll, RestartAll, Freeze],
 };
+
+const FOCUSES: [&Focus; 6] =
+    [&EPOCHS, &COMPACTION, &TRANSACTIONS, &EPOCHS, &UNCLEAN_ELECTIONS, &TRANSACTIONS];
 
 struct Story {
     world: World,
@@ -101,7 +116,7 @@ pub fn run(seed: u64) -> Outcome {
     world.note(&format!("seed {seed}: {:?}", world.setup));
     world.watch = Some(ReplicaWatch::new(vec![QuietTopic::Unclean.name()]));
     let (_phase, client) = client(seed, &world);
-    let focus = [&EPOCHS, &COMPACTION, &TRANSACTIONS][seed as usize % 3];
+    let focus = FOCUSES[seed as usize % FOCUSES.len()];
     let mut story = Story::start(world, Client { brokers: vec![CONTROLLER], ..client }, focus);
     (0..focus.episodes).for_each(|_| story.episode());
     story.finish()
@@ -140,6 +155,7 @@ impl Story {
         for _ in 0..choose(&mut self.world.rng, self.focus.absent) {
             let Some(broker) = self.any_broker(true) else { break };
             self.leave(broker);
+            (0..self.focus.steps_between).for_each(|_| self.step());
         }
         // At least a few steps, so that the absent brokers miss something.
         (0..4).for_each(|_| self.step());
