@@ -27,7 +27,7 @@ seeds! {
     replication {
         trouble: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5, seed_6, seed_7, seed_8, seed_9;
         swarm: seed_42, seed_171, seed_373, seed_768, seed_2172;
-        quiet: seed_0;
+        quiet: seed_3, seed_0, seed_2, seed_7, seed_16, seed_19;
         stops: seed_0, seed_1, seed_2, seed_3;
         two_stops: seed_0, seed_1;
         full_restart: seed_0, seed_1, seed_2, seed_3;
