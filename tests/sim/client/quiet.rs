@@ -149,7 +149,7 @@ impl QuietPartition {
         Ok(offset)
     }
 
-    /// Each has a producer of its own. Once that has expired, no later marker ends a transaction that is open by mistake.
+    /// Each has a producer of its own, so that no later marker ends a transaction that is open by mistake.
     async fn write_transaction(&self, leader: &mut Wire) -> io::Result<()> {
         let name = format!("{}-{}", self.topic.name(), self.client.below(usize::MAX));
         let mut coordinator = copier::coordinator(&self.client, &name, TRANSACTION).await?;

@@ -163,8 +163,8 @@ fn plan_segment(
     Some(damage)
 }
 
-/// Whether a damaged batch may have the leader epoch of the batch before it. Nothing tells that from a wrong entry in the
-/// epoch history, unless the next batch has the original epoch.
+/// Whether a damaged batch may have the leader epoch of the batch before it. Nothing tells that from a wrong entry in
+/// the epoch history, unless the next batch has the original epoch.
 fn may_continue_epoch(old: &[(Range<usize>, BatchHeader)], new: &[(Range<usize>, BatchHeader)]) -> bool {
     let epoch = |nth: usize| old.get(nth).map(|(_, header)| header.partition_leader_epoch);
     old.iter().zip(new).enumerate().any(|(nth, ((_, intact), (_, damaged)))| {

@@ -65,7 +65,7 @@ const COMPACTED_TRANSACTIONS: Mix =
     &[(AppendPlain, 5), (AppendIdempotent, 5), (EndTransaction, 2), (Compact, 2), (Truncate, 1)];
 const COMPACTED_TAILS: Mix = &[(AppendPlain, 4), (WriteCheckpoints, 2), (Truncate, 2), (Compact, 2)];
 
-/// What a seed does to its log.
+/// The steps of a seed, and their parameters.
 pub struct Workload {
     /// Repeated ones are more frequent.
     steps: Vec<Step>,
