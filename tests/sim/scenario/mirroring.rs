@@ -3,6 +3,7 @@
 
 use super::{Cluster, Outcome, TOPICS, client, wait_until_healthy};
 use crate::client::command::{self, bootstrap};
+use crate::client::quiet::QuietTopic;
 use crate::client::{Client, copier, reminders};
 use crate::invariants::logs::{between, map_records};
 use crate::nemesis::Nemesis;
@@ -152,13 +153,13 @@ fn compare(world: &mut World) -> usize {
         records.split_off(&start)
     };
     let images = standby(world).views().into_iter().map(|(_, view)| view.metadata.image());
-    for link in
-        images.flat_map(|image| Vec::from_iter(image.topics.iter().flat_map(|topic| topic.mirror.clone())))
-    {
-        assert!(
-            link.partitions.values().all(|it| it.diverged_at.is_none() && it.lost.is_none()),
-            "a false alarm: {link:?}"
-        );
+    for topic in images.flat_map(|image| Vec::from_iter(image.topics.iter().cloned())) {
+        let Some(link) = &topic.mirror else { continue };
+        // The source may delete these records before the mirror has copied them.
+        let may_lose = *topic.name == *QuietTopic::Emptied.name();
+        let is_calm =
+            link.partitions.values().all(|it| it.diverged_at.is_none() && (may_lose || it.lost.is_none()));
+        assert!(is_calm, "a false alarm in {}: {link:?}", topic.name);
     }
     let (originals, mut count) = (replicas(world), 0);
     for copy in replicas(standby(world)) {
