@@ -130,7 +130,11 @@ pub fn check_renewal(
     let roots = links(old).into_iter().chain(links(new)).filter(Link::is_self_issued);
     let known = Vec::from_iter(links(trusted).into_iter().chain(roots));
     let (old_path, new_path) = (path(old, &known), path(new, &known));
-    if root(&old_path) != root(&new_path) {
+    // Clients may trust only the root, even if this node's trust store has the intermediate CAs.
+    let omits_issuer = |chain: &Certificates, path: &[Link<'_>]| {
+        path.iter().any(|link| !link.is_self_issued() && chain.iter().all(|der| der.as_ref() != link.der))
+    };
+    if root(&old_path) != root(&new_path) || omits_issuer(new, &new_path) && !omits_issuer(old, &old_path) {
         return Err(ChainChange::OtherRoot);
     }
     let validity = |link: &Link<'_>| {
@@ -259,6 +263,7 @@ mod tests {
                 assert_eq!(outcome(new, trusted), expected);
             }
         }
+        assert_eq!(outcome(&[&new], &[&issuer, &root]), "OtherRoot");
         assert!(outcome(&[&of_next, &next], &[&issuer]).starts_with("Untrusted"));
     }
 
