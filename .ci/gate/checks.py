@@ -91,6 +91,7 @@ HEAVY = [
     Check(NIGHTLY, "fresh-properties", (), f"PROPTEST_RNG_SEED={NIGHTLY_SEED} {CARGO} test --workspace --no-fail-fast"),
     fresh_seeds("swarm", 900),
     fresh_seeds("trouble", 600),
+    fresh_seeds("quiet", 300),
     *(fresh_seeds(name, 60) for name in ("balancing", "combined", "damaged_files", "mirroring", "schemas", "tiering")),
     *(fresh_seeds(name, 120) for name in ("failing_jobs", "rewinds", "transitions")),
 ]
