@@ -201,6 +201,11 @@ impl Quorum {
         self.store.is_empty()
     }
 
+    /// The index of the last stored entry, committed or not.
+    pub fn last_index(&self) -> Option<u64> {
+        self.store.last_index()
+    }
+
     /// The log was damaged at startup. This member takes no part in elections until a leader has sent it again.
     pub fn is_repairing(&self) -> bool {
         self.store.is_repairing()

@@ -112,6 +112,10 @@ impl Store {
         state.last().is_none() && state.vote.is_none()
     }
 
+    pub fn last_index(&self) -> Option<u64> {
+        self.shared.state.lock().last().map(|id| id.index)
+    }
+
     /// Approximate bytes of the entries behind the newest snapshot.
     pub fn bytes_since_snapshot(&self) -> u64 {
         self.shared.bytes_since_snapshot.load(Ordering::Relaxed)

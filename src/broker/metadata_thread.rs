@@ -99,11 +99,12 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     let machine = machine.supporting(features.clone());
     let config = Arc::new(controller.policy.config.clone());
     let client = QuorumClient::new(settings.node_id, dialers);
-    let is_copy = settings.is_restored || copy_marker.exists;
-    let copy = is_copy.then(|| RestoredCopy::restrict(bootstrap.clone(), client.clone()));
+    let restrict = || RestoredCopy::restrict(bootstrap.clone(), client.clone());
+    let copy = (settings.is_restored || copy_marker.exists()).then(restrict);
     let (events, queue) = mpsc::channel(EVENT_QUEUE);
     let transport = QuorumTransport::new(client.clone(), late.clone(), events.clone());
     let quorum = Quorum::start(settings, disk, Box::new(machine), transport.clone()).await?;
+    let copy = copy.or_else(|| (bootstrap.is_known_broker() && quorum.is_empty()).then(restrict));
     copy.map(|copy| copy_marker.keep_during(copy, quorum.clone())).transpose()?;
     let metadata = Metadata::start(quorum.clone(), images, controller, Arc::new(client.clone()));
     let admin = QuorumAdmin::new(quorum.clone(), client.with_own_connections(), clock, features);

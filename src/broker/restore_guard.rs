@@ -69,26 +69,34 @@ impl RestoreGuard {
 pub struct CopyMarker {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    pub exists: bool,
+    /// The content of the file: the index of the last log entry of the original.
+    copied_through: Option<u64>,
 }
 
 impl CopyMarker {
     /// `dir` is the locked directory of the metadata log.
     pub fn read(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<CopyMarker> {
         let path = dir.join(MOVED_COPY);
-        Ok(CopyMarker { exists: read_text(&*disk, &path)?.is_some(), disk, path })
+        // If the index is unreadable, every entry may be one of the original.
+        let parse = |text: String| text.trim().parse().unwrap_or(i64::MAX as u64);
+        Ok(CopyMarker { copied_through: read_text(&*disk, &path)?.map(parse), disk, path })
+    }
+
+    pub fn exists(&self) -> bool {
+        self.copied_through.is_some()
     }
 
     /// Keeps the marker for as long as `copy` restricts this node's calls. Must precede the node's first response.
     pub fn keep_during(self, copy: RestoredCopy, quorum: Quorum) -> io::Result<()> {
-        let CopyMarker { disk, path, exists } = self;
-        let has_moved = exists || copy.has_moved(&quorum);
-        if has_moved && !exists {
-            replace_file(&*disk, &path, b"true\n")?;
+        let CopyMarker { disk, path, mut copied_through } = self;
+        if copy.has_moved(&quorum) {
+            let index = quorum.last_index().unwrap_or(0);
+            replace_file(&*disk, &path, format!("{index}\n").as_bytes())?;
+            copied_through = Some(index);
         }
         seam::spawn(async move {
-            if copy.run(quorum, has_moved).await
-                && has_moved
+            if copy.run(quorum, copied_through).await
+                && copied_through.is_some()
                 && let Ok(Err(error)) = seam::blocking(move || disk.remove(&path)).await
             {
                 tracing::warn!(%error, "failed to remove {MOVED_COPY}; retrying at the next startup");

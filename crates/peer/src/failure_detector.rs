@@ -220,7 +220,7 @@ impl FailureDetector {
             known.epoch == epoch && known.is_active() && known.id != self.node
         };
         let Some(known) = image.brokers.get(broker).filter(serves) else { return };
-        if self.client.confirmed.may_be_clone() {
+        if self.client.confirmed.may_be_of_original(epoch) {
             // Clients and followers must not be sent to a broker of the original, which accepts connections.
             return self.fence(broker, epoch, "it has not contacted this restored copy");
         }

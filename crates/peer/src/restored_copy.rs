@@ -10,6 +10,8 @@
 //! ```
 //! The restriction ends once the node has caught up and all addresses of its membership are confirmed. It also ends
 //! once a leader contacts the node at its original's address, because the copy has then replaced the original.
+//!
+//! A broker without a metadata log has the same restriction: the log that it receives may be that of a copy.
 
 use super::DESCRIBE_NODE;
 use super::bootstrap::Bootstrap;
@@ -18,7 +20,7 @@ use super::member_address::MemberAddress;
 use super::membership::REQUEST_TIMEOUT;
 use super::message::{DescribeExtension, decode_description, encode};
 use super::quorum_client::QuorumClient;
-use common::types::BrokerId;
+use common::types::{BrokerEpoch, BrokerId};
 use config::HostPort;
 use futures_util::future::join_all;
 use raft::{Quorum, QuorumState, QuorumStatus};
@@ -32,8 +34,8 @@ use tokio::time::{Instant, sleep};
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The error of a call to another address.
-pub(super) const UNCONFIRMED: &str = "this node is a restored copy, and none of its configured controllers has \
-                                      confirmed the address";
+pub(super) const UNCONFIRMED: &str = "none of the configured controllers has confirmed the address, which may \
+                                      belong to the original of a restored copy";
 
 /// The addresses that a node may call. `None` stands for all. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +44,8 @@ pub(super) struct ConfirmedAddresses(Arc<Mutex<Option<Restriction>>>);
 #[derive(Debug, Default)]
 struct Restriction {
     confirmed: HashSet<HostPort>,
-    has_moved: bool,
+    /// Of a copy that has moved: the index of the last log entry that it has from its original.
+    copied_through: Option<u64>,
 }
 
 impl ConfirmedAddresses {
@@ -55,9 +58,10 @@ impl ConfirmedAddresses {
         self.0.lock().as_ref().is_none_or(|restriction| restriction.confirmed.contains(at))
     }
 
-    /// Whether the metadata may still name running nodes of the original.
-    pub fn may_be_clone(&self) -> bool {
-        self.0.lock().as_ref().is_some_and(|restriction| restriction.has_moved)
+    /// Whether this registration may name a running broker of the original. A broker epoch is a log index.
+    pub fn may_be_of_original(&self, epoch: BrokerEpoch) -> bool {
+        let copied_through = self.0.lock().as_ref().and_then(|restriction| restriction.copied_through);
+        copied_through.is_some_and(|index| epoch.0 <= index as i64)
     }
 
     /// `address` has the format of [`MemberAddress`].
@@ -91,11 +95,11 @@ pub struct RestoredCopy {
 }
 
 impl RestoredCopy {
-    /// Must precede the start of the quorum, which calls the other voters at once.
+    /// Must precede the start of a quorum with a log, which calls the other voters at once.
     pub fn restrict(bootstrap: Bootstrap, client: QuorumClient) -> RestoredCopy {
         let configured = bootstrap.controllers.iter().map(|(_, at)| at);
         let confirmed = configured.chain([&bootstrap.me.address.at]).cloned().collect();
-        *client.confirmed.0.lock() = Some(Restriction { confirmed, has_moved: false });
+        *client.confirmed.0.lock() = Some(Restriction { confirmed, copied_through: None });
         RestoredCopy { bootstrap, client }
     }
 
@@ -106,10 +110,11 @@ impl RestoredCopy {
         !stored.is_some_and(|stored| stored.endpoints().any(|at| *at == me.address.at))
     }
 
-    /// Has addresses confirmed until the restriction ends. Returns `false` if the quorum stops first.
-    pub async fn run(self, quorum: Quorum, has_moved: bool) -> bool {
+    /// Has addresses confirmed until the restriction ends. Returns `false` if the quorum stops first. `copied_through`
+    /// is the last index of the original's log, or `None` if this node has not moved.
+    pub async fn run(self, quorum: Quorum, copied_through: Option<u64>) -> bool {
         let (confirmed, running) = (&self.client.confirmed, Instant::now());
-        confirmed.0.lock().iter_mut().for_each(|restriction| restriction.has_moved = has_moved);
+        confirmed.0.lock().iter_mut().for_each(|restriction| restriction.copied_through = copied_through);
         loop {
             let has_caught_up = self.client.addressees.knows_cluster();
             let status = quorum.status().borrow().clone();
@@ -119,7 +124,7 @@ impl RestoredCopy {
             let is_contacted = quorum.other_leader_silence() < running.elapsed();
             let is_complete =
                 has_caught_up && addresses(&status).all(|address| confirmed.is_confirmed(address));
-            if is_complete || is_contacted && !has_moved {
+            if is_complete || is_contacted && copied_through.is_none() {
                 *confirmed.0.lock() = None;
                 return true;
             }
@@ -147,6 +152,15 @@ mod tests {
     use super::*;
     use common::testing::hang_limit;
     use transport::dialer::Dialers;
+
+    #[test]
+    fn only_copied_registrations_may_name_brokers_of_the_original() {
+        let confirmed = ConfirmedAddresses::default();
+        let suspected = || [40, 41].map(|epoch| confirmed.may_be_of_original(BrokerEpoch(epoch)));
+        assert_eq!(suspected(), [false, false]);
+        *confirmed.0.lock() = Some(Restriction { copied_through: Some(40), ..Restriction::default() });
+        assert_eq!(suspected(), [true, false]);
+    }
 
     #[tokio::test]
     async fn a_copy_calls_only_confirmed_addresses() {

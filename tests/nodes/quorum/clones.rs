@@ -39,6 +39,24 @@ fn a_clone_forms_its_own_cluster_and_never_calls_the_original() {
     }
 }
 
+/// Voter 3 has no copy, so the broker receives its address with the clone's log.
+#[test]
+fn a_broker_that_fetches_the_metadata_of_a_clone_never_calls_the_original() {
+    let roles = [BOTH, BOTH, BOTH, BROKER];
+    let mut original = Cluster::of(&roles, &[]);
+    (1..=4).for_each(|id| original.node(id).kill9());
+    let listener = TcpListener::bind(original.controller(3)).unwrap();
+
+    let mut clone = Cluster::prepared(&roles, &[]);
+    [1, 2, 4].into_iter().for_each(|id| copy(&mut original, &mut clone, id));
+    std::fs::remove_dir_all(clone.node(4).data().join("drave-metadata")).unwrap();
+    [1, 2, 4].into_iter().for_each(|id| clone.node(id).begin());
+    clone.node(4).await_ready();
+    User::of(&clone.node(4).address()).await_success("topic create orders -r 3");
+    listener.set_nonblocking(true).unwrap();
+    assert!(listener.accept().is_err(), "the clone has called the original");
+}
+
 /// Node 3 has only node 1 in its configuration.
 #[test]
 fn a_copy_at_a_new_address_finds_other_voters_through_a_configured_controller() {
