@@ -50,6 +50,13 @@ fn a_broker_that_fetches_the_metadata_of_a_clone_never_calls_the_original() {
     let mut clone = Cluster::prepared(&roles, &[]);
     [1, 2, 4].into_iter().for_each(|id| copy(&mut original, &mut clone, id));
     std::fs::remove_dir_all(clone.node(4).data().join("drave-metadata")).unwrap();
+    for id in [1, 2] {
+        let data = clone.node(id).data();
+        clone.node(id).begin();
+        wait_until("the copy has noticed its move", || data.join(MARKER).exists());
+        clone.node(id).kill9();
+        User::of("").drave(&format!("node mark controller-lost {}", data.display())).ok();
+    }
     [1, 2, 4].into_iter().for_each(|id| clone.node(id).begin());
     clone.node(4).await_ready();
     User::of(&clone.node(4).address()).await_success("topic create orders -r 3");
