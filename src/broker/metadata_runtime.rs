@@ -14,6 +14,7 @@ use metadata::controller::FormCluster;
 use metadata::{Metadata, features};
 use peer::Bootstrap;
 use raft::{QuorumState, QuorumStatus};
+use std::pin::pin;
 use std::time::Duration;
 use storage::kafka_uuid;
 use tokio::sync::{Mutex, oneshot};
@@ -25,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Longest wait of a stop for the disk. Acknowledged entries are on it already.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two log lines about a missing controller.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct MetadataRuntime {
     handles: MetadataHandles,
@@ -129,15 +130,15 @@ impl MetadataRuntime {
             features: features::highest(features::release_0_1()),
             users: metadata_dir::formatted_users(components)?,
         };
-        let found = loop {
-            match self.handles.metadata.submit(command.clone()).await {
-                Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => {
-                    tracing::info!("waiting for a controller; {}", self.reason_to_wait());
-                    sleep(RETRY_INTERVAL).await;
+        let form = async {
+            loop {
+                match self.handles.metadata.submit(command.clone()).await {
+                    Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => sleep(RETRY_INTERVAL).await,
+                    formed => break formed,
                 }
-                formed => break formed.map_err(MetadataRuntimeError::Form)?,
             }
         };
+        let found = self.report_while(form).await.map_err(MetadataRuntimeError::Form)?;
         if let Some(configured) = self.configured_id.clone().filter(|configured| *configured != found) {
             return Err(MetadataRuntimeError::ClusterId { configured, found });
         }
@@ -148,26 +149,30 @@ impl MetadataRuntime {
         metadata_dir::write_cluster_id(components, &found)
     }
 
-    fn reason_to_wait(&self) -> String {
-        let requirement = self.restore_guard.election_requirement(self.handles.quorum.is_repairing());
-        requirement + &self.handles.client.last_errors()
+    /// Logs at intervals why `waiting` has not ended.
+    async fn report_while<T>(&self, waiting: impl Future<Output = T>) -> T {
+        let mut waiting = pin!(waiting);
+        loop {
+            if let Ok(output) = timeout(REPORT_INTERVAL, &mut waiting).await {
+                return output;
+            }
+            let requirement = self.restore_guard.election_requirement(self.handles.quorum.is_repairing());
+            tracing::info!(
+                "still waiting for a controller; {requirement}{}",
+                self.handles.client.last_errors()
+            );
+        }
     }
 
+    /// A restarted node may know a leader that it cannot reach.
     async fn wait_for_leader(&self) -> Result<(), MetadataRuntimeError> {
         let mut status = self.handles.metadata.status();
         let is_settled =
             |status: &QuorumStatus| status.leader.is_some() || matches!(status.state, QuorumState::Failed(_));
-        loop {
-            match timeout(REPORT_INTERVAL, status.wait_for(is_settled)).await {
-                Err(_) => {
-                    tracing::info!("still waiting for a controller; {}", self.reason_to_wait())
-                }
-                Ok(Err(_)) => return Err(MetadataRuntimeError::Failed("it stopped".into())),
-                Ok(Ok(status)) => match &status.state {
-                    QuorumState::Failed(reason) => return Err(MetadataRuntimeError::Failed(reason.clone())),
-                    _ => return Ok(()),
-                },
-            }
+        let settled = self.report_while(status.wait_for(is_settled)).await;
+        match &settled.map_err(|_| MetadataRuntimeError::Failed("it stopped".into()))?.state {
+            QuorumState::Failed(reason) => Err(MetadataRuntimeError::Failed(reason.clone())),
+            _ => Ok(()),
         }
     }
 }

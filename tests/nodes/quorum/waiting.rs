@@ -33,9 +33,11 @@ fn a_new_node_names_a_refused_connection_and_a_refused_certificate() {
 #[test]
 #[ignore = "slow"]
 fn a_restarted_node_names_the_controller_that_it_cannot_reach() {
-    let mut cluster = Cluster::steady(2, &[]);
-    let controller = cluster.controller(1);
-    [1, 2].into_iter().for_each(|id| cluster.node(id).kill9());
-    cluster.node(2).begin();
-    await_reason(cluster.node(2), "waiting for a controller", &controller, "Connection refused");
+    for roles in [BOTH, BROKER] {
+        let mut cluster = Cluster::of(&[BOTH, roles], &[]);
+        let controller = cluster.controller(1);
+        [1, 2].into_iter().for_each(|id| cluster.node(id).kill9());
+        cluster.node(2).begin();
+        await_reason(cluster.node(2), "still waiting for a controller", &controller, "Connection refused");
+    }
 }
