@@ -143,7 +143,7 @@ impl QuorumClient {
         }
         let deadline = Instant::now() + limit;
         let otherwise = async {
-            if !self.reverse.are_required() {
+            if self.reverse.may_be_lacked_by(clients.member.node) {
                 return self.call_dialled(clients, key, body, limit).await;
             }
             if is_raft {

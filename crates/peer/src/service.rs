@@ -275,8 +275,10 @@ impl PeerService {
             return reply(id, Some(encode(&JoinQuorumResponse::OtherCluster(ours.clone()))));
         }
         self.client.confirmed.confirm(&join.address);
+        let address = MemberAddress::parse(&join.address);
+        address.iter().for_each(|address| self.client.reverse.note_join(address));
         reply_later(id, async move {
-            let joined = match MemberAddress::parse(&join.address) {
+            let joined = match address {
                 Some(address) => set_address(&quorum, join.member, &address).await,
                 None => Err(VotersError::NotAMember),
             };

@@ -38,6 +38,8 @@ struct Shared {
     processes: Mutex<BTreeMap<BrokerId, Vec<BrokerProcess>>>,
     accepted: Notify,
     are_required: AtomicBool,
+    /// The brokers that have asked to join and have offered no connection, with the time of the first request.
+    joining: Mutex<BTreeMap<BrokerId, Instant>>,
 }
 
 #[derive(Debug)]
@@ -68,9 +70,17 @@ impl BrokerProcess {
 }
 
 impl ReverseConnections {
-    /// Whether every broker opens them, so that none has to be dialled.
-    pub fn are_required(&self) -> bool {
-        self.0.are_required.load(Ordering::Relaxed)
+    /// Whether the broker may run a release up to 0.6.0, which opens none. Such a broker must receive even a level that
+    /// it lacks, because only then does it stop and log why.
+    pub fn may_be_lacked_by(&self, broker: BrokerId) -> bool {
+        !self.0.are_required.load(Ordering::Relaxed)
+            || self.0.joining.lock().get(&broker).is_some_and(|since| since.elapsed() >= RECONNECT_TIME)
+    }
+
+    pub fn note_join(&self, member: &MemberAddress) {
+        if !member.is_controller && self.find(member, Lane::Small).is_none() {
+            self.0.joining.lock().entry(member.node).or_insert_with(Instant::now);
+        }
     }
 
     pub fn require(&self, are_required: bool) {
@@ -103,6 +113,7 @@ impl ReverseConnections {
         offer: ReverseOffer,
         peer: Arc<ClientInfo>,
     ) -> Box<dyn StreamHandler> {
+        self.0.joining.lock().remove(&address.node);
         let (connection, end) = OpenConnection::without_socket();
         let mut all = self.0.processes.lock();
         all.retain(|_, processes| {

@@ -168,3 +168,17 @@ async fn a_broker_of_an_earlier_release_is_dialled_until_it_offers_a_connection(
         () = upgraded => {}
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_joins_without_offering_a_connection_is_dialled() {
+    let (reverse, member) = (ReverseConnections::default(), MemberAddress::parse(ADDRESS).unwrap());
+    reverse.require(true);
+    reverse.note_join(&member);
+    assert!(!reverse.may_be_lacked_by(member.node), "its offer may be on the way");
+    advance(accepted::RECONNECT_TIME).await;
+    assert!(reverse.may_be_lacked_by(member.node));
+    let peer = Arc::new(ClientInfo::new(0, (Ipv4Addr::LOCALHOST, 1).into(), "".into()));
+    let _stream =
+        reverse.accept(member.clone(), ReverseOffer { process: Uuid::new_v4(), lane: Lane::Small }, peer);
+    assert!(!reverse.may_be_lacked_by(member.node));
+}
