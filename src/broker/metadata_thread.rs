@@ -104,7 +104,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     let (events, queue) = mpsc::channel(EVENT_QUEUE);
     let transport = QuorumTransport::new(client.clone(), late.clone(), events.clone());
     let quorum = Quorum::start(settings, disk, Box::new(machine), transport.clone()).await?;
-    let copy = copy.or_else(|| (bootstrap.is_known_broker() && quorum.is_empty()).then(restrict));
+    let copy = copy.or_else(|| (!bootstrap.me.address.is_controller && quorum.is_empty()).then(restrict));
     copy.map(|copy| copy_marker.keep_during(copy, quorum.clone())).transpose()?;
     let metadata = Metadata::start(quorum.clone(), images, controller, Arc::new(client.clone()));
     let admin = QuorumAdmin::new(quorum.clone(), client.with_own_connections(), clock, features);

@@ -143,7 +143,8 @@ impl RestoredCopy {
         let (controller, confirmed) = decode_description(&response.ok()?)?;
         // Releases up to 0.6.0 call all stored addresses.
         let all = || controller.voters.iter().map(|(_, at)| at).chain(addresses(status)).cloned().collect();
-        (controller.has_log && controller.cluster_id == *cluster_id).then(|| confirmed.unwrap_or_else(all))
+        let is_same = cluster_id.is_none() || controller.cluster_id == *cluster_id;
+        (controller.has_log && is_same).then(|| confirmed.unwrap_or_else(all))
     }
 }
 

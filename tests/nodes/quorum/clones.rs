@@ -41,16 +41,15 @@ fn a_clone_forms_its_own_cluster_and_never_calls_the_original() {
 
 /// Voter 3 has no copy, so the broker receives its address with the clone's log.
 #[test]
-fn a_broker_that_fetches_the_metadata_of_a_clone_never_calls_the_original() {
+fn a_new_broker_of_a_clone_never_calls_the_original() {
     let roles = [BOTH, BOTH, BOTH, BROKER];
-    let mut original = Cluster::of(&roles, &[]);
-    (1..=4).for_each(|id| original.node(id).kill9());
+    let mut original = Cluster::of(&roles[..3], &[]);
+    (1..=3).for_each(|id| original.node(id).kill9());
     let listener = TcpListener::bind(original.controller(3)).unwrap();
 
     let mut clone = Cluster::prepared(&roles, &[]);
-    [1, 2, 4].into_iter().for_each(|id| copy(&mut original, &mut clone, id));
-    std::fs::remove_dir_all(clone.node(4).data().join("drave-metadata")).unwrap();
     for id in [1, 2] {
+        copy(&mut original, &mut clone, id);
         let data = clone.node(id).data();
         clone.node(id).begin();
         wait_until("the copy has noticed its move", || data.join(MARKER).exists());

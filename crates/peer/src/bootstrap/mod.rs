@@ -103,11 +103,6 @@ pub struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// Whether this node is only a broker, and its directories or its configuration name a cluster.
-    pub fn is_known_broker(&self) -> bool {
-        !self.me.address.is_controller && self.cluster_id.is_some()
-    }
-
     /// Returns once this node has a metadata log.
     pub async fn run(&self, quorum: &Quorum, client: &QuorumClient) -> Result<(), BootstrapError> {
         let started = Instant::now();
