@@ -9,13 +9,9 @@ request! {
 
 structs! {
     ApiVersionsRequest {
-        /// The name of the client.
         client_software_name (with_client_software_name): StrBytes, since(3), ignorable;
-        /// The version of the client.
         client_software_version (with_client_software_version): StrBytes, since(3), ignorable;
-        /// The cluster ID the client intends to connect to. Provide both ClusterId and NodeId, if known.
         cluster_id (with_cluster_id): Option<StrBytes>, since(5), ignorable;
-        /// The node ID the client intends to connect to. Provide both ClusterId and NodeId, if known.
         node_id (with_node_id): i32 = -1, since(5), ignorable;
     }
 }

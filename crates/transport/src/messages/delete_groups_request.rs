@@ -9,7 +9,6 @@ request! {
 
 structs! {
     DeleteGroupsRequest {
-        /// The group names to delete.
         groups_names (with_groups_names): Vec<GroupId>;
     }
 }

@@ -9,14 +9,11 @@ request! {
 
 structs! {
     DescribeLogDirsRequest {
-        /// Each topic that we want to describe log directories for, or null for all topics.
         topics (with_topics): Option<Vec<DescribableLogDirTopic>> = Some(Default::default());
     }
 
     DescribableLogDirTopic {
-        /// The topic name.
         topic (with_topic): TopicName;
-        /// The partition indexes.
         partitions (with_partitions): Vec<i32>;
     }
 }

@@ -5,13 +5,12 @@ usage: generate.py SCHEMAS API...
 SCHEMAS is the jar of kafka-clients, or the folder common/message in the resources of its sources.
 
 For each API, such as ShareFetch, this writes a Rust file for the request and one for the response, with all versions
-that the schema has. mod.rs lists the files.
+that the schema has. mod.rs lists the files. The descriptions of the fields are Kafka's text, so they are left out.
 """
 
 import json
 import re
 import sys
-import textwrap
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -111,20 +110,18 @@ class Message:
                 yield ""
             yield f"    {name} {{"
             for field in fields:
-                yield from self.row(field)
+                yield self.row(field)
             yield "    }"
         yield "}"
 
-    def row(self, field: Field) -> Iterator[str]:
-        """The description of a field, then its name, setter, type, default and rules."""
+    def row(self, field: Field) -> str:
+        """The name, setter, type, default and rules of a field."""
         indent = 8 * " "
-        about = textwrap.wrap(field.get("about", ""), COLUMNS - len(indent + "/// "))
-        yield from (f"{indent}/// {line}" for line in about)
         setter = snake_case(field["name"])
         name = "_" + setter if setter in RESERVED else setter
         words = ", ".join([f"{self.rust_type(field)}{self.default(field)}", *self.rules(field)])
         row = f"{indent}{name} (with_{setter}): {words};"
-        yield row if len(row) <= COLUMNS else row.replace("): ", f"):\n{indent}    ", 1)
+        return row if len(row) <= COLUMNS else row.replace("): ", f"):\n{indent}    ", 1)
 
     def rust_type(self, field: Field) -> str:
         element = field["type"].removeprefix("[]")

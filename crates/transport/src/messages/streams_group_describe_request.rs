@@ -9,11 +9,8 @@ request! {
 
 structs! {
     StreamsGroupDescribeRequest {
-        /// The ids of the groups to describe
         group_ids (with_group_ids): Vec<GroupId>;
-        /// Whether to include authorized operations.
         include_authorized_operations (with_include_authorized_operations): bool;
-        /// Whether to include the full topology description from the topology description plugin in the response.
         include_topology_description (with_include_topology_description): bool, since(1);
     }
 }

@@ -9,7 +9,6 @@ request! {
 
 structs! {
     UnregisterControllerRequest {
-        /// The controller ID to unregister.
         controller_id (with_controller_id): i32;
     }
 }

@@ -9,12 +9,8 @@ response! {
 
 structs! {
     UnregisterControllerResponse {
-        /// Duration in milliseconds for which the request was throttled due to a quota violation, or zero if the
-        /// request did not violate any quota.
         throttle_time_ms (with_throttle_time_ms): i32;
-        /// The error code, or 0 if there was no error.
         error_code (with_error_code): i16;
-        /// The top-level error message, or `null` if there was no top-level error.
         error_message (with_error_message): Option<StrBytes> = Some(Default::default());
     }
 }
