@@ -65,7 +65,7 @@ pub struct ProducerIdAndEpoch {
     pub epoch: i16,
 }
 
-/// A topic name and a partition number.
+/// A partition by the name of its topic.
 pub type NamedPartition = (String, i32);
 
 /// A partition by the id of its topic. A new topic with the same name has another id.

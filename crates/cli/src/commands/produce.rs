@@ -77,7 +77,7 @@ pub struct ProduceArgs {
     /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(short = 'z', long, value_name = "codec", default_value = "none", value_parser = codec)]
     compression: Codec,
-    /// Maximum number of records per batch. Share group consumers acquire whole batches
+    /// How many records a batch can hold. Share group consumers acquire whole batches
     #[arg(long, value_name = "records", default_value_t = BATCH_RECORDS, value_parser = clap::value_parser!(u32).range(1..))]
     batch_records: u32,
     #[command(flatten)]

@@ -100,7 +100,7 @@ enum TopicAction {
         /// Resets a setting to its default; may be repeated
         #[arg(long, value_name = "key", group = "change")]
         reset: Vec<String>,
-        /// The new partition count. Adding partitions changes the mapping of keys to partitions
+        /// How many partitions the topic should have. Adding partitions changes the mapping of keys to partitions
         #[arg(short, long, group = "change")]
         partitions: Option<i32>,
         /// The new replication factor. Waits until the replicas are added or removed

@@ -48,7 +48,7 @@ pub struct ConfigsOptions {
     /// k1=v1,k2=[v1,v2]
     #[arg(long)]
     add_config: Option<String>,
-    /// A properties file with settings to add
+    /// Reads the new settings from this properties file
     #[arg(long, conflicts_with = "add_config")]
     add_config_file: Option<PathBuf>,
     #[arg(long, value_delimiter = ',')]

@@ -40,7 +40,7 @@ pub struct ProducerOptions {
     #[arg(long, value_name = "compression-codec", num_args = 0..=1, default_missing_value = "gzip")]
     compression_codec: Option<String>,
     /// Ignored: records are always acknowledged by all in-sync replicas (acks=all)
-    #[arg(long = "request-required-acks", value_name = "request required acks", allow_hyphen_values = true)]
+    #[arg(long = "request-required-acks", value_name = "acks", allow_hyphen_values = true)]
     _acks: Option<String>,
 }
 

@@ -16,7 +16,7 @@ pub struct DeleteOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// {"partitions": [{"topic": "orders", "partition": 1, "offset": 1}], "version": 1}
-    #[arg(long, value_name = "Offset json file path")]
+    #[arg(long, value_name = "file")]
     offset_json_file: PathBuf,
 }
 

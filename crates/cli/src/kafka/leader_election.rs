@@ -25,7 +25,7 @@ pub struct ElectionOptions {
     #[arg(long, group = "partitions")]
     all_topic_partitions: bool,
     /// {"partitions": [{"topic": "orders", "partition": 1}]}
-    #[arg(long, group = "partitions", value_name = "Path to JSON file")]
+    #[arg(long, group = "partitions", value_name = "file")]
     path_to_json_file: Option<PathBuf>,
 }
 

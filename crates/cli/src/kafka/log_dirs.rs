@@ -15,9 +15,9 @@ pub struct LogDirsOptions {
     connection: ConnectionOptions,
     #[arg(long, required = true)]
     describe: bool,
-    #[arg(long, value_name = "Topic list", value_delimiter = ',')]
+    #[arg(long, value_name = "topics", value_delimiter = ',')]
     topic_list: Vec<String>,
-    #[arg(long, value_name = "Broker list", value_delimiter = ',')]
+    #[arg(long, value_name = "broker ids", value_delimiter = ',')]
     broker_list: Vec<i32>,
 }
 

@@ -179,12 +179,12 @@ fn arg_without_effect(name: &'static str) -> Arg {
 #[derive(Clone, Debug, Args)]
 struct ConnectionOptions {
     /// Bootstrap addresses as host:port, separated by commas
-    #[arg(long, value_name = "server to connect to")]
+    #[arg(long, value_name = "host:port")]
     bootstrap_server: String,
     /// A properties file with the client configuration
     #[arg(
         long,
-        value_name = "config property file",
+        value_name = "file",
         aliases = ["admin.config", "consumer.config", "consumer-config", "producer.config", "producer-config"]
     )]
     command_config: Option<PathBuf>,

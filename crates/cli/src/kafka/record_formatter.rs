@@ -37,10 +37,10 @@ pub struct FormatterOptions {
     #[arg(long, value_name = "config file")]
     formatter_config: Option<PathBuf>,
     /// The key deserializer class, such as org.apache.kafka.common.serialization.LongDeserializer
-    #[arg(long, value_name = "deserializer for key")]
+    #[arg(long, value_name = "class")]
     key_deserializer: Option<String>,
     /// The value deserializer class
-    #[arg(long, value_name = "deserializer for values")]
+    #[arg(long, value_name = "class")]
     value_deserializer: Option<String>,
 }
 

@@ -43,7 +43,7 @@ pub struct TopicsOptions {
     /// With --describe, selects the topic by id; overrides --topic
     #[arg(long, requires = "describe", value_parser = topic_id)]
     topic_id: Option<Uuid>,
-    #[arg(long, value_name = "# of partitions")]
+    #[arg(long, value_name = "count")]
     partitions: Option<i32>,
     #[arg(long, value_name = "replication factor")]
     replication_factor: Option<i16>,

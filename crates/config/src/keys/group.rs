@@ -96,12 +96,12 @@ pub(super) const KEYS: &[Key] = &[
         .default("5")
         .at_least(2)
         .broker("group.share.delivery.count.limit")
-        .doc("The maximum number of delivery attempts per record."),
+        .doc("How many times a record can be delivered."),
     int("share.heartbeat.interval.ms")
         .default("5000")
         .at_least(1)
         .broker("group.share.heartbeat.interval.ms")
-        .doc("The heartbeat interval for share group members."),
+        .doc("How often each member of a share group sends a heartbeat."),
     text("share.isolation.level")
         .default("read_uncommitted")
         .one_of(&["read_committed", "read_uncommitted"])
@@ -152,7 +152,7 @@ pub(super) const KEYS: &[Key] = &[
         .default("0")
         .at_least(0)
         .broker("group.streams.num.standby.replicas")
-        .doc("The number of standby replicas per stateful task."),
+        .doc("How many standby copies each stateful task gets."),
     int("streams.num.warmup.replicas")
         .default("2")
         .at_least(0)

@@ -119,7 +119,7 @@ pub(super) const KEYS: &[Key] = &[
         .at_least(0)
         .cluster_wide()
         .family(JITTER)
-        .doc("The maximum random jitter subtracted from log.roll.ms."),
+        .doc("Each segment rolls up to this much earlier than log.roll.ms."),
     int("log.roll.jitter.hours")
         .default("0")
         .at_least(0)

@@ -18,7 +18,7 @@ pub(super) const KEYS: &[Key] = &[
         "The addresses on which this node listens, as NAME://host:port; an empty host means all interfaces.",
     ),
     list("advertised.listeners")
-        .doc("The addresses advertised to clients and other brokers. Defaults to the value of listeners."),
+        .doc("Where clients and other brokers are told to connect. Defaults to the value of listeners."),
     text("listener.security.protocol.map")
         .default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT")
         .doc("Maps each listener name to a security protocol: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
@@ -52,9 +52,9 @@ pub(super) const KEYS: &[Key] = &[
     ),
     text("metadata.log.dir").doc("The directory for the metadata log. Defaults to the first log directory."),
     int("min.insync.replicas").default("1").at_least(1).cluster_wide().doc(
-        "The minimum number of in-sync replicas (ISR) required to accept a write with acks=all. The \
-             first controller's value becomes the cluster's dynamic default, which overrides all configuration \
-             files; drave status warns if a broker's file differs.",
+        "A write with acks=all is refused if the partition has fewer in-sync replicas (ISR) than this. \
+             The first controller's value becomes the cluster's dynamic default, which overrides all \
+             configuration files; drave status warns if a broker's file differs.",
     ),
     flag("unclean.leader.election.enable").default("false").cluster_wide().doc(
         "Whether an out-of-sync replica can be elected leader when no other replica is eligible. This \

@@ -39,7 +39,7 @@ settings! {
     pub struct FetchSettings {
         /// The maximum size of a fetch response. The first batch is returned even if it is larger.
         max_bytes: i32 = int("fetch.max.bytes").default("57671680").at_least(1_024),
-        /// The maximum number of cached incremental fetch sessions.
+        /// How many incremental fetch sessions the broker can cache.
         max_sessions: usize = int("max.incremental.fetch.session.cache.slots").default("1000").at_least(0),
         /// The class that selects the replica that a consumer fetches from: LeaderSelector, or RackAwareReplicaSelector
         /// for follower fetching.

@@ -55,7 +55,7 @@ settings! {
     pub struct ShareGroupDefaults {
         /// The maximum number of members in a share group.
         max_size: usize = int("group.share.max.size").default("200").between(1, 1_000),
-        /// The maximum number of share sessions on this broker. Each share consumer that fetches from it uses one.
+        /// How many share sessions this broker can hold. Each share consumer that fetches from it uses one.
         max_sessions: usize = int("group.share.max.share.sessions").default("2000").at_least(1),
         /// How long a share group member can go without a heartbeat before it is removed.
         session_timeout_ms: i32 = int("group.share.session.timeout.ms").default("45000").at_least(1),
@@ -63,7 +63,7 @@ settings! {
         min_session_timeout_ms: i32 = int("group.share.min.session.timeout.ms").default("45000").at_least(1),
         /// The maximum session timeout that a share group can set.
         max_session_timeout_ms: i32 = int("group.share.max.session.timeout.ms").default("60000").at_least(1),
-        /// The heartbeat interval for share group members.
+        /// How often each member of a share group sends a heartbeat.
         heartbeat_interval_ms: i32 = int("group.share.heartbeat.interval.ms").default("5000").at_least(1),
         /// The minimum heartbeat interval that a share group can set.
         min_heartbeat_interval_ms: i32 = int("group.share.min.heartbeat.interval.ms").default("5000").at_least(1),
@@ -95,7 +95,7 @@ settings! {
         max_record_lock_duration_ms: i32 = int("group.share.max.record.lock.duration.ms")
             .default("60000")
             .between(30_000, 3_600_000),
-        /// The maximum number of delivery attempts per record.
+        /// How many times a record can be delivered.
         delivery_count_limit: i32 = int("group.share.delivery.count.limit").default("5").between(2, 10),
         /// The minimum delivery limit that a share group can set.
         min_delivery_count_limit: i32 = int("group.share.min.delivery.count.limit").default("2").between(2, 5),

@@ -38,7 +38,7 @@ settings! {
         max_assignment_interval_ms: i32 = int("group.streams.max.assignment.interval.ms").default("15000").at_least(0),
         /// How long an empty streams group waits for more members to join before its first assignment.
         initial_rebalance_delay_ms: i32 = int("group.streams.initial.rebalance.delay.ms").default("3000").at_least(0),
-        /// The number of standby replicas per stateful task.
+        /// How many standby copies each stateful task gets.
         standby_replicas: i32 = int("group.streams.num.standby.replicas").default("0").at_least(0),
         /// The maximum number of standby replicas that a streams group can set.
         max_standby_replicas: i32 = int("group.streams.max.standby.replicas").default("2").at_least(0),

@@ -114,7 +114,7 @@ settings! {
             .default("CreateTime")
             .one_of(&["CreateTime", "LogAppendTime"])
             .broker("log.message.timestamp.type"),
-        /// The minimum number of in-sync replicas (ISR) required to accept a write with acks=all.
+        /// A write with acks=all is refused if the partition has fewer in-sync replicas (ISR) than this.
         min_insync_replicas: i32 = int("min.insync.replicas").default("1").at_least(1).broker("min.insync.replicas"),
         /// The partition size above which the oldest segments are deleted; -1 means no limit.
         retention_bytes: i64 = long("retention.bytes").default("-1").broker("log.retention.bytes"),
@@ -127,7 +127,7 @@ settings! {
             .default("10485760")
             .at_least(4)
             .broker("log.index.size.max.bytes"),
-        /// The maximum random jitter subtracted from segment.ms.
+        /// Each segment rolls up to this much earlier than segment.ms, so that partitions do not all roll at once.
         segment_jitter_ms: i64 = long("segment.jitter.ms").default("0").at_least(0).broker("log.roll.jitter.ms"),
         /// The age at which the active segment is rolled even if it is not full.
         segment_ms: i64 = long("segment.ms").default("604800000").at_least(1).broker("log.roll.ms"),

@@ -45,7 +45,7 @@ pub struct ResetOptions {
     #[arg(long, value_name = "number-of-offsets", allow_negative_numbers = true)]
     shift_by: Option<i64>,
     /// Resets to the offsets in a CSV file
-    #[arg(long, value_name = "path to CSV file")]
+    #[arg(long, value_name = "file")]
     from_file: Option<PathBuf>,
 }
 

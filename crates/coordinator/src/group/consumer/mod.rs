@@ -66,7 +66,7 @@ pub struct ConsumerProtocolGroup {
     regex_members: NameCounts,
     /// The number of members that prefer each assignor.
     assignor_votes: NameCounts,
-    /// The number of members that use the classic protocol.
+    /// How many members are classic consumers.
     classic_members: usize,
     /// The number of entries in `current` that have not reached `target_epoch`.
     unreconciled: usize,
