@@ -11,15 +11,16 @@ use tracing_subscriber::EnvFilter;
 /// `raft` logs the failures of openraft itself.
 const DEFAULT: &str = "info,openraft=off";
 
-/// Modules that log in a release, and the modules that write those lines now. A submodule needs no row.
+/// Modules that log in a release, and the modules that write those lines now. A row includes the submodules.
 const MOVED: &[(&str, &str)] = &[
     ("drave::services::auto_create", "drave::services::topics::auto_create"),
+    ("drave::services::backup", "drave_backup"),
     ("drave::services::markers", "drave::services::transactions::markers"),
-    ("drave::services::metadata_wait", "drave::services::topics::metadata_wait"),
-    ("drave::services::mirror::orders", "drave::services::mirror::requests"),
+    ("drave::services::metadata_wait", "drave_host::metadata_wait"),
     ("drave::services::protections", "drave::services::access::node_security"),
     ("drave::services::share_state", "drave::services::share_groups::share_state"),
     ("drave::services::share_work", "drave::services::share_groups::share_work"),
+    ("drave::services::topics::metadata_wait", "drave_host::metadata_wait"),
     ("drave_replication::partition::reconcile::set_aside", "drave_replication::partition::reconcile::stray"),
     ("drave_transport::sasl::kerberos::initiator", "drave_credentials::sasl::kerberos::initiator"),
     ("drave_transport::tls::authority", "drave_credentials::authority"),
@@ -60,9 +61,12 @@ fn translate(filter: &str, moved: &[(&str, &str)]) -> String {
     directives.sort_by_key(|(target, _)| target.len());
     let mut copies = String::new();
     for (target, rest) in directives {
-        for (_, new) in moved.iter().filter(|(old, new)| old.starts_with(target) && !new.starts_with(target))
-        {
-            copies.extend([*new, rest, ","]);
+        for (old, new) in moved {
+            if old.starts_with(target) && !new.starts_with(target) {
+                copies.extend([*new, rest, ","]);
+            } else if let Some(submodule) = target.strip_prefix(old).filter(|it| it.starts_with("::")) {
+                copies.extend([*new, submodule, rest, ","]);
+            }
         }
     }
     copies + filter
@@ -94,6 +98,11 @@ mod tests {
                 assert_eq!(translate(&filter, EXAMPLE), format!("a::new{rest},{filter}"));
             }
         }
+    }
+
+    #[test]
+    fn a_submodule_moves_with_its_parent() {
+        assert_eq!(translate("a::old::jobs=off", EXAMPLE), "a::new::jobs=off,a::old::jobs=off");
     }
 
     #[test]
@@ -141,7 +150,7 @@ mod tests {
     #[test]
     fn the_new_modules_exist() {
         for (_, new) in MOVED {
-            let (package, module) = new.split_once("::").unwrap();
+            let (package, module) = new.split_once("::").unwrap_or((new, "lib"));
             let package =
                 package.strip_prefix("drave_").map_or(String::new(), |name| format!("crates/{name}"));
             let path = Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -24,15 +24,15 @@ const FILE_LINES: usize = 800;
 const FILES_PER_TYPE: usize = 3;
 /// The types that are spread over more files, with their package. No type may be added, and no number raised.
 const SPREAD_TYPES: &[(&str, &str, usize)] = &[
+    ("backup", "Restore", 6),
     ("client", "ClusterClient", 25),
     ("config", "BrokerConfig", 4),
     ("coordinator", "ClassicGroup", 8),
     ("coordinator", "ConsumerProtocolGroup", 6),
     ("coordinator", "GroupDraft", 4),
     ("coordinator", "GroupMachine", 14),
-    ("drave", "Mirror", 25),
-    ("drave", "Restore", 6),
     ("drave", "SchemaRegistry", 6),
+    ("mirror", "Mirror", 25),
     ("peer", "QuorumAdmin", 4),
     ("placement", "DraftLayout", 5),
     ("replication", "Fetcher", 5),

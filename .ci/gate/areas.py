@@ -5,8 +5,8 @@ import re
 # Process tests and simulation seeds carry their area in their name. Other tests are matched as "PROGRAM NAME", with
 # nextest's name of the program. The first match wins.
 UNIT_TESTS = {
-    "mirrors": r"drave(-cli)? (\w+::)?mirrors?::",
-    "tiering": r"drave-tiered |drave(-cli|-replication)? (\w+::)*(backup|tiering)::",
+    "mirrors": r"drave-mirror |drave(-cli)? (\w+::)?mirrors?::",
+    "tiering": r"drave-(backup|tiered) |drave(-cli|-replication)? (\w+::)*(backup|tiering)::",
     "schemas": r"drave-schema |drave(-cli)? (\w+::)?schemas?::",
     "queues": r"drave-(share|schedule|sqs)\b|"
     r"drave(-coordinator)? (\w+::)?(share\w*|queues|schedules|dead_letters)::",
@@ -19,7 +19,7 @@ UNIT_TESTS = {
     "quorum": r"drave-(raft|metadata|peer|placement)\b|base2histogram |drave \w+::balancer::",
     "replication": r"drave-(replication|sim)\b",
     "storage": r"drave-storage\b",
-    "protocol": r"drave-(common|config|net|transport) |drave(::counts|::bin/drave)? ",
+    "protocol": r"drave-(common|config|host|net|transport) |drave(::counts|::bin/drave)? ",
     "packaging": r"drave::(compose|packaging) ",
     "ecosystem": r"drave-bench\b",
     "lint": r"drave::tidy ",

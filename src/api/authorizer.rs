@@ -6,8 +6,8 @@
 use super::audit::audited_client;
 use super::context::{Context, ControllerContext, ServingNode};
 use super::routes::route;
-use crate::services::access::acls;
 use common::types::ErrorCode;
+use host::acls;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::CLUSTER_NAME;

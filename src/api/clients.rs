@@ -2,8 +2,8 @@
 
 use super::context::{Context, Node};
 use super::private_calls::CallResult;
-use crate::services::private_call::{Encoded, Payload};
 use bytes::Bytes;
+use host::private_call::{Encoded, Payload};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;

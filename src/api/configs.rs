@@ -9,9 +9,9 @@ mod warnings;
 
 use super::authorizer::Resource;
 use super::context::{Context, ServingNode};
-use crate::services::topics::configs::effective;
 use common::types::ErrorCode;
 use config::{ConfigEntry, Overrides, SCHEDULE_TARGET};
+use host::configs::effective;
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;

@@ -7,7 +7,6 @@ use super::context::{Context, Node};
 use super::fetch::session::TopicKey;
 use super::metadata::topic_name;
 use super::private_calls::{CallError, CallResult};
-use crate::services::private_call::Payload;
 use crate::services::scrub::checks::{
     ABANDONED_AFTER, CheckJob, MAX_CHECKS, check_metadata_log, unrepaired_damage,
 };
@@ -15,6 +14,7 @@ use bytes::Bytes;
 use common::audit::AuditOutcome;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid};
+use host::private_call::Payload;
 use metadata::change::Operation;
 use metadata::controller::{FailedLog, LogsFailed, LogsMissing, MissingLog};
 use metadata::image::PartitionImage;

@@ -5,9 +5,9 @@
 //! an idempotent producer would have to retry all of them, and the batches of any other could be reordered.
 
 use super::context::{Context, TopicLookup};
-use crate::services::topics::metadata_wait::catch_up;
 use common::types::{ErrorCode, Mono, TopicPartition};
 use futures_util::FutureExt;
+use host::metadata_wait::catch_up;
 use metadata::MetadataImage;
 use std::sync::Arc;
 use std::time::Duration;

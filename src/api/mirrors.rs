@@ -4,13 +4,13 @@ use super::audit::private_change;
 use super::configs::requester;
 use super::context::Context;
 use super::private_calls::CallResult;
-use crate::services::mirror::{self, LedPositions, LocalChunk, PositionsRequest, RecordsRequest};
-use crate::services::private_call::WithBatches;
 use common::audit::AuditOutcome;
 use common::mirror::{
     MirrorChangeRequest, MirrorCreation, MirrorPromotion, MirrorRejoin, MirrorReport, MirrorRequest,
     MirrorSource,
 };
+use host::private_call::WithBatches;
+use mirror::{LedPositions, LocalChunk, PositionsRequest, RecordsRequest};
 use serde_json::{Value, json};
 
 pub(super) fn is_change(request: &MirrorRequest) -> bool {

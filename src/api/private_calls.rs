@@ -12,19 +12,21 @@ use super::{
     ApiReply, activity, backup, balancer, clients, integrity, mirrors, reports, schemas, transactions,
 };
 use crate::services::activity::report::{ActivityQuery, ActivityReport};
-use crate::services::backup::{LoadPosition, LoadStep};
-use crate::services::balancer::{BrokerLoad, LoadRequest};
-use crate::services::mirror::{LedPositions, LocalChunk, PositionsRequest, RecordsRequest};
-use crate::services::private_call::{Encoded, Payload, PrivateCall, WithBatches};
-use crate::services::schemas::{SchemaLogChunk, SchemaLogPosition, UserRequest};
-use crate::services::steps::BackupStep;
-use crate::services::transactions::transaction_calls::TransactionCall;
+use crate::services::balancer::{BrokerLoad, LOAD_CALL, LoadRequest};
+use crate::services::schemas::{
+    SCHEMA_CHANGE_CALL, SCHEMA_LOG_CALL, SchemaLogChunk, SchemaLogPosition, UserRequest,
+};
+use crate::services::transactions::transaction_calls::{TRANSACTION_CALL, TransactionCall};
+use ::backup::{LoadPosition, LoadStep, RESTORE_CALL};
 use bytes::Bytes;
 use common::mirror::{MirrorReport, MirrorRequest};
 use common::types::ErrorCode;
 use futures_util::future::{BoxFuture, FutureExt};
+use host::private_call::{Encoded, Payload, PrivateCall, WithBatches};
+use host::steps::{BackupStep, STEP_CALL};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use metadata::change::Operation::{self, Alter, ClusterAction, Describe};
+use mirror::{LedPositions, LocalChunk, POSITIONS_CALL, PositionsRequest, RECORDS_CALL, RecordsRequest};
 use placement::report::{BalancerReport, BalancerRequest};
 use schema::registry::{RegistryRequest, RegistryResponse};
 use transport::wire::backup::BackupRequest;
@@ -41,11 +43,13 @@ const UNLIMITED: usize = usize::MAX;
 ///
 /// ```text
 /// TAG: Request => Response, nodes(handler), reply, audit class,
-///     permission on the cluster [, Alter if is_change], size limit, first drave.version;
+///     permission on the cluster [, Alter if is_change], size limit, since first drave.version;
 /// ```
+///
+/// A call that brokers send to each other ends with `as` and its [`PrivateCall`], which has that level.
 macro_rules! private_calls {
     ($($tag:ident: $request:ty => $response:ty, $nodes:ident($handler:path), $reply:ident, $audit:ident,
-        $permission:expr $(, Alter if $is_change:path)?, max $max_bytes:expr, since $since:literal;)*) => {
+        $permission:expr $(, Alter if $is_change:path)?, max $max_bytes:expr, $(since $since:literal)? $(as $call:path)?;)*) => {
         /// All private calls, by tag.
         pub static PRIVATE_CALLS: &[PrivateCallRow] = &[$(PrivateCallRow {
             tag: tagged::$tag,
@@ -53,7 +57,11 @@ macro_rules! private_calls {
             permission: $permission,
             has_changes: !<[fn(&$request) -> bool]>::is_empty(&[$($is_change)?]),
             max_bytes: $max_bytes,
-            since: $since,
+            since: $($since)? $({
+                let call: PrivateCall<$request, $response> = $call;
+                assert!(call.tag == tagged::$tag);
+                call.since
+            })?,
             is_on_controllers: private_calls!(@is_on_controllers $nodes),
             audit: AuditClass::$audit,
             reply: Reply::$reply,
@@ -67,11 +75,6 @@ macro_rules! private_calls {
                 Ok(response.to_field())
             }.boxed(),
         }),*];
-        $(impl PrivateCall for $request {
-            const TAG: i32 = tagged::$tag;
-            const SINCE: i16 = $since;
-            type Response = $response;
-        })*
     };
     (@is_on_controllers any_node) => { true };
     (@is_on_controllers broker) => { false };
@@ -95,35 +98,35 @@ private_calls! {
     BACKUP: BackupRequest => Encoded, broker(backup::serve), Alone, Handler,
         None, Alter if backup::is_change, max 8 * MIB, since 6;
     BACKUP_STEP: BackupStep => Encoded, broker(backup::perform_step), Alone, NoEvent,
-        Some(ClusterAction), max UNLIMITED, since 6;
+        Some(ClusterAction), max UNLIMITED, as STEP_CALL;
     // Listing and altering reassignments need the same permissions.
     BALANCER: Option<BalancerRequest> => BalancerReport, broker(balancer::serve), Alone, Handler,
         Some(Describe), Alter if Option::is_some, max KIB, since 6;
     BROKER_LOAD: LoadRequest => BrokerLoad, broker(balancer::measure), Alone, NoEvent,
-        Some(ClusterAction), max UNLIMITED, since 6;
+        Some(ClusterAction), max UNLIMITED, as LOAD_CALL;
     // The limit fits a large trust store.
     MIRROR: MirrorRequest => MirrorReport, broker(mirrors::serve), Alone, Handler,
         Some(Describe), Alter if mirrors::is_change, max 512 * KIB, since 6;
     MIRROR_POSITIONS: PositionsRequest => LedPositions, broker(mirrors::positions), Alone, NoEvent,
-        Some(ClusterAction), max UNLIMITED, since 6;
+        Some(ClusterAction), max UNLIMITED, as POSITIONS_CALL;
     // The limit fits the registry's largest body with every character escaped.
     SCHEMA_REQUEST: RegistryRequest => RegistryResponse, broker(schemas::serve), Alone, Handler,
         None, max 32 * MIB, since 6;
     SCHEMA_CHANGE: UserRequest => RegistryResponse, broker(schemas::write), Alone, NoEvent,
-        Some(ClusterAction), max UNLIMITED, since 6;
+        Some(ClusterAction), max UNLIMITED, as SCHEMA_CHANGE_CALL;
     SCHEMA_LOG: SchemaLogPosition => WithBatches<SchemaLogChunk>, broker(schemas::read_log), Alone, NoEvent,
-        Some(ClusterAction), max UNLIMITED, since 6;
+        Some(ClusterAction), max UNLIMITED, as SCHEMA_LOG_CALL;
     MIRROR_RECORDS: RecordsRequest => WithBatches<LocalChunk>, broker(mirrors::records), Alone, NoEvent,
-        Some(ClusterAction), max UNLIMITED, since 7;
+        Some(ClusterAction), max UNLIMITED, as RECORDS_CALL;
     RESTORE_RECORDS: WithBatches<LoadStep> => LoadPosition, broker(backup::load), Alone, NoEvent,
-        Some(ClusterAction), max UNLIMITED, since 8;
+        Some(ClusterAction), max UNLIMITED, as RESTORE_CALL;
     LEASES: LeaseRequest => WithBatches<LeaseResponse>, broker(leases::serve), Pipelined, Access,
         None, max 256 * KIB, since 8;
     // The same permission changes any user's password.
     SQS_SECRET: SqsSecretRequest => String, broker(sqs_secrets::serve), Alone, Handler,
         Some(Alter), max 4 * KIB, since 8;
     TRANSACTION: TransactionCall => Encoded, broker(transactions::serve_broker_call), Pipelined, NoEvent,
-        Some(ClusterAction), max UNLIMITED, since 7;
+        Some(ClusterAction), max UNLIMITED, as TRANSACTION_CALL;
 }
 
 /// One row of the table of private calls.

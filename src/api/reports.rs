@@ -4,9 +4,9 @@ use super::authorizer::Resource;
 use super::context::{Context, FILTERED_LOG, Node};
 use super::private_calls::{CallError, CallResult};
 use super::problems;
-use crate::services::private_call::{Encoded, Payload};
 use bytes::Bytes;
 use common::seam;
+use host::private_call::{Encoded, Payload};
 use metadata::change::Operation;
 use transport::wire::tagged;
 

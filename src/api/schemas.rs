@@ -3,8 +3,8 @@
 use super::audit::audited_client;
 use super::context::Context;
 use super::private_calls::CallResult;
-use crate::services::private_call::WithBatches;
 use crate::services::schemas::{SchemaLogChunk, SchemaLogPosition, UserRequest};
+use host::private_call::WithBatches;
 use schema::registry::{RegistryRequest, RegistryResponse};
 
 pub(super) async fn serve(cx: &Context, request: RegistryRequest) -> CallResult<RegistryResponse> {

@@ -4,9 +4,9 @@ use super::audit::private_change;
 use super::authorizer::Resource;
 use super::context::{Context, ControllerContext};
 use super::private_calls::{CallError, CallResult};
-use crate::services::topics::metadata_wait::catch_up;
 use common::audit::AuditOutcome;
 use common::types::ErrorCode;
+use host::metadata_wait::catch_up;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -13,7 +13,7 @@ use crate::services::lag::group_lag;
 use crate::services::leaders::events;
 use crate::services::share_groups::{share_outcomes, share_state, share_stats};
 use crate::services::transactions::hanging_transactions;
-use crate::services::{Services, activity, balancer, cordon, failed_links, mirror, queues, scrub, tiering};
+use crate::services::{Services, activity, balancer, cordon, failed_links, queues, scrub, tiering};
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;

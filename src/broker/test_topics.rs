@@ -3,10 +3,10 @@
 use super::Broker;
 use super::registration::RETRY_INTERVAL;
 use crate::api::Node;
-use crate::services::LocalBroker;
 use crate::services::topics::auto_create::internal_topic;
 use common::types::{BrokerId, ErrorCode};
 use futures_util::future::BoxFuture;
+use host::LocalBroker;
 use metadata::MetadataImage;
 use metadata::controller::{CreateTopics, NewTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use tokio::time::sleep;

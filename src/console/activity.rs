@@ -9,12 +9,12 @@ use crate::services::activity::report::{
     ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, GroupTotals, HistoryPoint,
     TopicActivity,
 };
-use crate::services::topics::configs::effective;
 use cli::ConsoleClient;
 use client::ClientError;
 use common::types::BrokerId;
 use config::{Overrides, TopicConfig, is_coordinator_topic, schedule_target};
 use futures_util::future::join_all;
+use host::configs::effective;
 use hyper::body::Bytes;
 use metadata::change::Operation;
 use metadata::controller::OFFSETS_TOPIC;

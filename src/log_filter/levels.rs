@@ -15,6 +15,9 @@ const ROOT: &str = "root";
 const ROOT_TARGET: &str = "drave";
 /// The other packages that log.
 const UNPREFIXED: [&str; 5] = ["raft", "schedule", "share", "storage", "tiered"];
+const SERVICES: &str = "drave::services";
+/// The packages that log, and belong to the logger of the services.
+const SERVICE_PACKAGES: [&str; 2] = ["drave_backup", "drave_host"];
 /// The packages with the prefix that log, and the layers of this one.
 const TARGETS: &[&str] = &[
     ROOT_TARGET,
@@ -23,7 +26,7 @@ const TARGETS: &[&str] = &[
     "drave::console",
     "drave::http",
     "drave::monitoring",
-    "drave::services",
+    SERVICES,
     "drave_common",
     "drave_coordinator",
     "drave_credentials",
@@ -111,8 +114,10 @@ impl LogLevels {
     fn directives(&self) -> String {
         let root = self.changed.get(ROOT_TARGET).into_iter();
         let inherited = root.flat_map(|level| UNPREFIXED.map(|target| format!("{target}={level}")));
+        let services = self.changed.get(SERVICES).into_iter();
+        let services = services.flat_map(|level| SERVICE_PACKAGES.map(|target| format!("{target}={level}")));
         let changed = self.changed.iter().map(|(target, level)| format!("{target}={level}"));
-        Vec::from_iter(inherited.chain([self.initial.clone()]).chain(changed)).join(",")
+        Vec::from_iter(inherited.chain([self.initial.clone()]).chain(services).chain(changed)).join(",")
     }
 
     fn describe(&self) -> BTreeMap<String, &'static str> {
@@ -192,6 +197,12 @@ mod tests {
     fn packages_without_the_prefix_follow_the_root_too() {
         let shown = started("info,raft=warn").with(&[("root", Some("DEBUG"))]).unwrap().describe();
         assert_eq!([shown["storage"], shown["raft"]], ["DEBUG", "WARN"]);
+    }
+
+    #[test]
+    fn backups_follow_the_logger_of_the_services() {
+        let shown = started("info").with(&[("drave::services", Some("DEBUG"))]).unwrap().describe();
+        assert_eq!([shown["drave_backup"], shown["drave_net"]], ["DEBUG", "INFO"]);
     }
 
     #[test]

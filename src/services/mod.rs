@@ -6,24 +6,21 @@
 //! |---|---|
 //! | run until the broker stops | an `async fn`, listed in `broker::tasks` |
 //! | run while this broker leads a partition | `LeaderTasks`, from [`leaders::events::role_changed`] |
-//! | call the leader of a partition | [`LeaderClient::route`] and `leaders::leader_calls::send` or `private_call::send` |
+//! | call the leader of a partition | [`LeaderClient::route`] and `host::leader_calls::send` or `PrivateCall::send` |
 
 pub mod access;
 pub mod activity;
-pub mod backup;
 pub mod balancer;
 pub mod cordon;
 pub mod failed_links;
 pub mod lag;
 pub mod leaders;
-pub mod mirror;
-pub mod private_call;
 pub mod queues;
 pub mod schedules;
 pub mod schemas;
 pub mod scrub;
 pub mod share_groups;
-pub mod steps;
+mod steps;
 pub mod tiering;
 pub mod topics;
 pub mod transactions;
@@ -31,9 +28,7 @@ pub mod transactions;
 use activity::ActivityHistory;
 use backup::{BackupServices, Backups};
 use balancer::BalancerStatus;
-use common::seam::Clock;
-use common::types::BrokerId;
-use config::{BrokerConfig, Overrides, TopicConfig};
+use config::{Overrides, TopicConfig};
 use coordinator::group::config::GroupConfig;
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::share::config::ShareStateConfig;
@@ -41,14 +36,14 @@ use coordinator::share::coordinator::ShareCoordinator;
 use coordinator::transaction::config::TransactionConfig;
 use coordinator::transaction::coordinator::TransactionCoordinator;
 use failed_links::FailedLinks;
+use host::LocalBroker;
+use host::steps::Steps;
 use lag::group_lag::GroupLags;
 use leaders::internal_producer::InternalProducer;
 use leaders::leader_tasks::LeaderTasks;
-use metadata::Metadata;
 use mirror::MirrorServices;
 use peer::{BrokerConnector, LeaderClient, ShareStateClient, ShareTurnsClient};
 use queues::Queues;
-use replication::partition::table::PartitionTable;
 use schedules::Scheduler;
 use schemas::SchemaRegistry;
 use scrub::Scrubber;
@@ -58,22 +53,12 @@ use share_groups::share_outcomes::CountedPartitions;
 use share_groups::share_state::LocalShareCoordinator;
 use share_groups::share_stats::SharedPartitions;
 use std::sync::Arc;
-use steps::Steps;
+use steps::LocalSteps;
 use storage::sync::Mutex;
 use tiering::Tiering;
 use tokio::sync::{Notify, watch};
 use transactions::transaction_calls::TransactionCalls;
 use transport::dialer::Dialer;
-
-/// The parts of this broker on which all services build.
-#[derive(Clone)]
-pub struct LocalBroker {
-    pub id: BrokerId,
-    pub config: Arc<BrokerConfig>,
-    pub clock: Clock,
-    pub metadata: Metadata,
-    pub replicas: Arc<PartitionTable>,
-}
 
 /// The coordinators of this broker, the state of its background tasks, and its clients for other brokers.
 pub struct Services {
@@ -143,14 +128,18 @@ impl Services {
         let peers = leaders(Arc::new(connector()));
         let transaction_calls =
             Arc::new(TransactionCalls { broker: broker.clone(), coordinator: transactions.clone(), peers });
+        let local = Box::new(LocalSteps {
+            broker: broker.clone(),
+            groups: groups.clone(),
+            share_coordinator: share_coordinator.clone(),
+            share_leader: share_leader.clone(),
+            transactions: transactions.clone(),
+        });
         let steps = Arc::new(Steps {
             broker: broker.clone(),
             leaders: leaders(brokers.clone()),
-            groups: groups.clone(),
-            share_coordinator: share_coordinator.clone(),
             share_state: share_state.clone(),
-            share_leader: share_leader.clone(),
-            transactions: transactions.clone(),
+            local,
         });
         let mirrors =
             Arc::new(MirrorServices::new(steps.clone(), transaction_calls.clone(), schemas.clone()));

@@ -5,15 +5,19 @@
 
 mod ownership;
 
-pub use ownership::{backup_broker, release_lease};
+pub use ownership::release_lease;
 
-use super::topics::configs;
-use super::{LocalBroker, Services, backup};
+use super::Services;
+use backup::BackupStore;
 use common::seam;
 use common::types::{BrokerId, TopicPartition, Uuid};
-use futures_util::future::join5;
+use futures_util::future::{BoxFuture, FutureExt, join5};
+use host::LocalBroker;
+use host::backup_broker;
+use host::configs;
+use host::steps::retry_during_failover;
 use metadata::MetadataImage;
-use replication::partition::replica::{BackupCopy, Replica, TierUsage};
+use replication::partition::replica::Replica;
 use replication::partition::tiering::{PeerDisks, TieringTask};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -45,7 +49,7 @@ pub struct Tiering {
     /// The topics whose replicas have changed. `None` stands for all.
     changed: Mutex<BTreeSet<Option<Uuid>>>,
     has_lease_news: Notify,
-    pub(super) was_taken_over: Notify,
+    was_taken_over: Notify,
 }
 
 impl Tiering {
@@ -70,11 +74,6 @@ impl Tiering {
         }
     }
 
-    /// Backups need fewer objects of deleted topics.
-    pub(super) fn pins_released(&self) {
-        self.has_deletions.notify_one();
-    }
-
     pub(super) fn topics_deleted(&self, topics: impl Iterator<Item = Uuid>) {
         if self.store.is_some() {
             self.deleted.lock().extend(topics);
@@ -83,42 +82,34 @@ impl Tiering {
     }
 }
 
-impl LocalBroker {
-    /// The replicas whose topics use the object store, or have used it.
-    pub fn tiered_replicas(&self) -> Vec<Arc<Replica>> {
-        self.tiered_among(self.replicas.all())
+impl BackupStore for Tiering {
+    fn store(&self) -> Option<&Arc<RemoteStore>> {
+        self.store.as_ref()
     }
 
-    fn tiered_among(&self, mut replicas: Vec<Arc<Replica>>) -> Vec<Arc<Replica>> {
-        let catalog = self.metadata.image().backups.clone();
-        replicas.retain(|replica| {
-            replica.tiering().backup_copy() != BackupCopy::Discarded
-                || catalog.formerly_tiered.contains(&replica.id().topic)
-        });
-        replicas
+    fn failure(&self) -> Option<TierError> {
+        self.store_failure()
     }
 
-    /// The sums over the partitions that this broker leads, by topic.
-    pub fn tier_usage(&self) -> BTreeMap<Arc<str>, TierUsage> {
-        let mut topics = BTreeMap::<_, TierUsage>::new();
-        let is_tiered =
-            |it: &Replica| it.tiering().is_tiered() || it.tiering().backup_copy() == BackupCopy::Kept;
-        let replicas = self.tiered_replicas();
-        for replica in replicas.iter().filter(|it| it.published_offsets().leads && is_tiered(it)) {
-            let (sum, usage) =
-                (topics.entry(replica.topic().clone()).or_default(), replica.tiering().usage());
-            sum.remote_bytes += usage.remote_bytes;
-            sum.lag_bytes += usage.lag_bytes;
-            sum.lag_segments += usage.lag_segments;
+    fn pins_released(&self) {
+        self.has_deletions.notify_one();
+    }
+
+    fn take_over<'a>(&'a self, broker: &'a LocalBroker) -> BoxFuture<'a, Result<(), TierError>> {
+        async move {
+            let (store, metadata) = (self.store().ok_or(TierError::Unchecked)?, self.lease_metadata(broker));
+            retry_during_failover(|| store.take_over(&metadata)).await?;
+            self.was_taken_over.notify_one();
+            Ok(())
         }
-        topics
+        .boxed()
     }
 }
 
 pub async fn run(services: Arc<Services>, incarnation: Uuid) {
     let Some(store) = services.tiering.store.clone() else {
         // A restore can name another store.
-        return services.backups.jobs.run(services.for_backups()).await;
+        return backup::run_jobs(services.for_backups()).await;
     };
     services.tiering.incarnation.get_or_init(|| incarnation);
     let metadata = services.broker.metadata.clone();
@@ -139,11 +130,6 @@ pub async fn run(services: Arc<Services>, incarnation: Uuid) {
 
 fn alive_brokers(image: &MetadataImage) -> Vec<BrokerId> {
     image.brokers.alive().map(|broker| broker.id).collect()
-}
-
-/// The broker that works for the whole cluster. For a moment, two may believe that they are it.
-pub(super) fn lowest_broker(image: &MetadataImage) -> Option<BrokerId> {
-    alive_brokers(image).into_iter().min()
 }
 
 async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, store: &Arc<RemoteStore>) {

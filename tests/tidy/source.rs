@@ -6,13 +6,16 @@ use std::sync::LazyLock;
 
 /// The packages beside the program.
 pub const PACKAGES: &[&str] = &[
+    "crates/backup",
     "crates/cli",
     "crates/client",
     "crates/common",
     "crates/config",
     "crates/coordinator",
     "crates/credentials",
+    "crates/host",
     "crates/metadata",
+    "crates/mirror",
     "crates/net",
     "crates/peer",
     "crates/placement",

@@ -8,9 +8,9 @@ use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
 use crate::services::cordon;
-use crate::services::topics::configs::overrides;
 use common::types::ErrorCode;
 use config::{Overrides, SHARE_ORDER, validate_dynamic};
+use host::configs::overrides;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_request,

@@ -6,10 +6,10 @@ use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::private_call::to_json;
-use crate::services::topics::configs::{effective, overrides};
 use common::types::ErrorCode;
 use config::{BrokerConfig, ConfigEntry, ConfigSynonym};
+use host::configs::{effective, overrides};
+use host::private_call::to_json;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::*;
 use kafka_protocol::messages::{

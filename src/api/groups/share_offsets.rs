@@ -14,7 +14,6 @@ use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
 use crate::services::queues::start_in_queue;
 use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, outcomes, summaries};
-use crate::services::steps::StepResult;
 use common::btree::IntoBTree;
 use common::types::{
     ErrorCode, GivenUpRange, Offset, ShareOutcomes, ShareStateSummary, TopicPartition, Uuid,
@@ -25,6 +24,7 @@ use coordinator::group::share::states::ShareGroupStates;
 use coordinator::share::counts::ShareCounts;
 use coordinator::share::history;
 use futures_util::future::join_all;
+use host::steps::StepResult;
 use indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;

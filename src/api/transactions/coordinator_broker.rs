@@ -1,8 +1,8 @@
 //! Requests that arrive while the transaction coordinator is loading.
 
 use crate::api::context::Context;
-use crate::services::topics::metadata_wait::catch_up;
 use crate::services::transactions::transaction_client::coordinator_of;
+use host::metadata_wait::catch_up;
 use metadata::controller::TRANSACTIONS_TOPIC;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -2,8 +2,8 @@
 //! and would go on acting as a leader that can commit nothing. Without any controller, it keeps serving.
 
 use super::RequestGate;
-use crate::services::topics::metadata_wait::NO_TOPICS;
 use common::problems::{Problem, ProblemRegistry};
+use host::metadata_wait::NO_TOPICS;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::{Metric, gauge};
 use crate::monitoring::names::MetricName::Plain;
 use crate::monitoring::observation::Observation;
-use crate::services::mirror::ObservedMirror;
+use mirror::ObservedMirror;
 
 const TOPIC: &[&str] = &["mirror", "topic"];
 

@@ -2,9 +2,9 @@
 
 use crate::api::{BrokerContext, ControllerContext};
 use crate::http::admits_anonymous;
-use crate::services::access::acls::describe;
 use common::problems::Problem;
 use config::{BACKUP_KEY, SecretMistake};
+use host::acls::describe;
 use metadata::change::AclBinding;
 use metadata::features::has_format_5;
 use metadata::image::ConfigResource;

@@ -16,7 +16,7 @@ mod tiering;
 use crate::api::problems::for_brokers;
 use crate::api::{BrokerContext, ControllerContext, Node};
 use crate::services::share_groups::{share_outcomes, share_stats};
-use crate::services::{balancer, cordon, failed_links, mirror};
+use crate::services::{balancer, cordon, failed_links};
 use common::problems::{self, Problem};
 use metadata::MetadataImage;
 use per_image::PerImage;

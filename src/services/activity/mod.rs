@@ -6,8 +6,8 @@ mod lag;
 pub mod report;
 mod traffic;
 
+use super::Services;
 use super::share_groups::share_offsets::share_lags;
-use super::{Services, mirror};
 use common::metrics::{Durations, REQUESTS, RecentTraffic, RequestKind};
 use kafka_protocol::messages::ApiKey;
 use lag::LagHistory;

@@ -2,7 +2,7 @@
 //! may add fields.
 
 use super::{ActivityHistory, MINUTE_MS};
-use crate::services::{Services, mirror};
+use crate::services::Services;
 use common::btree::IntoBTree;
 use common::types::LagTrend;
 use coordinator::group::command::{ListGroups, ListedGroup};

@@ -1,10 +1,10 @@
 //! The disk space of each broker, and the size and traffic of its replicas. Brokers exchange them as JSON.
 
 use crate::services::Services;
-use crate::services::private_call;
 use common::btree::IntoBTree;
 use common::types::{BrokerId, Offset, TopicPartition, Uuid};
 use futures_util::future::join_all;
+use host::private_call::PrivateCall;
 use metadata::MetadataImage;
 use metadata::image::ReplicaPlacement;
 use peer::LeaderRoute;
@@ -14,7 +14,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::dirs::LogDirs;
+use transport::wire::tagged;
 
+pub const LOAD_CALL: PrivateCall<LoadRequest, BrokerLoad> = PrivateCall::new(tagged::BROKER_LOAD, 6);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The partitions to measure. `None` for all.
@@ -102,7 +104,7 @@ impl ClusterLoad {
                 .route(|image: &MetadataImage| image.brokers.is_alive(id).then_some(id))?
             {
                 LeaderRoute::Local => BrokerLoad::measure(services, dirs, only),
-                LeaderRoute::Remote(broker) => private_call::send(&broker, only, TIMEOUT).await.ok()?.ok()?,
+                LeaderRoute::Remote(broker) => LOAD_CALL.send(&broker, only, TIMEOUT).await.ok()?.ok()?,
             };
             Some((id, load))
         };

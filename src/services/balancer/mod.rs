@@ -13,17 +13,17 @@ mod plan;
 mod progress;
 
 pub use directories::move_between_directories;
-pub use load::{BrokerLoad, LoadRequest};
+pub use load::{BrokerLoad, LOAD_CALL, LoadRequest};
 
 use super::Services;
-use super::tiering::lowest_broker;
-use super::topics::configs;
 use availability::Absences;
 use common::btree::IntoBTree;
 use common::problems::{Problem, id_list};
 use common::types::BrokerId;
 use config::BalancerSettings;
 use driver::BalancerDriver;
+use host::configs;
+use host::lowest_broker;
 use metadata::MetadataImage;
 use metadata::image::ConfigResource;
 use placement::report::{BalancerPhase, BalancerReport};

@@ -4,12 +4,12 @@
 //! Leaders of earlier releases ignore it, and the times are unknown then.
 
 use crate::services::Services;
-use crate::services::leaders::leader_calls::{self, leader_of, leader_of_any};
 use common::btree::IntoBTree;
 use common::seam;
 use common::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use coordinator::transaction::record::NamedPartition;
 use futures_util::future::join_all;
+use host::leader_calls::{self, leader_of, leader_of_any};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
     BrokerId as WireBrokerId, ListOffsetsRequest, ListOffsetsResponse, TopicName,

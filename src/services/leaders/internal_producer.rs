@@ -1,10 +1,11 @@
 //! Appends records of this broker to the topics of clients: dead letters of share groups, and scheduled records.
 
-use super::{leader_calls, producer_append};
-use crate::services::LocalBroker;
+use super::producer_append;
 use crate::services::schemas::SchemaRegistry;
 use bytes::Bytes;
 use common::types::{ErrorCode, Offset, TopicPartition};
+use host::LocalBroker;
+use host::leader_calls;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use peer::{LeaderClient, LeaderRoute};

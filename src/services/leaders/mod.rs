@@ -2,6 +2,5 @@
 
 pub mod events;
 pub(super) mod internal_producer;
-pub mod leader_calls;
 pub(super) mod leader_tasks;
 pub mod producer_append;

@@ -1,14 +1,14 @@
 //! A partition of a schedule topic that this broker leads.
 
 use super::{ScheduleContext, target_of};
-use crate::services::access::copy_permission::CopySetting;
 use crate::services::leaders::internal_producer::AppendFailure;
-use crate::services::topics::configs;
 use bytes::Bytes;
 use common::quota::disk_turn;
 use common::seam;
 use common::timing::TimingMistake;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall, counted};
+use host::configs;
+use host::copy_permission::CopySetting;
 use metadata::MetadataImage;
 use metadata::features::{has_format_4, has_format_6};
 use replication::partition::deletion::DeletionReason;

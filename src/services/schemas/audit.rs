@@ -1,7 +1,7 @@
 //! The audit events of the schema registry.
 
-use crate::services::access::acls::Denial;
 use common::audit::{AuditEvent, AuditKind, AuditOutcome, AuditedClient};
+use host::acls::Denial;
 use schema::registry::{RegistryError, RegistryRequest, RegistryResponse};
 use serde_json::{Value, json};
 use std::sync::Arc;

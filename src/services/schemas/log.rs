@@ -1,10 +1,10 @@
 //! Reads the committed records of `_schemas` at its leader.
 
 use super::{SchemaRegistry, leader};
-use crate::services::private_call::{self, WithBatches};
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
+use host::private_call::{PrivateCall, WithBatches};
 use peer::LeaderRoute;
 use replication::partition::replica::{BatchSelection, Isolation, Replica};
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,10 @@ use std::time::Duration;
 use storage::batch::batches;
 use storage::disk::FileSlice;
 use tokio::time::timeout;
+use transport::wire::tagged;
 
+pub const SCHEMA_LOG_CALL: PrivateCall<SchemaLogPosition, WithBatches<SchemaLogChunk>> =
+    PrivateCall::new(tagged::SCHEMA_LOG, 6);
 const CHUNK_BYTES: u64 = 1 << 20;
 /// The wait for records that an earlier leader may have acknowledged.
 const COMMIT_WAIT: Duration = Duration::from_secs(1);
@@ -81,7 +84,7 @@ impl SchemaRegistry {
         match self.readers.route(leader).ok_or(ErrorCode::LeaderNotAvailable)? {
             LeaderRoute::Local => self.read_log(from).await,
             LeaderRoute::Remote(leader) => {
-                let response = private_call::send(&leader, &from, RESPONSE_TIMEOUT).await;
+                let response = SCHEMA_LOG_CALL.send(&leader, &from, RESPONSE_TIMEOUT).await;
                 let WithBatches(chunk, batches) = response.map_err(|_| ErrorCode::BrokerNotAvailable)??;
                 Ok(SchemaLogChunk { batches, ..chunk })
             }
@@ -154,7 +157,7 @@ pub(super) fn has_transactions(bytes: &Bytes) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::private_call::Payload;
+    use host::private_call::Payload;
 
     #[test]
     fn an_open_transaction_ends_the_chunk_and_leaves_the_reader_in_doubt() {

@@ -14,21 +14,24 @@ mod replay;
 mod validation;
 mod write;
 
-pub use log::{SchemaLogChunk, SchemaLogPosition};
+pub use log::{SCHEMA_LOG_CALL, SchemaLogChunk, SchemaLogPosition};
 pub use problems::RegistryStatus;
+pub use write::SCHEMA_CHANGE_CALL;
 
-use super::LocalBroker;
-use super::access::acls;
-use super::topics::metadata_wait::MetadataWait;
 use common::audit::AuditedClient;
 use common::btree::IntoBTree;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, TopicPartition, Uuid};
+use futures_util::future::{BoxFuture, FutureExt};
+use host::LocalBroker;
+use host::acls;
+use host::metadata_wait::MetadataWait;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::features::has_format_4;
 use metadata::image::AclRequester;
 use metadata::principals::ConfigRequester;
+use mirror::LocalRegistry;
 use peer::LeaderClient;
 use replay::ReplayedLog;
 use replication::partition::replica::Replica;
@@ -78,6 +81,16 @@ struct Decision {
 impl Decision {
     fn new((response, records): (RegistryResponse, Vec<SchemaRecord>), replayed: &ReplayedLog) -> Decision {
         Decision { response, records, position: replayed.is_loaded.then_some(replayed.position) }
+    }
+}
+
+impl LocalRegistry for SchemaRegistry {
+    fn is_enabled(&self) -> bool {
+        SchemaRegistry::is_enabled(self)
+    }
+
+    fn ids(&self) -> BoxFuture<'_, Result<BTreeMap<i32, Uuid>, ErrorCode>> {
+        SchemaRegistry::ids(self).boxed()
     }
 }
 

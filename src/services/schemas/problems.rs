@@ -2,10 +2,10 @@
 
 use super::log::SchemaLogPosition;
 use super::{SchemaRegistry, leader};
-use crate::services::LocalBroker;
-use crate::services::topics::configs;
 use common::problems::Problem;
 use common::types::{ErrorCode, Mono};
+use host::LocalBroker;
+use host::configs;
 use metadata::MetadataImage;
 use metadata::features::has_format_4;
 use replication::partition::replica::Replica;

@@ -3,11 +3,11 @@
 use super::log::{SchemaLogChunk, SchemaLogPosition, has_transactions};
 use super::parse::{ChunkError, ParsedBatches, parse_chunk};
 use super::{MAX_DECISIONS, SchemaRegistry};
-use crate::services::topics::metadata_wait;
 use common::metrics::RepeatedWarning;
 use common::seam;
 use common::types::{ErrorCode, Mono, Uuid};
 use futures_util::future::join;
+use host::metadata_wait;
 use metadata::features::has_format_4;
 use schema::registry::{RegistryState, SCHEMAS_TOPIC};
 use std::sync::Arc;

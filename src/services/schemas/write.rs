@@ -4,12 +4,13 @@ use super::log::SchemaLogPosition;
 use super::problems::topic_problem;
 use super::replay::RETRY_INTERVAL;
 use super::{Decision, SchemaRegistry, UserRequest, leader, unavailable};
-use crate::services::private_call;
-use crate::services::topics::{auto_create, configs};
+use crate::services::topics::auto_create;
 use common::types::ErrorCode;
 use coordinator::log::ShardLog;
 use coordinator::machine::{BatchKind, CoordinatorRecord};
 use coordinator::replica_log::ReplicaLog;
+use host::configs;
+use host::private_call::PrivateCall;
 use metadata::change::MirrorDefinition;
 use metadata::controller::CreateTopics;
 use peer::LeaderRoute;
@@ -17,7 +18,10 @@ use schema::registry::{RegistryCode, RegistryError, RegistryResponse, SCHEMAS_TO
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use transport::wire::tagged;
 
+pub const SCHEMA_CHANGE_CALL: PrivateCall<UserRequest, RegistryResponse> =
+    PrivateCall::new(tagged::SCHEMA_CHANGE, 6);
 /// For an election, and again for the commit.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// In one batch.
@@ -74,7 +78,8 @@ impl SchemaRegistry {
     async fn forward(self: &Arc<Self>, request: &UserRequest) -> Result<RegistryResponse, ErrorCode> {
         match self.writers.route(leader).ok_or(ErrorCode::NotLeaderOrFollower)? {
             LeaderRoute::Local => self.write(request).await,
-            LeaderRoute::Remote(leader) => private_call::send(&leader, request, 2 * TIMEOUT)
+            LeaderRoute::Remote(leader) => SCHEMA_CHANGE_CALL
+                .send(&leader, request, 2 * TIMEOUT)
                 .await
                 .map_err(|_| ErrorCode::BrokerNotAvailable)?,
         }

@@ -2,12 +2,12 @@
 
 use super::walk::{LogWalk, WalkedLog};
 use super::{check_checkpoints, identity};
-use crate::services::LocalBroker;
 use common::btree::IntoBTree;
 use common::problems::id_list;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{BrokerConfig, METADATA_DIR};
 use futures_util::future::{BoxFuture, join_all};
+use host::LocalBroker;
 use peer::QuorumAdmin;
 use replication::partition::repair::{DamagedReplica, RepairState};
 use replication::partition::replica::Replica;

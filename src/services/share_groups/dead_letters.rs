@@ -7,9 +7,8 @@
 mod batch;
 mod copy;
 
-use crate::services::access::copy_permission::CopySetting;
 use crate::services::leaders::internal_producer::InternalProducer;
-use crate::services::topics::{auto_create, configs};
+use crate::services::topics::auto_create;
 use batch::LetterBatch;
 use bytes::Bytes;
 use common::metrics::RepeatedWarning;
@@ -19,6 +18,8 @@ use common::types::{
 };
 use config::{CompressionType, GroupDeadLetters, is_queue};
 use futures_util::future::{BoxFuture, FutureExt};
+use host::configs;
+use host::copy_permission::CopySetting;
 use metadata::image::ConfigResource;
 use peer::ShareStateClient;
 use share::leader::{DeadLetterTopics, GivenUpRecords};

@@ -1,9 +1,8 @@
 //! The share coordinator of this broker: its requests, and the deletion of outdated records (KIP-932). Leaders of
 //! queues also ask for the progress of consumer groups, and other brokers about the logs that this one leads.
 
+use crate::services::Services;
 use crate::services::topics::auto_create;
-use crate::services::topics::metadata_wait::catch_up;
-use crate::services::{LocalBroker, Services};
 use common::seam;
 use common::types::{
     ErrorCode, LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateChange, TopicPartition,
@@ -13,6 +12,8 @@ use coordinator::group::displaced_name;
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::share::coordinator::ShareCoordinator;
 use futures_util::future::{BoxFuture, FutureExt};
+use host::LocalBroker;
+use host::metadata_wait::catch_up;
 use metadata::controller::SHARE_STATE_TOPIC;
 use metadata::features;
 use peer::{ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult};

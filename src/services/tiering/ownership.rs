@@ -1,12 +1,12 @@
 //! Obtains this broker's right to write to the object store: by its token, and from `drave.version` 7 by the lease.
 
 use super::Tiering;
-use super::{CHECK_INTERVAL, alive_brokers, lowest_broker};
-use crate::services::{LocalBroker, Services};
+use super::{CHECK_INTERVAL, alive_brokers};
+use crate::services::Services;
 use common::store_lease::{LeaseEvent, StoreLease};
 use common::types::{BrokerId, Uuid};
 use futures_util::future::join3;
-use metadata::MetadataImage;
+use host::LocalBroker;
 use metadata::controller::{RecordLeaseEvent, RenewStoreToken};
 use metadata::features::{has_format_4, has_format_5};
 use replication::partition::tiering::TieringTask;
@@ -51,12 +51,6 @@ impl LeaseMetadata for BrokerLease<'_> {
     async fn record(&self, event: LeaseEvent) -> Result<(), TierError> {
         self.broker.metadata.submit(RecordLeaseEvent(event)).await.map_err(TierError::Controller)
     }
-}
-
-/// The broker that takes the backups and cleans up the store. For a moment, two may believe that they are it.
-pub fn backup_broker(image: &MetadataImage) -> Option<BrokerId> {
-    let mut with_access = image.store_lease.with_access.iter().copied();
-    with_access.find(|id| image.brokers.is_alive(*id)).or_else(|| lowest_broker(image))
 }
 
 /// Call this after the tasks have stopped. Only a sole broker knows that no other one still writes.

@@ -1,8 +1,8 @@
 //! Creates topics on their first use, and defines the internal ones.
 
-use crate::services::LocalBroker;
 use common::types::ErrorCode;
 use config::{BrokerConfig, REMOTE_STORAGE};
+use host::LocalBroker;
 use metadata::MetadataImage;
 use metadata::controller::{
     ApiError, CreateTopics, NewTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,

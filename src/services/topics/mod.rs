@@ -1,5 +1,3 @@
-//! The existence and the settings of topics, as this broker sees them.
+//! The topics that a broker creates by itself.
 
 pub mod auto_create;
-pub mod configs;
-pub mod metadata_wait;

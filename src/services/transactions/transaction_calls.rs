@@ -1,12 +1,14 @@
 //! Private requests between brokers that keep transactions atomic across power failures and lost state.
 
 use super::{hanging_transactions, topic_transactions};
-use crate::services::LocalBroker;
-use crate::services::private_call::{self, to_json};
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerIdAndEpoch, TopicPartition};
 use coordinator::transaction::coordinator::TransactionCoordinator;
+use futures_util::future::{BoxFuture, FutureExt};
+use host::LocalBroker;
+use host::private_call::{Encoded, PrivateCall, to_json};
 use metadata::MetadataImage;
+use mirror::LocalTransactions;
 use peer::{LeaderClient, LeaderRoute};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -14,7 +16,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
+use transport::wire::tagged;
 
+pub const TRANSACTION_CALL: PrivateCall<TransactionCall, Encoded> = PrivateCall::new(tagged::TRANSACTION, 7);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A broker that serves a call makes no further one. Responses arrive in order, so two brokers could otherwise
@@ -41,6 +45,12 @@ pub struct TransactionCalls {
     pub(in crate::services) peers: LeaderClient,
 }
 
+impl LocalTransactions for TransactionCalls {
+    fn abort<'a>(&'a self, topics: &'a BTreeSet<String>) -> BoxFuture<'a, Result<(), ErrorCode>> {
+        topic_transactions::abort(self, topics).boxed()
+    }
+}
+
 impl TransactionCalls {
     /// Sends the request to `broker`, and waits while `is_wanted` holds. Fails with `UnsupportedVersion` if the broker
     /// runs an earlier release.
@@ -54,7 +64,7 @@ impl TransactionCalls {
             None => Err(ErrorCode::NotLeaderOrFollower),
             Some(LeaderRoute::Local) => self.serve(call).await,
             Some(LeaderRoute::Remote(remote)) => {
-                let response = private_call::send(&remote, &call, TIMEOUT).await;
+                let response = TRANSACTION_CALL.send(&remote, &call, TIMEOUT).await;
                 response.unwrap_or(Err(ErrorCode::RequestTimedOut)).map(|response| response.0)
             }
         };

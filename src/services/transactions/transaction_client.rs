@@ -2,10 +2,10 @@
 
 use super::durable_transactions;
 use crate::services::Services;
-use crate::services::leaders::leader_calls;
 use common::types::{BrokerId, ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
+use host::leader_calls;
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };

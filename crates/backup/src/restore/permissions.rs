@@ -1,0 +1,87 @@
+//! The permissions that a restore needs, and the access that it grants. Both are checked before any change.
+
+use super::{Restore, refuse};
+use crate::abridged;
+use crate::access::SavedAccess;
+use crate::contents::{SavedCredentials, TopicBackup};
+use crate::error::BackupResult;
+use config::{Overrides, schedule_target};
+use host::acls;
+use metadata::change::{AclResourceType, Operation};
+use metadata::controller::CLUSTER_NAME;
+use metadata::image::AclRequester;
+
+impl Restore<'_> {
+    /// `--config` is a change by the caller.
+    pub(super) fn authorize_configs(&self, saved: &TopicBackup) -> BackupResult<()> {
+        let (config, image, user) =
+            (&self.cx.services.broker.config, self.metadata().image(), &self.job.user);
+        let (name, changes) = (self.name_of(saved), Overrides::from_iter(self.options.configs.clone()));
+        let asking = |operation| AclRequester { principal: &user.principal, host: &user.host, operation };
+        let may_create =
+            [(AclResourceType::Cluster, CLUSTER_NAME), (AclResourceType::Topic, name)].into_iter().any(
+                |(kind, name)| acls::refusal(config, &image, asking(Operation::Create), kind, name).is_none(),
+            );
+        let mut needed = vec![];
+        // The creator of a topic chooses its settings, but may not resume the schedule of another user.
+        if !changes.is_empty() && (!may_create || schedule_target(&saved.configs).is_some()) {
+            needed.push((Operation::AlterConfigs, name));
+        }
+        if let Some(target) = schedule_target(&changes) {
+            needed.extend([(Operation::Read, name), (Operation::Write, target)]);
+        }
+        for (operation, topic) in needed {
+            if let Some(verdict) =
+                acls::refusal(config, &image, asking(operation), AclResourceType::Topic, topic)
+            {
+                acls::log_refusal(
+                    acls::absent_client(user),
+                    operation,
+                    AclResourceType::Topic,
+                    topic,
+                    "Restore",
+                    verdict,
+                );
+                return refuse(format!(
+                    "--config requires the {operation:?} permission on topic {topic:.249}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn warn_of_wider_access(&self) {
+        let (acls, image) = (&self.backup.acls, self.metadata().image());
+        let original = self.backup.extension.as_ref().map(|extension| &extension.access);
+        for warning in SavedAccess::of(&self.cx.services.broker.config).compare(original, !acls.is_empty()) {
+            self.job.warn(warning);
+        }
+        if let Some(topic) = &self.options.topic
+            && acls.iter().any(|acl| self.options.new_name.is_some() || !image.acls.contains(acl))
+        {
+            self.job.warn(format!("no ACLs are restored with topic {topic}: check `drave acl list`"));
+        }
+    }
+
+    pub(super) fn list_additions(&self, credentials: &SavedCredentials) {
+        let image = self.metadata().image();
+        let mut users = Vec::from_iter(credentials.users.iter().map(|user| user.name.clone()));
+        users.retain(|name| image.users.of(name).is_none());
+        users.dedup();
+        let missing = self.backup.acls.iter().filter(|acl| !image.acls.contains(acl));
+        let is_repeated = image.topics.iter().any(|topic| topic.origin.is_some());
+        for (kind, names) in [("users", users), ("ACLs", missing.map(acls::describe).collect())] {
+            if names.is_empty() {
+                continue;
+            }
+            self.job.warn(if is_repeated {
+                format!(
+                    "the restore adds these {kind}, even if they were deleted on purpose: {}",
+                    names.join(", ")
+                )
+            } else {
+                format!("the restore adds these {kind}: {}", abridged(&names))
+            });
+        }
+    }
+}

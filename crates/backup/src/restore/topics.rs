@@ -1,0 +1,374 @@
+//! Restores one topic. A tiered one appears once the store has copied its objects. Any other is read-only until the
+//! disks have its records.
+
+use super::load::TopicLoader;
+use super::{PARALLEL_PARTITIONS, Restore, refuse};
+use crate::contents::{TopicBackup, UNKNOWN_START, has_new_records};
+use crate::error::BackupResult;
+use crate::{abridged, describe_losses};
+use common::backup_catalog::BackupErasure;
+use common::seam::Clock;
+use common::types::{Offset, TopicPartition, Uuid};
+use config::{
+    Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TopicPolicy, has_opted_out_of_backups, is_queue,
+    is_schedule_paused, is_tiered, schedule_target,
+};
+use futures_util::future::try_join_all;
+use metadata::change::{TopicLoad, TopicOrigin};
+use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
+use metadata::features::{format_6_needs, has_format_6};
+use metadata::image::TopicImage;
+use metadata::principals;
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use storage::kafka_uuid;
+use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreCaveat, RestoreExtent, RestoreLoss};
+use transport::wire::backup::{RestoreOptions, RestoredPartition};
+
+impl Restore<'_> {
+    pub(super) async fn restore_topic(
+        &self,
+        source: Uuid,
+        saved: &TopicBackup,
+        label: &str,
+    ) -> BackupResult<()> {
+        let name = self.name_of(saved);
+        if let Some(topic) = self.restored(source) {
+            self.job.warn(format!("topic {name} has been restored already, and remains unchanged"));
+            return self.check_earlier_run(saved, &topic).await;
+        }
+        if self.metadata().image().topics.by_name(name).is_some() && self.created(source).is_none() {
+            return refuse(format!("topic {name} exists: choose another name with --as"));
+        }
+        // The topic is created only once all its records are known to be intact.
+        let check = ObjectCheck::new(!self.options.is_dry_run, BTreeSet::new());
+        let planned =
+            self.job.checking(&format!("checking {label}"), &check, self.plan(source, saved, &check)).await?;
+        let (plans, found): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+        let losses = self.report_differences(saved, &found)?;
+        let command = self.creation(name, source, saved, &plans);
+        let needs_load = plans.iter().any(|plan| plan.offsets().end > 0) || losses.is_some();
+        let is_loaded = self.created(source).is_some()
+            || (needs_load && !(is_tiered(&saved.configs) && self.is_within_own_store()));
+        if is_loaded && !has_format_6(&self.metadata().image()) {
+            return refuse(format_6_needs("Restores to the disks"));
+        }
+        if self.created(source).is_none() {
+            self.submit(command.clone()).await??;
+        }
+        let settings = command.topic.overrides();
+        if !self.options.is_dry_run {
+            if is_loaded {
+                self.load(command, &plans, losses.is_some(), label).await?;
+            } else {
+                self.create(command, &plans, losses.as_deref(), label).await?;
+            }
+            let user = &self.job.user.principal;
+            tracing::info!(?user, topic = name, source = %saved.name, "restored a topic from a backup");
+        }
+        self.warn_of_skipped_offsets(source, name, &plans);
+        self.report(name, saved, &plans, &found);
+        self.check_retention(name, &settings, &plans);
+        Ok(())
+    }
+
+    /// Creates the topic unless an interrupted run has, and writes its records to the disks.
+    async fn load(
+        &self,
+        command: CreateFromBackup,
+        plans: &[PartitionRestore],
+        has_losses: bool,
+        label: &str,
+    ) -> BackupResult<()> {
+        let mut topic = command.origin.topic;
+        if let Some(begun) = self.created(command.origin.source).and_then(|topic| topic.origin.clone()) {
+            if *begun != (TopicOrigin { topic: begun.topic, ..command.origin }) {
+                return refuse(
+                    "an interrupted restore has begun to write other records: choose its backup with --backup, or \
+                     delete the topic and repeat the command",
+                );
+            }
+            topic = begun.topic;
+        } else {
+            self.submit(LoadTopic::Begin(Box::new(CreateFromBackup { validate_only: false, ..command })))
+                .await??;
+        }
+        self.has_begun_copy.store(true, Ordering::Relaxed);
+        let loader = TopicLoader::new(self.cx.services, topic, plans);
+        loader.load(&|progress| self.job.set_progress(format!("writing {label}: {progress}"))).await?;
+        self.submit(LoadTopic::Finish { topic, has_losses }).await??;
+        loader.await_writable().await
+    }
+
+    /// Fails unless the run that created the topic has restored all that this one asks for.
+    async fn check_earlier_run(&self, saved: &TopicBackup, topic: &TopicImage) -> BackupResult<()> {
+        const REMEDY: &str =
+            "to restore it again, delete it first, or use --topic with another name for --as";
+        let Some(origin) = &topic.origin else { return Ok(()) };
+        if topic.load == Some(TopicLoad::Partial) {
+            return refuse(format!("it was restored without some backed-up records; {REMEDY}"));
+        }
+        if let Some(own) = self.cx.services.tiering.store().filter(|_| topic.load.is_none())
+            && let Some(losses) = own.restore_losses(origin.topic).await?
+        {
+            return refuse(format!("it was restored without some backed-up records ({losses}); {REMEDY}"));
+        }
+        let (erasures, extent) =
+            (self.cx.erasures_of(self.source_id).await?, extent(self.options, &saved.configs));
+        let has_offsets = (0..saved.partitions.len() as i32).all(|partition| {
+            let at = TopicPartition { topic: origin.source, partition };
+            let point = self.backup.restore_point(at, &erasures, extent);
+            origin.offsets_of(partition).is_some_and(|copy| point.is_within(copy))
+        });
+        let is_exact = matches!(extent, RestoreExtent::Exact | RestoreExtent::OwnObjects);
+        if has_offsets && (!is_exact || origin.backup_time == self.backup.time) {
+            return Ok(());
+        }
+        refuse(format!("it was restored from another backup, or with --live; {REMEDY}"))
+    }
+
+    async fn plan(
+        &self,
+        source: Uuid,
+        saved: &TopicBackup,
+        check: &ObjectCheck,
+    ) -> BackupResult<Vec<(PartitionRestore, FoundRecords)>> {
+        let (erasures, number) = (self.cx.erasures_of(self.source_id).await?, self.backup.number);
+        if self.options.topic.is_some()
+            && BackupErasure::end(erasures.iter().copied(), source, number) == Offset::MAX
+        {
+            return refuse(format!(
+                "its records were erased from backup {number}; an earlier topic of this name requires --backup or --at"
+            ));
+        }
+        let mut plans = vec![];
+        for some in Vec::from_iter(0..saved.partitions.len() as i32).chunks(PARALLEL_PARTITIONS) {
+            let planned = some.iter().map(|&partition| {
+                self.plan_partition(saved, TopicPartition { topic: source, partition }, &erasures, check)
+            });
+            plans.extend(try_join_all(planned).await?);
+        }
+        Ok(plans)
+    }
+
+    async fn plan_partition(
+        &self,
+        topic: &TopicBackup,
+        at: TopicPartition,
+        erasures: &[BackupErasure],
+        check: &ObjectCheck,
+    ) -> BackupResult<(PartitionRestore, FoundRecords)> {
+        let log = self.cx.remote_log(&self.source, &topic.name, at);
+        let mut point = self.backup.restore_point(at, erasures, extent(self.options, &topic.configs));
+        let is_continued = point.extent == RestoreExtent::Continued;
+        let confirmed = self.options.plan.as_ref().filter(|_| is_continued);
+        let later_end = confirmed.and_then(|plan| plan.later_ends.get(&topic.name)?.get(&at.partition));
+        let (is_covered, mut omissions) = (self.backup.covers(topic), vec![]);
+        if confirmed.is_some() && later_end.is_none() {
+            if is_covered && self.is_fallback {
+                // The plan may lack the later uploads because they are unusable, which is a failure.
+                omissions = point.find(&log, check).await?.caveats;
+                omissions.retain(RestoreCaveat::omits_later_uploads);
+            }
+            point.extent = RestoreExtent::Saved;
+        }
+        let mut found = if is_covered { point.find(&log, check).await? } else { FoundRecords::default() };
+        found.caveats.extend(omissions);
+        if later_end
+            .is_some_and(|end| found.losses.is_empty() && point.manifest.is_some() && !found.cut_at(*end))
+        {
+            return refuse("its later uploads have changed since the plan: repeat the command");
+        }
+        if let Some(plan) =
+            self.job.report.lock().plan.as_mut().filter(|_| is_continued && found.head.end() > point.end)
+        {
+            plan.later_ends.entry(topic.name.clone()).or_default().insert(at.partition, found.head.end());
+        }
+        let plan = PartitionRestore::plan(log, &found.head, &found.lost).await?;
+        Ok((plan, found))
+    }
+
+    /// Even an accepted loss is a failure, so that no script takes the result for the whole backup. Returns a
+    /// summary of the losses.
+    fn report_differences(
+        &self,
+        saved: &TopicBackup,
+        partitions: &[FoundRecords],
+    ) -> BackupResult<Option<String>> {
+        let (mut report, mut lines) = (self.job.report.lock(), Vec::<String>::new());
+        for (partition, found) in partitions.iter().enumerate() {
+            let name = format!("{}-{partition}", saved.name);
+            for caveat in &found.caveats {
+                let is_failure = self.is_fallback && caveat.omits_later_uploads();
+                let lines = if is_failure { &mut report.failures } else { &mut report.warnings };
+                lines.push(format!("{name}: {caveat}"));
+            }
+            lines.extend(describe_losses(&name, found));
+        }
+        report.failures.extend_from_slice(&lines);
+        // No other backup has the records that an unpinned one has lost, so there is nothing to choose.
+        let mut losses = partitions.iter().flat_map(|found| &found.losses);
+        if self.options.accepts_loss || losses.all(|loss| *loss == RestoreLoss::Unpinned) {
+            return Ok((!lines.is_empty()).then(|| abridged(&lines)));
+        }
+        refuse("it lacks backed-up records: choose another backup, or restore the rest with --accept-loss")
+    }
+
+    /// The settings of the new topic, without the original's defaults.
+    pub(super) fn own_configs(&self, saved: &TopicBackup) -> Overrides {
+        let mut configs = principals::without_principals(&saved.configs);
+        // The original may still be delivering the same records.
+        if self.options.topic.is_some() && schedule_target(&configs).is_some() {
+            configs.insert("drave.schedule.paused".into(), "true".into());
+        }
+        if self.cx.services.tiering.store().is_none() {
+            configs.retain(|key, _| key != REMOTE_STORAGE && !key.starts_with("remote.log."));
+        } else if self.cx.services.broker.config.remote_storage.tiers_new_topics && self.backup.covers(saved)
+        {
+            configs.entry(REMOTE_STORAGE.into()).or_insert_with(|| "false".into());
+        }
+        configs.extend(self.options.configs.clone());
+        configs
+    }
+
+    /// The command that only validates the topic.
+    fn creation(
+        &self,
+        name: &str,
+        source: Uuid,
+        saved: &TopicBackup,
+        plans: &[PartitionRestore],
+    ) -> CreateFromBackup {
+        let mut configs = self.own_configs(saved);
+        configs.extend(self.defaults.for_topic(&configs));
+        if schedule_target(&configs).is_some() && is_schedule_paused(&configs) {
+            self.job.warn(format!(
+                "topic {name} is paused: `drave topic set {name} drave.schedule.paused=false`"
+            ));
+        }
+        let sets_target = self.options.configs.iter().any(|(key, _)| key == SCHEDULE_TARGET);
+        CreateFromBackup {
+            topic: NewTopic {
+                name: name.into(),
+                partitions: plans.len() as i32,
+                replication_factor: self.options.replicas.unwrap_or(saved.replicas),
+                assignments: vec![],
+                configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+            },
+            requester: if sets_target {
+                Some(self.job.user.clone())
+            } else {
+                principals::stored(&saved.configs).next()
+            },
+            origin: TopicOrigin {
+                topic: kafka_uuid::descendant(source),
+                backup_time: self.backup.time,
+                source,
+                offsets: plans.iter().map(PartitionRestore::offsets).collect(),
+            },
+            leader_epoch: plans
+                .iter()
+                .map(|plan| plan.head.leader_epoch)
+                .fold(saved.leader_epoch, Ord::max)
+                .next(),
+            validate_only: true,
+        }
+    }
+
+    fn report(&self, name: &str, saved: &TopicBackup, plans: &[PartitionRestore], found: &[FoundRecords]) {
+        if has_opted_out_of_backups(&saved.configs) {
+            self.job.warn(format!("topic {name} is empty, because it has drave.backup.enable=false"));
+        } else if !self.backup.covers(saved) {
+            let mut report = self.job.report.lock();
+            let lines =
+                if self.options.topic.is_some() { &mut report.failures } else { &mut report.warnings };
+            lines.push(format!(
+                "topic {name} is empty, because this backup has only the records of tiered topics"
+            ));
+        } else if is_tiered(&saved.configs) && self.cx.services.tiering.store().is_none() {
+            self.job
+                .warn(format!("topic {name} is no longer tiered, because this cluster has no object store"));
+        }
+        // Release 0.4.0 called such a backup complete.
+        let is_older =
+            saved.partitions.iter().any(|partition| partition.complete_until != Some(self.backup.time));
+        if is_older
+            && has_new_records(&saved.configs, self.backup.covers_all_topics())
+            && self.backup.gaps.is_empty()
+        {
+            self.job.warn(format!("topic {name} may lack its latest records, because it was deleted or stopped uploading during the backup"));
+        }
+        if self.backup.extension.is_none() && plans.iter().any(|plan| plan.offsets().start > 0) {
+            self.job.warn(format!("topic {name} does not begin at offset 0: {UNKNOWN_START}"));
+        }
+        if plans.iter().any(|plan| plan.last_transaction >= Some(self.backup.time)) {
+            self.job.warn(format!("topic {name} contains transactions from after the backup began; other partitions may lack their parts"));
+        }
+        for (partition, (plan, saved)) in plans.iter().zip(&saved.partitions).enumerate() {
+            for txn in &plan.aborted {
+                self.job.warn(format!(
+                    "{name}-{partition}: the transaction of producer {} from offset {} on is aborted, because the \
+                     backup lacks its end",
+                    txn.producer_id, txn.first_offset
+                ));
+            }
+            self.job.report.lock().partitions.push(RestoredPartition {
+                topic: name.into(),
+                partition,
+                offsets: plan.offsets(),
+                bytes: plan.bytes(),
+                complete_until: saved.complete_until.filter(|_| found[partition].is_complete()),
+                last_record: plan.times().map(|(_, last)| last),
+            });
+        }
+    }
+
+    fn check_retention(&self, name: &str, own: &Overrides, plans: &[PartitionRestore]) {
+        let topic = self.defaults.resolve(own);
+        let Some(retention_ms) = TopicPolicy::of(&topic).retention.ms else { return };
+        let limit = Clock::wall().unix_ms().saturating_sub_unsigned(retention_ms);
+        if plans.iter().filter_map(PartitionRestore::times).any(|(first, _)| first < limit) {
+            self.job.warn(format!("topic {name} contains records that retention deletes at once, unless you use --config retention.ms=-1"));
+        }
+    }
+}
+
+/// How far beyond its backup a topic with these settings is restored.
+fn extent(options: &RestoreOptions, configs: &Overrides) -> RestoreExtent {
+    if options.backup.is_some() || options.at.is_some() {
+        // The live copy of a compacted log may be a later version, which cannot be cut at the backup's end.
+        if is_tiered(configs) { RestoreExtent::Exact } else { RestoreExtent::OwnObjects }
+    } else if is_queue(configs) || schedule_target(configs).is_some() {
+        // A later head may lack records whose copies are not uploaded.
+        RestoreExtent::Saved
+    } else if options.is_live {
+        RestoreExtent::Live
+    } else {
+        RestoreExtent::Continued
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use RestoreExtent::*;
+
+    #[test]
+    fn queues_and_schedules_never_continue_beyond_their_backup() {
+        let plain = RestoreOptions::default;
+        for (options, expected) in [
+            (plain(), [Continued, Saved, Saved]),
+            (RestoreOptions { is_live: true, ..plain() }, [Live, Saved, Saved]),
+            (RestoreOptions { backup: Some(1), ..plain() }, [Exact; 3]),
+            (RestoreOptions { at: Some(1), ..plain() }, [Exact; 3]),
+        ] {
+            let with = |key: &str| {
+                extent(
+                    &options,
+                    &Overrides::from([(key.into(), "x".into()), (REMOTE_STORAGE.into(), "true".into())]),
+                )
+            };
+            assert_eq!(["retention.ms", "drave.queue.groups", SCHEDULE_TARGET].map(with), expected);
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! The steps of backups, restores and mirrors that run on coordinators and partition leaders: reading and writing the
+//! progress of groups, and uploading logs. A group coordinator also has leaders release records. They travel as JSON.
+
+use crate::LocalBroker;
+use crate::private_call::{Encoded, PrivateCall};
+use bytes::Bytes;
+use common::types::{
+    BrokerId, ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition,
+};
+use coordinator::group::backup::SavedOffset;
+use coordinator::mirrored::LastCopy;
+use coordinator::share::counts::ShareCounts;
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::stream::{self, StreamExt};
+use metadata::MetadataImage;
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use metadata::features::{has_format_5, has_format_6};
+use peer::{LeaderCallError, LeaderClient, LeaderRoute, ShareStateClient};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tiered::{PinnedLog, TierError};
+use tokio::time::{Instant, sleep};
+use transport::wire::tagged;
+
+pub const STEP_CALL: PrivateCall<BackupStep, Encoded> = PrivateCall::new(tagged::BACKUP_STEP, 6);
+/// The time within which a step is answered.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// Covers an election, and the time in which a coordinator loads its state.
+pub const FAILOVER_TIME: Duration = Duration::from_secs(15);
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const CONCURRENT_REQUESTS: usize = 32;
+
+/// Sends each step to the broker that can perform it, which may be this one.
+pub struct Steps {
+    pub broker: LocalBroker,
+    pub leaders: LeaderClient,
+    /// The share coordinators of all brokers.
+    pub share_state: Arc<ShareStateClient>,
+    pub local: Box<dyn StepHandler>,
+}
+
+/// The coordinators and leaders of this broker.
+pub trait StepHandler: Send + Sync {
+    /// The response is JSON.
+    fn perform(&self, step: BackupStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>>;
+
+    /// Creates `__consumer_offsets` unless it exists.
+    fn create_offsets_topic(&self) -> BoxFuture<'_, ()>;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StepError {
+    #[error(transparent)]
+    Call(#[from] LeaderCallError),
+    #[error("{0}")]
+    Cluster(ErrorCode),
+    /// The progress of a group can be set only while it has no members.
+    #[error("it has members: stop them, and run the command again")]
+    HasMembers,
+}
+
+pub type StepResult<T> = Result<T, StepError>;
+
+/// An error of an operation that [`retry_during_failover`] repeats.
+pub trait MayPass {
+    /// Whether a later attempt can succeed without an administrator.
+    fn may_pass(&self) -> bool;
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupStep {
+    ReadOffsets {
+        partition: i32,
+    },
+    ReadShareStates {
+        partition: i32,
+    },
+    /// Each partition with the goal of the previous response, if any.
+    Upload(Vec<(TopicPartition, Option<Range<Offset>>)>),
+    /// From `drave.version` 7. Returns the offset from which each log is reserved.
+    Reserve {
+        number: u64,
+        partitions: Vec<TopicPartition>,
+    },
+    /// Replaces `Upload` from `drave.version` 7.
+    Pin {
+        number: u64,
+        repairs: bool,
+        partitions: Vec<(TopicPartition, LeaderEpoch, Option<Range<Offset>>)>,
+    },
+    /// From `drave.version` 7. For a partition of `__transaction_state`.
+    AwaitMarkers {
+        partition: i32,
+    },
+    HasMembers {
+        group: String,
+    },
+    /// Returns the offsets that the group had already.
+    RestoreOffsets {
+        group: String,
+        offsets: Vec<SavedOffset>,
+    },
+    SetOffsets {
+        group: String,
+        offsets: Vec<SavedOffset>,
+    },
+    CreateShareStates {
+        group: String,
+        starts: Vec<(TopicPartition, Option<Offset>)>,
+    },
+    /// From `drave.version` 7.
+    Mirror(MirrorStep),
+    /// From `drave.version` 8. For a broker that leads partitions of the group.
+    ReleaseRecords {
+        group: String,
+        members: Vec<String>,
+    },
+}
+
+/// The steps for the progress of groups in mirrored topics.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MirrorStep {
+    ReadOffsets { partition: i32 },
+    ReadShareStarts { partition: i32 },
+    CopyOffsets { group: String, offsets: Vec<SavedOffset> },
+    RemoveOffsets { group: String, partitions: Vec<TopicPartition> },
+    RememberOffsets { group: String, copies: Vec<(TopicPartition, Option<LastCopy>)> },
+    RememberShareStart { key: SharePartitionKey, last_copy: Option<LastCopy> },
+    CountShareRecords { key: SharePartitionKey, log_start: Offset },
+    // From `drave.version` 8.
+    ReadGivenUp { key: SharePartitionKey },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadProgress {
+    pub goal: Range<Offset>,
+    pub remote: Range<Offset>,
+    /// The reason why waiting will not help soon.
+    pub failure: Option<String>,
+    pub awaits_commit: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned: Option<PinnedLog>,
+}
+
+impl From<ErrorCode> for StepError {
+    fn from(code: ErrorCode) -> StepError {
+        match code {
+            ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => StepError::HasMembers,
+            code => StepError::Cluster(code),
+        }
+    }
+}
+
+impl MayPass for StepError {
+    fn may_pass(&self) -> bool {
+        *self != StepError::HasMembers
+    }
+}
+
+impl MayPass for ErrorCode {
+    fn may_pass(&self) -> bool {
+        StepError::from(*self).may_pass()
+    }
+}
+
+impl MayPass for TierError {
+    fn may_pass(&self) -> bool {
+        true
+    }
+}
+
+/// Retries an idempotent operation for the duration of a failover.
+pub async fn retry_during_failover<T, E: MayPass, F: Future<Output = Result<T, E>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, E> {
+    let deadline = Instant::now() + FAILOVER_TIME;
+    loop {
+        match attempt().await {
+            Err(error) if error.may_pass() && Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+impl Steps {
+    /// Makes one attempt on the broker that `leader_of` finds.
+    async fn send<T: DeserializeOwned>(
+        &self,
+        step: BackupStep,
+        leader_of: impl Fn(&MetadataImage) -> Option<BrokerId>,
+    ) -> StepResult<T> {
+        let response = match self.leaders.route(leader_of).ok_or(ErrorCode::LeaderNotAvailable)? {
+            LeaderRoute::Local => self.perform(step).await?,
+            LeaderRoute::Remote(leader) => STEP_CALL.send(&leader, &step, TIMEOUT).await??.0,
+        };
+        Ok(serde_json::from_slice(&response)
+            .map_err(|error| LeaderCallError::Malformed(error.to_string()))?)
+    }
+
+    pub async fn ask_coordinator<T: DeserializeOwned>(&self, group: &str, step: BackupStep) -> StepResult<T> {
+        retry_during_failover(|| async {
+            self.local.create_offsets_topic().await;
+            self.send(step.clone(), |image| image.topics.coordinator_of(OFFSETS_TOPIC, group)).await
+        })
+        .await
+    }
+
+    pub async fn has_members(&self, group: &str) -> StepResult<bool> {
+        self.ask_coordinator(group, BackupStep::HasMembers { group: group.into() }).await
+    }
+
+    /// Makes one attempt.
+    pub async fn ask_share_coordinator<T: DeserializeOwned>(
+        &self,
+        key: &SharePartitionKey,
+        step: MirrorStep,
+    ) -> StepResult<T> {
+        let key = key.to_string();
+        self.send(BackupStep::Mirror(step), |image| image.topics.coordinator_of(SHARE_STATE_TOPIC, &key))
+            .await
+    }
+
+    /// Omits the partitions whose leader or share coordinator does not respond, and all below `drave.version` 7.
+    pub async fn share_counts(
+        &self,
+        group: &str,
+        partitions: Vec<TopicPartition>,
+    ) -> BTreeMap<TopicPartition, ShareCounts> {
+        if !has_format_5(&self.broker.metadata.image()) {
+            return BTreeMap::new();
+        }
+        let found = stream::iter(partitions).map(async |partition| {
+            let key = SharePartitionKey { group: group.to_owned(), partition };
+            let (log_start, _) = self.share_state.bounds(key.clone(), None).await.ok()?;
+            let step = MirrorStep::CountShareRecords { key: key.clone(), log_start };
+            Some((partition, self.ask_share_coordinator::<ShareCounts>(&key, step).await.ok()?))
+        });
+        found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
+    }
+
+    /// The records that a share group has given up. Omits the partitions for which they are not recorded.
+    pub async fn given_up(
+        &self,
+        group: &str,
+        partitions: Vec<TopicPartition>,
+    ) -> BTreeMap<TopicPartition, StepResult<Vec<GivenUpRange>>> {
+        if !has_format_6(&self.broker.metadata.image()) {
+            return BTreeMap::new();
+        }
+        let found = stream::iter(partitions).map(async |partition| {
+            let key = SharePartitionKey { group: group.to_owned(), partition };
+            let step = MirrorStep::ReadGivenUp { key: key.clone() };
+            Some((partition, self.ask_share_coordinator::<Option<_>>(&key, step).await.transpose()?))
+        });
+        found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
+    }
+
+    /// Has one broker release the records of these members of a share group.
+    pub async fn release_records(&self, leader: BrokerId, group: &str, members: &[String]) -> StepResult<()> {
+        let step = BackupStep::ReleaseRecords { group: group.into(), members: members.to_vec() };
+        retry_during_failover(|| self.send(step.clone(), |_| Some(leader))).await
+    }
+
+    /// Asks the leader of each partition of a coordinator's topic. Returns the results by partition.
+    pub async fn ask_all_coordinators<T: DeserializeOwned>(
+        &self,
+        topic: &str,
+        step: fn(i32) -> BackupStep,
+    ) -> Vec<StepResult<T>> {
+        let count = self.broker.metadata.image().topics.by_name(topic).map_or(0, |it| it.partition_count());
+        let ask = |partition: i32| {
+            let leader =
+                move |image: &MetadataImage| image.topics.by_name(topic)?.partition(partition)?.leader;
+            retry_during_failover(move || self.send(step(partition), leader))
+        };
+        join_all((0..count).map(ask)).await
+    }
+
+    /// Sends one step to each leader. `step` receives that broker's partitions with their leader epochs.
+    pub async fn ask_leaders<T: DeserializeOwned + Clone>(
+        &self,
+        partitions: Vec<TopicPartition>,
+        step: impl Fn(Vec<(TopicPartition, LeaderEpoch)>) -> BackupStep,
+    ) -> Vec<(TopicPartition, StepResult<T>)> {
+        let (image, mut by_leader) = (self.broker.metadata.image(), BTreeMap::<_, Vec<_>>::new());
+        for at in partitions {
+            let (leader, epoch) = image
+                .topics
+                .partition(at)
+                .map_or((None, LeaderEpoch::NONE), |known| (known.leader, known.leader_epoch));
+            by_leader.entry(leader).or_default().push((at, epoch));
+        }
+        let mut calls = vec![];
+        for led in by_leader.into_values() {
+            calls.push(self.ask_leader::<T>(step(led.clone()), led));
+        }
+        join_all(calls).await.concat()
+    }
+
+    async fn ask_leader<T: DeserializeOwned + Clone>(
+        &self,
+        step: BackupStep,
+        led: Vec<(TopicPartition, LeaderEpoch)>,
+    ) -> Vec<(TopicPartition, StepResult<T>)> {
+        let first = led[0].0;
+        let outcomes: StepResult<Vec<Result<T, ErrorCode>>> =
+            self.send(step, |image| image.topics.partition(first)?.leader).await;
+        let outcome = |nth: usize| -> StepResult<T> {
+            let all = outcomes.as_ref().map_err(StepError::clone)?;
+            Ok(all.get(nth).cloned().ok_or(ErrorCode::UnknownServerError)??)
+        };
+        led.iter().enumerate().map(|(nth, (at, _))| (*at, outcome(nth))).collect()
+    }
+
+    /// Performs the step on this broker.
+    pub async fn perform(&self, step: BackupStep) -> Result<Bytes, ErrorCode> {
+        self.local.perform(step).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_errors_that_may_pass_are_retried() {
+        for (code, waited) in
+            [(ErrorCode::NotCoordinator, FAILOVER_TIME), (ErrorCode::NonEmptyGroup, Duration::ZERO)]
+        {
+            let start = Instant::now();
+            let outcome = retry_during_failover(|| ready(StepResult::<()>::Err(code.into()))).await;
+            assert_eq!((outcome, start.elapsed()), (Err(code.into()), waited));
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! Lets committed offsets, and the start offsets and failed records of share groups, follow the source.
+//!
+//! ```text
+//!   read the offsets ─► read the source's ends ─► wait for these records ─► merge with the local offsets ─► write
+//! ```
+//! An offset vouches for the output of the records before it, in any topic. So it never arrives before that output.
+
+mod arrival;
+mod compare;
+mod failures;
+mod plan;
+mod state;
+mod store;
+
+pub(super) use state::ProgressState;
+
+use super::report::gather;
+use super::supervisor::SyncFindings;
+use super::topics::SourceTopics;
+use super::{Mirror, MirrorResult, item_error};
+use arrival::Checkpoint;
+use client::{ClusterClient, SourceGroup};
+use common::btree::{IntoBTree, btree_set};
+use common::mirror::{MirrorState, MirroredTopic};
+use common::types::{Offset, TopicPartition, Uuid};
+use coordinator::mirrored::LastCopy;
+use failures::FailuresByGroup;
+use host::steps::StepError;
+use metadata::MetadataImage;
+use metadata::change::{AclResourceType, Operation};
+use metadata::features::has_format_5;
+use plan::{
+    GroupPosition, LocalPositions, LogRanges, Plan, PositionChange, PositionChanges, PositionKey,
+    SafeOffsets, SourceProgress,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// The topics of one mirror, by name.
+type Copies = BTreeMap<String, MirroredTopic>;
+
+/// Kept by the broker that supervises the mirrors.
+#[derive(Default)]
+pub(super) struct ProgressMemory {
+    /// Below `drave.version` 7, the coordinators do not store them.
+    last_copies: BTreeMap<PositionKey, LastCopy>,
+    /// By mirror: the oldest offsets whose records have yet to arrive.
+    waiting: BTreeMap<String, Checkpoint>,
+}
+
+impl Mirror {
+    /// Copies the progress in the topics of this `state`. `all` are the topics whose settings have just followed.
+    pub(super) async fn follow_progress(
+        &self,
+        source: &mut ClusterClient,
+        all: &SourceTopics,
+        state: MirrorState,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        self.store_last_copies().await;
+        let names = self.definition()?.options.groups.compile()?;
+        let mut groups = source.source_groups(&names, state == MirrorState::Promoting).await?;
+        let local = match self.local_positions().await {
+            Err(_) if groups.is_empty() => return Ok(()),
+            local => local?,
+        };
+        let copies = self.copies().await;
+        let logs = followed_logs(&copies, all, state);
+        // A listing omits the groups of an offline coordinator, and those that the user may not describe.
+        for (group, is_share) in
+            unlisted(&groups, &local, &logs).into_iter().filter(|it| names.matches(&it.0))
+        {
+            groups.push(source.unlisted_group(&group, is_share).await);
+        }
+        let progress = self.source_progress(&groups, &copies, &logs, findings)?;
+        arrival::note_stopped(&copies, &progress, findings);
+        let failures = failures::read(source, &progress, &copies, state, findings).await?;
+        let plan = Plan::new(&progress, &progress.positions, &local, &logs);
+        if plan.changes.is_empty() {
+            self.services.state.progress.lock().await.waiting.remove(&self.name);
+            note_kept(plan.kept, findings);
+            return self.follow_failures(&failures, all, state).await;
+        }
+        // A topic can be new since `all`, or deleted with its offsets.
+        let listed = source.source_topics(None).await?;
+        let checkpoint = self.checkpoint(source, &listed, progress.positions.clone()).await?;
+        let safe = match state {
+            MirrorState::Promoting => self.final_offsets(checkpoint, all, findings).await,
+            _ => self.safe_offsets(checkpoint, all, findings).await,
+        };
+        self.merge_progress(&progress, &safe, &listed, state, findings).await?;
+        self.follow_failures(&failures, &listed, state).await
+    }
+
+    async fn follow_failures(
+        &self,
+        found: &FailuresByGroup,
+        topics: &SourceTopics,
+        state: MirrorState,
+    ) -> MirrorResult<()> {
+        if found.is_empty() {
+            return Ok(());
+        }
+        // As in `merge_progress`, the states are read under the lock.
+        let memory = self.services.state.progress.lock().await;
+        let logs = followed_logs(&self.copies().await, topics, state);
+        failures::store(self, found, &memory.complete(self.stored_positions().await?), &logs).await
+    }
+
+    async fn copies(&self) -> Copies {
+        gather(&self.services, Some(&self.name))
+            .await
+            .into_iter()
+            .map(|it| (it.name.clone(), it))
+            .into_btree()
+    }
+
+    fn source_progress(
+        &self,
+        groups: &[SourceGroup],
+        copies: &Copies,
+        logs: &LogRanges,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<SourceProgress> {
+        let (definition, mut progress) = (self.definition()?, SourceProgress::default());
+        for SourceGroup { listed, offsets } in groups {
+            let (group, is_share) = (&listed.group, listed.is_share());
+            let offsets = match offsets {
+                Ok(offsets) => offsets,
+                Err(error) => {
+                    findings.group_failed(group, item_error(error, "Describe"));
+                    continue;
+                }
+            };
+            let positions =
+                Vec::from_iter(offsets.iter().filter_map(|((topic, partition), (offset, metadata))| {
+                    let at = TopicPartition { topic: copies.get(topic)?.id, partition: *partition };
+                    let position = GroupPosition { offset: *offset, metadata: metadata.clone() };
+                    logs.contains_key(&at)
+                        .then(|| (PositionKey { group: group.clone(), is_share, at }, position))
+                }));
+            if !positions.is_empty()
+                && let Err(why) =
+                    self.authorize(&definition.owner, &[Operation::Read], AclResourceType::Group, group)
+            {
+                findings.group_failed(group, why);
+                continue;
+            }
+            progress.positions.extend(positions);
+            progress.complete.insert((group.clone(), is_share));
+        }
+        Ok(progress)
+    }
+
+    async fn merge_progress(
+        &self,
+        progress: &SourceProgress,
+        safe: &SafeOffsets,
+        topics: &SourceTopics,
+        state: MirrorState,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        let mut memory = self.services.state.progress.lock().await;
+        // The states are read under the lock, so that an older pass cannot undo that of a promotion.
+        let logs = followed_logs(&self.copies().await, topics, state);
+        let local = memory.complete(self.stored_positions().await?);
+        let Plan { mut changes, mut kept } = Plan::new(progress, safe, &local, &logs);
+        self.check_removals(&mut changes)?;
+        for (group, error) in self.write_changes(&changes, &mut memory).await {
+            match error {
+                StepError::HasMembers if state == MirrorState::Promoting && copies_any(&changes, &group) => {
+                    let why =
+                        "it is in use here, so its final offsets cannot be stored; stop its members here";
+                    findings.group_failed(&group, why.into());
+                }
+                StepError::HasMembers => _ = kept.insert(group),
+                error => findings.group_failed(&group, format!("its offsets cannot be stored: {error}")),
+            }
+        }
+        // The members here keep the offsets that the source has deleted.
+        changes.retain(|key, change| *change == PositionChange::Remove && kept.contains(&key.group));
+        changes.values_mut().for_each(|change| *change = PositionChange::Remember(None));
+        for (group, error) in self.write_changes(&changes, &mut memory).await {
+            findings.group_failed(&group, format!("its offsets cannot be stored: {error}"));
+        }
+        note_kept(kept, findings);
+        Ok(())
+    }
+
+    /// An offset that cannot be removed becomes the group's own, and the comparison lists it.
+    fn check_removals(&self, changes: &mut PositionChanges) -> MirrorResult<()> {
+        let (definition, can_remove) = (self.definition()?, has_format_5(&self.image()));
+        for (key, change) in changes.iter_mut().filter(|(_, change)| **change == PositionChange::Remove) {
+            let owner = &definition.owner;
+            if !can_remove
+                || self.authorize(owner, &[Operation::Delete], AclResourceType::Group, &key.group).is_err()
+            {
+                *change = PositionChange::Remember(None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the local groups into these ranges. With `resets_shares`, share groups also forget their deliveries.
+    /// Without it, as in a failover, superseded progress returns to its safe offset.
+    pub(super) async fn clamp_groups(
+        &self,
+        ranges: &LogRanges,
+        resets_shares: bool,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        let mut memory = self.services.state.progress.lock().await;
+        let changes = plan::clamped(memory.complete(self.stored_positions().await?), ranges, resets_shares);
+        for (group, error) in self.write_changes(&changes, &mut memory).await {
+            findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));
+        }
+        Ok(())
+    }
+
+    /// The time at which this mirror promoted the partition. A failback has none.
+    fn promoted_at(&self, image: &MetadataImage, at: TopicPartition) -> Option<i64> {
+        let link = image.topics.by_id(at.topic)?.mirror.as_ref()?;
+        let is_promoted = link.partitions.values().any(|it| it.promotion.is_some());
+        (is_promoted && link.mirror == self.name).then_some(link.since)
+    }
+
+    /// Lets the source's progress replace the present one in these topics.
+    pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
+        let mut memory = self.services.state.progress.lock().await;
+        let (image, names) = (self.image(), self.definition()?.options.groups.compile()?);
+        let mut changes = PositionChanges::new();
+        for (key, local) in memory.complete(self.stored_positions().await?) {
+            if topics.contains(&key.at.topic) && names.matches(&key.group) {
+                let last_copy = local.superseded(self.promoted_at(&image, key.at));
+                changes.insert(key, PositionChange::Remember(Some(last_copy)));
+            }
+        }
+        memory.waiting.remove(&self.name);
+        match self.write_changes(&changes, &mut memory).await.pop_first() {
+            Some((group, error)) => {
+                Err(format!("group {group}: its offsets cannot be replaced: {error}").into())
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// The offsets of the logs that are copies of these topics.
+fn followed_logs(copies: &Copies, topics: &SourceTopics, state: MirrorState) -> LogRanges {
+    let mut logs = LogRanges::new();
+    for MirroredTopic { name, id, link, positions, .. } in copies.values() {
+        let is_copy = topics.get(name).is_some_and(|it| it.error.is_none() && !link.is_replaced_by(it.id));
+        if is_copy && link.state == state {
+            let intact = positions.iter().filter(|(index, _)| link.partition(**index).diverged_at.is_none());
+            logs.extend(
+                intact.map(|(index, log)| {
+                    (TopicPartition { topic: *id, partition: *index }, log.start..log.end)
+                }),
+            );
+        }
+    }
+    logs
+}
+
+/// The groups with a last copy that are not among `listed`, each with whether it is a share group.
+fn unlisted(listed: &[SourceGroup], local: &LocalPositions, logs: &LogRanges) -> BTreeSet<(String, bool)> {
+    let listed = btree_set(listed.iter().map(|it| (&it.listed.group, it.listed.is_share())));
+    let copied = local.iter().filter(|(key, it)| it.last_copy.is_some() && logs.contains_key(&key.at));
+    copied
+        .filter(|(key, _)| !listed.contains(&(&key.group, key.is_share)))
+        .map(|(key, _)| (key.group.clone(), key.is_share))
+        .into_btree()
+}
+
+fn copies_any(changes: &PositionChanges, group: &str) -> bool {
+    changes.iter().any(|(key, change)| key.group == group && matches!(change, PositionChange::Copy(_)))
+}
+
+fn note_kept(groups: BTreeSet<String>, findings: &mut SyncFindings) {
+    for group in groups {
+        findings.note(
+            "it is in use here, and keeps its own offsets; compare them with drave group show".into(),
+            &format!("group {group}"),
+        );
+    }
+}
+
+/// Outside the log, `auto.offset.reset` would skip or repeat records.
+fn within(offset: Offset, log: &Range<Offset>) -> Offset {
+    offset.min(log.end).max(log.start)
+}

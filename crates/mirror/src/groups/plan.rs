@@ -1,0 +1,313 @@
+//! Decides which offsets change, from the source's, the local ones and their last copies.
+
+use super::within;
+use crate::merge::{MergeStep, merge};
+use common::btree::{IntoBTree, btree_set};
+use common::types::{Offset, TopicPartition};
+use coordinator::mirrored::LastCopy;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PositionKey {
+    pub group: String,
+    pub is_share: bool,
+    pub at: TopicPartition,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct GroupPosition {
+    pub offset: Offset,
+    pub metadata: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct LocalPosition {
+    pub offset: Offset,
+    pub metadata: String,
+    pub last_copy: Option<LastCopy>,
+    /// In milliseconds since the epoch. 0 below `drave.version` 7.
+    pub changed_at: i64,
+}
+
+pub(super) type LocalPositions = BTreeMap<PositionKey, LocalPosition>;
+/// Offsets of the source whose preceding records have all arrived.
+pub(super) type SafeOffsets = BTreeMap<PositionKey, GroupPosition>;
+pub(crate) type LogRanges = BTreeMap<TopicPartition, Range<Offset>>;
+pub(super) type PositionChanges = BTreeMap<PositionKey, PositionChange>;
+
+#[derive(Default)]
+pub(super) struct SourceProgress {
+    pub positions: BTreeMap<PositionKey, GroupPosition>,
+    /// The groups for which their coordinator has answered, each with whether it is a share group. They have no other
+    /// positions.
+    pub complete: BTreeSet<(String, bool)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum PositionChange {
+    /// The position also becomes the last copy.
+    Copy(GroupPosition),
+    /// The last copy stays, as after the commit of a client.
+    Move(GroupPosition),
+    /// Only the last copy changes.
+    Remember(Option<LastCopy>),
+    Remove,
+}
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub changes: PositionChanges,
+    /// The groups that keep progress of their own.
+    pub kept: BTreeSet<String>,
+}
+
+impl LocalPosition {
+    /// Whether the source's progress replaces it in any direction.
+    pub fn is_copy(&self) -> bool {
+        match self.last_copy {
+            Some(LastCopy::Copied(offset)) => offset == self.offset,
+            Some(LastCopy::Superseded(_)) => true,
+            None => false,
+        }
+    }
+
+    /// A rejoin passes the time of the promotion, and also gives up the offsets that were committed since.
+    pub fn superseded(&self, promoted_at: Option<i64>) -> LastCopy {
+        let is_from_drill = promoted_at.is_some_and(|time| self.changed_at >= time);
+        let safe = match self.last_copy {
+            Some(LastCopy::Copied(offset)) => Some(offset),
+            Some(LastCopy::Superseded(offset)) => offset,
+            None => None,
+        };
+        LastCopy::Superseded(safe.map(|offset| offset.min(self.offset)).or(is_from_drill.then_some(0)))
+    }
+
+    /// A group that has moved here keeps its progress, also while its members restart, until the source overtakes it.
+    pub fn merge_with(&self, source: Option<Offset>) -> MergeStep {
+        let last = match self.last_copy {
+            Some(LastCopy::Copied(offset)) => Some(offset),
+            Some(LastCopy::Superseded(Some(_))) => Some(self.offset),
+            Some(LastCopy::Superseded(None)) => source.and(Some(self.offset)),
+            None => None,
+        };
+        match merge(source.as_ref(), Some(&self.offset), last.as_ref()) {
+            MergeStep::Follow if last != Some(self.offset) && source < Some(self.offset) => {
+                MergeStep::KeepLocal
+            }
+            step => step,
+        }
+    }
+
+    fn is_superseded(&self) -> bool {
+        matches!(self.last_copy, Some(LastCopy::Superseded(_)))
+    }
+}
+
+impl Plan {
+    /// Only the partitions of `logs` change.
+    pub fn new(
+        source: &SourceProgress,
+        safe: &SafeOffsets,
+        local: &LocalPositions,
+        logs: &LogRanges,
+    ) -> Plan {
+        let mut plan = Plan::default();
+        for (key, newest) in &source.positions {
+            let (Some(log), own) = (logs.get(&key.at), local.get(key)) else { continue };
+            if let Some(GroupPosition { offset, metadata }) = wanted(newest, safe.get(key), own) {
+                plan.follow(key, GroupPosition { offset: within(offset, log), metadata }, own);
+            }
+        }
+        let followed = || local.iter().filter(|(key, _)| logs.contains_key(&key.at));
+        // A group that has moved here also needs the offsets of its idle partitions.
+        let moved = btree_set(followed().filter(|(_, own)| !own.is_copy()).map(|(key, _)| &key.group));
+        for (key, own) in followed().filter(|(_, own)| own.last_copy.is_some()) {
+            if !source.positions.contains_key(key)
+                && source.complete.contains(&(key.group.clone(), key.is_share))
+            {
+                let is_removed = own.merge_with(None) == MergeStep::Follow
+                    && (own.is_superseded() || !moved.contains(&key.group));
+                plan.changes.insert(
+                    key.clone(),
+                    if is_removed { PositionChange::Remove } else { PositionChange::Remember(None) },
+                );
+            }
+        }
+        plan
+    }
+
+    fn follow(&mut self, key: &PositionKey, wanted: GroupPosition, own: Option<&LocalPosition>) {
+        let Some(own) = own else {
+            self.changes.insert(key.clone(), PositionChange::Copy(wanted));
+            return;
+        };
+        let (step, last_copy) = (own.merge_with(Some(wanted.offset)), Some(LastCopy::Copied(wanted.offset)));
+        if step == MergeStep::KeepLocal {
+            self.kept.insert(key.group.clone());
+        }
+        // A share group can have finished records beyond an equal start offset.
+        let is_stale =
+            own.is_copy() && own.metadata != wanted.metadata || key.is_share && own.is_superseded();
+        if step == MergeStep::Follow || step == MergeStep::Equal && is_stale {
+            self.changes.insert(key.clone(), PositionChange::Copy(wanted));
+        } else if own.last_copy != last_copy {
+            self.changes.insert(key.clone(), PositionChange::Remember(last_copy));
+        }
+    }
+}
+
+/// The source's position, as far as it is known to skip nothing. A group without any starts at the log start, where
+/// `auto.offset.reset=latest` would skip the whole log. `None` leaves the group as it is.
+fn wanted(
+    newest: &GroupPosition,
+    safe: Option<&GroupPosition>,
+    own: Option<&LocalPosition>,
+) -> Option<GroupPosition> {
+    let plain = |offset| GroupPosition { offset, metadata: String::new() };
+    let earlier = match own.map(|own| (own, own.last_copy)) {
+        None => Some(plain(0)),
+        Some((_, Some(LastCopy::Superseded(offset)))) => Some(plain(offset.unwrap_or(0))),
+        Some((own, Some(LastCopy::Copied(offset)))) => {
+            Some(GroupPosition { offset, metadata: own.metadata.clone() })
+        }
+        Some((own, None)) => (newest.offset <= own.offset).then(|| newest.clone()),
+    };
+    let limit = earlier.into_iter().chain(safe.cloned()).max_by_key(|position| position.offset)?;
+    Some(if newest.offset <= limit.offset { newest.clone() } else { limit })
+}
+
+/// See `Mirror::clamp_groups`.
+pub(super) fn clamped(local: LocalPositions, ranges: &LogRanges, resets_shares: bool) -> PositionChanges {
+    let change = |(key, own): (PositionKey, LocalPosition)| {
+        let offset = match own.last_copy {
+            Some(LastCopy::Superseded(safe)) if !resets_shares => safe.unwrap_or(0).min(own.offset),
+            _ => own.offset,
+        };
+        let offset = within(offset, ranges.get(&key.at)?);
+        let is_reset = key.is_share && (resets_shares || own.is_superseded());
+        (offset != own.offset || is_reset)
+            .then_some((key, PositionChange::Move(GroupPosition { offset, metadata: own.metadata })))
+    };
+    local.into_iter().filter_map(change).into_btree()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use LastCopy::{Copied, Superseded};
+    use common::types::Uuid;
+
+    fn key() -> PositionKey {
+        PositionKey {
+            group: "g".into(),
+            is_share: false,
+            at: TopicPartition { topic: Uuid::nil(), partition: 0 },
+        }
+    }
+
+    fn at(offset: Offset) -> GroupPosition {
+        GroupPosition { offset, metadata: String::new() }
+    }
+
+    fn copy(offset: Offset) -> Option<PositionChange> {
+        Some(PositionChange::Copy(at(offset)))
+    }
+
+    fn remember(offset: Option<Offset>) -> Option<PositionChange> {
+        Some(PositionChange::Remember(offset.map(Copied)))
+    }
+
+    type Own = Option<(Offset, Option<LastCopy>)>;
+
+    fn local(own: Own) -> LocalPositions {
+        let position =
+            |(offset, last_copy)| (key(), LocalPosition { offset, last_copy, ..LocalPosition::default() });
+        own.map(position).into_iter().collect()
+    }
+
+    fn logs() -> LogRanges {
+        [(key().at, 2..100)].into()
+    }
+
+    fn change(source: Option<Offset>, safe: Option<Offset>, own: Own) -> Option<PositionChange> {
+        let keyed = |offset: Option<Offset>| BTreeMap::from_iter(offset.map(|offset| (key(), at(offset))));
+        let source = SourceProgress { positions: keyed(source), complete: [("g".into(), false)].into() };
+        Plan::new(&source, &keyed(safe), &local(own), &logs()).changes.remove(&key())
+    }
+
+    #[test]
+    fn only_the_mirrors_own_offsets_are_moved_back_or_removed() {
+        for (story, source, own, expected) in [
+            ("new", Some(5), None, copy(5)),
+            ("below the log", Some(1), None, copy(2)),
+            ("unchanged", Some(5), Some((5, Some(Copied(5)))), None),
+            ("reset at the source", Some(3), Some((5, Some(Copied(5)))), copy(3)),
+            ("deleted at the source", None, Some((5, Some(Copied(5)))), Some(PositionChange::Remove)),
+            ("consumed here", Some(5), Some((9, Some(Copied(5)))), None),
+            ("consumed in both", Some(7), Some((9, Some(Copied(5)))), remember(Some(7))),
+            ("overtaken", Some(11), Some((9, Some(Copied(5)))), copy(11)),
+            ("reset here", Some(5), Some((2, Some(Copied(5)))), None),
+            ("moved here, and deleted there", None, Some((9, Some(Copied(5)))), remember(None)),
+            ("copied by 0.4.0", Some(5), Some((5, None)), remember(Some(5))),
+            ("copied by 0.4.0, and advanced", Some(9), Some((5, None)), copy(9)),
+            ("of unknown origin", Some(5), Some((9, None)), remember(Some(5))),
+            ("only here", None, Some((9, None)), None),
+            ("failed back", Some(5), Some((9, Some(Superseded(None)))), copy(5)),
+            ("never reached the standby", None, Some((9, Some(Superseded(None)))), remember(None)),
+            ("began in a drill", None, Some((9, Some(Superseded(Some(0))))), Some(PositionChange::Remove)),
+        ] {
+            assert_eq!(change(source, source, own), expected, "{story}");
+        }
+    }
+
+    #[test]
+    fn an_offset_advances_only_as_far_as_its_records_have_arrived() {
+        for (story, safe, own, expected) in [
+            ("a new group starts at the log start", None, None, copy(2)),
+            ("nothing has arrived", None, Some((5, Some(Copied(5)))), None),
+            ("an earlier offset is safe", Some(20), Some((5, Some(Copied(5)))), copy(20)),
+            ("a reset needs no records", None, Some((70, Some(Copied(70)))), copy(50)),
+            ("a reset overtakes an earlier offset", Some(80), Some((5, Some(Copied(5)))), copy(50)),
+            ("no last copy", None, Some((5, None)), None),
+            ("a failback", None, Some((50, Some(Superseded(None)))), copy(2)),
+            ("a rejoin", None, Some((50, Some(Superseded(Some(7))))), copy(7)),
+        ] {
+            assert_eq!(change(Some(50), safe, own), expected, "{story}");
+        }
+    }
+
+    #[test]
+    fn a_group_without_an_answer_keeps_its_offsets() {
+        let own = local(Some((5, Some(Copied(5)))));
+        assert!(Plan::new(&SourceProgress::default(), &SafeOffsets::new(), &own, &logs()).changes.is_empty());
+    }
+
+    #[test]
+    fn a_group_that_has_moved_here_keeps_its_idle_partitions() {
+        let (mut own, mut logs) = (local(Some((5, Some(Copied(5))))), logs());
+        let busy = PositionKey { at: TopicPartition { partition: 1, ..key().at }, ..key() };
+        logs.insert(busy.at, 0..100);
+        own.insert(busy, LocalPosition { offset: 9, ..own[&key()].clone() });
+        let source = SourceProgress { complete: [("g".into(), false)].into(), ..SourceProgress::default() };
+        assert_eq!(
+            Plan::new(&source, &SafeOffsets::new(), &own, &logs).changes.remove(&key()),
+            remember(None)
+        );
+    }
+
+    #[test]
+    fn a_rejoin_spares_a_group_that_has_only_read_the_standby() {
+        let own = LocalPosition { offset: 9, changed_at: 1000, ..LocalPosition::default() };
+        let found = [Some(2000), Some(500), None].map(|promoted_at| own.superseded(promoted_at));
+        assert_eq!(found, [Superseded(None), Superseded(Some(0)), Superseded(None)]);
+    }
+
+    #[test]
+    fn a_failover_does_not_revive_superseded_progress() {
+        let moved = |last_copy| clamped(local(Some((50, last_copy))), &logs(), false).remove(&key());
+        assert_eq!(moved(Some(Superseded(Some(7)))), Some(PositionChange::Move(at(7))));
+        assert_eq!(moved(Some(Superseded(None))), Some(PositionChange::Move(at(2))));
+        assert_eq!(moved(Some(Copied(7))), None);
+    }
+}

@@ -1,0 +1,271 @@
+//! Reads and writes the progress of groups at this cluster's coordinators.
+
+use super::ProgressMemory;
+use super::plan::{
+    GroupPosition, LocalPosition, LocalPositions, PositionChange, PositionChanges, PositionKey,
+};
+use crate::Mirror;
+use common::btree::IntoBTree;
+use common::types::{LoadedShareState, SharePartitionKey, TopicPartition};
+use coordinator::group::backup::SavedOffset;
+use coordinator::mirrored::{LastCopy, StoredPosition};
+use futures_util::future::{join_all, try_join_all};
+use host::steps::{BackupStep, MirrorStep, StepError, StepResult, retry_during_failover};
+use metadata::MetadataImage;
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use metadata::features::has_format_5;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+
+const PARALLEL_GROUPS: usize = 16;
+/// With the longest metadata, they still fit into one batch.
+const OFFSETS_PER_COMMIT: usize = 100;
+
+type GroupChanges<'a> = [(TopicPartition, &'a PositionChange)];
+
+impl ProgressMemory {
+    /// Adds the last copies that the coordinators lack.
+    pub(super) fn complete(&self, mut stored: LocalPositions) -> LocalPositions {
+        for (key, position) in &mut stored {
+            position.last_copy = position.last_copy.or(self.last_copies.get(key).copied());
+        }
+        stored
+    }
+
+    fn record(&mut self, key: &PositionKey, change: &PositionChange, is_durable: bool) {
+        match change.last_copy().filter(|_| !is_durable) {
+            _ if matches!(change, PositionChange::Move(_)) => {}
+            Some(last_copy) => _ = self.last_copies.insert(key.clone(), last_copy),
+            None => _ = self.last_copies.remove(key),
+        }
+    }
+
+    fn forget_deleted(&mut self, image: &MetadataImage) {
+        self.last_copies
+            .retain(|key, _| image.topics.by_id(key.at.topic).is_some_and(|it| it.mirror.is_some()));
+        self.waiting.retain(|name, _| image.mirrors.contains_key(name));
+    }
+}
+
+impl PositionChange {
+    fn last_copy(&self) -> Option<LastCopy> {
+        match self {
+            PositionChange::Copy(position) => Some(LastCopy::Copied(position.offset)),
+            PositionChange::Remember(last_copy) => *last_copy,
+            PositionChange::Move(_) | PositionChange::Remove => None,
+        }
+    }
+}
+
+impl Mirror {
+    /// Hands the last copies over to the coordinators once they can store them. The next pass retries after an error.
+    pub(super) async fn store_last_copies(&self) {
+        if has_format_5(&self.image()) {
+            let mut memory = self.services.state.progress.lock().await;
+            let copies =
+                memory.last_copies.iter().map(|(key, it)| (key.clone(), PositionChange::Remember(Some(*it))));
+            let changes = PositionChanges::from_iter(copies);
+            self.write_changes(&changes, &mut memory).await;
+        }
+    }
+
+    pub(super) async fn local_positions(&self) -> StepResult<LocalPositions> {
+        let stored = self.stored_positions().await?;
+        Ok(self.services.state.progress.lock().await.complete(stored))
+    }
+
+    pub(super) async fn stored_positions(&self) -> StepResult<LocalPositions> {
+        let (offsets, starts) = if has_format_5(&self.image()) {
+            let offsets = |partition| BackupStep::Mirror(MirrorStep::ReadOffsets { partition });
+            let starts = |partition| BackupStep::Mirror(MirrorStep::ReadShareStarts { partition });
+            (self.read_all(OFFSETS_TOPIC, offsets).await?, self.read_all(SHARE_STATE_TOPIC, starts).await?)
+        } else {
+            self.positions_without_copies().await?
+        };
+        let keyed = |is_share| {
+            move |StoredPosition { group, at, offset, metadata, last_copy, changed_at }| {
+                (
+                    PositionKey { group, is_share, at },
+                    LocalPosition { offset, metadata, last_copy, changed_at },
+                )
+            }
+        };
+        Ok(offsets.into_iter().map(keyed(false)).chain(starts.into_iter().map(keyed(true))).into_btree())
+    }
+
+    /// The committed offsets and the start offsets, by the steps that release 0.4.0 knows.
+    async fn positions_without_copies(&self) -> StepResult<(Vec<StoredPosition>, Vec<StoredPosition>)> {
+        let (mut offsets, mut starts) = (vec![], vec![]);
+        let position = |group, at, offset, metadata| StoredPosition {
+            group,
+            at,
+            offset,
+            metadata,
+            last_copy: None,
+            changed_at: 0,
+        };
+        let committed = self.read_all::<(String, Vec<SavedOffset>)>(OFFSETS_TOPIC, |partition| {
+            BackupStep::ReadOffsets { partition }
+        });
+        for (group, saved) in committed.await? {
+            offsets
+                .extend(saved.into_iter().map(|it| position(group.clone(), it.at, it.offset, it.metadata)));
+        }
+        let shared = self.read_all(SHARE_STATE_TOPIC, |partition| BackupStep::ReadShareStates { partition });
+        for (SharePartitionKey { group, partition }, LoadedShareState { state, .. }) in shared.await? {
+            starts.extend(state.finished_end().map(|start| position(group, partition, start, String::new())));
+        }
+        Ok((offsets, starts))
+    }
+
+    async fn read_all<T: DeserializeOwned>(
+        &self,
+        topic: &str,
+        step: fn(i32) -> BackupStep,
+    ) -> StepResult<Vec<T>> {
+        let read = self.services.steps.ask_all_coordinators::<Vec<T>>(topic, step).await;
+        Ok(read.into_iter().collect::<StepResult<Vec<_>>>()?.into_iter().flatten().collect())
+    }
+
+    /// Returns the errors by group.
+    pub(super) async fn write_changes(
+        &self,
+        changes: &PositionChanges,
+        memory: &mut ProgressMemory,
+    ) -> BTreeMap<String, StepError> {
+        let (mut groups, mut failed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        let is_durable = has_format_5(&self.image());
+        for (key, change) in changes {
+            groups.entry((key.group.as_str(), key.is_share)).or_default().push((key.at, change));
+        }
+        let groups = Vec::from_iter(groups);
+        for some in groups.chunks(PARALLEL_GROUPS) {
+            let mut writes = vec![];
+            for ((group, is_share), changes) in some {
+                writes.push(self.write_group(group, *is_share, changes, is_durable));
+            }
+            for (((group, _), _), outcome) in some.iter().zip(join_all(writes).await) {
+                failed.extend(outcome.err().map(|error| (group.to_string(), error)));
+            }
+        }
+        for (key, change) in changes.iter().filter(|(key, _)| !failed.contains_key(&key.group)) {
+            memory.record(key, change, is_durable);
+        }
+        memory.forget_deleted(&self.image());
+        failed
+    }
+
+    async fn write_group(
+        &self,
+        group: &str,
+        is_share: bool,
+        changes: &GroupChanges<'_>,
+        is_durable: bool,
+    ) -> StepResult<()> {
+        for some in changes.chunks(OFFSETS_PER_COMMIT) {
+            let steps =
+                if is_share { share_steps(group, some) } else { offset_steps(group, some, is_durable) };
+            for step in steps {
+                self.services.steps.ask_coordinator::<()>(group, step).await?;
+            }
+            if is_share && is_durable {
+                self.remember_share_starts(group, some).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// After a crash before this step, the start offset still follows forwards, and the next pass repairs the copy.
+    async fn remember_share_starts(&self, group: &str, changes: &GroupChanges<'_>) -> StepResult<()> {
+        let mut writes = vec![];
+        for (at, change) in changes {
+            if matches!(change, PositionChange::Copy(_) | PositionChange::Remember(_)) {
+                let key = SharePartitionKey { group: group.into(), partition: *at };
+                writes.push(self.remember_share_start(key, change.last_copy()));
+            }
+        }
+        try_join_all(writes).await.map(drop)
+    }
+
+    async fn remember_share_start(
+        &self,
+        key: SharePartitionKey,
+        last_copy: Option<LastCopy>,
+    ) -> StepResult<()> {
+        let step = MirrorStep::RememberShareStart { key: key.clone(), last_copy };
+        retry_during_failover(|| self.services.steps.ask_share_coordinator(&key, step.clone())).await
+    }
+}
+
+/// A share partition without a start offset applies `share.auto.offset.reset`, like one without a state.
+fn share_steps(group: &str, changes: &GroupChanges<'_>) -> Vec<BackupStep> {
+    let starts = Vec::from_iter(changes.iter().filter_map(|(at, change)| match change {
+        PositionChange::Copy(position) | PositionChange::Move(position) => Some((*at, Some(position.offset))),
+        PositionChange::Remove => Some((*at, None)),
+        PositionChange::Remember(_) => None,
+    }));
+    Vec::from_iter(
+        (!starts.is_empty()).then(|| BackupStep::CreateShareStates { group: group.into(), starts }),
+    )
+}
+
+/// The last copies come first, because only they can change while the group has members.
+fn offset_steps(group: &str, changes: &GroupChanges<'_>, is_durable: bool) -> Vec<BackupStep> {
+    let (mut copies, mut copied, mut moved, mut partitions) = (vec![], vec![], vec![], vec![]);
+    for (at, change) in changes {
+        let saved = |position: &GroupPosition| SavedOffset {
+            at: *at,
+            offset: position.offset,
+            metadata: position.metadata.clone(),
+        };
+        match change {
+            PositionChange::Copy(position) if is_durable => copied.push(saved(position)),
+            PositionChange::Copy(position) | PositionChange::Move(position) => moved.push(saved(position)),
+            PositionChange::Remember(last_copy) if is_durable => copies.push((*at, *last_copy)),
+            PositionChange::Remember(_) => {}
+            PositionChange::Remove => partitions.push(*at),
+        }
+    }
+    let group = || group.to_owned();
+    let steps = [
+        (!copies.is_empty()).then(|| MirrorStep::RememberOffsets { group: group(), copies }),
+        (!copied.is_empty()).then(|| MirrorStep::CopyOffsets { group: group(), offsets: copied }),
+        (!partitions.is_empty()).then(|| MirrorStep::RemoveOffsets { group: group(), partitions }),
+    ];
+    let plain = (!moved.is_empty()).then(|| BackupStep::SetOffsets { group: group(), offsets: moved });
+    steps.into_iter().flatten().map(BackupStep::Mirror).chain(plain).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use PositionChange::*;
+
+    fn step_name(step: &BackupStep) -> &'static str {
+        match step {
+            BackupStep::Mirror(MirrorStep::RememberOffsets { .. }) => "remember",
+            BackupStep::Mirror(MirrorStep::CopyOffsets { .. }) => "copy",
+            BackupStep::Mirror(MirrorStep::RemoveOffsets { .. }) => "remove",
+            BackupStep::SetOffsets { .. } => "set",
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn coordinators_of_release_0_4_get_no_last_copies() {
+        let position = || GroupPosition { offset: 7, metadata: String::new() };
+        let at = TopicPartition { topic: Default::default(), partition: 0 };
+        for (changes, is_durable, expected) in [
+            (
+                vec![Move(position()), Remove, Copy(position()), Remember(None)],
+                true,
+                "remember copy remove set",
+            ),
+            (vec![Copy(position()), Remember(None)], false, "set"),
+            (vec![Remember(None)], false, ""),
+        ] {
+            let steps = offset_steps("g", &Vec::from_iter(changes.iter().map(|it| (at, it))), is_durable);
+            assert_eq!(Vec::from_iter(steps.iter().map(step_name)).join(" "), expected);
+        }
+    }
+}
