@@ -52,7 +52,7 @@ impl Mirror {
             copied_acls,
         };
         let old = self.definition().ok().filter(|_| is_failback).map(|old| Box::new((*old).clone()));
-        let _switchover = self.services.state.switchover.lock().await;
+        let _switchover = self.switchover.lock().await;
         self.edit_all(vec![MirrorEdit::Define { old, new: Some(Box::new(new)) }]).await?;
         self.remember_brokers(&client).await?;
         if !forked.is_empty() {

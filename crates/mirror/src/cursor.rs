@@ -30,7 +30,7 @@ const LONG_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const UNKNOWN: FetchedAt = FetchedAt { epoch: LeaderEpoch::NONE, offset: -1 };
 
 pub(super) struct MirrorCursor {
-    mirror: Mirror,
+    mirror: Arc<Mirror>,
     pub route: SourceRoute,
     pub turn: PartitionTurn,
     position: FetchedAt,
@@ -87,7 +87,7 @@ impl CopyFailure {
 }
 
 impl MirrorCursor {
-    pub fn new(mirror: Mirror, route: SourceRoute) -> MirrorCursor {
+    pub fn new(mirror: Arc<Mirror>, route: SourceRoute) -> MirrorCursor {
         let (stored, uncommitted, retry_at) = Default::default();
         MirrorCursor {
             mirror,

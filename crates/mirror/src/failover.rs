@@ -28,7 +28,7 @@ impl Mirror {
             self.plan_failover(&chosen, report).await;
             return Ok(());
         }
-        let _switchover = self.services.state.switchover.lock().await;
+        let _switchover = self.switchover.lock().await;
         let outcome = async {
             self.stop_appending(report).await?;
             self.plan_failover(&chosen, report).await;

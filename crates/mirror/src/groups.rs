@@ -44,8 +44,8 @@ type Copies = BTreeMap<String, MirroredTopic>;
 pub(super) struct ProgressMemory {
     /// Below `drave.version` 7, the coordinators do not store them.
     last_copies: BTreeMap<PositionKey, LastCopy>,
-    /// By mirror: the oldest offsets whose records have yet to arrive.
-    waiting: BTreeMap<String, Checkpoint>,
+    /// The oldest offsets whose records have yet to arrive.
+    waiting: Option<Checkpoint>,
 }
 
 impl Mirror {
@@ -77,7 +77,7 @@ impl Mirror {
         let failures = failures::read(source, &progress, &copies, state, findings).await?;
         let plan = Plan::new(&progress, &progress.positions, &local, &logs);
         if plan.changes.is_empty() {
-            self.services.state.progress.lock().await.waiting.remove(&self.name);
+            self.progress.lock().await.waiting = None;
             note_kept(plan.kept, findings);
             return self.follow_failures(&failures, all, state).await;
         }
@@ -102,7 +102,7 @@ impl Mirror {
             return Ok(());
         }
         // As in `merge_progress`, the states are read under the lock.
-        let memory = self.services.state.progress.lock().await;
+        let memory = self.progress.lock().await;
         let logs = followed_logs(&self.copies().await, topics, state);
         failures::store(self, found, &memory.complete(self.stored_positions().await?), &logs).await
     }
@@ -160,7 +160,7 @@ impl Mirror {
         state: MirrorState,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let mut memory = self.services.state.progress.lock().await;
+        let mut memory = self.progress.lock().await;
         // The states are read under the lock, so that an older pass cannot undo that of a promotion.
         let logs = followed_logs(&self.copies().await, topics, state);
         let local = memory.complete(self.stored_positions().await?);
@@ -209,7 +209,7 @@ impl Mirror {
         resets_shares: bool,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let mut memory = self.services.state.progress.lock().await;
+        let mut memory = self.progress.lock().await;
         let changes = plan::clamped(memory.complete(self.stored_positions().await?), ranges, resets_shares);
         for (group, error) in self.write_changes(&changes, &mut memory).await {
             findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));
@@ -226,7 +226,7 @@ impl Mirror {
 
     /// Lets the source's progress replace the present one in these topics.
     pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
-        let mut memory = self.services.state.progress.lock().await;
+        let mut memory = self.progress.lock().await;
         let (image, names) = (self.image(), self.definition()?.options.groups.compile()?);
         let mut changes = PositionChanges::new();
         for (key, local) in memory.complete(self.stored_positions().await?) {
@@ -235,7 +235,7 @@ impl Mirror {
                 changes.insert(key, PositionChange::Remember(Some(last_copy)));
             }
         }
-        memory.waiting.remove(&self.name);
+        memory.waiting = None;
         match self.write_changes(&changes, &mut memory).await.pop_first() {
             Some((group, error)) => {
                 Err(format!("group {group}: its offsets cannot be replaced: {error}").into())

@@ -1,9 +1,30 @@
-//! Mirrors: copies of another cluster's topics with the same offsets.
+//! Mirrors: copies of another cluster's topics with the same offsets, together with their settings, ACLs and the
+//! progress of their groups.
 //!
 //! ```text
 //!   broker with the lowest id:  supervisor ─► ACLs, topics, settings, the progress of groups, a comparison
 //!   every broker:               router ─► a fetcher for each source broker ─► a cursor for each partition that it leads
 //! ```
+//!
+//! | term | meaning |
+//! |---|---|
+//! | source | the other cluster, which a mirror reads as an ordinary client |
+//! | definition | a mirror's source, options and owner, in the metadata |
+//! | link | the metadata of a mirrored topic: its mirror, its original, and its state |
+//! | to follow | to take over each change of the source. A following topic is read-only |
+//! | pass | one round of the supervisor. Its errors and notes are the findings |
+//! | last copy | the value of a setting, ACL or offset that the mirror wrote last. Another local value is a local change |
+//! | lag | a difference that the mirror removes by itself |
+//! | switch | a promotion or failover, which makes topics writable, or a failback or rejoin, which lets them follow again |
+//!
+//! # Invariants
+//!
+//! - A mirrored batch keeps its offsets. A partition stops rather than continue another history (`cursor`).
+//! - A topic appears only after its ACLs (`settings`), and an offset only after the records before it (`groups`).
+//! - A switch discards no record that its confirmed plan did not count (`discard`).
+//! - The metadata has everything that must outlast a broker, and the controller checks each edit against the state of
+//!   the link. The locks of a [`Mirror`] only order the work on one broker.
+//! - Mirrors share no lock that is held while a cluster responds, so none delays another.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -60,7 +81,7 @@ use metadata::controller::{CLUSTER_NAME, EditMirror, ItemResult, MirrorEdit};
 use metadata::image::AclRequester;
 use metadata::principals::ConfigRequester;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use storage::sync::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -83,32 +104,16 @@ pub trait LocalRegistry: Send + Sync {
     fn ids(&self) -> BoxFuture<'_, Result<BTreeMap<i32, Uuid>, ErrorCode>>;
 }
 
-/// The parts of the broker with which mirrors work, and the state of all mirrors.
+/// The parts of the broker with which mirrors work.
 pub struct MirrorServices {
     broker: LocalBroker,
     steps: Arc<Steps>,
     transactions: Arc<dyn LocalTransactions>,
     schemas: Arc<dyn LocalRegistry>,
-    state: MirrorsState,
-}
-
-#[derive(Default)]
-struct MirrorsState {
+    /// Changes whenever this broker gains or loses the leadership of a partition.
     roles: watch::Sender<()>,
-    /// The partitions that this broker copies.
-    partitions: Mutex<BTreeMap<TopicPartition, Arc<status::CopiedPartition>>>,
-    /// The outcome of the last pass of each mirror, on the broker that supervises the mirrors.
-    findings: Mutex<BTreeMap<String, supervisor::SyncFindings>>,
-    /// Held while offsets are compared and written, so that an older pass cannot undo that of a promotion.
-    progress: tokio::sync::Mutex<groups::ProgressMemory>,
-    settings: settings::SettingsPasses,
-    /// Held during a transition.
-    switchover: tokio::sync::Mutex<()>,
-    /// The brokers of the source of each mirror.
-    seen_brokers: Mutex<BTreeMap<String, link::SeenBrokers>>,
-    /// The registry of the source of each mirror, if its `_schemas` is not mirrored.
-    registries: Mutex<BTreeMap<String, schemas::SourceRegistry>>,
-    denials: Mutex<RecentDenials>,
+    /// Tasks and requests own their mirror, so its state ends with the last of them.
+    mirrors: Mutex<BTreeMap<String, Weak<Mirror>>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -123,11 +128,34 @@ enum MirrorError {
 
 type MirrorResult<T> = Result<T, MirrorError>;
 
-/// One mirror, as seen from this broker.
-#[derive(Clone)]
+/// One mirror on this broker. It has no definition before its creation, or after its deletion.
+///
+/// The asynchronous locks are taken in the order of their fields.
 struct Mirror {
     services: Arc<MirrorServices>,
     name: String,
+    /// Held during a switch.
+    switchover: tokio::sync::Mutex<()>,
+    /// The time at which the ACLs last followed, in milliseconds since the epoch. Held while ACLs and settings follow,
+    /// so that an older pass cannot undo that of a promotion.
+    settings_pass: tokio::sync::Mutex<Option<i64>>,
+    /// Held while offsets are compared and written, for the same reason.
+    progress: tokio::sync::Mutex<groups::ProgressMemory>,
+    /// The partitions that this broker copies.
+    partitions: Mutex<BTreeMap<TopicPartition, Arc<status::CopiedPartition>>>,
+    /// The outcome of the last pass, on the broker that supervises the mirrors.
+    findings: Mutex<supervisor::SyncFindings>,
+    seen_brokers: Mutex<link::SeenBrokers>,
+    /// The source's registry, if its `_schemas` is not mirrored.
+    source_registry: Mutex<Option<schemas::SourceRegistry>>,
+    denials: Mutex<RecentDenials>,
+}
+
+/// The background work of a mirror, which stops when this is dropped.
+struct MirrorTasks {
+    /// The tasks start again when the source's settings change, or the supervising broker.
+    basis: (MirrorSource, bool),
+    _running: JoinSet<()>,
 }
 
 impl From<ErrorCode> for MirrorError {
@@ -149,11 +177,39 @@ impl MirrorServices {
         schemas: Arc<dyn LocalRegistry>,
     ) -> MirrorServices {
         let broker = steps.broker.clone();
-        MirrorServices { broker, steps, transactions, schemas, state: MirrorsState::default() }
+        let (roles, mirrors) = Default::default();
+        MirrorServices { broker, steps, transactions, schemas, roles, mirrors }
     }
 
     pub fn roles_changed(&self) {
-        self.state.roles.send_replace(());
+        self.roles.send_replace(());
+    }
+
+    /// `None` unless a task or a request is working on the mirror.
+    fn find(&self, name: &str) -> Option<Arc<Mirror>> {
+        self.mirrors.lock().get(name)?.upgrade()
+    }
+
+    fn mirror(self: &Arc<Self>, name: &str) -> Arc<Mirror> {
+        let mut all = self.mirrors.lock();
+        if let Some(known) = all.get(name).and_then(Weak::upgrade) {
+            return known;
+        }
+        let mirror = Arc::new(Mirror {
+            services: self.clone(),
+            name: name.into(),
+            switchover: Default::default(),
+            settings_pass: Default::default(),
+            progress: Default::default(),
+            partitions: Mutex::default(),
+            findings: Mutex::default(),
+            seen_brokers: Mutex::default(),
+            source_registry: Mutex::default(),
+            denials: Mutex::default(),
+        });
+        all.retain(|_, other| other.strong_count() > 0);
+        all.insert(name.into(), Arc::downgrade(&mirror));
+        mirror
     }
 }
 
@@ -164,30 +220,35 @@ pub fn run(services: Arc<MirrorServices>) -> BoxFuture<'static, ()> {
 
 async fn run_tasks(services: Arc<MirrorServices>) {
     let mut images = services.broker.metadata.watch();
-    let mut running = BTreeMap::<String, ((MirrorSource, bool), JoinSet<()>)>::new();
+    let mut running = BTreeMap::<String, MirrorTasks>::new();
     loop {
         let image = images.borrow_and_update().clone();
         let supervises = lowest_broker(&image) == Some(services.broker.id);
-        let basis = |definition: &Arc<MirrorDefinition>| (definition.source.clone(), supervises);
-        running.retain(|name, (known, _)| image.mirrors.get(name).map(basis).as_ref() == Some(known));
-        services.state.findings.lock().retain(|name, _| running.contains_key(name));
-        services.state.registries.lock().retain(|name, _| running.contains_key(name));
-        services.state.partitions.lock().retain(|_, copied| image.mirrors.contains_key(&copied.mirror));
-        services.state.seen_brokers.lock().retain(|name, _| image.mirrors.contains_key(name));
+        running.retain(|name, _| image.mirrors.contains_key(name));
         for (name, definition) in &image.mirrors {
-            running.entry(name.clone()).or_insert_with(|| {
-                let (mirror, mut tasks) =
-                    (Mirror { services: services.clone(), name: name.clone() }, JoinSet::new());
-                tasks.spawn(router::run(mirror.clone()));
-                if supervises {
-                    tasks.spawn(supervisor::run(mirror));
-                }
-                (basis(definition), tasks)
-            });
+            let basis = (definition.source.clone(), supervises);
+            if running.get(name).is_none_or(|tasks| tasks.basis != basis) {
+                let mirror = services.mirror(name);
+                running.remove(name);
+                running.insert(name.clone(), MirrorTasks::start(mirror, basis));
+            }
         }
         if images.changed().await.is_err() {
             return;
         }
+    }
+}
+
+impl MirrorTasks {
+    fn start(mirror: Arc<Mirror>, basis @ (_, supervises): (MirrorSource, bool)) -> MirrorTasks {
+        *mirror.findings.lock() = Default::default();
+        *mirror.source_registry.lock() = None;
+        let mut running = JoinSet::new();
+        running.spawn(router::run(mirror.clone()));
+        if supervises {
+            running.spawn(supervisor::run(mirror));
+        }
+        MirrorTasks { basis, _running: running }
     }
 }
 
@@ -252,7 +313,7 @@ impl Mirror {
                     "{principal} lacks the {operation:?} permission on {kind:?}:{name} in this cluster"
                 );
                 let request = format!("Mirror {}", self.name);
-                if self.services.state.denials.lock().is_new(format!("{request}: {why}"), Instant::now()) {
+                if self.denials.lock().is_new(format!("{request}: {why}"), Instant::now()) {
                     log_refusal(absent_client(user), operation, kind, name, &request, verdict);
                 }
                 return Err(why);

@@ -26,8 +26,11 @@ pub(super) struct SeenBrokers {
 }
 
 impl SeenBrokers {
-    fn belong_to(&self, definition: &MirrorDefinition) -> bool {
-        self.bootstrap == definition.source.bootstrap() && self.cluster == definition.source_cluster
+    /// Empty if the definition has another source.
+    fn of(&self, definition: &MirrorDefinition) -> &[HostPort] {
+        let is_same =
+            self.bootstrap == definition.source.bootstrap() && self.cluster == definition.source_cluster;
+        if is_same { &self.addresses } else { &[] }
     }
 }
 
@@ -75,12 +78,11 @@ impl Mirror {
     }
 
     fn note_brokers(&self, definition: &MirrorDefinition, source: &ClusterClient) {
-        let mut all = self.services.state.seen_brokers.lock();
-        let seen = all.get(&self.name).filter(|seen| seen.belong_to(definition));
-        if let Some(addresses) = updated(seen.map_or(&[], |seen| &seen.addresses), listed_brokers(source)) {
+        let mut seen = self.seen_brokers.lock();
+        if let Some(addresses) = updated(seen.of(definition), listed_brokers(source)) {
             let (bootstrap, cluster) =
                 (definition.source.bootstrap().into(), definition.source_cluster.clone());
-            all.insert(self.name.clone(), SeenBrokers { bootstrap, cluster, addresses });
+            *seen = SeenBrokers { bootstrap, cluster, addresses };
         }
     }
 
@@ -93,9 +95,7 @@ impl Mirror {
         if image.mirrors.get(&self.name).is_some_and(|present| is_same_source(present)) {
             known = stored_brokers(&image, &self.name);
         }
-        let all = self.services.state.seen_brokers.lock();
-        let seen = all.get(&self.name).filter(|seen| seen.belong_to(definition));
-        extend_distinct(&mut known, seen.into_iter().flat_map(|seen| seen.addresses.clone()));
+        extend_distinct(&mut known, self.seen_brokers.lock().of(definition).iter().cloned());
         known
     }
 }

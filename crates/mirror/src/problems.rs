@@ -22,11 +22,11 @@ pub fn problems(services: &MirrorServices) -> Vec<Problem> {
     if lowest_broker(&image) != Some(services.broker.id) {
         return found;
     }
-    let (now, is_busy) =
-        (services.broker.clock.now().wall.unix_ms(), services.state.switchover.try_lock().is_err());
+    let now = services.broker.clock.now().wall.unix_ms();
+    let is_switching = |name| services.find(name).is_some_and(|it| it.switchover.try_lock().is_err());
     for topic in image.topics.iter().filter(|topic| topic.is_read_only()) {
         let Some(link) = &topic.mirror else { continue };
-        found.extend(stranded(&image, &topic.name, link).filter(|_| !is_busy));
+        found.extend(stranded(&image, &topic.name, link).filter(|_| !is_switching(&link.mirror)));
         let recent =
             link.partitions.iter().find(|(_, it)| it.lost_at > 0 && now - it.lost_at < LOSS_NOTICE_MS);
         found.extend(recent.map(|(index, state)| {
@@ -37,7 +37,7 @@ pub fn problems(services: &MirrorServices) -> Vec<Problem> {
         }));
     }
     for (name, definition) in &image.mirrors {
-        let findings = services.state.findings.lock().get(name).cloned().unwrap_or_default();
+        let findings = services.find(name).map(|mirror| mirror.findings()).unwrap_or_default();
         found.extend(late_records(&image, name, &findings));
         found.extend(late_topics(&image, name, &findings));
         match (definition.has_ended, definition.is_paused) {

@@ -48,7 +48,7 @@ impl Mirror {
         if !request.is_confirmed || !report.errors.is_empty() {
             return Ok(());
         }
-        let _switchover = self.services.state.switchover.lock().await;
+        let _switchover = self.switchover.lock().await;
         let outcome = async {
             self.stop_appending(report).await?;
             promotion.check(MirrorState::Promoting, report).await?;

@@ -50,7 +50,7 @@ impl Mirror {
         (report.plan, report.differences) = (plan.topics, plan.differences);
         (report.notes, report.errors) = (findings.notes(), findings.errors());
         let Some(confirmed) = request.confirmed.filter(|_| report.errors.is_empty()) else { return Ok(()) };
-        let _switchover = self.services.state.switchover.lock().await;
+        let _switchover = self.switchover.lock().await;
         let outcome = async {
             let writable = forked.iter().filter(|it| !it.local.is_read_only());
             self.edit_all(writable.map(|it| MirrorEdit::BeginRejoin { topic: it.local.id }).collect())

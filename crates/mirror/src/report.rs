@@ -42,14 +42,17 @@ pub struct ObservedMirror {
 }
 
 pub fn observe(services: &MirrorServices) -> Vec<ObservedMirror> {
-    let (all, image) = (services.state.partitions.lock().clone(), services.broker.metadata.image());
-    let observed = all.into_iter().map(|(at, copied)| {
-        let log =
-            MirrorPosition { end: copied.replica.published_offsets().high_watermark, ..Default::default() };
-        let ((topic, partition), position) = (copied.place.clone(), with_status(services, &image, at, log));
-        ObservedMirror { mirror: copied.mirror.clone(), topic, partition, position }
-    });
-    observed.collect()
+    let (image, mut observed) = (services.broker.metadata.image(), vec![]);
+    for mirror in image.mirrors.keys().filter_map(|name| services.find(name)) {
+        let partitions = mirror.partitions.lock().clone();
+        observed.extend(partitions.into_iter().map(|(at, copied)| {
+            let end = copied.replica.published_offsets().high_watermark;
+            let position = with_status(services, &image, at, MirrorPosition { end, ..Default::default() });
+            let (topic, partition) = copied.place.clone();
+            ObservedMirror { mirror: mirror.name.clone(), topic, partition, position }
+        }));
+    }
+    observed
 }
 
 /// For the partitions that this broker leads.
@@ -71,7 +74,8 @@ fn with_status(
         .by_id(at.topic)
         .filter(|topic| topic.is_read_only())
         .and_then(|topic| topic.mirror.as_ref());
-    let Some((link, copied)) = link.zip(services.state.partitions.lock().get(&at).cloned()) else {
+    let copied = link.and_then(|link| services.find(&link.mirror)?.partitions.lock().get(&at).cloned());
+    let Some((link, copied)) = link.zip(copied) else {
         return log;
     };
     let (status, is_paused) =

@@ -39,13 +39,12 @@ async fn respond(
         is_paused: it.is_paused,
         has_ended: it.has_ended,
     }));
-    let mirror = |name| Mirror { services: services.clone(), name };
     match request {
         MirrorRequest::Describe => report.topics = linked_topics(&image, None),
         MirrorRequest::Show(name) => {
             report.topics = gather(services, name.as_deref()).await;
             let name = name.unwrap_or_default();
-            let findings = mirror(name.clone()).findings();
+            let findings = services.mirror(&name).findings();
             report.notes = [findings.errors(), findings.notes()].concat();
             let late = late_records(&image, &name, &findings)
                 .into_iter()
@@ -53,15 +52,15 @@ async fn respond(
             report.notes.extend(late.map(|problem| problem.summary));
         }
         MirrorRequest::Verify(name) => {
-            let outcome = mirror(name).verify(&mut report).await;
+            let outcome = services.mirror(&name).verify(&mut report).await;
             report.errors.extend(outcome.err().map(|error| error.to_string()));
         }
         MirrorRequest::CompareRecords { name, from } => {
-            let outcome = mirror(name).compare_records(from, &mut report).await;
+            let outcome = services.mirror(&name).compare_records(from, &mut report).await;
             report.errors.extend(outcome.err().map(|error| error.to_string()));
         }
         MirrorRequest::Change { name, order: request } => {
-            let outcome = mirror(name).change(*request, user, &mut report).await;
+            let outcome = services.mirror(&name).change(*request, user, &mut report).await;
             report.errors.extend(outcome.err().map(|error| error.to_string()));
         }
     }
@@ -99,7 +98,7 @@ impl Mirror {
     }
 
     async fn resume(&self, report: &mut MirrorReport) -> MirrorResult<()> {
-        let _switchover = self.services.state.switchover.lock().await;
+        let _switchover = self.switchover.lock().await;
         let (follows_again, is_writable_again) =
             (self.undo_promotions(|_| true).await?, self.undo_returns(|_| true).await?);
         if is_writable_again {

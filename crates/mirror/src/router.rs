@@ -3,7 +3,6 @@
 use super::status::{CopiedPartition, CopyStatus, GRACE_TIME};
 use super::{Mirror, MirrorResult, check_cluster, fetcher, source_error};
 use client::{ClusterClient, SourceTopic};
-use common::btree::btree_map;
 use common::mirror::{MirrorState, TopicMirror};
 use common::quota::Throttle;
 use common::seam;
@@ -31,7 +30,7 @@ pub(super) struct SourceRoute {
 
 /// Shared by the fetchers of a mirror.
 pub(super) struct MirrorRouter {
-    pub mirror: Mirror,
+    pub mirror: Arc<Mirror>,
     pub throttle: Throttle,
     /// A fetch has failed.
     pub outdated: Notify,
@@ -40,8 +39,8 @@ pub(super) struct MirrorRouter {
 type Led = Vec<(Arc<CopiedPartition>, Arc<TopicMirror>)>;
 type Routes = BTreeMap<i32, Vec<SourceRoute>>;
 
-pub(super) async fn run(mirror: Mirror) {
-    let mut roles = mirror.services.state.roles.subscribe();
+pub(super) async fn run(mirror: Arc<Mirror>) {
+    let mut roles = mirror.services.roles.subscribe();
     let router = Arc::new(MirrorRouter { mirror, throttle: Throttle::default(), outdated: Notify::new() });
     let (mut source, mut fetchers) = (None, BTreeMap::<i32, (watch::Sender<_>, JoinSet<()>)>::new());
     loop {
@@ -77,9 +76,10 @@ pub(super) async fn run(mirror: Mirror) {
 
 impl MirrorRouter {
     fn led(&self) -> Led {
-        let (Mirror { services, name }, image, mut led) = (&self.mirror, self.mirror.image(), vec![]);
-        let mut all = services.state.partitions.lock();
-        let mut known = btree_map(all.extract_if(.., |_, copied| copied.mirror == *name));
+        let (Mirror { services, name, partitions, .. }, image, mut led) =
+            (&*self.mirror, self.mirror.image(), vec![]);
+        let mut all = partitions.lock();
+        let mut known = std::mem::take(&mut *all);
         for (topic, link) in
             image.topics.mirrored_by(name).into_iter().filter(|(topic, _)| topic.is_read_only())
         {
@@ -90,12 +90,7 @@ impl MirrorRouter {
                     known.remove(&at).filter(|it| Arc::ptr_eq(&it.replica, &replica)).unwrap_or_else(|| {
                         let (mut status, place) = (CopyStatus::default(), (topic.name.clone(), at.partition));
                         status.complete_until(Wall::from_unix_ms(link.since));
-                        Arc::new(CopiedPartition {
-                            mirror: name.clone(),
-                            place,
-                            replica,
-                            status: Mutex::new(status),
-                        })
+                        Arc::new(CopiedPartition { place, replica, status: Mutex::new(status) })
                     });
                 all.insert(at, copied.clone());
                 led.extend((link.state == MirrorState::Following).then(|| (copied, link.clone())));

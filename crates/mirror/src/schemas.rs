@@ -142,8 +142,8 @@ async fn read_ids(
     let (leader, epoch) = topic.leaders.first().copied().flatten().ok_or("it is offline")?;
     let mut log = SourceLog { source, leader, place: (SCHEMAS_TOPIC.into(), 0) };
     let (offsets, begun) = (log.stable_offsets().await.map_err(message)?, Instant::now());
-    let (registries, identity) = (&mirror.services.state.registries, (topic.id, leader, epoch));
-    let known = registries.lock().remove(&mirror.name).filter(|it| {
+    let identity = (topic.id, leader, epoch);
+    let known = mirror.source_registry.lock().take().filter(|it| {
         it.log == identity && it.begun.elapsed() < MAX_AGE && (offsets.start..=offsets.end).contains(&it.end)
     });
     let mut registry = known.unwrap_or_else(|| SourceRegistry {
@@ -164,7 +164,7 @@ async fn read_ids(
     } else {
         Ok(registry.state.ids().into_btree())
     };
-    registries.lock().insert(mirror.name.clone(), registry);
+    *mirror.source_registry.lock() = Some(registry);
     ids
 }
 

@@ -15,13 +15,7 @@ use common::btree::IntoBTree;
 use common::types::Uuid;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_5;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use storage::sync::Mutex;
-
-/// By mirror: the time at which its ACLs last followed, in milliseconds since the epoch. A pass holds the lock, so that
-/// an older one cannot undo that of a promotion.
-pub(super) type SettingsPasses = Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Option<i64>>>>>;
+use std::collections::BTreeSet;
 
 impl Mirror {
     /// `all` must have been listed before, so that each topic in it has its ACLs by now. If those cannot follow, the
@@ -32,12 +26,7 @@ impl Mirror {
         all: &SourceTopics,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let pass = {
-            let (image, mut passes) = (self.image(), self.services.state.settings.lock());
-            passes.retain(|name, _| image.mirrors.contains_key(name));
-            passes.entry(self.name.clone()).or_default().clone()
-        };
-        let mut followed_at = pass.lock().await;
+        let mut followed_at = self.settings_pass.lock().await;
         let (mut topics, now) = (self.followed_topics(all, findings)?, self.services.broker.clock.now());
         let acls = self.follow_acls(source, topics.keys().cloned().into_btree()).await;
         if acls.is_ok() {

@@ -17,7 +17,6 @@ pub(super) const GRACE_TIME: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct CopiedPartition {
-    pub mirror: String,
     pub place: NamedPartition,
     pub replica: Arc<Replica>,
     pub status: Mutex<CopyStatus>,

@@ -78,14 +78,14 @@ fn lines(kind: &str, found: &BTreeMap<String, Vec<String>>) -> Vec<String> {
 }
 
 struct MirrorSupervisor {
-    mirror: Mirror,
+    mirror: Arc<Mirror>,
     source: Option<ClusterClient>,
     next_comparison: Instant,
     /// The source's topic ids and the errors at the last comparison.
     compared: (Vec<Uuid>, Vec<String>),
 }
 
-pub(super) async fn run(mirror: Mirror) {
+pub(super) async fn run(mirror: Arc<Mirror>) {
     let mut supervisor = MirrorSupervisor {
         mirror: mirror.clone(),
         source: None,
@@ -93,7 +93,7 @@ pub(super) async fn run(mirror: Mirror) {
         compared: Default::default(),
     };
     // A failback defines its mirror before it links the topics, which would meanwhile look like another cluster's.
-    drop(mirror.services.state.switchover.lock().await);
+    drop(mirror.switchover.lock().await);
     loop {
         let (SyncFindings { late_records, late_topics, comparison, failing_since, .. }, begun) =
             (mirror.findings(), Instant::now());
@@ -102,7 +102,7 @@ pub(super) async fn run(mirror: Mirror) {
         findings.ended(outcome);
         findings.failing_since = failing_since.or(Some(begun)).filter(|_| !findings.errors().is_empty());
         let pause = if findings.failure.is_none() { 4 * begun.elapsed() } else { MIN_PAUSE };
-        mirror.services.state.findings.lock().insert(mirror.name.clone(), findings);
+        *mirror.findings.lock() = findings;
         sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
 }
@@ -134,7 +134,7 @@ impl MirrorSupervisor {
 impl Mirror {
     /// The outcome of the supervisor's last pass.
     pub(super) fn findings(&self) -> SyncFindings {
-        self.services.state.findings.lock().get(&self.name).cloned().unwrap_or_default()
+        self.findings.lock().clone()
     }
 
     /// Copies protection before topics, and the progress in the topics of this `state` last.

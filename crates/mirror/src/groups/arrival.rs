@@ -115,19 +115,19 @@ impl Mirror {
         known: &SourceTopics,
         findings: &mut SyncFindings,
     ) -> SafeOffsets {
-        let (memory, state) = (&self.services.state.progress, MirrorState::Following);
+        let (memory, state) = (&self.progress, MirrorState::Following);
         let mut copies = Copies::new();
         for pause in PAUSES_MS {
             sleep(Duration::from_millis(pause)).await;
             copies = self.copies().await;
             if newest.awaited(&copies, known, state).is_empty() {
-                memory.lock().await.waiting.remove(&self.name);
+                memory.lock().await.waiting = None;
                 return newest.offsets;
             }
         }
         let waiting = &mut memory.lock().await.waiting;
-        let Some(oldest) = waiting.get_mut(&self.name) else {
-            waiting.insert(self.name.clone(), newest);
+        let Some(oldest) = waiting.as_mut() else {
+            *waiting = Some(newest);
             return SafeOffsets::new();
         };
         oldest.limit_to(&newest);

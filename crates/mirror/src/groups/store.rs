@@ -43,7 +43,6 @@ impl ProgressMemory {
     fn forget_deleted(&mut self, image: &MetadataImage) {
         self.last_copies
             .retain(|key, _| image.topics.by_id(key.at.topic).is_some_and(|it| it.mirror.is_some()));
-        self.waiting.retain(|name, _| image.mirrors.contains_key(name));
     }
 }
 
@@ -61,7 +60,7 @@ impl Mirror {
     /// Hands the last copies over to the coordinators once they can store them. The next pass retries after an error.
     pub(super) async fn store_last_copies(&self) {
         if has_format_5(&self.image()) {
-            let mut memory = self.services.state.progress.lock().await;
+            let mut memory = self.progress.lock().await;
             let copies =
                 memory.last_copies.iter().map(|(key, it)| (key.clone(), PositionChange::Remember(Some(*it))));
             let changes = PositionChanges::from_iter(copies);
@@ -71,7 +70,7 @@ impl Mirror {
 
     pub(super) async fn local_positions(&self) -> StepResult<LocalPositions> {
         let stored = self.stored_positions().await?;
-        Ok(self.services.state.progress.lock().await.complete(stored))
+        Ok(self.progress.lock().await.complete(stored))
     }
 
     pub(super) async fn stored_positions(&self) -> StepResult<LocalPositions> {
