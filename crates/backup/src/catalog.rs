@@ -47,12 +47,6 @@ impl BackupContext<'_> {
     }
 }
 
-pub(super) fn superseded() -> BackupError {
-    BackupError::Refused(
-        "another backup, or the deletion of one, has interrupted it: run `drave backup create`".into(),
-    )
-}
-
 /// `None` below `drave.version` 7.
 pub(super) async fn begin(
     cx: BackupContext<'_>,
@@ -114,14 +108,14 @@ pub(super) async fn commit(
     let sealed = BackupEvent::Sealed { number, record: backup.record(), untiered };
     retry_during_failover(|| cx.record(sealed.clone())).await?;
     if cx.catalog().stage(number) != Some(BackupStage::Sealed) {
-        return Err(superseded());
+        return Err(BackupError::Superseded);
     }
     cx.store.put_backup(number, backup).await?;
     retry_during_failover(|| cx.record(BackupEvent::Stored(number))).await?;
     if cx.catalog().stage(number) != Some(BackupStage::Stored) {
         // The write took so long that the backup has expired.
         cx.store.delete_backup(number).await?;
-        return Err(superseded());
+        return Err(BackupError::Superseded);
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ mod gaps;
 mod pinning;
 
 use super::contents::{ClusterBackup, TopicBackup, has_new_records};
-use super::error::BackupResult;
+use super::error::{BackupError, BackupResult};
 use super::{BackupContext, abridged, catalog};
 use common::backup_catalog::RunningBackup;
 use common::seam::Clock;
@@ -231,7 +231,7 @@ impl NewBackup<'_> {
             }
             let image = self.cx.services.broker.metadata.image();
             if self.running.is_some_and(|running| !image.backups.is_running(running.number)) {
-                return Err(catalog::superseded());
+                return Err(BackupError::Superseded);
             }
             // A topic may have been deleted or reconfigured meanwhile.
             let mut left = std::mem::take(&mut pending);

@@ -3,7 +3,7 @@
 //! A backup may be the last copy of records, so both need the permission to delete their topics.
 
 use super::contents::ClusterBackup;
-use super::error::{BackupResult, refuse};
+use super::error::{BackupError, BackupResult};
 use super::jobs::Job;
 use super::store_access::await_store;
 use super::{BackupContext, catalog};
@@ -34,9 +34,7 @@ async fn prepare(cx: BackupContext<'_>, job: &Job) -> BackupResult<Uuid> {
     let metadata = &cx.services.broker.metadata;
     retry_during_failover(|| catch_up(metadata)).await?;
     if !has_format_5(&metadata.image()) {
-        return refuse(
-            "this requires drave.version 7: once all nodes run this release, run `drave feature upgrade`",
-        );
+        return Err(BackupError::NeedsLevel { what: "this requires", level: 7 });
     }
     let id = await_store(cx, job).await?;
     catalog::adopt(cx).await?;
@@ -62,7 +60,11 @@ fn authorize(cx: BackupContext<'_>, job: &Job, topic: &str) -> BackupResult<()> 
         "EraseBackup",
         verdict,
     );
-    refuse(format!("removing its records from backups requires the Delete permission on topic {topic:.249}"))
+    Err(BackupError::Forbidden {
+        action: "removing its records from backups",
+        operation: Operation::Delete,
+        topic: topic.into(),
+    })
 }
 
 pub(super) async fn delete(
@@ -74,7 +76,7 @@ pub(super) async fn delete(
     let id = prepare(cx, job).await?;
     let image = cx.services.broker.metadata.image();
     if image.backups.stage(number).is_none() {
-        return refuse(format!("this cluster has no backup {number}: see `drave backup list --all`"));
+        return Err(BackupError::UnknownNumber(number));
     }
     match ClusterBackup::load(cx.store, number).await {
         Ok(backup) => {
@@ -110,13 +112,14 @@ pub(super) async fn delete_cluster(
     name: &str,
     is_dry_run: bool,
 ) -> BackupResult<()> {
-    let (own, unknown) =
-        (prepare(cx, job).await?, format!("the store has no cluster {name:.64}: see `drave backup list`"));
-    let Some(id) = kafka_uuid::decode(name) else { return refuse(unknown) };
+    let own = prepare(cx, job).await?;
+    let Some(id) = kafka_uuid::decode(name) else { return Err(BackupError::UnknownCluster(name.into())) };
     if id == own {
-        return refuse("that is the store id of this cluster: delete its backups by their numbers");
+        return Err(BackupError::OwnCluster);
     }
-    let Some((silence, has_lease)) = cx.store.silence_of(id).await? else { return refuse(unknown) };
+    let Some((silence, has_lease)) = cx.store.silence_of(id).await? else {
+        return Err(BackupError::UnknownCluster(name.into()));
+    };
     let other = cx.store.of_cluster(id);
     match ClusterBackup::latest(&other).await {
         Ok(Some(backup)) => {
@@ -139,7 +142,7 @@ pub(super) async fn delete_cluster(
         job.warn("this cluster has no complete backup of its own: run `drave backup create`".into());
     }
     if !other.held_backups(Clock::wall()).await?.is_empty() {
-        return refuse("a restore is reading its backups, or was interrupted within the last hour");
+        return Err(BackupError::Held);
     }
     if is_dry_run {
         return Ok(());
@@ -158,10 +161,7 @@ fn check_restored(cx: BackupContext<'_>, job: &Job, backup: &ClusterBackup) -> B
     for topic in image.topics.iter() {
         let source = topic.origin.as_ref().and_then(|origin| missing.remove(&origin.source));
         if let Some(source) = source.filter(|_| topic.is_loading()) {
-            return refuse(format!(
-                "the restore of its topic {} has not finished: repeat `drave backup restore`",
-                source.name
-            ));
+            return Err(BackupError::UnfinishedRestore(source.name));
         }
     }
     let names = Vec::from_iter(missing.into_values().map(|topic| topic.name));
@@ -190,7 +190,7 @@ async fn await_stop(
         let before =
             std::mem::replace(&mut silence, cx.store.silence_of(id).await?.map_or(Duration::MAX, |it| it.0));
         if silence < before + pause / 2 {
-            return refuse("that cluster is still running: stop all its nodes first");
+            return Err(BackupError::RunningCluster);
         }
     }
     Ok(())
@@ -200,18 +200,18 @@ pub(super) async fn erase(cx: BackupContext<'_>, job: &Job, options: &EraseOptio
     let EraseOptions { topic: name, before, is_dry_run } = options;
     authorize(cx, job, name)?;
     if before.is_some_and(|offset| offset <= 0) {
-        return refuse("--before requires an offset above 0");
+        return Err(BackupError::InvalidOffset);
     }
     let id = prepare(cx, job).await?;
     let image = cx.services.broker.metadata.image();
     if image.configs.is_protected(name) {
-        return refuse(format!("topic {name} is protected: set drave.deletion.protection=false first"));
+        return Err(BackupError::Protected(name.clone()));
     }
     let mut topics = find_topics(cx, job, id, name).await?;
     let live = image.topics.by_name(name).map(|topic| topic.id);
     let latest = topics.iter().max_by_key(|(_, backups)| backups[0].time).map(|(topic, _)| *topic);
     let Some(latest) = live.or(latest) else {
-        return refuse(format!("no backup of this cluster contains topic {name:.249}"));
+        return Err(BackupError::UnknownTopic(name.clone()));
     };
     // The running backup may contain it.
     topics.entry(latest).or_default();

@@ -2,7 +2,7 @@
 
 use super::contents::ClusterBackup;
 use super::create::BackupCause;
-use super::error::{BackupResult, refuse};
+use super::error::{BackupError, BackupResult};
 use super::source::BackupSource;
 use super::store_access::{await_store, take_over};
 use super::{BackupContext, BackupServices, create, erasure, restore, verify};
@@ -196,10 +196,7 @@ impl Job {
         let count = if is_all { usize::MAX } else { 1 };
         let clusters = cx.clusters(from).await?;
         if clusters.is_empty() && matches!(self.operation, BackupOperation::ListFrom { .. }) {
-            return refuse(format!(
-                "there is no backup {}: check the URL or store id of --from",
-                cx.place(from)
-            ));
+            return Err(BackupError::EmptySource { place: cx.place(from) });
         }
         for id in clusters {
             self.check(&kafka_uuid::encode(id), self.list_cluster(cx, id, count).await);

@@ -1,7 +1,30 @@
 //! Backups of the cluster in its object store, and restores from them.
 //!
-//! A backup is one object with the metadata, the progress of groups, and a manifest for each partition. A
-//! restore copies the records to new topics, so it never changes the backup or disturbs a cluster that still runs.
+//! A backup is one object with the metadata, the progress of groups, and a manifest for each partition. The leaders
+//! upload the records themselves. A restore copies them to new topics, so it never changes the backup or disturbs a
+//! cluster that still runs.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | store id | the name of a cluster's directory in the store |
+//! | head | the current list of a partition's uploaded segments |
+//! | manifest | an immutable copy of a head, as of one backup |
+//! | pin | a note in a head that keeps the objects of a manifest when the partition deletes their records |
+//! | catalog | the backups of this cluster and their stages, in the metadata. Leaders release pins by it |
+//! | gap | a partition or coordinator that was unavailable, and is as old as in an earlier backup |
+//! | hold | an object with which a restore keeps its backup from expiring |
+//! | erasure | an order to remove a topic's records from all backups |
+//! | job | an operation that `drave backup` starts and polls |
+//!
+//! # Invariants
+//!
+//! - The progress of groups is read before the records are pinned, so a restored group repeats records, but skips none
+//!   (`create`).
+//! - The store lists a backup only while the catalog keeps its pins (`catalog`).
+//! - One broker takes the backups and applies their retention. For a moment two may believe that they are it, so the
+//!   controller decides each event of the catalog.
+//! - Every step of a restore can be repeated, and a topic that lacks records is never writable (`restore`).
+//! - A stored backup is never rewritten, and later releases read every format (`contents`).
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

@@ -1,7 +1,7 @@
 //! Resolves `--from`, which is a store id, the URL of a store, or that of a cluster's directory in one.
 
 use super::BackupServices;
-use super::error::{BackupResult, refuse};
+use super::error::{BackupError, BackupResult};
 use std::sync::Arc;
 use storage::kafka_uuid;
 use tiered::RemoteStore;
@@ -15,9 +15,7 @@ pub(super) struct BackupSource {
 impl BackupSource {
     pub async fn open(services: BackupServices<'_>, from: Option<&str>) -> BackupResult<BackupSource> {
         let Some(url) = from.filter(|from| from.contains(':')).map(|url| url.trim_end_matches('/')) else {
-            let why = "backups require an object store: set drave.remote.storage.url on all nodes. To read the \
-                       backups in a store without that, pass its URL to --from";
-            let Some(store) = services.tiering.store().cloned() else { return refuse(why) };
+            let store = services.tiering.store().cloned().ok_or(BackupError::NoStore)?;
             return Ok(BackupSource { store, cluster: from.map(str::to_owned) });
         };
         if let Some((parent, name)) = url.rsplit_once('/')
@@ -36,8 +34,6 @@ fn store_at(services: BackupServices<'_>, url: &str) -> BackupResult<Arc<RemoteS
     let is_own = settings.url.as_ref().is_some_and(|own| own.trim_end_matches('/') == url);
     match services.tiering.store().cloned().filter(|_| is_own) {
         Some(own) => Ok(own),
-        None => {
-            RemoteStore::open_for_reading(url, settings).or_else(|error| refuse(format!("--from: {error}")))
-        }
+        None => RemoteStore::open_for_reading(url, settings).map_err(BackupError::InvalidSource),
     }
 }

@@ -19,9 +19,7 @@ const MAX_LEASE_WAIT: Duration = Duration::from_secs(150);
 pub(super) async fn await_store_id(cx: BackupContext<'_>) -> BackupResult<Uuid> {
     let metadata = &cx.services.broker.metadata;
     if !has_format_4(&metadata.image()) {
-        let why =
-            "backups require drave.version 6: once all nodes run this release, run `drave feature upgrade`";
-        return Err(BackupError::Refused(why.into()));
+        return Err(BackupError::NeedsLevel { what: "backups require", level: 6 });
     }
     Ok(retry_during_failover(|| ready(metadata.image().store_id().ok_or(TierError::Unchecked))).await?)
 }
@@ -37,8 +35,7 @@ pub(super) async fn await_store(cx: BackupContext<'_>, job: &Job) -> BackupResul
             deadline = Instant::now() + FAILOVER_TIME;
         }
         if Instant::now() >= deadline {
-            let why = format!("the cluster cannot use its object store: {error}; see `drave status`");
-            return Err(BackupError::Refused(why));
+            return Err(BackupError::UnusableStore(error));
         }
         sleep(RETRY_INTERVAL).await;
     }
@@ -64,8 +61,7 @@ pub(super) async fn await_store_unless_denied(cx: BackupContext<'_>, job: &Job) 
 pub(super) async fn take_over(cx: BackupContext<'_>, job: &Job) -> BackupResult<()> {
     let image = cx.services.broker.metadata.image();
     if !has_format_5(&image) {
-        let why = "a takeover requires drave.version 7: once all nodes run this release, run `drave feature upgrade`";
-        return Err(BackupError::Refused(why.into()));
+        return Err(BackupError::NeedsLevel { what: "a takeover requires", level: 7 });
     }
     let lease = &image.store_lease;
     let is_held =

@@ -1,7 +1,7 @@
 //! `drave backup verify`. It only reads the store, and records the outcome for this cluster's backups in the catalog.
 
 use super::contents::{ClusterBackup, TopicBackup, UNKNOWN_START};
-use super::error::{BackupResult, refuse};
+use super::error::{BackupError, BackupResult};
 use super::jobs::Job;
 use super::{BackupContext, PARALLEL_PARTITIONS, describe_losses};
 use common::backup_catalog::{BackupErasure, BackupEvent, BackupStage, MAX_CORRUPT};
@@ -86,7 +86,7 @@ pub(super) async fn verify(
             "the cluster keeps track of only {MAX_CORRUPT} corrupt objects: take a backup, and verify again"
         ));
     }
-    if has_verified { Ok(()) } else { refuse("no backup was verified: run the command again") }
+    if has_verified { Ok(()) } else { Err(BackupError::NothingVerified) }
 }
 
 /// Returns the numbers of its backups too. A cluster without topics may have been started only to verify another.
@@ -118,11 +118,9 @@ async fn choose_cluster(
     }
     match found.len() {
         1 => Ok(found.remove(0)),
-        0 if means_own => refuse("this cluster has no backup: run `drave backup create`, or use --from"),
-        0 => refuse(format!("there is no such backup {}: see `drave backup list --all`", cx.place(from))),
-        count => {
-            refuse(format!("{count} clusters have backups: choose one from `drave backup list` with --from"))
-        }
+        0 if means_own => Err(BackupError::NoOwnBackup),
+        0 => Err(BackupError::NoSuchBackup { place: cx.place(from) }),
+        count => Err(BackupError::SeveralClusters(count)),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::error::{ClientError, CloseCause};
 use super::link::{Connector, HostBroker, Link, OpenLink};
+use crate::error::TlsRequired;
 use bytes::{Bytes, BytesMut};
 use common::btree::IntoBTree;
 use common::types::Wall;
@@ -203,6 +204,9 @@ fn failed(address: &HostPort, error: &io::Error, cause: CloseCause) -> ClientErr
         // The second kind comes from the address ::1 of localhost on a system without IPv6.
         io::ErrorKind::ConnectionRefused | io::ErrorKind::AddrNotAvailable => {
             ClientError::NotListening { address }
+        }
+        _ if error.get_ref().is_some_and(|cause| cause.is::<TlsRequired>()) => {
+            ClientError::NeedsTls { address }
         }
         _ => ClientError::Unreachable { address, why },
     }

@@ -19,12 +19,17 @@ const TRANSIENT: &[ErrorCode] = &[
     ErrorCode::UnknownLeaderEpoch,
 ];
 
+/// The option with which most commands take client settings.
+const CONFIG_OPTION: &str = "--command-config";
+
 #[derive(Debug, Error)]
 pub enum ClientError {
     #[error("cannot reach {address}: {why}")]
     Unreachable { address: String, why: String },
     #[error("cannot reach {address}: nothing is listening on that port")]
     NotListening { address: String },
+    #[error("cannot reach {address}: {}", TlsRequired::advice(CONFIG_OPTION))]
+    NeedsTls { address: String },
     #[error("{address} closed the connection; {cause}")]
     Closed { address: String, cause: CloseCause },
     /// TLS or SASL failed.
@@ -41,22 +46,43 @@ pub enum ClientError {
 
 /// The likely reason why a broker closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("{}", self.advice(CONFIG_OPTION))]
 pub enum CloseCause {
-    #[error(
-        "the node is starting, or is waiting for the controller quorum: start the other nodes, and check its log"
-    )]
     Starting,
-    #[error(
-        "the node may be starting or stopping: check its log. If the listener uses TLS, pass --command-config"
-    )]
     NoResponse,
-    #[error("if the listener requires SASL, pass --command-config; otherwise check the node's log")]
     LoginRequired,
-    #[error("the node may have stopped or restarted: check its log, and retry")]
     Stopped,
 }
 
+/// A listener has answered a plain request with a TLS alert.
+#[derive(Debug, Error)]
+#[error("{}", TlsRequired::advice(CONFIG_OPTION))]
+pub(crate) struct TlsRequired;
+
+impl TlsRequired {
+    fn advice(option: &str) -> String {
+        format!("it expects TLS; set security.protocol to SSL or SASL_SSL in the {option} file")
+    }
+}
+
 impl CloseCause {
+    fn advice(self, option: &str) -> String {
+        match self {
+            CloseCause::Starting => {
+                "the node is starting, or is waiting for the controller quorum: start the \
+                                     other nodes, and check its log"
+                    .into()
+            }
+            CloseCause::NoResponse => format!(
+                "the node may be starting or stopping: check its log. If the listener uses TLS, pass {option}"
+            ),
+            CloseCause::LoginRequired => {
+                format!("if the listener requires SASL, pass {option}; otherwise check the node's log")
+            }
+            CloseCause::Stopped => "the node may have stopped or restarted: check its log, and retry".into(),
+        }
+    }
+
     /// `request` counts the requests of the connection from 1; the last one was pending for `waited`.
     pub(super) fn of(request: i32, waited: Duration) -> CloseCause {
         match request {
@@ -96,7 +122,10 @@ impl ClientError {
 
     /// Says where an unreachable address came from, since the user gave another one.
     pub(super) fn advertised_by(mut self, broker: i32, bootstrap: &HostPort) -> ClientError {
-        if let ClientError::Unreachable { address, .. } | ClientError::NotListening { address } = &mut self {
+        if let ClientError::Unreachable { address, .. }
+        | ClientError::NotListening { address }
+        | ClientError::NeedsTls { address } = &mut self
+        {
             *address = format!("{address} (broker {broker} advertises it to clients of {bootstrap})");
         }
         self
@@ -106,13 +135,29 @@ impl ClientError {
     pub fn is_outage(&self) -> bool {
         matches!(
             self,
-            ClientError::Unreachable { .. } | ClientError::NotListening { .. } | ClientError::Closed { .. }
+            ClientError::Unreachable { .. }
+                | ClientError::NotListening { .. }
+                | ClientError::NeedsTls { .. }
+                | ClientError::Closed { .. }
         )
     }
 
     /// Whether the request had no effect because a leader or coordinator is moving: another attempt can succeed.
     pub fn is_transient(&self) -> bool {
         self.code().is_some_and(|code| TRANSIENT.contains(&code))
+    }
+
+    /// The message for a command that takes the client settings with another `option` than `--command-config`.
+    pub fn with_config_option(&self, option: &str) -> String {
+        match self {
+            ClientError::NeedsTls { address } => {
+                format!("cannot reach {address}: {}", TlsRequired::advice(option))
+            }
+            ClientError::Closed { address, cause } => {
+                format!("{address} closed the connection; {}", cause.advice(option))
+            }
+            _ => self.to_string(),
+        }
     }
 
     /// The error without its subject.

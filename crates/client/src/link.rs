@@ -1,5 +1,6 @@
 //! The way of a client to a broker: over the network, or within the process if a broker runs the client.
 
+use crate::error::TlsRequired;
 use bytes::{BufMut, Bytes};
 use config::HostPort;
 use std::fmt::Debug;
@@ -15,8 +16,6 @@ use transport::wire::header::COMMAND_CLIENT_ID;
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Four bytes that are no length of a response, for example the beginning of "HTTP/1.1".
 const NOT_KAFKA: &str = "it does not speak the Kafka protocol; is this the port of another service?";
-const NEEDS_TLS: &str =
-    "it expects TLS; set security.protocol to SSL or SASL_SSL in the --command-config file";
 
 /// The result of a method of [`HostBroker`].
 pub type HostAnswer<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
@@ -100,7 +99,7 @@ async fn send_and_receive(stream: &mut Stream, frame: &[u8]) -> io::Result<Bytes
     stream.flush().await?;
     let begin = stream.read_u32().await?;
     if is_alert(begin.to_be_bytes()) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, NEEDS_TLS));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, TlsRequired));
     }
     let len = begin as usize;
     if len > MAX_RESPONSE_BYTES {

@@ -6,7 +6,7 @@ mod state;
 pub(super) use state::AccessState;
 
 use super::merge::{MergeStep, merge};
-use super::{Mirror, MirrorResult, item_error};
+use super::{Mirror, MirrorError, MirrorResult};
 use client::{Acl, ClusterClient};
 use common::btree::IntoBTree;
 use metadata::MetadataImage;
@@ -120,7 +120,7 @@ impl Mirror {
             outcomes
                 .into_iter()
                 .collect::<Result<(), _>>()
-                .map_err(|error| format!("ACLs: {}", error.message))?;
+                .map_err(|error| MirrorError::from(error).about("ACLs"))?;
         }
         Ok(())
     }
@@ -140,8 +140,10 @@ impl Mirror {
 }
 
 pub(super) async fn read_acls(source: &mut ClusterClient) -> MirrorResult<BTreeSet<AclBinding>> {
-    let acls =
-        source.acls().await.map_err(|error| format!("ACLs: {}", item_error(&error, "cluster's Describe")))?;
+    let acls = source
+        .acls()
+        .await
+        .map_err(|error| MirrorError::of_request(error, "cluster's Describe").about("ACLs"))?;
     Ok(acls.into_iter().filter_map(binding).into_btree())
 }
 

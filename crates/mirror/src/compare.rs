@@ -8,7 +8,7 @@ use super::quotas::QuotaState;
 use super::schemas::SchemaState;
 use super::settings::SettingsState;
 use super::topics::SourceTopics;
-use super::{Mirror, MirrorResult, check_cluster};
+use super::{Mirror, MirrorResult, Patterns, check_cluster};
 use client::{ClientError, ClusterClient};
 use common::mirror::{MirrorDifference, MirrorOptions, MirroredTopic, NameMatcher, NamePatterns};
 
@@ -40,8 +40,8 @@ pub(super) struct ClusterComparison {
 }
 
 impl ComparisonScope {
-    pub fn new(options: &MirrorOptions, topics: SourceTopics) -> Result<ComparisonScope, String> {
-        let group_names = options.groups.compile()?;
+    pub fn new(options: &MirrorOptions, topics: SourceTopics) -> MirrorResult<ComparisonScope> {
+        let group_names = options.groups.matcher()?;
         Ok(ComparisonScope { options: options.clone(), group_names, topics })
     }
 }
@@ -69,8 +69,8 @@ pub(super) fn unless_outage<T>(
 }
 
 /// Selects the topics of a command with `--topic`, or all.
-pub(super) fn chosen_topics(patterns: &[String]) -> Result<NameMatcher, String> {
-    NamePatterns { include: patterns.to_vec(), exclude: vec![] }.compile()
+pub(super) fn chosen_topics(patterns: &[String]) -> MirrorResult<NameMatcher> {
+    NamePatterns { include: patterns.to_vec(), exclude: vec![] }.matcher()
 }
 
 impl Mirror {

@@ -3,11 +3,12 @@
 use super::acls::read_acls;
 use super::compare::ComparisonScope;
 use super::discard::ForkedTopic;
+use super::error::MAX_NAME_BYTES;
 use super::failback::{SourceCopies, read_copies};
 use super::selection::note_unmatched;
 use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, read_settings};
-use super::{Mirror, MirrorResult, item_error, source_error};
+use super::{Mirror, MirrorError, MirrorResult, Patterns, item_error, source_error};
 use client::{ClusterClient, OffsetAt};
 use common::btree::IntoBTree;
 use common::mirror::*;
@@ -16,8 +17,6 @@ use metadata::change::MirrorDefinition;
 use metadata::controller::MirrorEdit;
 use metadata::principals::ConfigRequester;
 use schema::registry::SCHEMAS_TOPIC;
-
-const MAX_NAME_BYTES: usize = 100;
 
 impl Mirror {
     pub(super) async fn create(
@@ -28,8 +27,10 @@ impl Mirror {
     ) -> MirrorResult<()> {
         let MirrorCreation { source, options, is_failback, confirmed } = creation;
         self.check_name(is_failback).and(self.check_options(&options))?;
-        let (mut client, mut findings) =
-            (ClusterClient::connect(&source.config()?).await?, SyncFindings::default());
+        let (mut client, mut findings) = (
+            ClusterClient::connect(&source.config().map_err(MirrorError::Invalid)?).await?,
+            SyncFindings::default(),
+        );
         let all = client.source_topics(None).await?;
         self.check_is_other_cluster(&client)?;
         let copies = read_copies(&mut client, is_failback).await?;
@@ -71,15 +72,13 @@ impl Mirror {
     }
 
     /// A failback may be repeated after an interruption.
-    fn check_name(&self, is_failback: bool) -> Result<(), String> {
+    fn check_name(&self, is_failback: bool) -> MirrorResult<()> {
         let (name, is_plain) = (&self.name, |c: char| c.is_ascii_alphanumeric() || "._-".contains(c));
         if !name.starts_with(char::is_alphanumeric)
             || name.len() > MAX_NAME_BYTES
             || !name.chars().all(is_plain)
         {
-            return Err(format!(
-                "a mirror's name consists of up to {MAX_NAME_BYTES} letters, digits, '.', '_' and '-', and begins with a letter or digit"
-            ));
+            return Err(MirrorError::InvalidName);
         }
         let image = self.image();
         let is_ordinary = |link: &TopicMirror| {
@@ -88,24 +87,19 @@ impl Mirror {
         if image.mirrors.contains_key(name)
             && (!is_failback || image.topics.mirrored_by(name).iter().any(|(_, link)| is_ordinary(link)))
         {
-            return Err(format!(
-                "mirror {name} exists: change it with drave mirror set, or choose another name"
-            ));
+            return Err(MirrorError::Exists(name.clone()));
         }
         Ok(())
     }
 
-    fn check_is_other_cluster(&self, source: &ClusterClient) -> Result<(), String> {
+    fn check_is_other_cluster(&self, source: &ClusterClient) -> MirrorResult<()> {
         let image = self.image();
         let is_own = |id: i32, host: &str, port: u16| {
             let own = image.brokers.get(BrokerId(id));
             own.is_some_and(|own| own.listeners.iter().any(|it| it.host == host && it.port == port))
         };
         if source.brokers.values().any(|it| is_own(it.id, &it.address.host, it.address.port)) {
-            return Err(
-                "the source advertises the addresses of this cluster: check --from-bootstrap and --bootstrap"
-                    .into(),
-            );
+            return Err(MirrorError::OwnCluster);
         }
         Ok(())
     }
@@ -118,7 +112,7 @@ impl Mirror {
         copies: Option<&SourceCopies>,
         findings: &mut SyncFindings,
     ) -> MirrorResult<SourceTopics> {
-        let (mut topics, names, image) = (all.clone(), options.topics.compile()?, self.image());
+        let (mut topics, names, image) = (all.clone(), options.topics.matcher()?, self.image());
         let copy = image.topics.by_name(SCHEMAS_TOPIC).and_then(|own| copies?.get(&own.id));
         let returns_schemas =
             copy.is_some_and(|it| it.link.state.is_writable()) && !names.excludes(SCHEMAS_TOPIC);
@@ -183,10 +177,10 @@ async fn survey(
     findings: &mut SyncFindings,
 ) -> MirrorResult<()> {
     for (name, _) in topics.iter().filter(|(_, topic)| !topic.may_read) {
-        findings.topic_failed(name, source_error(ErrorCode::TopicAuthorizationFailed, "Read"));
+        findings.topic_failed(name, source_error(ErrorCode::TopicAuthorizationFailed, "Read").to_string());
     }
     read_settings(source, topics, findings).await?;
-    let groups = source.source_groups(&options.groups.compile()?, false).await?;
+    let groups = source.source_groups(&options.groups.matcher()?, false).await?;
     for group in &groups {
         match &group.offsets {
             Ok(offsets) if !offsets.keys().any(|(name, _)| topics.contains_key(name)) => {}

@@ -49,11 +49,14 @@ impl Mirror {
         let topic = image.topics.by_name(&name).filter(|topic| topic.partition(partition).is_some());
         let (topic, link) = topic
             .and_then(|topic| Some((topic.id, topic.mirror.as_deref().filter(|it| it.mirror == self.name)?)))
-            .ok_or_else(|| format!("{subject} does not belong to mirror {}", self.name))?;
+            .ok_or_else(|| MirrorError::NotMirrored {
+                partition: subject.clone(),
+                mirror: self.name.clone(),
+            })?;
         let (mut source, begun) = (self.connect(None).await?, Instant::now());
         let topics = source.source_topics(Some(vec![name.clone()])).await?;
         let (leader, _) =
-            leader(topics.get(&name), link, partition).map_err(|why| format!("{subject}: {why}"))?;
+            leader(topics.get(&name), link, partition).map_err(|error| error.about(&subject))?;
         let mut comparison = PartitionComparison {
             mirror: self,
             source: SourceLog { source: &mut source, leader, place: (name, partition) },
@@ -67,12 +70,12 @@ impl Mirror {
             undecided_from: None,
         };
         let rate = self.definition()?.options.throttle.unwrap_or(u64::MAX).max(1);
-        let mut next = comparison.step(offset).await.map_err(|error| format!("{subject}: {error}"))?;
+        let mut next = comparison.step(offset).await.map_err(|error| error.about(&subject))?;
         while let Some(offset) = next
             && comparison.fetched_bytes < MAX_BYTES.min(rate)
             && begun.elapsed() < MAX_TIME
         {
-            next = comparison.step(offset).await.map_err(|error| format!("{subject}: {error}"))?;
+            next = comparison.step(offset).await.map_err(|error| error.about(&subject))?;
         }
         let throttled = Duration::from_millis(comparison.fetched_bytes.saturating_mul(1000) / rate);
         sleep_until(begun + throttled.min(MAX_THROTTLED_TIME)).await;
@@ -87,8 +90,8 @@ impl PartitionComparison<'_> {
         let theirs = self.source.stable_offsets().await?;
         let own = local::read(&self.mirror.services, self.at, from.max(theirs.start)).await;
         let own = own.map_err(|code| match code {
-            ErrorCode::UnsupportedVersion => "its leader here runs an earlier release; upgrade it".to_owned(),
-            _ => format!("it cannot be read here ({code}); see drave status"),
+            ErrorCode::UnsupportedVersion => MirrorError::OldLeader,
+            _ => MirrorError::Unreadable(code),
         })?;
         let (from, end) = (own.offsets.start, own.offsets.end.min(theirs.end).min(self.promoted_at));
         let mut next = end;
@@ -105,7 +108,7 @@ impl PartitionComparison<'_> {
             let local = BatchCursor::new(&own.batches, from).with_aborted(own.aborted);
             let (source, local) =
                 seam::run_blocking(move || (LogDigest::of(source, end), LogDigest::of(local, end))).await;
-            let source = source.map_err(|why| format!("at the source, {why}"))?;
+            let source = source.map_err(|error| MirrorError::InSourceLog(Box::new(error)))?;
             let compacted = CompactedLogs { source: self.is_source_compacted, local: own.is_compacted };
             next = digest::compare(&source, &local?, compacted, &mut self.mismatches);
         }

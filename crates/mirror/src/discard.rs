@@ -9,7 +9,7 @@ use super::compare::{ClusterComparison, ComparisonScope, Differences};
 use super::fork::{Discard, ForkedPartition};
 use super::logs::{LogCleanup, LogState};
 use super::supervisor::SyncFindings;
-use super::{Mirror, MirrorResult};
+use super::{Mirror, MirrorError, MirrorResult};
 use client::ClusterClient;
 use common::btree::btree_set;
 use common::mirror::*;
@@ -86,8 +86,7 @@ impl Mirror {
         let logs = LogState::of_source(self, source, scope, &local).await?;
         let plan = self.plan_discards(source, scope, forked, [&logs, &local], &mut findings).await?;
         if plan.count() > confirmed {
-            let why = "more records would be discarded than the plan counted: stop the producers of this cluster, and repeat the command";
-            return Err(why.to_owned().into());
+            return Err(MirrorError::OutdatedPlan);
         }
         findings.check()?;
         self.fence_transactions(&ids).await?;
@@ -109,18 +108,16 @@ impl Mirror {
         for ForkedTopic { local: topic, link, is_copy } in forked {
             let name = &topic.name;
             let [Some(there), Some(here)] = logs.map(|all| all.topics.get(name)) else {
-                return Err(format!("{name} was deleted").into());
+                return Err(MirrorError::Deleted(name.clone()));
             };
-            let (rules, own_rules) = there
-                .cleanup
-                .zip(here.cleanup)
-                .ok_or_else(|| format!("{name}: its settings at the source cannot be read"))?;
+            let (rules, own_rules) =
+                there.cleanup.zip(here.cleanup).ok_or_else(|| MirrorError::UnknownSettings.about(name))?;
             let (partitions, mut to_copy, mut to_discard) = (there.partitions.len(), 0, 0);
             for (index, source) in (0..).zip(&there.partitions) {
                 let (label, mut kept) = (format!("{name}-{index}"), 0);
-                let source = source.as_ref().ok_or_else(|| format!("{label} is offline at the source"))?;
+                let source = source.as_ref().ok_or_else(|| MirrorError::OfflineAtSource(label.clone()))?;
                 if let Some(local) = here.partitions.get(index as usize) {
-                    let local = local.as_ref().ok_or_else(|| format!("{label} is offline"))?;
+                    let local = local.as_ref().ok_or_else(|| MirrorError::Offline(label.clone()))?;
                     let (copy, away_ms, is_copy) = (link.partition(index), self.age_ms(link.since), *is_copy);
                     let partition =
                         ForkedPartition { source, rules, local, own_rules, copy, away_ms, is_copy };

@@ -41,7 +41,7 @@ impl Mirror {
         let operations = [TOPIC_OPERATIONS, is_failback.then_some(Operation::Delete).as_slice()].concat();
         for (name, topic) in topics {
             self.authorize(owner, &operations, AclResourceType::Topic, name)
-                .unwrap_or_else(|why| findings.topic_failed(name, why));
+                .unwrap_or_else(|why| findings.topic_failed(name, why.to_string()));
             let Some(local) = image.topics.by_name(name) else { continue };
             let own = local
                 .mirror

@@ -2,7 +2,7 @@
 //!
 //! A mirrored partition accepts no marker of this cluster. A later commit would succeed without its records.
 
-use super::{Mirror, MirrorResult};
+use super::{Mirror, MirrorError, MirrorResult};
 use common::types::Uuid;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,8 +19,7 @@ impl Mirror {
         let names = topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).collect();
         while let Err(code) = self.services.transactions.abort(&names).await {
             if Instant::now() >= deadline {
-                let why = format!("the open transactions of this cluster cannot be aborted ({code})");
-                return Err(format!("{why}: see drave status, and repeat the command").into());
+                return Err(MirrorError::OpenTransactions(code));
             }
             sleep(RETRY_INTERVAL).await;
         }

@@ -1,9 +1,9 @@
 //! The point at which two copies of a partition have parted, and the records that one of them loses when it follows
 //! the other again.
 
-use super::MirrorResult;
 use super::compare::Differences;
 use super::logs::LogCleanup;
+use super::{MirrorError, MirrorResult};
 use client::{ClusterClient, NamedPartition, SourceFetch, SourceTopic};
 use common::mirror::*;
 use common::types::{ErrorCode, Offset};
@@ -59,7 +59,7 @@ impl ForkedPartition<'_> {
             match client.source_batches(leader, &wanted, 0..=2, Duration::ZERO).await?.remove(0) {
                 Err(ErrorCode::OffsetOutOfRange) => (discard.has_diverged, discard.is_renewed) = (true, true),
                 Err(code) => {
-                    return Err(format!("{}-{}: the source responds with {code}", place.0, place.1).into());
+                    return Err(MirrorError::SourceResponds(code).about(&format!("{}-{}", place.0, place.1)));
                 }
                 Ok(_) => {}
             }

@@ -17,7 +17,7 @@ pub(super) use state::ProgressState;
 use super::report::gather;
 use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
-use super::{Mirror, MirrorResult, item_error};
+use super::{Mirror, MirrorError, MirrorResult, Patterns, item_error};
 use arrival::Checkpoint;
 use client::{ClusterClient, SourceGroup};
 use common::btree::{IntoBTree, btree_set};
@@ -58,7 +58,7 @@ impl Mirror {
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
         self.store_last_copies().await;
-        let names = self.definition()?.options.groups.compile()?;
+        let names = self.definition()?.options.groups.matcher()?;
         let mut groups = source.source_groups(&names, state == MirrorState::Promoting).await?;
         let local = match self.local_positions().await {
             Err(_) if groups.is_empty() => return Ok(()),
@@ -143,7 +143,7 @@ impl Mirror {
                 && let Err(why) =
                     self.authorize(&definition.owner, &[Operation::Read], AclResourceType::Group, group)
             {
-                findings.group_failed(group, why);
+                findings.group_failed(group, why.to_string());
                 continue;
             }
             progress.positions.extend(positions);
@@ -227,7 +227,7 @@ impl Mirror {
     /// Lets the source's progress replace the present one in these topics.
     pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
         let mut memory = self.progress.lock().await;
-        let (image, names) = (self.image(), self.definition()?.options.groups.compile()?);
+        let (image, names) = (self.image(), self.definition()?.options.groups.matcher()?);
         let mut changes = PositionChanges::new();
         for (key, local) in memory.complete(self.stored_positions().await?) {
             if topics.contains(&key.at.topic) && names.matches(&key.group) {
@@ -237,9 +237,7 @@ impl Mirror {
         }
         memory.waiting = None;
         match self.write_changes(&changes, &mut memory).await.pop_first() {
-            Some((group, error)) => {
-                Err(format!("group {group}: its offsets cannot be replaced: {error}").into())
-            }
+            Some((group, cause)) => Err(MirrorError::OffsetsKept { group, cause }),
             None => Ok(()),
         }
     }

@@ -34,6 +34,7 @@ mod create;
 mod cursor;
 mod deep;
 mod discard;
+mod error;
 mod failback;
 mod failover;
 mod fence;
@@ -65,16 +66,16 @@ pub use problems::problems;
 pub use report::{LedPositions, ObservedMirror, POSITIONS_CALL, PositionsRequest, local_positions, observe};
 pub use requests::serve;
 
+use error::{MirrorError, MirrorResult, Patterns, item_error, source_error};
 use link::check_cluster;
 
-use client::ClientError;
 use common::mirror::MirrorSource;
 use common::types::{ErrorCode, TopicPartition, Uuid};
 use futures_util::future::{BoxFuture, FutureExt};
 use host::LocalBroker;
 use host::acls::{RecentDenials, absent_client, log_refusal, refusal};
 use host::lowest_broker;
-use host::steps::{StepError, Steps};
+use host::steps::Steps;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, MirrorDefinition, Operation};
 use metadata::controller::{CLUSTER_NAME, EditMirror, ItemResult, MirrorEdit};
@@ -116,18 +117,6 @@ pub struct MirrorServices {
     mirrors: Mutex<BTreeMap<String, Weak<Mirror>>>,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum MirrorError {
-    #[error("the source cluster: {}", .0.to_string().replace("--command-config", "--from-config"))]
-    Source(#[from] ClientError),
-    #[error("this cluster: {0}")]
-    Local(#[from] StepError),
-    #[error("{0}")]
-    Refused(String),
-}
-
-type MirrorResult<T> = Result<T, MirrorError>;
-
 /// One mirror on this broker. It has no definition before its creation, or after its deletion.
 ///
 /// The asynchronous locks are taken in the order of their fields.
@@ -156,18 +145,6 @@ struct MirrorTasks {
     /// The tasks start again when the source's settings change, or the supervising broker.
     basis: (MirrorSource, bool),
     _running: JoinSet<()>,
-}
-
-impl From<ErrorCode> for MirrorError {
-    fn from(code: ErrorCode) -> MirrorError {
-        StepError::Cluster(code).into()
-    }
-}
-
-impl From<String> for MirrorError {
-    fn from(why: String) -> MirrorError {
-        MirrorError::Refused(why)
-    }
 }
 
 impl MirrorServices {
@@ -262,12 +239,7 @@ impl Mirror {
     }
 
     fn definition(&self) -> MirrorResult<Arc<MirrorDefinition>> {
-        Ok(self
-            .image()
-            .mirrors
-            .get(&self.name)
-            .cloned()
-            .ok_or_else(|| format!("mirror {} does not exist", self.name))?)
+        self.image().mirrors.get(&self.name).cloned().ok_or_else(|| MirrorError::Unknown(self.name.clone()))
     }
 
     async fn edit(&self, edits: Vec<MirrorEdit>) -> MirrorResult<Vec<ItemResult<()>>> {
@@ -280,10 +252,7 @@ impl Mirror {
     }
 
     async fn edit_all(&self, edits: Vec<MirrorEdit>) -> MirrorResult<()> {
-        self.edit(edits)
-            .await?
-            .into_iter()
-            .try_for_each(|outcome| outcome.map_err(|error| error.message.into()))
+        self.edit(edits).await?.into_iter().try_for_each(|outcome| Ok(outcome?))
     }
 
     async fn redefine(&self, change: impl FnOnce(&mut MirrorDefinition)) -> MirrorResult<()> {
@@ -303,15 +272,18 @@ impl Mirror {
         operations: &[Operation],
         kind: AclResourceType,
         name: &str,
-    ) -> Result<(), String> {
+    ) -> MirrorResult<()> {
         let (ConfigRequester { principal, host }, image) = (user, self.image());
         let on_cluster = (Operation::Alter, AclResourceType::Cluster, CLUSTER_NAME);
         for (operation, kind, name) in operations.iter().map(|it| (*it, kind, name)).chain([on_cluster]) {
             let requester = AclRequester { principal, host, operation };
             if let Some(verdict) = refusal(&self.services.broker.config, &image, requester, kind, name) {
-                let why = format!(
-                    "{principal} lacks the {operation:?} permission on {kind:?}:{name} in this cluster"
-                );
+                let why = MirrorError::Forbidden {
+                    principal: principal.clone(),
+                    operation,
+                    kind,
+                    name: name.into(),
+                };
                 let request = format!("Mirror {}", self.name);
                 if self.denials.lock().is_new(format!("{request}: {why}"), Instant::now()) {
                     log_refusal(absent_client(user), operation, kind, name, &request, verdict);
@@ -321,23 +293,4 @@ impl Mirror {
         }
         Ok(())
     }
-}
-
-/// Names the missing permission, if that is the cause.
-fn source_error(code: ErrorCode, permission: &str) -> String {
-    match code {
-        ErrorCode::TopicAuthorizationFailed
-        | ErrorCode::GroupAuthorizationFailed
-        | ErrorCode::ClusterAuthorizationFailed => {
-            format!("the mirror's user lacks the {permission} permission at the source")
-        }
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
-            "the source no longer contains it; the copy stays until you delete it or fail over".into()
-        }
-        _ => format!("the source responds with {code}"),
-    }
-}
-
-fn item_error(error: &ClientError, permission: &str) -> String {
-    error.code().map_or_else(|| error.to_string(), |code| source_error(code, permission))
 }

@@ -1,7 +1,7 @@
 //! Connects to a mirror's source: at its bootstrap addresses, or else at the brokers that it has listed before.
 
 use super::{Mirror, MirrorError, MirrorResult};
-use client::{ClientError, ClusterClient};
+use client::ClusterClient;
 use common::mirror::MirrorSource;
 use config::{ClientConfig, HostPort};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -53,7 +53,8 @@ impl Mirror {
         definition: &MirrorDefinition,
         settings: &MirrorSource,
     ) -> MirrorResult<ClusterClient> {
-        let ClientConfig { bootstrap: mut addresses, security } = settings.config()?;
+        let ClientConfig { bootstrap: mut addresses, security } =
+            settings.config().map_err(MirrorError::Invalid)?;
         if settings.bootstrap() == definition.source.bootstrap() {
             extend_distinct(&mut addresses, self.known_brokers(definition));
         }
@@ -105,8 +106,7 @@ pub(super) fn check_cluster(definition: &MirrorDefinition, source: &ClusterClien
     if found == expected {
         return Ok(());
     }
-    Err(format!("the source's address leads to cluster {found}, but the mirror follows cluster {expected}")
-        .into())
+    Err(MirrorError::OtherCluster { found: found.clone(), expected: expected.clone() })
 }
 
 fn stored_brokers(image: &MetadataImage, mirror: &str) -> Vec<HostPort> {
@@ -162,17 +162,14 @@ async fn first_success<T, E>(attempts: Vec<impl Future<Output = Result<T, E>>>) 
 
 /// A broker that has responded says more about the source than one that is down.
 fn main_cause(errors: Vec<MirrorError>) -> MirrorError {
-    use ClientError::{Closed, NotListening, Unreachable};
-    let is_down = |error: &MirrorError| {
-        matches!(error, MirrorError::Source(Closed { .. } | NotListening { .. } | Unreachable { .. }))
-    };
-    let cause = errors.into_iter().min_by_key(is_down);
-    cause.unwrap_or_else(|| "the source has no address: set one with --from-bootstrap".to_owned().into())
+    let is_down = |error: &MirrorError| matches!(error, MirrorError::Source(error) if error.is_outage());
+    errors.into_iter().min_by_key(is_down).unwrap_or(MirrorError::NoAddress)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use client::ClientError;
     use tokio::time::{Instant, sleep};
 
     fn brokers(ports: &[u16]) -> Vec<HostPort> {

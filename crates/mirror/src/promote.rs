@@ -69,14 +69,13 @@ impl Mirror {
         Ok(topics)
     }
 
-    pub(super) fn check_patterns(&self, patterns: &[String], names: &[&String]) -> Result<(), String> {
+    pub(super) fn check_patterns(&self, patterns: &[String], names: &[&String]) -> MirrorResult<()> {
         let is_unused = |pattern: &&String| {
             whole_match(pattern).is_ok_and(|it| !names.iter().any(|name| it.is_match(name)))
         };
-        patterns
-            .iter()
-            .find(is_unused)
-            .map_or(Ok(()), |pattern| Err(format!("no topic of mirror {} matches {pattern}", self.name)))
+        let unused = patterns.iter().find(is_unused).cloned();
+        unused
+            .map_or(Ok(()), |pattern| Err(MirrorError::UnusedPattern { mirror: self.name.clone(), pattern }))
     }
 
     /// Replaces the positions in `report` by the final ones.
@@ -134,9 +133,7 @@ impl Mirror {
             self.redefine(|it| it.has_ended = true).await?;
         }
         match self.image().topics.mirrored_by(&self.name).iter().find(|(topic, _)| topic.is_read_only()) {
-            Some((topic, _)) => {
-                Err(format!("topic {} has appeared meanwhile: repeat the command", topic.name).into())
-            }
+            Some((topic, _)) => Err(MirrorError::NewTopic(topic.name.clone())),
             None => Ok(()),
         }
     }
@@ -144,21 +141,20 @@ impl Mirror {
 
 impl Promotion<'_> {
     async fn begin(mirror: &Mirror, chosen: NameMatcher) -> MirrorResult<Promotion<'_>> {
-        let unreachable = |error| format!("{error}; if the source is lost, use drave mirror failover");
+        let unreachable = |error| MirrorError::NotPromotable(Box::new(error));
         let (definition, mut source) =
             (mirror.definition()?, mirror.connect(None).await.map_err(unreachable)?);
         if definition.is_paused && !definition.has_ended {
-            return Err(format!("the mirror is paused: run drave mirror resume {}", mirror.name).into());
+            return Err(MirrorError::Paused(mirror.name.clone()));
         }
         if let Some(topic) =
             mirror.switching_topics(MirrorState::Rejoining).iter().find(|it| chosen.matches(&it.name))
         {
-            let why = "a failback or rejoin is unfinished: repeat it, or undo it with drave mirror resume";
-            return Err(format!("{}: {why} {}", topic.name, mirror.name).into());
+            return Err(MirrorError::UnfinishedReturn(mirror.name.clone()).about(&topic.name));
         }
         let all = source.source_topics(None).await?;
         if all.get(OFFSETS_TOPIC).is_some_and(|topic| topic.leaders.contains(&None)) {
-            return Err(format!("{OFFSETS_TOPIC} is offline at the source, which hides groups").into());
+            return Err(MirrorError::HiddenGroups);
         }
         if !definition.has_ended {
             // `check` repeats this, and reports its failures.

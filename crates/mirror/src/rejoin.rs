@@ -4,7 +4,7 @@ use super::compare::{ComparisonScope, chosen_topics};
 use super::discard::ForkedTopic;
 use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, TOPIC_OPERATIONS};
-use super::{Mirror, MirrorResult};
+use super::{Mirror, MirrorError, MirrorResult};
 use client::{ClusterClient, SourceTopic};
 use common::btree::IntoBTree;
 use common::mirror::*;
@@ -21,11 +21,7 @@ impl Mirror {
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
         if !has_format_5(&self.image()) {
-            return Err(
-                "rejoin requires drave.version 7: once all nodes run this release, run drave feature upgrade"
-                    .to_owned()
-                    .into(),
-            );
+            return Err(MirrorError::NeedsLevel { what: "rejoin requires", level: 7 });
         }
         let (definition, chosen, image) = (self.definition()?, chosen_topics(&request.topics)?, self.image());
         let linked = image.topics.mirrored_by(&self.name).into_iter().map(|(topic, _)| &topic.name);
@@ -89,45 +85,42 @@ impl Mirror {
                 continue;
             }
             let copy = copies.iter().map(|copy| &copy.link).find(|copy| copy.source_topic == local.id);
-            let checked =
-                self.authorize(user, &operations, AclResourceType::Topic, &local.name).and_then(|()| {
-                    check_source(link, local.partition_count(), all.get(&local.name), copy)
-                        .map_err(String::from)
-                });
-            match checked {
-                Ok(()) => {
+            let denial = self.authorize(user, &operations, AclResourceType::Topic, &local.name).err();
+            let obstacle = obstacle(link, local.partition_count(), all.get(&local.name), copy);
+            match denial.map(|error| error.to_string()).or(obstacle.map(String::from)) {
+                None => {
                     found.push(ForkedTopic { local: local.clone(), link: (**link).clone(), is_copy: true })
                 }
-                Err(why) => findings.topic_failed(&local.name, why),
+                Some(why) => findings.topic_failed(&local.name, why),
             }
         }
         found
     }
 }
 
-/// `copy` is the source's link to this topic, if it has ever followed it.
-fn check_source(
+/// The reason why a topic cannot follow again. `copy` is the source's link to it, if the source has ever followed it.
+fn obstacle(
     link: &TopicMirror,
     partitions: i32,
     source: Option<&SourceTopic>,
     copy: Option<&TopicMirror>,
-) -> Result<(), &'static str> {
+) -> Option<&'static str> {
     match (source.filter(|topic| topic.error.is_none()), copy) {
         (None, _) => {
-            Err("the source no longer contains it; delete it here, or choose the other topics with --topic")
+            Some("the source no longer contains it; delete it here, or choose the other topics with --topic")
         }
         (Some(topic), _) if link.is_replaced_by(topic.id) => {
-            Err("the source topic was created again; delete it here to copy the new one")
+            Some("the source topic was created again; delete it here to copy the new one")
         }
         (_, Some(copy)) if !copy.state.is_writable() => {
-            Err("the source has failed back, and follows this cluster; promote it there first")
+            Some("the source has failed back, and follows this cluster; promote it there first")
         }
         (_, Some(copy)) if copy.since > link.since => {
-            Err("the source has followed this cluster since; use drave mirror create --failback here")
+            Some("the source has followed this cluster since; use drave mirror create --failback here")
         }
         (Some(topic), _) if topic.leaders.len() < partitions as usize => {
-            Err("it has more partitions here; delete it here to copy it again")
+            Some("it has more partitions here; delete it here to copy it again")
         }
-        _ => Ok(()),
+        _ => None,
     }
 }

@@ -1,7 +1,7 @@
 //! Gathers the positions of mirrored partitions from their leaders.
 
 use super::status::describe_log;
-use super::{Mirror, MirrorResult};
+use super::{Mirror, MirrorError, MirrorResult};
 use crate::MirrorServices;
 use common::btree::{IntoBTree, btree_set};
 use common::mirror::{MirrorPosition, MirroredTopic};
@@ -154,14 +154,11 @@ impl Mirror {
             let unsettled = topics.iter().find_map(|topic| {
                 let index = (0..topic.partition_count)
                     .find(|index| topic.positions.get(index).is_none_or(|it| !it.is_replicated))?;
-                Some(format!(
-                    "{}-{index} is offline here, or has too few in-sync replicas: see drave status",
-                    topic.name
-                ))
+                Some(MirrorError::Unsettled(format!("{}-{index}", topic.name)))
             });
             match unsettled {
                 None => return Ok(topics),
-                Some(why) if Instant::now() >= deadline => return Err(why.into()),
+                Some(error) if Instant::now() >= deadline => return Err(error),
                 Some(_) => sleep(RETRY_INTERVAL).await,
             }
         }

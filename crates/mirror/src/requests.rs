@@ -3,7 +3,7 @@
 use super::acls::read_acls;
 use super::problems::{late_records, late_topics};
 use super::report::{gather, linked_topics};
-use super::{Mirror, MirrorResult};
+use super::{Mirror, MirrorError, MirrorResult, Patterns};
 use crate::MirrorServices;
 use common::mirror::*;
 use common::problems::abridged;
@@ -75,9 +75,7 @@ impl Mirror {
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
         if !has_format_4(&self.image()) {
-            let why =
-                "mirrors require drave.version 6: once all nodes run this release, run drave feature upgrade";
-            return Err(why.to_owned().into());
+            return Err(MirrorError::NeedsLevel { what: "mirrors require", level: 6 });
         }
         match request {
             MirrorChangeRequest::Create(creation) => self.create(creation, user, report).await,
@@ -119,12 +117,8 @@ impl Mirror {
     }
 
     fn check_running(&self) -> MirrorResult<&Mirror> {
-        let name = &self.name;
         if self.definition()?.has_ended {
-            return Err(format!(
-                "mirror {name} has ended, because its topics are writable. To follow the source again, run drave mirror rejoin {name}; to stay here, run drave mirror delete {name}, or let the source fail back"
-            )
-            .into());
+            return Err(MirrorError::Ended(self.name.clone()));
         }
         Ok(self)
     }
@@ -182,17 +176,16 @@ impl Mirror {
         }
     }
 
-    pub(super) fn check_options(&self, options: &MirrorOptions) -> Result<(), String> {
+    pub(super) fn check_options(&self, options: &MirrorOptions) -> MirrorResult<()> {
         let brokers = self.image().brokers.iter().count();
         if options.copies_acls && self.services.broker.config.security.authorizer.is_none() {
-            Err("this cluster would not enforce ACLs: set authorizer.class.name on all nodes".into())
+            Err(MirrorError::NoAuthorizer)
         } else if options.replicas.is_some_and(|factor| factor < 1 || factor as usize > brokers) {
-            Err(format!("the replication factor must be between 1 and the number of brokers, {brokers}"))
+            Err(MirrorError::InvalidReplicas { brokers })
         } else if options.throttle.is_some_and(|rate| rate < MIN_THROTTLE) {
-            Err("the throttle must be at least 1KiB per second; to stop copying, use drave mirror pause"
-                .into())
+            Err(MirrorError::InvalidThrottle)
         } else {
-            options.topics.compile().and(options.groups.compile()).map(drop)
+            options.topics.matcher().and(options.groups.matcher()).map(drop)
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Assigns the mirrored partitions that this broker leads to fetchers, by their leaders at the source.
 
 use super::status::{CopiedPartition, CopyStatus, GRACE_TIME};
-use super::{Mirror, MirrorResult, check_cluster, fetcher, source_error};
+use super::{Mirror, MirrorError, MirrorResult, check_cluster, fetcher, source_error};
 use client::{ClusterClient, SourceTopic};
 use common::mirror::{MirrorState, TopicMirror};
 use common::quota::Throttle;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, TopicPartition, Uuid, Wall};
+use common::types::{LeaderEpoch, TopicPartition, Uuid, Wall};
 use metadata::change::{AclResourceType, Operation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(super) async fn run(mirror: Arc<Mirror>) {
         roles.mark_unchanged();
         let led = router.led();
         let routes = timeout(TIMEOUT, router.route(&led, &mut source)).await;
-        match routes.unwrap_or_else(|_| Err("the source cluster is not responding".to_owned().into())) {
+        match routes.unwrap_or(Err(MirrorError::SilentSource)) {
             Ok(routes) => {
                 fetchers.retain(|broker, _| routes.contains_key(broker));
                 for (broker, routes) in routes {
@@ -121,40 +121,34 @@ impl MirrorRouter {
                     };
                     routes.entry(broker).or_default().push(route);
                 }
-                Err(why) if topics.get(name).is_some_and(|it| link.is_replaced_by(it.id)) => {
-                    partition.status.lock().fail(why, Duration::ZERO)
+                Err(error) if topics.get(name).is_some_and(|it| link.is_replaced_by(it.id)) => {
+                    partition.status.lock().fail(error.to_string(), Duration::ZERO)
                 }
-                Err(why) => partition.status.lock().fail(why, GRACE_TIME),
+                Err(error) => partition.status.lock().fail(error.to_string(), GRACE_TIME),
             }
         }
         Ok(routes)
     }
 }
 
-/// The error is a message.
+/// The leader of a partition at the source, with its epoch.
 pub(super) fn leader(
     topic: Option<&SourceTopic>,
     link: &TopicMirror,
     index: i32,
-) -> Result<(i32, LeaderEpoch), String> {
-    let missing = || source_error(ErrorCode::UnknownTopicOrPartition, "");
-    let topic = topic.ok_or_else(missing)?;
+) -> MirrorResult<(i32, LeaderEpoch)> {
+    let topic = topic.ok_or(MirrorError::OriginalDeleted)?;
     if let Some(code) = topic.error {
         return Err(source_error(code, "Describe"));
     }
     if link.is_replaced_by(topic.id) {
-        return Err(
-            "the source topic was deleted and created again; delete the topic here to copy the new one"
-                .into(),
-        );
+        return Err(MirrorError::OriginalReplaced);
     }
-    let (broker, epoch) =
-        topic.leaders.get(index as usize).ok_or_else(missing)?.ok_or("it is offline at the source")?;
+    let leader = topic.leaders.get(index as usize).ok_or(MirrorError::OriginalDeleted)?;
+    let (broker, epoch) = leader.ok_or_else(|| MirrorError::OfflineAtSource("it".into()))?;
     // The shorter log of a deposed leader would look like a truncation.
     if epoch.known().is_some() && Some(epoch) < link.partition(index).source_epoch {
-        return Err(
-            "the source's leader epoch has decreased: the topic was created again, or restored".into()
-        );
+        return Err(MirrorError::EpochDecreased);
     }
     Ok((broker, epoch))
 }

@@ -4,7 +4,7 @@
 
 use super::compare::{ComparisonScope, Differences};
 use super::source_log::SourceLog;
-use super::{Mirror, MirrorResult, item_error, source_error};
+use super::{Mirror, MirrorError, MirrorResult, item_error, source_error};
 use client::{ClusterClient, SourceTopic};
 use common::btree::IntoBTree;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorState};
@@ -67,8 +67,13 @@ impl SchemaState {
             }
             Some(topic) => read_ids(mirror, source, topic).await,
         };
-        let unknown =
-            |why| SchemaState::Unknown(format!("{SCHEMAS_TOPIC} of the source cannot be read: {why}"));
+        let unknown = |error| {
+            let why = match error {
+                MirrorError::Source(error) => item_error(&error, "Read"),
+                error => error.to_string(),
+            };
+            SchemaState::Unknown(format!("{SCHEMAS_TOPIC} of the source cannot be read: {why}"))
+        };
         Ok(ids.map_or_else(unknown, SchemaState::Known))
     }
 
@@ -129,19 +134,16 @@ fn is_mirrored(mirror: &Mirror, scope: &ComparisonScope) -> bool {
         || link.is_some_and(|it| it.mirror == mirror.name && follows(it.state))
 }
 
-/// Continues the replay of the last comparison. The error is a message.
+/// Continues the replay of the last comparison.
 async fn read_ids(
     mirror: &Mirror,
     source: &mut ClusterClient,
     topic: &SourceTopic,
-) -> Result<BTreeMap<i32, Uuid>, String> {
-    let message = |error| match error {
-        super::MirrorError::Source(error) => item_error(&error, "Read"),
-        error => error.to_string(),
-    };
-    let (leader, epoch) = topic.leaders.first().copied().flatten().ok_or("it is offline")?;
+) -> MirrorResult<BTreeMap<i32, Uuid>> {
+    let (leader, epoch) =
+        topic.leaders.first().copied().flatten().ok_or_else(|| MirrorError::Offline("it".into()))?;
     let mut log = SourceLog { source, leader, place: (SCHEMAS_TOPIC.into(), 0) };
-    let (offsets, begun) = (log.stable_offsets().await.map_err(message)?, Instant::now());
+    let (offsets, begun) = (log.stable_offsets().await?, Instant::now());
     let identity = (topic.id, leader, epoch);
     let known = mirror.source_registry.lock().take().filter(|it| {
         it.log == identity && it.begun.elapsed() < MAX_AGE && (offsets.start..=offsets.end).contains(&it.end)
@@ -154,13 +156,13 @@ async fn read_ids(
         state: RegistryState::default(),
     });
     while registry.end < offsets.end && registry.bytes <= MAX_BYTES && begun.elapsed() < MAX_READ_TIME {
-        let (batches, _) = log.read(registry.end).await.map_err(message)?;
+        let (batches, _) = log.read(registry.end).await?;
         registry = seam::run_blocking(move || registry.apply(batches)).await?;
     }
     let ids = if registry.bytes > MAX_BYTES {
-        Err(format!("it exceeds {} MiB", MAX_BYTES >> 20))
+        Err(MirrorError::LargeRegistry { mebibytes: MAX_BYTES >> 20 })
     } else if registry.end < offsets.end {
-        Err("it is still being loaded".into())
+        Err(MirrorError::LoadingRegistry)
     } else {
         Ok(registry.state.ids().into_btree())
     };
@@ -169,13 +171,13 @@ async fn read_ids(
 }
 
 impl SourceRegistry {
-    /// Blocks. The error is a message.
-    fn apply(mut self, mut batches: BatchCursor) -> Result<SourceRegistry, String> {
+    /// Blocks.
+    fn apply(mut self, mut batches: BatchCursor) -> MirrorResult<SourceRegistry> {
         for entry in &mut batches {
-            let batch = match entry.map_err(|error| error.to_string())? {
+            let batch = match entry? {
                 CursorEntry::Records(batch) => batch,
                 CursorEntry::Aborted(_) | CursorEntry::Marker(..) | CursorEntry::Control(_) => continue,
-                CursorEntry::Unreadable(batch) => return Err(batch.to_string()),
+                CursorEntry::Unreadable(batch) => return Err(batch.into()),
             };
             let visited = batch.visit_while(|record| {
                 let key = record.key.unwrap_or_default();
@@ -185,7 +187,7 @@ impl SourceRegistry {
                 }
                 self.bytes <= MAX_BYTES
             });
-            visited.map_err(|error| error.to_string())?;
+            visited?;
             if self.bytes > MAX_BYTES {
                 return Ok(SourceRegistry { state: RegistryState::default(), ..self });
             }

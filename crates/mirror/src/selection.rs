@@ -3,7 +3,7 @@
 use super::compare::Differences;
 use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
-use super::{Mirror, MirrorResult};
+use super::{Mirror, MirrorResult, Patterns};
 use common::mirror::DifferenceEffect::{ExposesRecords, LosesRecords, Warning};
 use common::mirror::*;
 use common::problems::abridged;
@@ -24,7 +24,7 @@ impl Mirror {
         mut all: SourceTopics,
         chosen: &NameMatcher,
     ) -> MirrorResult<(SourceTopics, Differences)> {
-        let (image, names, mut found) = (self.image(), definition.options.topics.compile()?, vec![]);
+        let (image, names, mut found) = (self.image(), definition.options.topics.matcher()?, vec![]);
         let mut shared = SourceTopics::new();
         let difference = |effect, name: &str, detail: &str| {
             MirrorDifference::new(effect, DifferenceKind::Topic, name, detail)
@@ -118,7 +118,7 @@ impl Mirror {
     ) -> MirrorResult<()> {
         let (mut source, image) = (self.connect(None).await?, self.image());
         let (topics, before, after) =
-            (source.source_topics(None).await?, old.topics.compile()?, new.topics.compile()?);
+            (source.source_topics(None).await?, old.topics.matcher()?, new.topics.matcher()?);
         for (name, topic) in &topics {
             let is_copied = image.topics.by_name(name).is_some_and(|it| it.is_read_only());
             let text = match [&before, &after].map(|names| self.is_selected(names, name, topic)) {
@@ -132,7 +132,7 @@ impl Mirror {
             findings.note(text.into(), name);
         }
         let groups = Vec::from_iter(source.groups().await?.into_iter().map(|it| it.group));
-        let (before, after) = (old.groups.compile()?, new.groups.compile()?);
+        let (before, after) = (old.groups.matcher()?, new.groups.matcher()?);
         for group in groups.iter().filter(|group| before.matches(group) != after.matches(group)) {
             let verb = if after.matches(group) { "start" } else { "stop" };
             findings.note(format!("these groups {verb} following"), group);

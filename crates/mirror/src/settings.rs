@@ -9,7 +9,7 @@ pub(super) use state::SettingsState;
 
 use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
-use super::{Mirror, MirrorResult};
+use super::{Mirror, MirrorError, MirrorResult, Patterns};
 use client::ClusterClient;
 use common::btree::IntoBTree;
 use common::types::Uuid;
@@ -40,7 +40,7 @@ impl Mirror {
         }
         self.follow_topics(source, &topics, findings).await?;
         self.follow_group_settings(source, findings).await?;
-        acls.map_err(|error| format!("{error}; no topic is added until the ACLs follow").into())
+        acls.map_err(|error| MirrorError::AclsBehind(Box::new(error)))
     }
 
     /// Makes the local ACLs and group settings the last copy, so that the source's replace them.
@@ -50,7 +50,7 @@ impl Mirror {
             topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).into_btree(),
         )
         .await?;
-        let selected = self.definition()?.options.groups.compile()?;
+        let selected = self.definition()?.options.groups.matcher()?;
         let groups =
             image.configs.groups().filter(|(name, _)| has_format_5(&image) && selected.matches(name));
         self.edit_all(groups.map(|(name, _)| MirrorEdit::AdoptGroup(name.into())).collect()).await

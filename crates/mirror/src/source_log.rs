@@ -1,6 +1,6 @@
 //! Reads the decided batches of one partition of the source, for comparisons.
 
-use super::{MirrorResult, source_error};
+use super::{MirrorError, MirrorResult, source_error};
 use client::{BatchTransaction, ClusterClient, NamedPartition, OffsetAt};
 use common::types::{ErrorCode, Offset};
 use std::ops::Range;
@@ -24,7 +24,7 @@ impl SourceLog<'_> {
     async fn offset(&mut self, at: OffsetAt) -> MirrorResult<Offset> {
         let mut found = self.source.each_offset(&[(self.place.clone(), self.leader)], at).await?;
         let found = found.remove(&self.place).unwrap_or(Err(ErrorCode::UnknownTopicOrPartition));
-        Ok(found.map_err(|code| source_error(code, "Describe"))?)
+        found.map_err(|code| source_error(code, "Describe"))
     }
 
     /// Whether its first records show that the source has compacted the log, whatever its settings say now.
@@ -35,7 +35,7 @@ impl SourceLog<'_> {
                 break;
             }
             for entry in self.read(offsets.start).await?.0 {
-                let header = *entry.map_err(|error| error.to_string())?.header();
+                let header = *entry?.header();
                 if header.base_offset > offsets.start || header.count <= header.last_offset_delta {
                     return Ok(true);
                 }
@@ -54,7 +54,7 @@ impl SourceLog<'_> {
             batches.push(batch);
         }
         if batches.is_empty() {
-            return Err(format!("the source returns no records at offset {from}; try again").into());
+            return Err(MirrorError::NoRecords(from));
         }
         Ok((BatchCursor::over(batches, from).with_aborted(aborted), bytes))
     }

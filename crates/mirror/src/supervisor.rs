@@ -1,7 +1,7 @@
 //! Copies everything but the records, and watches the sources of promoted topics.
 
 use super::topics::SourceTopics;
-use super::{Mirror, MirrorResult, check_cluster};
+use super::{Mirror, MirrorError, MirrorResult, Patterns, check_cluster};
 use client::{ClusterClient, OffsetAt};
 use common::btree::btree_set;
 use common::mirror::{MirrorComparison, MirrorRequest, MirrorState};
@@ -67,9 +67,9 @@ impl SyncFindings {
             .concat()
     }
 
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> MirrorResult<()> {
         let errors = self.errors();
-        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
+        if errors.is_empty() { Ok(()) } else { Err(MirrorError::Findings(errors)) }
     }
 }
 
@@ -155,7 +155,7 @@ impl Mirror {
 
     fn find_late_topics(&self, topics: &SourceTopics, findings: &mut SyncFindings) -> MirrorResult<()> {
         let (definition, image) = (self.definition()?, self.image());
-        let names = definition.options.topics.compile()?;
+        let names = definition.options.topics.matcher()?;
         findings.late_topics.clear();
         for (name, topic) in topics.iter().filter(|(name, _)| image.topics.by_name(name).is_none()) {
             if definition.promoted_topics.contains(name) {

@@ -2,7 +2,7 @@
 
 use super::settings::source::ReportedSettings;
 use super::supervisor::SyncFindings;
-use super::{Mirror, MirrorResult, item_error, source_error};
+use super::{Mirror, MirrorResult, Patterns, item_error, source_error};
 use client::{ClusterClient, ConfigOwner, SourceTopic};
 use common::btree::IntoBTree;
 use common::mirror::{MirrorState, NameMatcher, TopicMirror};
@@ -85,7 +85,7 @@ impl Mirror {
         findings: &mut SyncFindings,
     ) -> MirrorResult<SourceTopics> {
         let (definition, image, mut topics) = (self.definition()?, self.image(), all.clone());
-        let names = definition.options.topics.compile()?;
+        let names = definition.options.topics.matcher()?;
         topics.retain(|name, topic| {
             let local = image.topics.by_name(name);
             if let Some(link) =
@@ -128,7 +128,7 @@ impl Mirror {
             if let Err(why) =
                 self.authorize(&definition.owner, TOPIC_OPERATIONS, AclResourceType::Topic, &name)
             {
-                findings.topic_failed(&name, why);
+                findings.topic_failed(&name, why.to_string());
             } else if let Some(local) = local {
                 if local.partition_count() < partitions {
                     edits.push((name.clone(), MirrorEdit::Grow { topic: local.id, partitions }));
@@ -142,7 +142,10 @@ impl Mirror {
                     MirrorEdit::AddTopic { name, source_topic: *id, partitions, settings },
                 ));
             } else {
-                findings.topic_failed(&name, source_error(ErrorCode::TopicAuthorizationFailed, "Read"));
+                findings.topic_failed(
+                    &name,
+                    source_error(ErrorCode::TopicAuthorizationFailed, "Read").to_string(),
+                );
             }
         }
         let (names, edits): (Vec<_>, Vec<_>) = edits.into_iter().unzip();

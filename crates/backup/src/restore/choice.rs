@@ -2,7 +2,7 @@
 
 use crate::BackupContext;
 use crate::contents::ClusterBackup;
-use crate::error::{BackupResult, refuse};
+use crate::error::{BackupError, BackupResult};
 use common::seam::bucket::BucketError;
 use common::types::Uuid;
 use tiered::{RemoteStore, TierError};
@@ -24,12 +24,13 @@ pub(super) async fn choose_backup(
 ) -> BackupResult<ChosenBackup> {
     let is_exact = options.backup.is_some() || options.at.is_some();
     if (options.backup.is_some() && options.at.is_some()) || (is_exact && options.is_live) {
-        return refuse("use only one of --backup, --at and --live");
+        return Err(BackupError::SeveralChoices);
     }
     if let Some(plan) = &options.plan {
         let store = cx.store.of_cluster(plan.store_id);
-        let gone = format!("backup {} of the plan no longer exists: repeat the command", plan.backup);
-        let Some(backup) = load(&store, plan.backup).await? else { return refuse(gone) };
+        let Some(backup) = load(&store, plan.backup).await? else {
+            return Err(BackupError::ExpiredPlan(plan.backup));
+        };
         let is_default = !is_exact && !options.is_live;
         let latest = if is_default { ClusterBackup::latest(&store).await.ok().flatten() } else { None };
         let skipped =
@@ -73,12 +74,8 @@ async fn choose_cluster(cx: BackupContext<'_>, options: &RestoreOptions) -> Back
     match found.len() {
         0 => refuse_choice(cx, options),
         1 => Ok(found.remove(0)),
-        count if cx.is_own_store() => {
-            refuse(format!("{count} clusters have backups: choose one from `drave backup list` with --from"))
-        }
-        count => refuse(format!(
-            "{count} clusters have backups: choose one from `drave backup list --from URL`, and pass URL/<store id> to --from"
-        )),
+        count if cx.is_own_store() => Err(BackupError::SeveralClusters(count)),
+        count => Err(BackupError::SeveralClustersAtUrl(count)),
     }
 }
 
@@ -98,8 +95,8 @@ fn refuse_choice<T>(cx: BackupContext<'_>, options: &RestoreOptions) -> BackupRe
         format!("check that node {} can read that URL", cx.services.broker.id)
     };
     match &options.topic {
-        Some(topic) => refuse(format!("no {which} {place} contains topic {topic}: {advice}")),
-        None => refuse(format!("there is no {which} {place}: {advice}")),
+        Some(topic) => Err(BackupError::NoBackupOfTopic { which, place, topic: topic.clone(), advice }),
+        None => Err(BackupError::NoBackup { which, place, advice }),
     }
 }
 

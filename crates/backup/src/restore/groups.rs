@@ -1,8 +1,7 @@
 //! Restores the settings of groups, and their progress within the restored offsets.
 
-use super::{Restore, refuse};
-use crate::abridged;
-use crate::error::BackupResult;
+use super::Restore;
+use crate::error::{BackupError, BackupResult};
 use common::btree::IntoBTree;
 use common::types::{
     ErrorCode, GivenUpRange, LoadedShareState, Offset, RedriveSource, SharePartitionKey, ShareState,
@@ -53,10 +52,7 @@ impl Restore<'_> {
         if active.is_empty() {
             return Ok(());
         }
-        refuse(format!(
-            "the members of these groups would start without their offsets, so stop them first: {}",
-            abridged(&active)
-        ))
+        Err(BackupError::ActiveGroups(active))
     }
 
     /// Names the groups whose saved progress lies below the restored records.

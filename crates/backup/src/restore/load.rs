@@ -1,7 +1,7 @@
 //! Writes backed-up records to the disks. One broker reads the backup, and the leaders append its batches at their own
 //! offsets, as for a mirror. Only that broker needs the backup's store, and only until the restore has ended.
 
-use crate::error::{BackupError, BackupResult, refuse};
+use crate::error::{BackupError, BackupResult};
 use crate::{BackupServices, PARALLEL_PARTITIONS};
 use bytes::{Bytes, BytesMut};
 use common::seam;
@@ -9,7 +9,7 @@ use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use host::LocalBroker;
 use host::private_call::{PrivateCall, WithBatches};
-use host::steps::{FAILOVER_TIME, RETRY_INTERVAL, StepError, StepResult, retry_during_failover};
+use host::steps::{FAILOVER_TIME, RETRY_INTERVAL, StepResult, retry_during_failover};
 use metadata::MetadataImage;
 use peer::LeaderRoute;
 use replication::partition::changes::AwaitedOffset;
@@ -197,15 +197,7 @@ impl<'a> TopicLoader<'a> {
             if position.1 > reached {
                 (reached, failed_since) = (position.1, Instant::now());
             } else if failed_since.elapsed() >= FAILOVER_TIME {
-                let is_disk = error == StepError::Cluster(ErrorCode::KafkaStorageError);
-                let cause = if is_disk {
-                    "its leader's disk is full or has failed".into()
-                } else {
-                    error.to_string()
-                };
-                return refuse(format!(
-                    "partition {partition} accepts no records ({cause}); see `drave status`"
-                ));
+                return Err(BackupError::Stalled { partition, cause: error });
             }
             sleep(RETRY_INTERVAL).await;
         }

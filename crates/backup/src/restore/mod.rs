@@ -18,7 +18,7 @@ pub use load::{LoadPosition, LoadStep, RESTORE_CALL};
 
 use super::contents::{ClusterBackup, SavedCredentials, TopicBackup};
 use super::create::{BackupCause, create};
-use super::error::{BackupResult, refuse};
+use super::error::{BackupError, BackupResult};
 use super::jobs::Job;
 use super::store_access::{await_store_id, await_store_unless_denied};
 use super::{BackupContext, PARALLEL_PARTITIONS, abridged};
@@ -56,10 +56,10 @@ struct Restore<'a> {
 pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions) -> BackupResult<()> {
     let only = (!options.is_dry_run).then(|| cx.services.backups.restoring.try_lock());
     if let Some(Err(_)) = only {
-        return refuse("another restore is running: repeat its command to follow it");
+        return Err(BackupError::RestoreRunning);
     }
     if options.configs.iter().any(|(key, _)| key == REMOTE_STORAGE) {
-        return refuse("--config cannot change remote.storage.enable: change it after the restore");
+        return Err(BackupError::ChangesTiering);
     }
     let (metadata, mut writable) = (&cx.services.broker.metadata, cx.services.tiering.store());
     if let Some(store) = writable {
@@ -176,7 +176,7 @@ impl Restore<'_> {
         let hold = match RestoreHold::acquire(&self.source, number).await {
             Ok(hold) => hold,
             Err(error) if error.is_lost_object() => {
-                return refuse(format!("backup {number} no longer exists: see `drave backup list --all`"));
+                return Err(BackupError::Expired(number));
             }
             // Credentials for release 0.4.0 need not cover `holds/`.
             Err(error) => {
@@ -234,7 +234,9 @@ impl Restore<'_> {
             .await;
             self.job.check(
                 "the first backup of this cluster",
-                own.and_then(|own| own.gaps.first().map_or(Ok(()), refuse)),
+                own.and_then(|own| {
+                    own.gaps.into_iter().next().map(BackupError::Incomplete).map_or(Ok(()), Err)
+                }),
             );
         }
         Ok(())
@@ -275,11 +277,7 @@ impl Restore<'_> {
             image.topics.iter().filter(|topic| !has_internal_name(&topic.name) && !is_restored(topic));
         let others: Vec<_> = others.map(|topic| topic.name.clone()).collect();
         if !others.is_empty() {
-            return refuse(format!(
-                "a whole backup is restored only into an empty cluster, and this one contains the topics {}: restore \
-                 single topics with --topic, or use a new cluster",
-                abridged(&others)
-            ));
+            return Err(BackupError::NotEmpty(others));
         }
         if image
             .topics
@@ -287,10 +285,7 @@ impl Restore<'_> {
             .filter_map(|topic| topic.origin.as_ref())
             .any(|origin| origin.backup_time != backup.time)
         {
-            return refuse(
-                "this cluster contains topics from another backup of the original, and mixing two backups could skip \
-                 records: choose that one with --backup, use an empty cluster, or restore single topics with --topic",
-            );
+            return Err(BackupError::MixedBackups);
         }
         if !backup.omitted.is_empty() {
             self.job.warn(format!("backups do not contain {}", backup.omitted.join(", ")));
@@ -304,9 +299,7 @@ impl Restore<'_> {
             }
             return Ok(SavedCredentials::default());
         };
-        let why = "the credentials in the backup cannot be decrypted: start the brokers with the \
-                   drave.backup.encryption.key of the original cluster, or use --without-credentials";
-        self.cx.store.decrypt(encrypted).map_or_else(|| refuse(why), Ok)
+        self.cx.store.decrypt(encrypted).ok_or(BackupError::WrongKey)
     }
 
     fn metadata(&self) -> &Metadata {

@@ -1,10 +1,10 @@
 //! The permissions that a restore needs, and the access that it grants. Both are checked before any change.
 
-use super::{Restore, refuse};
+use super::Restore;
 use crate::abridged;
 use crate::access::SavedAccess;
 use crate::contents::{SavedCredentials, TopicBackup};
-use crate::error::BackupResult;
+use crate::error::{BackupError, BackupResult};
 use config::{Overrides, schedule_target};
 use host::acls;
 use metadata::change::{AclResourceType, Operation};
@@ -42,9 +42,7 @@ impl Restore<'_> {
                     "Restore",
                     verdict,
                 );
-                return refuse(format!(
-                    "--config requires the {operation:?} permission on topic {topic:.249}"
-                ));
+                return Err(BackupError::Forbidden { action: "--config", operation, topic: topic.into() });
             }
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! Restores settings, quotas, users and ACLs with the controller's ordinary commands, which validate them.
 
-use super::{Restore, refuse};
+use super::Restore;
 use crate::contents::SavedCredentials;
-use crate::error::BackupResult;
+use crate::error::{BackupError, BackupResult};
 use common::btree::IntoBTree;
 use config::Overrides;
 use metadata::change::ClientQuota;
@@ -33,7 +33,7 @@ impl Restore<'_> {
                 ResourceKind::Topic | ResourceKind::Group => continue,
             }
             if let Err(error) = self.set(resource, values, None).await {
-                return refuse(format!("the cluster's settings cannot be restored: {error}"));
+                return Err(BackupError::ClusterSettings(Box::new(error)));
             }
         }
         Ok(())

@@ -2,9 +2,9 @@
 //! disks have its records.
 
 use super::load::TopicLoader;
-use super::{PARALLEL_PARTITIONS, Restore, refuse};
+use super::{PARALLEL_PARTITIONS, Restore};
 use crate::contents::{TopicBackup, UNKNOWN_START, has_new_records};
-use crate::error::BackupResult;
+use crate::error::{BackupError, BackupResult};
 use crate::{abridged, describe_losses};
 use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
@@ -16,7 +16,7 @@ use config::{
 use futures_util::future::try_join_all;
 use metadata::change::{TopicLoad, TopicOrigin};
 use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
-use metadata::features::{format_6_needs, has_format_6};
+use metadata::features::has_format_6;
 use metadata::image::TopicImage;
 use metadata::principals;
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ impl Restore<'_> {
             return self.check_earlier_run(saved, &topic).await;
         }
         if self.metadata().image().topics.by_name(name).is_some() && self.created(source).is_none() {
-            return refuse(format!("topic {name} exists: choose another name with --as"));
+            return Err(BackupError::TopicExists(name.into()));
         }
         // The topic is created only once all its records are known to be intact.
         let check = ObjectCheck::new(!self.options.is_dry_run, BTreeSet::new());
@@ -51,7 +51,7 @@ impl Restore<'_> {
         let is_loaded = self.created(source).is_some()
             || (needs_load && !(is_tiered(&saved.configs) && self.is_within_own_store()));
         if is_loaded && !has_format_6(&self.metadata().image()) {
-            return refuse(format_6_needs("Restores to the disks"));
+            return Err(BackupError::CannotLoad);
         }
         if self.created(source).is_none() {
             self.submit(command.clone()).await??;
@@ -83,10 +83,7 @@ impl Restore<'_> {
         let mut topic = command.origin.topic;
         if let Some(begun) = self.created(command.origin.source).and_then(|topic| topic.origin.clone()) {
             if *begun != (TopicOrigin { topic: begun.topic, ..command.origin }) {
-                return refuse(
-                    "an interrupted restore has begun to write other records: choose its backup with --backup, or \
-                     delete the topic and repeat the command",
-                );
+                return Err(BackupError::OtherRecordsWritten);
             }
             topic = begun.topic;
         } else {
@@ -102,16 +99,14 @@ impl Restore<'_> {
 
     /// Fails unless the run that created the topic has restored all that this one asks for.
     async fn check_earlier_run(&self, saved: &TopicBackup, topic: &TopicImage) -> BackupResult<()> {
-        const REMEDY: &str =
-            "to restore it again, delete it first, or use --topic with another name for --as";
         let Some(origin) = &topic.origin else { return Ok(()) };
         if topic.load == Some(TopicLoad::Partial) {
-            return refuse(format!("it was restored without some backed-up records; {REMEDY}"));
+            return Err(BackupError::RestoredPartly(None));
         }
         if let Some(own) = self.cx.services.tiering.store().filter(|_| topic.load.is_none())
             && let Some(losses) = own.restore_losses(origin.topic).await?
         {
-            return refuse(format!("it was restored without some backed-up records ({losses}); {REMEDY}"));
+            return Err(BackupError::RestoredPartly(Some(losses)));
         }
         let (erasures, extent) =
             (self.cx.erasures_of(self.source_id).await?, extent(self.options, &saved.configs));
@@ -124,7 +119,7 @@ impl Restore<'_> {
         if has_offsets && (!is_exact || origin.backup_time == self.backup.time) {
             return Ok(());
         }
-        refuse(format!("it was restored from another backup, or with --live; {REMEDY}"))
+        Err(BackupError::RestoredDifferently)
     }
 
     async fn plan(
@@ -137,9 +132,7 @@ impl Restore<'_> {
         if self.options.topic.is_some()
             && BackupErasure::end(erasures.iter().copied(), source, number) == Offset::MAX
         {
-            return refuse(format!(
-                "its records were erased from backup {number}; an earlier topic of this name requires --backup or --at"
-            ));
+            return Err(BackupError::Erased(number));
         }
         let mut plans = vec![];
         for some in Vec::from_iter(0..saved.partitions.len() as i32).chunks(PARALLEL_PARTITIONS) {
@@ -177,7 +170,7 @@ impl Restore<'_> {
         if later_end
             .is_some_and(|end| found.losses.is_empty() && point.manifest.is_some() && !found.cut_at(*end))
         {
-            return refuse("its later uploads have changed since the plan: repeat the command");
+            return Err(BackupError::OutdatedPlan);
         }
         if let Some(plan) =
             self.job.report.lock().plan.as_mut().filter(|_| is_continued && found.head.end() > point.end)
@@ -211,7 +204,7 @@ impl Restore<'_> {
         if self.options.accepts_loss || losses.all(|loss| *loss == RestoreLoss::Unpinned) {
             return Ok((!lines.is_empty()).then(|| abridged(&lines)));
         }
-        refuse("it lacks backed-up records: choose another backup, or restore the rest with --accept-loss")
+        Err(BackupError::LacksRecords)
     }
 
     /// The settings of the new topic, without the original's defaults.

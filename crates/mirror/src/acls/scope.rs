@@ -1,7 +1,7 @@
 //! Decides which ACLs belong to a mirror.
 
 use super::{Acls, is_denial};
-use crate::{Mirror, MirrorResult};
+use crate::{Mirror, MirrorResult, Patterns};
 use common::btree::IntoBTree;
 use common::mirror::{MirrorOptions, NameMatcher};
 use config::has_internal_name;
@@ -72,8 +72,7 @@ impl AclScope {
         Ok(scope)
     }
 
-    /// The error is a message.
-    pub fn new(options: &MirrorOptions, topics: TopicRoles, local: &Acls) -> Result<AclScope, String> {
+    pub fn new(options: &MirrorOptions, topics: TopicRoles, local: &Acls) -> MirrorResult<AclScope> {
         let holders = |is_wanted: &dyn Fn(&AclBinding) -> bool| {
             let grants = local.iter().filter(|acl| !is_denial(acl) && is_wanted(acl));
             NameSet::from_iter(grants.map(|acl| acl.rule.principal.clone()))
@@ -85,8 +84,8 @@ impl AclScope {
         };
         let example = |pattern: &str| pattern.replace(".*", "a").replace(".+", "a").replace('\\', "");
         Ok(AclScope {
-            topic_names: options.topics.compile()?,
-            group_names: options.groups.compile()?,
+            topic_names: options.topics.matcher()?,
+            group_names: options.groups.matcher()?,
             examples: options.topics.include.iter().flat_map(|it| it.split('|')).map(example).collect(),
             moved: holders(&|acl| covers(&acl.pattern, &topics.promoted)),
             resident: holders(&|acl| covers(&acl.pattern, &topics.own)),

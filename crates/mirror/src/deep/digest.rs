@@ -1,5 +1,6 @@
 //! The records of a part of a log, reduced to hashes, and the differences between two such parts.
 
+use crate::MirrorResult;
 use common::mirror::{DifferenceEffect, DifferenceKind};
 use common::types::Offset;
 use std::collections::BTreeMap;
@@ -48,23 +49,22 @@ pub(super) struct CompactedLogs {
 
 impl LogDigest {
     /// Reads from the position of `cursor` up to `end`. A read without batches has found a gap up to there. Blocks.
-    /// The error is a message.
-    pub fn of(mut cursor: BatchCursor, end: Offset) -> Result<LogDigest, String> {
+    pub fn of(mut cursor: BatchCursor, end: Offset) -> MirrorResult<LogDigest> {
         let (from, mut bytes, mut records) = (cursor.position(), 0, Vec::<RecordDigest>::new());
         while bytes < MAX_BYTES
             && let Some(entry) = cursor.next()
         {
-            let (batch, is_aborted) = match entry.map_err(|error| error.to_string())? {
+            let (batch, is_aborted) = match entry? {
                 CursorEntry::Records(batch) => (batch, false),
                 CursorEntry::Aborted(batch) if !batch.header().attributes.is_control() => (batch, true),
                 CursorEntry::Aborted(_) | CursorEntry::Marker(..) | CursorEntry::Control(_) => continue,
-                CursorEntry::Unreadable(batch) => return Err(batch.to_string()),
+                CursorEntry::Unreadable(batch) => return Err(batch.into()),
             };
             let visited = batch.visit_while(|record| {
                 records.extend((record.offset >= from).then(|| RecordDigest::of(record, is_aborted)));
                 records.len() < MAX_RECORDS
             });
-            bytes += visited.map_err(|error| error.to_string())?;
+            bytes += visited?;
             if let Some(last) = records.get(MAX_RECORDS - 1) {
                 return Ok(LogDigest { end: end.min(last.offset + 1), records });
             }

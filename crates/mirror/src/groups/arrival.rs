@@ -8,7 +8,7 @@ use super::plan::{SafeOffsets, SourceProgress};
 use crate::status::GRACE_TIME;
 use crate::supervisor::SyncFindings;
 use crate::topics::SourceTopics;
-use crate::{Mirror, MirrorResult};
+use crate::{Mirror, MirrorResult, Patterns};
 use client::{ClusterClient, NamedPartition, OffsetAt};
 use common::mirror::{MirrorPosition, MirrorState};
 use common::types::Offset;
@@ -93,7 +93,7 @@ impl Mirror {
         listed: &SourceTopics,
         offsets: SafeOffsets,
     ) -> MirrorResult<Checkpoint> {
-        let (image, names) = (self.image(), self.definition()?.options.topics.compile()?);
+        let (image, names) = (self.image(), self.definition()?.options.topics.matcher()?);
         let mut topics = listed.clone();
         topics.retain(|name, topic| {
             let link = image.topics.by_name(name).and_then(|local| local.mirror.as_ref());

@@ -4,7 +4,7 @@ use super::source::ReportedSettings;
 use crate::merge::{MergeStep, merge};
 use crate::supervisor::SyncFindings;
 use crate::topics::is_following;
-use crate::{Mirror, MirrorResult, item_error};
+use crate::{Mirror, MirrorError, MirrorResult, Patterns};
 use client::{ClusterClient, ConfigOwner, SourceGroup};
 use common::btree::btree_set;
 use common::mirror::NameMatcher;
@@ -104,7 +104,7 @@ impl Mirror {
         if topics.is_empty() {
             return Ok(());
         }
-        let groups = self.select_groups(source, &definition.options.groups.compile()?, &topics).await?;
+        let groups = self.select_groups(source, &definition.options.groups.matcher()?, &topics).await?;
         if groups.is_partial {
             findings.note(UNLISTED.into(), "groups");
         }
@@ -112,9 +112,9 @@ impl Mirror {
             let (is_required, subject) = (groups.required.contains(&name), format!("group {name}"));
             let outcome = match settings {
                 Ok(settings) => self.follow_group(&name, &settings, is_required, findings).await?,
-                Err(error) => Err(item_error(&error, "DescribeConfigs")),
+                Err(error) => Err(MirrorError::of_request(error, "DescribeConfigs")),
             };
-            let Err(why) = outcome else { continue };
+            let Some(why) = outcome.err().map(|error| error.to_string()) else { continue };
             findings.refused_settings.insert(name.clone(), why.clone());
             if is_required {
                 findings.group_failed(&name, why);
@@ -138,7 +138,7 @@ impl Mirror {
         settings: &ReportedSettings,
         is_required: bool,
         findings: &mut SyncFindings,
-    ) -> MirrorResult<Result<(), String>> {
+    ) -> MirrorResult<MirrorResult<()>> {
         let (definition, image, resource) = (self.definition()?, self.image(), ConfigResource::group(name));
         let copy = image.mirror_memory(&self.name).and_then(|memory| memory.groups.get(name));
         let (local, last) =
@@ -160,7 +160,7 @@ impl Mirror {
             return Ok(Ok(()));
         }
         if !is_required && is_local_group(&next, &local, &last) {
-            return Ok(Err(LOCAL_GROUP.into()));
+            return Ok(Err(MirrorError::LocalGroup));
         }
         // Recording values that the group has already needs no permission.
         if next != local
@@ -184,12 +184,12 @@ impl Mirror {
             let command = AlterConfigs { resources, validate_only: false, requester };
             self.services.broker.metadata.submit(command).await?.into_iter().map(|(_, it)| it).collect()
         };
-        Ok(outcomes.into_iter().try_for_each(|outcome| outcome.map_err(|error| error.message)))
+        Ok(outcomes.into_iter().try_for_each(|outcome| outcome.map_err(MirrorError::Rejected)))
     }
 
     /// Members may hold several records of one key, so the order changes only in an empty group. `settings` are
     /// those of the source, the local ones and the last copy.
-    async fn check_order(&self, group: &str, settings: [&Overrides; 3]) -> Result<(), String> {
+    async fn check_order(&self, group: &str, settings: [&Overrides; 3]) -> MirrorResult<()> {
         let [source, local, last] = settings.map(|it| it.get(SHARE_ORDER));
         let is_ordered = |order: Option<&String>| order.is_some_and(|it| it.trim() == ORDER_BY_KEY);
         let changes =
@@ -199,15 +199,11 @@ impl Mirror {
         }
         match self.services.steps.has_members(group).await {
             Ok(false) => Ok(()),
-            Ok(true) => Err(format!("{SHARE_ORDER} cannot follow while it has members here; stop them")),
-            Err(error) => {
-                Err(format!("{SHARE_ORDER} cannot follow, because its members are unknown: {error}"))
-            }
+            Ok(true) => Err(MirrorError::OrderInUse),
+            Err(error) => Err(MirrorError::UnknownMembers(error)),
         }
     }
 }
-
-pub(super) const LOCAL_GROUP: &str = "it has settings of its own here, and may serve another application";
 
 /// Whether an optional group is left alone.
 pub(super) fn is_local_group(source: &Overrides, local: &Overrides, last: &Overrides) -> bool {

@@ -1,11 +1,11 @@
 //! Compares the settings of topics and groups, and their principals.
 
-use super::groups::{LOCAL_GROUP, UNLISTED, is_local_group};
+use super::groups::{UNLISTED, is_local_group};
 use super::source::ReportedSettings;
 use crate::compare::{ComparisonScope, Differences};
 use crate::merge::{MergeStep, merge};
 use crate::topics::{SourceTopics, awaits_failback};
-use crate::{Mirror, MirrorError, MirrorResult, item_error};
+use crate::{Mirror, MirrorError, MirrorResult, Patterns, item_error};
 use client::{ClusterClient, ConfigOwner};
 use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::*;
@@ -118,7 +118,7 @@ impl SettingsState {
         for name in topics.keys() {
             values.insert(name.clone(), add(ConfigResource::topic(name), found.remove(name), false));
         }
-        let groups = mirror.select_groups(source, &options.groups.compile()?, &values).await?;
+        let groups = mirror.select_groups(source, &options.groups.matcher()?, &values).await?;
         let mut found = ReportedSettings::read(source, ConfigOwner::Group, groups.names()).await?;
         for name in groups.names() {
             add(ConfigResource::group(name), found.remove(name), groups.optional.contains(name));
@@ -177,7 +177,12 @@ impl SettingsState {
                 found.entry((effect, kind, detail, is_lag)).or_default().push(resource.name.clone());
             };
             if theirs.is_optional && is_local_group(&theirs.values, &own.values, &own.last) {
-                add(Warning, kind, format!("its settings differ, and are not copied: {LOCAL_GROUP}"), false);
+                add(
+                    Warning,
+                    kind,
+                    format!("its settings differ, and are not copied: {}", MirrorError::LocalGroup),
+                    false,
+                );
                 continue;
             }
             let refusal = refused.get(&resource.name).filter(|_| resource.kind != ResourceKind::Topic);
