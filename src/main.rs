@@ -31,6 +31,12 @@ use tracing_subscriber::util::SubscriberInitExt;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+#[cfg(not(debug_assertions))]
+const HEAD: &str = commit::head!();
+/// A debug build has no commit: each new one would link the program again.
+#[cfg(debug_assertions)]
+const HEAD: &str = "";
+
 /// Threads for blocking work: syncs and reads from disk.
 const BLOCKING_THREADS: usize = 64;
 
@@ -64,6 +70,7 @@ fn arguments_of_tool() -> Option<(KafkaTool, Vec<OsString>)> {
 }
 
 fn run_program() -> ExitCode {
+    Program::set_commit(option_env!("DRAVE_COMMIT").unwrap_or(HEAD));
     cli::complete();
     match Program::from_words(std::env::args_os().collect()) {
         Ok(Program { command: None, server }) => match server.file.as_deref().and_then(unknown_word) {

@@ -9,6 +9,7 @@ pub const PACKAGES: &[&str] = &[
     "crates/backup",
     "crates/cli",
     "crates/client",
+    "crates/commit",
     "crates/common",
     "crates/config",
     "crates/coordinator",

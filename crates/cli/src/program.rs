@@ -14,12 +14,16 @@ use clap::{Parser, Subcommand};
 use config::Args;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::OnceLock;
+
+/// The release with its commit.
+static VERSION: OnceLock<String> = OnceLock::new();
 
 /// The arguments of the program: a command, or those of the server.
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "drave",
-    version = env!("DRAVE_VERSION"),
+    version = VERSION.get().map_or(env!("CARGO_PKG_VERSION"), String::as_str),
     about = "A Kafka-compatible message broker and a command-line client for any Kafka cluster",
     after_help = config::AFTER_HELP,
     mut_subcommands = examples::with_examples,
@@ -114,6 +118,13 @@ const CLUSTER_OPTIONS: &[&str] =
     &["-b", "--bootstrap", "--bootstrap-server", "--command-config", "--context", "-o", "--output"];
 
 impl Program {
+    /// Adds a commit to the output of `--version`, unless it is empty.
+    pub fn set_commit(commit: &str) {
+        if !commit.is_empty() {
+            VERSION.get_or_init(|| format!("{} ({commit})", env!("CARGO_PKG_VERSION")));
+        }
+    }
+
     /// Parses a command line, in which the options for the cluster may precede the command.
     pub fn from_words(mut words: Vec<OsString>) -> Result<Program, clap::Error> {
         let mut command = 1;
