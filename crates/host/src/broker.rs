@@ -15,7 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const DAY: Duration = Duration::from_hours(24);
-const WEEK: Duration = Duration::from_hours(7 * 24);
+/// Of a cluster that backs up all topics.
+pub const DEFAULT_BACKUP_RETENTION: BackupRetention =
+    BackupRetention { hourly: DAY, daily: Duration::from_hours(7 * 24) };
 
 /// The parts of this broker on which all services build.
 #[derive(Clone)]
@@ -43,9 +45,7 @@ impl LocalBroker {
             self.config.layers_with(&all, &own).own_value(BACKUP_RETENTION) == Some(Value::Number(-1));
         match config.remote_storage.backup_retention.or(is_unlimited.then_some(Duration::MAX)) {
             Some(configured) => Some(BackupRetention::uniform(configured)),
-            None if backs_up_all_topics(&image, &config) => {
-                Some(BackupRetention { hourly: DAY, daily: WEEK })
-            }
+            None if backs_up_all_topics(&image, &config) => Some(DEFAULT_BACKUP_RETENTION),
             None => image.backups.pins_by_default.then_some(BackupRetention::uniform(DAY)),
         }
     }

@@ -14,4 +14,4 @@ pub mod metadata_wait;
 pub mod private_call;
 pub mod steps;
 
-pub use broker::{LocalBroker, backup_broker, lowest_broker};
+pub use broker::{DEFAULT_BACKUP_RETENTION, LocalBroker, backup_broker, lowest_broker};

@@ -105,6 +105,8 @@ const FORMAT_4_SINCE: i16 = 6;
 const FORMAT_5_SINCE: i16 = 7;
 /// First level of `drave.version` with the records and messages that release 0.5.0 cannot read or honour.
 pub(crate) const FORMAT_6_SINCE: i16 = 8;
+/// First level of `drave.version` with the records and messages that release 0.6.0 cannot read or honour.
+const FORMAT_7_SINCE: i16 = 9;
 
 /// Whether every node supports transactions. Until then no broker accepts one: 0.1.0 refuses them with
 /// errors that end a producer.
@@ -170,6 +172,11 @@ pub fn has_format_5(image: &MetadataImage) -> bool {
 /// Whether every node reads and honours the stored state and the messages of release 0.6.0.
 pub fn has_format_6(image: &MetadataImage) -> bool {
     image.drave_version() >= FORMAT_6_SINCE
+}
+
+/// Whether every node reads and honours the stored state and the messages of release 0.7.0.
+pub fn has_format_7(image: &MetadataImage) -> bool {
+    image.drave_version() >= FORMAT_7_SINCE
 }
 
 /// Whether backups contain the records of untiered topics, on a broker with this effective configuration.

@@ -89,7 +89,7 @@ pub use rate_limit::TransferLimit;
 pub use read::{RemoteBatches, RemoteView};
 pub use remote_log::RemoteLog;
 pub use requests::StoreRetry;
-pub use restore::PartitionRestore;
+pub use restore::{PartitionRestore, RestoredPart};
 pub use restore_point::{FoundRecords, RestoreCaveat, RestoreExtent, RestoreLoss, RestorePoint};
 pub use store::RemoteStore;
 pub use topic_copy::TopicCopy;

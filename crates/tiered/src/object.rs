@@ -17,7 +17,7 @@ use storage::index::AbortedTxn;
 use storage::producers::Producers;
 
 /// The default of `max.partition.fetch.bytes`, so that one Fetch uses up a block.
-const BLOCK_BYTES: usize = 1 << 20;
+pub(crate) const BLOCK_BYTES: usize = 1 << 20;
 pub(crate) const PART_BYTES: usize = 16 << 20;
 /// A part, and the usual excess of the last read.
 pub(crate) const UPLOAD_BUFFER_BYTES: usize = PART_BYTES + (2 << 20);

@@ -203,17 +203,23 @@ impl RemoteLog {
         segment: RemoteSegment,
         blocks: Vec<Block>,
     ) -> BoxStream<'_, Result<Vec<RawBatch>, TierError>> {
-        let load = move |block: Block| async move {
-            let name = self.object_name(segment.id);
-            let found: Result<Vec<_>, _> =
-                batches(&self.store.get_sections(&name, &[block.section]).await?).collect();
-            let mut found = found.map_err(|_| TierError::Corrupt(name))?;
-            // If the segment was cut inside a batch, the next one has that batch too.
-            found.retain(|batch| batch.header.last_offset() < segment.end);
-            Ok(found)
-        };
+        let load = move |block| self.load_block(segment, block);
         let buffer = self.store.scans.acquire().await;
         stream::iter(blocks).map(load).buffered(SCANNED_BLOCKS).inspect(move |_| _ = &buffer).boxed()
+    }
+
+    pub(crate) async fn load_block(
+        &self,
+        segment: RemoteSegment,
+        block: Block,
+    ) -> Result<Vec<RawBatch>, TierError> {
+        let name = self.object_name(segment.id);
+        let found: Result<Vec<_>, _> =
+            batches(&self.store.get_sections(&name, &[block.section]).await?).collect();
+        let mut found = found.map_err(|_| TierError::Corrupt(name))?;
+        // If the segment was cut inside a batch, the next one has that batch too.
+        found.retain(|batch| batch.header.last_offset() < segment.end);
+        Ok(found)
     }
 
     /// The batches of a segment, block by block.

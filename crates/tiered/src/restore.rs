@@ -2,8 +2,9 @@
 
 use crate::error::TierError;
 use crate::head::{HeadExtension, PartitionHead, RemoteSegment};
-use crate::object::ObjectId;
+use crate::object::{BLOCK_BYTES, Block, ObjectId};
 use crate::remote_log::RemoteLog;
+use crate::store::restore_window;
 use crate::upload::{NewObject, ObjectEnd};
 use aws_lc_rs::digest::{SHA256, digest};
 use common::seam::bucket::PutCondition;
@@ -15,8 +16,19 @@ use std::sync::Arc;
 use storage::batch::{EndTxn, Outcome, RawBatch};
 use storage::index::AbortedTxn;
 use storage::producers::Producers;
+use tokio::sync::SemaphorePermit;
 
 const PARALLEL_COPIES: usize = 4;
+/// A log that is backed up often has many segments of one block each.
+const PARALLEL_FOOTERS: usize = 8;
+
+/// The next part of a restored log.
+pub enum RestoredPart<'a> {
+    /// The batches of a block, and their share of the restore's memory.
+    Batches(Vec<RawBatch>, Option<SemaphorePermit<'a>>),
+    /// The records up to this offset are lost.
+    Lost(Offset),
+}
 
 pub struct PartitionRestore {
     source: Arc<RemoteLog>,
@@ -77,7 +89,48 @@ impl PartitionRestore {
         Some((self.head.segments.first()?.newest(), self.head.segments.last()?.newest()))
     }
 
+    /// The log from the block with this offset on, without the markers. Each block is verified. The partitions of a
+    /// restore share its window of requests, which also bounds the memory.
+    pub fn download_from(&self, offset: Offset) -> BoxStream<'_, Result<RestoredPart<'_>, TierError>> {
+        let segments = stream::iter(self.head.within(offset..Offset::MAX).to_vec());
+        let blocks = segments.map(move |segment| self.blocks_of(segment, offset)).buffered(PARALLEL_FOOTERS);
+        let blocks = blocks.map_ok(|blocks| stream::iter(blocks).map(Ok)).try_flatten();
+        let store = &self.source.store;
+        let window = restore_window(&store.settings);
+        // Blocks get their memory in the order of the log, so a later one never starves an earlier one.
+        let admitted = blocks.and_then(move |(segment, block)| async move {
+            let permits = block.map_or(0, |it| it.section.len as usize).div_ceil(BLOCK_BYTES).min(window);
+            let memory = store.restored_blocks.acquire_many(permits as u32).await.ok();
+            Ok(self.load_part(segment, block, memory))
+        });
+        admitted.try_buffered(window).boxed()
+    }
+
+    /// A lost segment has the single block `None`.
+    async fn blocks_of(
+        &self,
+        segment: RemoteSegment,
+        from: Offset,
+    ) -> Result<Vec<(RemoteSegment, Option<Block>)>, TierError> {
+        if self.lost.contains(&segment.id) {
+            return Ok(vec![(segment, None)]);
+        }
+        let blocks = self.source.load_footer(&segment).await?.blocks.into_iter();
+        Ok(blocks.filter(|block| block.end > from).map(|block| (segment, Some(block))).collect())
+    }
+
+    async fn load_part<'a>(
+        &self,
+        segment: RemoteSegment,
+        block: Option<Block>,
+        memory: Option<SemaphorePermit<'a>>,
+    ) -> Result<RestoredPart<'a>, TierError> {
+        let Some(block) = block else { return Ok(RestoredPart::Lost(segment.end)) };
+        Ok(RestoredPart::Batches(self.source.load_block(segment, block).await?, memory))
+    }
+
     /// The batches of one of its segments, block by block. `None` if the segment is lost.
+    #[deprecated = "use `download_from`"]
     pub async fn download(
         &self,
         segment: RemoteSegment,
@@ -172,5 +225,69 @@ impl RemoteLog {
             self.write_head(head, PutCondition::IfAbsent).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::RemoteStore;
+    use common::metrics::TopicTraffic;
+    use common::testing::{BucketRequest, MemoryBucket};
+    use common::types::{TopicPartition, Uuid};
+    use config::BrokerConfig;
+    use storage::batch::BatchBuilder;
+    use storage::compress::Compression;
+    use tokio::time::Instant;
+
+    /// Each record fills a block.
+    async fn plan(bucket: &MemoryBucket, segments: Offset, blocks: Offset) -> PartitionRestore {
+        let store = RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage);
+        store.set_id(Uuid::max());
+        store.check(&[]).await.unwrap();
+        let at = TopicPartition { topic: Uuid::max(), partition: 0 };
+        let (log, mut head) =
+            (RemoteLog::new(store, at, TopicTraffic::default().of("t")), PartitionHead::default());
+        let mut builder = BatchBuilder::new(Compression::NONE);
+        builder.push(0, None, Some(&vec![0; 600_000]), &[]);
+        let mut batch = builder.finish().unwrap();
+        for start in (0..segments).map(|nth| nth * blocks) {
+            let (mut object, end) = (NewObject::begin(&log, start, LeaderEpoch(0)).await, start + blocks);
+            for offset in start..end {
+                batch.assign(offset, LeaderEpoch(0));
+                object.encoder.push(&RawBatch { header: batch.header, bytes: batch.to_bytes() });
+            }
+            let end =
+                ObjectEnd { offset: end, aborted: vec![], producers: Some(Producers::starting_at(end)) };
+            head.segments.push(object.finish(Ok(end)).await.unwrap());
+        }
+        PartitionRestore::plan(log, &head, &[]).await.unwrap()
+    }
+
+    fn offset_of(part: RestoredPart<'_>) -> Offset {
+        match part {
+            RestoredPart::Batches(batches, _) => batches[0].header.base_offset,
+            RestoredPart::Lost(end) => panic!("lost up to {end}"),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restore_requests_each_missing_block_once_and_many_at_a_time() {
+        let bucket = MemoryBucket::default();
+        let plan = plan(&bucket, 4, 16).await;
+        let (before, begun) = (bucket.requests_of(BucketRequest::Get), Instant::now());
+        let offsets: Vec<_> = plan.download_from(4).map_ok(offset_of).try_collect().await.unwrap();
+        assert_eq!(offsets, Vec::from_iter(4..64));
+        assert_eq!(bucket.requests_of(BucketRequest::Get) - before, 4 + 60);
+        assert_eq!(begun.elapsed(), 3 * MemoryBucket::LATENCY, "the footers, and two windows");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn partitions_that_cannot_write_hold_only_the_window_together() {
+        let bucket = MemoryBucket::default();
+        let plan = plan(&bucket, 2, 20).await;
+        let both = stream::select(plan.download_from(0), plan.download_from(0));
+        let held: Vec<_> = both.take_until(tokio::time::sleep(100 * MemoryBucket::LATENCY)).collect().await;
+        assert_eq!(held.len(), 32);
     }
 }

@@ -4,7 +4,7 @@
 use crate::cache::{DownloadCache, Downloads};
 use crate::encoding::decode;
 use crate::error::{TierError, TierFailure};
-use crate::object::{SCAN_BUFFER_BYTES, Section, UPLOAD_BUFFER_BYTES};
+use crate::object::{BLOCK_BYTES, SCAN_BUFFER_BYTES, Section, UPLOAD_BUFFER_BYTES};
 use crate::permit::StorePermit;
 use crate::rate_limit::TransferLimit;
 use crate::requests::{MAX_PARALLEL_REQUESTS, Requests, Retries};
@@ -46,6 +46,8 @@ pub struct RemoteStore {
     pub(crate) uploads: Semaphore,
     /// A permit for each scan buffer. A task that needs both takes the upload buffer first.
     pub(crate) scans: Arc<Semaphore>,
+    /// A permit for each MiB that a restore has downloaded ahead of its writes.
+    pub(crate) restored_blocks: Semaphore,
     pub(crate) requests: Arc<Requests>,
     lease_requests: Arc<Requests>,
     pub copy_limit: TransferLimit,
@@ -100,6 +102,7 @@ impl RemoteStore {
             cache: DownloadCache::new(half),
             uploads: Semaphore::new(uploads.clamp(1, MAX_PARALLEL_REQUESTS / 2)),
             scans: Arc::new(Semaphore::new(scans)),
+            restored_blocks: Semaphore::new(restore_window(&settings)),
             requests: Arc::default(),
             lease_requests: Arc::default(),
             copy_limit: TransferLimit::new(settings.copy_bytes_per_second),
@@ -342,6 +345,11 @@ impl RemoteStore {
             }
         }
     }
+}
+
+/// The blocks that a restore requests at once. It leaves half of the downloads' memory and of the requests to others.
+pub(crate) fn restore_window(settings: &RemoteStorageSettings) -> usize {
+    (settings.buffer_bytes / 4 / BLOCK_BYTES).clamp(1, MAX_PARALLEL_REQUESTS / 2)
 }
 
 pub(crate) fn random() -> u64 {

@@ -283,9 +283,7 @@ fn the_directory_of_a_cluster_is_deleted_only_once_it_has_stopped() {
     assert_eq!(user.drave("backup list").ok(), "");
 }
 
-#[test]
-fn a_restored_dead_letter_is_redriven() {
-    let store = Store::new();
+fn back_up_a_dead_letter(store: &Store) -> (Broker, User) {
     let (original, user) = store.node(&[]);
     let topic = Wire::connect(&original.address()).create_topic("jobs", 1);
     user.drave("queue create jobs --group workers --yes").ok();
@@ -297,10 +295,51 @@ fn a_restored_dead_letter_is_redriven() {
         user.drave("consume jobs --from start --exit").out.is_empty()
     });
     user.drave("backup create").ok();
+    (original, user)
+}
+
+#[test]
+fn a_restored_dead_letter_is_redriven() {
+    let store = Store::new();
+    let _original = back_up_a_dead_letter(&store);
     let (_restored, user) = node(&[]);
     user.drave(&format!("backup restore --yes --from {}", store.url())).ok();
     user.drave("group redrive workers").ok();
     assert_eq!(user.drave("consume jobs --share workers --count 1").ok(), "job\n");
+}
+
+#[test]
+fn a_queue_that_is_restored_alone_redrives_from_its_remaining_dead_letter_topic() {
+    let store = Store::new();
+    let (_broker, user) = back_up_a_dead_letter(&store);
+    shell(&user, "drave topic delete jobs --yes; drave backup restore --topic jobs --yes");
+    user.drave("group redrive workers").ok();
+    assert_eq!(user.drave("consume jobs --share workers --count 1").ok(), "job\n");
+}
+
+#[test]
+fn a_corrupt_block_leaves_no_topic_unless_its_loss_is_accepted() {
+    let store = Store::new();
+    let (_original, user) = store.node(&[]);
+    user.drave("topic create t -c drave.deletion.protection=true").ok();
+    shell(
+        &user,
+        "for value in first second third; do echo $value | drave produce t; drave backup create; done",
+    );
+    let object = shell(&user, &format!("grep -rl second {}", store.0.path().display()));
+    let mut bytes = std::fs::read(object.trim()).unwrap();
+    // In the first record, after the 61 bytes of the batch header.
+    bytes[65] ^= 1;
+    std::fs::write(object.trim(), bytes).unwrap();
+
+    let (_restored, user) = node(&[]);
+    let restore = format!("backup restore --topic t --yes --from {}", store.url());
+    user.refused(&format!("{restore} --replicas 3"), "--replicas");
+    user.refused(&restore, "offsets 1 to 1 are lost");
+    assert_eq!(user.drave("topic list").ok(), "");
+    user.refused(&format!("{restore} --accept-loss"), "offsets 1 to 1 are lost");
+    assert_eq!(user.values("t"), "first third");
+    user.refused(&restore, "restored without some backed-up records");
 }
 
 #[test]

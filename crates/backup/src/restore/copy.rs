@@ -1,5 +1,6 @@
 //! Copies the objects of a topic and creates it. A copy that fails remains for the next run, until it expires.
 
+use super::progress::{TopicStage, Transfer};
 use super::{PARALLEL_PARTITIONS, Restore};
 use crate::BackupContext;
 use crate::error::BackupResult;
@@ -26,7 +27,7 @@ impl Restore<'_> {
         mut command: CreateFromBackup,
         plans: &[PartitionRestore],
         losses: Option<&str>,
-        label: &str,
+        stage: &TopicStage,
     ) -> BackupResult<()> {
         command.validate_only = false;
         self.has_begun_copy.store(true, Ordering::Relaxed);
@@ -39,7 +40,7 @@ impl Restore<'_> {
             .await?;
         tokio::select! {
             biased;
-            copied = self.fill(&copy, name, plans, label) => copied?,
+            copied = self.fill(&copy, name, plans, stage) => copied?,
             lost = copy.keep_alive() => return Err(lost.into()),
         }
         if let Some(losses) = losses {
@@ -57,12 +58,14 @@ impl Restore<'_> {
         copy: &TopicCopy<'_>,
         name: &str,
         plans: &[PartitionRestore],
-        label: &str,
+        stage: &TopicStage,
     ) -> Result<(), TierError> {
         let (total, copied) = (plans.iter().map(PartitionRestore::bytes).sum::<u64>(), AtomicU64::new(0));
+        let transfer = Transfer::begin(stage, total);
         let on_copied = &|bytes| {
             let copied = copied.fetch_add(bytes, Ordering::Relaxed) + bytes;
-            self.job.set_progress(format!("copying {label}: {} of {} MiB", copied >> 20, total >> 20));
+            self.job
+                .set_progress(format!("copying {}", transfer.describe(total.saturating_sub(copied), copied)));
         };
         on_copied(0);
         let used: Vec<_> = plans.iter().zip(0..).filter(|(plan, _)| plan.offsets().end > 0).collect();

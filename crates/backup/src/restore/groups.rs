@@ -163,8 +163,12 @@ impl Restore<'_> {
         groups
     }
 
+    /// The dead letters may have been restored too, or have stayed in this cluster.
     fn with_restored_source(&self, range: GivenUpRange) -> GivenUpRange {
         let Some(RedriveSource::Copy { at, shift, epoch }) = range.source else { return range };
+        if self.metadata().image().topics.is_kept(at.topic) {
+            return range;
+        }
         let letters =
             self.counterpart(at).filter(|(_, offsets)| range.last.saturating_add(shift) < offsets.end);
         let source = letters.map_or(RedriveSource::Retained, |(at, _)| {

@@ -1,6 +1,7 @@
 //! Writes backed-up records to the disks. One broker reads the backup, and the leaders append its batches at their own
 //! offsets, as for a mirror. Only that broker needs the backup's store, and only until the restore has ended.
 
+use super::progress::{TopicStage, Transfer};
 use crate::error::{BackupError, BackupResult};
 use crate::{BackupServices, PARALLEL_PARTITIONS};
 use bytes::{Bytes, BytesMut};
@@ -11,6 +12,7 @@ use host::LocalBroker;
 use host::private_call::{PrivateCall, WithBatches};
 use host::steps::{FAILOVER_TIME, RETRY_INTERVAL, StepResult, retry_during_failover};
 use metadata::MetadataImage;
+use metadata::features::has_format_7;
 use peer::LeaderRoute;
 use replication::partition::changes::AwaitedOffset;
 use replication::partition::checkpoint;
@@ -22,7 +24,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use storage::batch::{BatchHeader, Prepared, RawBatch, batches};
 use storage::checkpoint::OffsetFile;
-use tiered::{PartitionRestore, TierError};
+use storage::producers::LONG_LIVED_PRODUCER;
+use tiered::{PartitionRestore, RestoredPart, TierError};
 use tokio::time::{Instant, sleep, timeout};
 use transport::wire::tagged;
 
@@ -31,8 +34,8 @@ pub const RESTORE_CALL: PrivateCall<WithBatches<LoadStep>, LoadPosition> =
 /// Covers the removal of a silent follower from the ISR.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const REPLICATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// No cluster allocates the producer ids from this one on.
-const FOREIGN_PRODUCER_IDS: i64 = 1 << 62;
+/// The first id of restored producers, and the number of such ids. No cluster allocates them, and they expire as usual.
+const FOREIGN_PRODUCER_IDS: i64 = LONG_LIVED_PRODUCER >> 1;
 
 /// The leader's epoch, and the end of its log.
 pub type LoadPosition = (LeaderEpoch, Offset);
@@ -123,25 +126,29 @@ pub(super) struct TopicLoader<'a> {
     services: BackupServices<'a>,
     topic: Uuid,
     plans: &'a [PartitionRestore],
+    first_producer_id: i64,
     /// The bytes that this run has sent.
     sent: AtomicU64,
+    /// By partition: the bytes that its log lacks.
+    missing: Vec<AtomicU64>,
 }
 
 impl<'a> TopicLoader<'a> {
     pub fn new(services: BackupServices<'a>, topic: Uuid, plans: &'a [PartitionRestore]) -> TopicLoader<'a> {
-        TopicLoader { services, topic, plans, sent: AtomicU64::new(0) }
+        // A broker of release 0.6.0 may continue this restore, and each marker needs the id of its transaction.
+        let is_upgraded = has_format_7(&services.broker.metadata.image());
+        let first_producer_id = if is_upgraded { FOREIGN_PRODUCER_IDS } else { LONG_LIVED_PRODUCER };
+        let missing = plans.iter().map(|plan| AtomicU64::new(plan.bytes())).collect();
+        TopicLoader { services, topic, plans, first_producer_id, sent: AtomicU64::new(0), missing }
     }
 
     /// Continues each partition at the end of its log.
-    pub async fn load(&self, on_progress: &(dyn Fn(String) + Sync)) -> BackupResult<()> {
-        let total: u64 = self.plans.iter().map(PartitionRestore::bytes).sum();
+    pub async fn load(&self, stage: &TopicStage, on_progress: &(dyn Fn(String) + Sync)) -> BackupResult<()> {
+        let transfer = Transfer::begin(stage, self.plans.iter().map(PartitionRestore::bytes).sum());
         let report = async {
             loop {
-                on_progress(format!(
-                    "{} of {} MiB",
-                    self.sent.load(Ordering::Relaxed).min(total) >> 20,
-                    total >> 20
-                ));
+                let missing = self.missing.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum();
+                on_progress(transfer.describe(missing, self.sent.load(Ordering::Relaxed)));
                 sleep(RETRY_INTERVAL).await;
             }
         };
@@ -207,13 +214,15 @@ impl<'a> TopicLoader<'a> {
         let plan = &self.plans[partition as usize];
         let (offsets, none) = (plan.offsets(), Bytes::new);
         *position = self.ask(partition, LoadAction::Begin(offsets.start), none()).await?;
-        for segment in plan.head.within(position.1..Offset::MAX) {
-            let Some(mut blocks) = plan.download(*segment).await? else {
-                *position = self.ask(partition, LoadAction::SkipTo(*position, segment.end), none()).await?;
-                continue;
-            };
-            while let Some(block) = blocks.try_next().await? {
-                self.append(partition, position, &block).await?;
+        let missing = plan.head.within(position.1..Offset::MAX).iter().map(|segment| segment.bytes);
+        self.missing[partition as usize].store(missing.sum(), Ordering::Relaxed);
+        let mut parts = plan.download_from(position.1);
+        while let Some(part) = parts.try_next().await? {
+            match part {
+                RestoredPart::Batches(block, _memory) => self.append(partition, position, &block).await?,
+                RestoredPart::Lost(end) => {
+                    *position = self.ask(partition, LoadAction::SkipTo(*position, end), none()).await?;
+                }
             }
         }
         self.append(partition, position, plan.markers()).await?;
@@ -230,12 +239,14 @@ impl<'a> TopicLoader<'a> {
     ) -> BackupResult<()> {
         let mut records = BytesMut::new();
         for batch in all.iter().filter(|batch| batch.header.next_offset() > position.1) {
-            let batch = with_foreign_producer(batch, self.topic)?;
+            let batch = with_foreign_producer(batch, self.topic, self.first_producer_id)?;
             records.extend_from_slice(&batch.head());
             records.extend_from_slice(&batch.body);
         }
         if !records.is_empty() {
-            self.sent.fetch_add(records.len() as u64, Ordering::Relaxed);
+            let (bytes, missing) = (records.len() as u64, &self.missing[partition as usize]);
+            self.sent.fetch_add(bytes, Ordering::Relaxed);
+            missing.store(missing.load(Ordering::Relaxed).saturating_sub(bytes), Ordering::Relaxed);
             *position = self.ask(partition, LoadAction::Append(*position), records.freeze()).await?;
         }
         Ok(())
@@ -244,16 +255,44 @@ impl<'a> TopicLoader<'a> {
 
 /// This cluster allocates the original's producer ids again, and would take the first batches of those producers for
 /// duplicates. The shift depends on the topic, because the original may have been restored too.
-fn with_foreign_producer(batch: &RawBatch, topic: Uuid) -> Result<Prepared, TierError> {
+fn with_foreign_producer(batch: &RawBatch, topic: Uuid, first_id: i64) -> Result<Prepared, TierError> {
     let id = batch.header.producer_id;
     if id < 0 {
         return Ok(Prepared::from_raw(batch));
     }
     let (high, low) = topic.as_u64_pair();
-    let producer_id =
-        FOREIGN_PRODUCER_IDS | (id.wrapping_add_unsigned(high ^ low) & (FOREIGN_PRODUCER_IDS - 1));
+    let producer_id = first_id | (id.wrapping_add_unsigned(high ^ low) & (first_id - 1));
     let sealed = batch
         .check_crc()
         .and_then(|()| Prepared::sealed(BatchHeader { producer_id, ..batch.header }, batch.body()));
     sealed.map_err(|error| TierError::Corrupt(format!("with offset {} ({error})", batch.header.base_offset)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::types::Wall;
+    use storage::batch::{BatchBuilder, ProducerFields};
+    use storage::compress::Compression;
+    use storage::producers::Producers;
+
+    #[test]
+    fn restored_producers_expire_like_any_other() {
+        let mut producers = Producers::starting_at(0);
+        for id in [0, 7, LONG_LIVED_PRODUCER + 1] {
+            let mut builder = BatchBuilder::new(Compression::NONE).producer(ProducerFields {
+                id,
+                epoch: 0,
+                base_sequence: 0,
+            });
+            builder.push(0, None, None, &[]);
+            let batch = RawBatch::first(&builder.finish().unwrap().to_bytes()).unwrap();
+            let restored = with_foreign_producer(&batch, Uuid::from_u128(5), FOREIGN_PRODUCER_IDS).unwrap();
+            assert!(restored.header.producer_id >= FOREIGN_PRODUCER_IDS);
+            producers.apply(&restored.header, None);
+        }
+        assert_eq!(producers.iter().count(), 3);
+        producers.expire(Wall::from_unix_ms(2000), 1000);
+        assert_eq!(producers.iter().count(), 0);
+    }
 }

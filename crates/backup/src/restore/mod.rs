@@ -10,6 +10,8 @@ mod defaults;
 mod groups;
 mod load;
 mod permissions;
+mod progress;
+mod related;
 mod settings;
 mod topics;
 
@@ -23,7 +25,8 @@ use super::jobs::Job;
 use super::store_access::{await_store_id, await_store_unless_denied};
 use super::{BackupContext, PARALLEL_PARTITIONS, abridged};
 use choice::{ChosenBackup, choose_backup};
-use common::types::Uuid;
+use common::seam::Clock;
+use common::types::{TopicPartition, Uuid, Wall};
 use config::{REMOTE_STORAGE, has_internal_name, schedule_target};
 use defaults::RestoreDefaults;
 use host::metadata_wait::catch_up;
@@ -31,6 +34,7 @@ use host::steps::retry_during_failover;
 use metadata::Metadata;
 use metadata::controller::Command;
 use metadata::image::TopicImage;
+use progress::{TopicStage, expected_expiry, expiry_warning};
 use schema::registry::SCHEMAS_TOPIC;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -98,8 +102,10 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
         writable,
         has_begun_copy: AtomicBool::new(false),
     };
-    if options.is_dry_run || !restore.is_within_own_store() {
-        restore.run().await
+    if !restore.is_within_own_store() {
+        restore.run_without_hold().await
+    } else if options.is_dry_run {
+        restore.run(None).await
     } else {
         restore.run_with_hold().await
     }
@@ -182,12 +188,12 @@ impl Restore<'_> {
             Err(error) => {
                 self.job
                     .warn(format!("cannot keep backup {number} from expiring during the restore: {error}"));
-                return self.run().await;
+                return self.run_without_hold().await;
             }
         };
         let outcome = tokio::select! {
             biased;
-            outcome = self.run() => outcome,
+            outcome = self.run(None) => outcome,
             never = hold.keep_alive() => match never {},
         };
         // After a partial restore the hold stays for the next run. It lapses by itself.
@@ -199,13 +205,29 @@ impl Restore<'_> {
         outcome
     }
 
-    async fn run(&self) -> BackupResult<()> {
+    /// The original cluster may expire the backup meanwhile.
+    async fn run_without_hold(&self) -> BackupResult<()> {
+        let (number, numbers) = (self.backup.number, self.source.backup_numbers().await?);
+        self.run(expected_expiry(&self.backup, &numbers, Clock::wall())).await?;
+        let has_failed = !self.job.report.lock().failures.is_empty();
+        if has_failed && self.source.backup_numbers().await.is_ok_and(|left| !left.contains(&number)) {
+            return Err(BackupError::Expired(number));
+        }
+        Ok(())
+    }
+
+    async fn run(&self, expiry: Option<Wall>) -> BackupResult<()> {
         let RestoreOptions { topic, is_dry_run, .. } = self.options;
         let credentials = topic.is_none().then(|| self.check_cluster()).transpose()?;
         let mut topics = Vec::from_iter(&self.backup.topics);
         topics.retain(|(_, saved)| topic.as_ref().is_none_or(|name| *name == saved.name));
         topics.sort_by_key(|(_, saved)| (schedule_target(&saved.configs).is_some(), &saved.name));
         self.review(&topics, credentials.as_ref())?;
+        let sizes = Vec::from_iter(topics.iter().map(|(id, _)| self.bytes_to_restore(**id)));
+        let mut later_bytes = sizes.iter().sum();
+        if let Some(lifetime) = expiry.filter(|_| *is_dry_run).map(|time| time.since(Clock::wall())) {
+            self.job.report.lock().warnings.extend(expiry_warning(self.backup.number, later_bytes, lifetime));
+        }
         let credentials = credentials.filter(|_| !is_dry_run);
         if self.options.new_name.is_none() {
             self.check_no_members().await?;
@@ -220,7 +242,9 @@ impl Restore<'_> {
         }
         for (nth, &(id, saved)) in topics.iter().enumerate() {
             let label = format!("topic {} ({} of {})", saved.name, nth + 1, topics.len());
-            self.job.check(&format!("topic {}", saved.name), self.restore_topic(*id, saved, &label).await);
+            later_bytes -= sizes[nth];
+            let stage = TopicStage { label, later_bytes, expiry };
+            self.job.check(&format!("topic {}", saved.name), self.restore_topic(*id, saved, &stage).await);
         }
         if !is_dry_run && self.options.new_name.is_none() {
             self.job.set_progress("restoring groups".into());
@@ -259,6 +283,9 @@ impl Restore<'_> {
         }
         let mut warnings = self.defaults.topic_warnings(&new);
         if self.options.new_name.is_none() {
+            if let Some(name) = &self.options.topic {
+                warnings.extend(related::missing_topics(&self.backup, name, &self.metadata().image()));
+            }
             let ClusterBackup { offsets, share_states, .. } = &self.backup;
             warnings.extend(offsets.iter().flatten().next().and(self.defaults.offsets_warning()));
             warnings.extend(share_states.iter().flatten().next().and(self.defaults.share_warning()));
@@ -300,6 +327,15 @@ impl Restore<'_> {
             return Ok(SavedCredentials::default());
         };
         self.cx.store.decrypt(encrypted).ok_or(BackupError::WrongKey)
+    }
+
+    fn bytes_to_restore(&self, source: Uuid) -> u64 {
+        let Some(topic) = self.backup.topics.get(&source).filter(|_| self.restored(source).is_none()) else {
+            return 0;
+        };
+        let partitions =
+            (0..topic.partitions.len() as i32).map(|partition| TopicPartition { topic: source, partition });
+        partitions.filter_map(|at| Some(self.backup.manifest(at)?.manifest.bytes)).sum()
     }
 
     fn metadata(&self) -> &Metadata {

@@ -1,7 +1,14 @@
 //! Restores one topic. A tiered one appears once the store has copied its objects. Any other is read-only until the
 //! disks have its records.
+//!
+//! ```text
+//!   check the indexes ─► validate ─┬─► write to the disks, verifying each block ─────────────────► writable
+//!                                  │        │ a corrupt block                                          ▲
+//!                                  └────────┴─► read all objects ─► plan again ─► write, or copy in the store
+//! ```
 
 use super::load::TopicLoader;
+use super::progress::TopicStage;
 use super::{PARALLEL_PARTITIONS, Restore};
 use crate::contents::{TopicBackup, UNKNOWN_START, has_new_records};
 use crate::error::{BackupError, BackupResult};
@@ -16,21 +23,48 @@ use config::{
 use futures_util::future::try_join_all;
 use metadata::change::{TopicLoad, TopicOrigin};
 use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
-use metadata::features::has_format_6;
+use metadata::features::{has_format_6, has_format_7};
 use metadata::image::TopicImage;
 use metadata::principals;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use storage::kafka_uuid;
-use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreCaveat, RestoreExtent, RestoreLoss};
+use tiered::{
+    FoundRecords, ObjectCheck, ObjectFault, PartitionRestore, RestoreCaveat, RestoreExtent, RestoreLoss,
+};
 use transport::wire::backup::{RestoreOptions, RestoredPartition};
+
+/// The records with which one topic is restored.
+struct TopicPlan<'a> {
+    saved: &'a TopicBackup,
+    /// It only validates the topic.
+    command: CreateFromBackup,
+    partitions: Vec<PartitionRestore>,
+    found: Vec<FoundRecords>,
+    /// A line for each partition that lacks records.
+    losses: Vec<String>,
+    /// All records were read, not only the indexes.
+    is_verified: bool,
+}
+
+impl TopicPlan<'_> {
+    fn each_loss(&self) -> impl Iterator<Item = &RestoreLoss> {
+        self.found.iter().flat_map(|found| &found.losses)
+    }
+
+    /// Whether the store still has all that an earlier plan can have read from it.
+    fn has_all_objects(&self) -> bool {
+        self.each_loss()
+            .all(|loss| matches!(loss, RestoreLoss::Segment { fault: ObjectFault::Corrupt(_), .. }))
+    }
+}
 
 impl Restore<'_> {
     pub(super) async fn restore_topic(
         &self,
         source: Uuid,
         saved: &TopicBackup,
-        label: &str,
+        stage: &TopicStage,
     ) -> BackupResult<()> {
         let name = self.name_of(saved);
         if let Some(topic) = self.restored(source) {
@@ -40,61 +74,93 @@ impl Restore<'_> {
         if self.metadata().image().topics.by_name(name).is_some() && self.created(source).is_none() {
             return Err(BackupError::TopicExists(name.into()));
         }
-        // The topic is created only once all its records are known to be intact.
-        let check = ObjectCheck::new(!self.options.is_dry_run, BTreeSet::new());
-        let planned =
-            self.job.checking(&format!("checking {label}"), &check, self.plan(source, saved, &check)).await?;
-        let (plans, found): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
-        let losses = self.report_differences(saved, &found)?;
-        let command = self.creation(name, source, saved, &plans);
-        let needs_load = plans.iter().any(|plan| plan.offsets().end > 0) || losses.is_some();
-        let is_loaded = self.created(source).is_some()
-            || (needs_load && !(is_tiered(&saved.configs) && self.is_within_own_store()));
-        if is_loaded && !has_format_6(&self.metadata().image()) {
+        let mut plan = self.plan(source, saved, stage, false).await?;
+        let outcome = self.carry_out(&mut plan, stage).await;
+        self.report_differences(&plan);
+        outcome?;
+        self.warn_of_skipped_offsets(source, name, &plan.partitions);
+        self.report(name, saved, &plan.partitions, &plan.found);
+        self.check_settings(name, &plan.command.topic.overrides(), &plan.partitions);
+        Ok(())
+    }
+
+    /// Replaces the plan if all objects have to be read first.
+    async fn carry_out(&self, plan: &mut TopicPlan<'_>, stage: &TopicStage) -> BackupResult<()> {
+        let (source, saved) = (plan.command.origin.source, plan.saved);
+        self.validate(plan).await?;
+        if self.options.is_dry_run {
+            return Ok(());
+        }
+        let is_salvaging = self.created(source).is_some_and(|it| it.load == Some(TopicLoad::Salvaging));
+        let mut is_damaged = false;
+        if self.is_loaded(plan) && !is_salvaging && has_format_7(&self.metadata().image()) {
+            match self.load(plan, stage).await {
+                Err(BackupError::Store(error)) if error.is_lost_object() => is_damaged = true,
+                outcome => return outcome,
+            }
+        }
+        *plan = self.plan(source, saved, stage, true).await?;
+        // Once objects have vanished, the topic may have the last copy of their records.
+        if let Some(begun) = self.created(source).filter(|_| is_damaged && plan.has_all_objects()) {
+            self.submit(LoadTopic::Abandon(begun.id)).await??;
+        }
+        self.validate(plan).await?;
+        if self.is_loaded(plan) {
+            return self.load(plan, stage).await;
+        }
+        let losses = (!plan.losses.is_empty()).then(|| abridged(&plan.losses));
+        self.create(plan.command.clone(), &plan.partitions, losses.as_deref(), stage).await?;
+        self.log_restored(plan);
+        Ok(())
+    }
+
+    /// Whether the records return to the disks.
+    fn is_loaded(&self, plan: &TopicPlan<'_>) -> bool {
+        let is_empty = plan.losses.is_empty() && plan.partitions.iter().all(|it| it.offsets().end == 0);
+        let stays_in_store = is_tiered(&plan.saved.configs) && self.is_within_own_store();
+        self.created(plan.command.origin.source).is_some() || !(is_empty || stays_in_store)
+    }
+
+    async fn validate(&self, plan: &TopicPlan<'_>) -> BackupResult<()> {
+        // No other backup has the records that an unpinned one has lost, so there is nothing to choose.
+        if !self.options.accepts_loss && plan.each_loss().any(|loss| *loss != RestoreLoss::Unpinned) {
+            return Err(BackupError::LacksRecords);
+        }
+        if self.is_loaded(plan) && !has_format_6(&self.metadata().image()) {
             return Err(BackupError::CannotLoad);
         }
-        if self.created(source).is_none() {
-            self.submit(command.clone()).await??;
+        if self.created(plan.command.origin.source).is_none() {
+            self.submit(plan.command.clone()).await??;
         }
-        let settings = command.topic.overrides();
-        if !self.options.is_dry_run {
-            if is_loaded {
-                self.load(command, &plans, losses.is_some(), label).await?;
-            } else {
-                self.create(command, &plans, losses.as_deref(), label).await?;
-            }
-            let user = &self.job.user.principal;
-            tracing::info!(?user, topic = name, source = %saved.name, "restored a topic from a backup");
-        }
-        self.warn_of_skipped_offsets(source, name, &plans);
-        self.report(name, saved, &plans, &found);
-        self.check_retention(name, &settings, &plans);
         Ok(())
     }
 
     /// Creates the topic unless an interrupted run has, and writes its records to the disks.
-    async fn load(
-        &self,
-        command: CreateFromBackup,
-        plans: &[PartitionRestore],
-        has_losses: bool,
-        label: &str,
-    ) -> BackupResult<()> {
+    async fn load(&self, plan: &TopicPlan<'_>, stage: &TopicStage) -> BackupResult<()> {
+        let command = CreateFromBackup { validate_only: false, ..plan.command.clone() };
         let mut topic = command.origin.topic;
         if let Some(begun) = self.created(command.origin.source).and_then(|topic| topic.origin.clone()) {
             if *begun != (TopicOrigin { topic: begun.topic, ..command.origin }) {
                 return Err(BackupError::OtherRecordsWritten);
             }
             topic = begun.topic;
+        } else if plan.is_verified && has_format_7(&self.metadata().image()) {
+            self.submit(LoadTopic::Salvage(Box::new(command))).await??;
         } else {
-            self.submit(LoadTopic::Begin(Box::new(CreateFromBackup { validate_only: false, ..command })))
-                .await??;
+            self.submit(LoadTopic::Begin(Box::new(command))).await??;
         }
         self.has_begun_copy.store(true, Ordering::Relaxed);
-        let loader = TopicLoader::new(self.cx.services, topic, plans);
-        loader.load(&|progress| self.job.set_progress(format!("writing {label}: {progress}"))).await?;
-        self.submit(LoadTopic::Finish { topic, has_losses }).await??;
-        loader.await_writable().await
+        let loader = TopicLoader::new(self.cx.services, topic, &plan.partitions);
+        loader.load(stage, &|progress| self.job.set_progress(format!("writing {progress}"))).await?;
+        self.submit(LoadTopic::Finish { topic, has_losses: !plan.losses.is_empty() }).await??;
+        loader.await_writable().await?;
+        self.log_restored(plan);
+        Ok(())
+    }
+
+    fn log_restored(&self, plan: &TopicPlan<'_>) {
+        let (user, topic) = (&self.job.user.principal, plan.command.topic.name.as_str());
+        tracing::info!(?user, topic, source = %plan.saved.name, "restored a topic from a backup");
     }
 
     /// Fails unless the run that created the topic has restored all that this one asks for.
@@ -122,7 +188,24 @@ impl Restore<'_> {
         Err(BackupError::RestoredDifferently)
     }
 
-    async fn plan(
+    async fn plan<'s>(
+        &self,
+        source: Uuid,
+        saved: &'s TopicBackup,
+        stage: &TopicStage,
+        is_verified: bool,
+    ) -> BackupResult<TopicPlan<'s>> {
+        let (check, label) =
+            (ObjectCheck::new(is_verified, BTreeSet::new()), format!("checking {}", stage.label));
+        let planned = self.job.checking(&label, &check, self.plan_partitions(source, saved, &check)).await?;
+        let (partitions, found): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+        let describe = |(index, found)| describe_losses(&format!("{}-{index}", saved.name), found);
+        let losses = found.iter().enumerate().filter_map(describe).collect();
+        let command = self.creation(self.name_of(saved), source, saved, &partitions);
+        Ok(TopicPlan { saved, command, partitions, found, losses, is_verified })
+    }
+
+    async fn plan_partitions(
         &self,
         source: Uuid,
         saved: &TopicBackup,
@@ -181,30 +264,17 @@ impl Restore<'_> {
         Ok((plan, found))
     }
 
-    /// Even an accepted loss is a failure, so that no script takes the result for the whole backup. Returns a
-    /// summary of the losses.
-    fn report_differences(
-        &self,
-        saved: &TopicBackup,
-        partitions: &[FoundRecords],
-    ) -> BackupResult<Option<String>> {
-        let (mut report, mut lines) = (self.job.report.lock(), Vec::<String>::new());
-        for (partition, found) in partitions.iter().enumerate() {
-            let name = format!("{}-{partition}", saved.name);
+    /// Even an accepted loss is a failure, so that no script takes the result for the whole backup.
+    fn report_differences(&self, plan: &TopicPlan<'_>) {
+        let mut report = self.job.report.lock();
+        for (partition, found) in plan.found.iter().enumerate() {
             for caveat in &found.caveats {
                 let is_failure = self.is_fallback && caveat.omits_later_uploads();
                 let lines = if is_failure { &mut report.failures } else { &mut report.warnings };
-                lines.push(format!("{name}: {caveat}"));
+                lines.push(format!("{}-{partition}: {caveat}", plan.saved.name));
             }
-            lines.extend(describe_losses(&name, found));
         }
-        report.failures.extend_from_slice(&lines);
-        // No other backup has the records that an unpinned one has lost, so there is nothing to choose.
-        let mut losses = partitions.iter().flat_map(|found| &found.losses);
-        if self.options.accepts_loss || losses.all(|loss| *loss == RestoreLoss::Unpinned) {
-            return Ok((!lines.is_empty()).then(|| abridged(&lines)));
-        }
-        Err(BackupError::LacksRecords)
+        report.failures.extend_from_slice(&plan.losses);
     }
 
     /// The settings of the new topic, without the original's defaults.
@@ -234,11 +304,6 @@ impl Restore<'_> {
     ) -> CreateFromBackup {
         let mut configs = self.own_configs(saved);
         configs.extend(self.defaults.for_topic(&configs));
-        if schedule_target(&configs).is_some() && is_schedule_paused(&configs) {
-            self.job.warn(format!(
-                "topic {name} is paused: `drave topic set {name} drave.schedule.paused=false`"
-            ));
-        }
         let sets_target = self.options.configs.iter().any(|(key, _)| key == SCHEDULE_TARGET);
         CreateFromBackup {
             topic: NewTopic {
@@ -316,7 +381,12 @@ impl Restore<'_> {
         }
     }
 
-    fn check_retention(&self, name: &str, own: &Overrides, plans: &[PartitionRestore]) {
+    fn check_settings(&self, name: &str, own: &Overrides, plans: &[PartitionRestore]) {
+        if schedule_target(own).is_some() && is_schedule_paused(own) {
+            self.job.warn(format!(
+                "topic {name} is paused: `drave topic set {name} drave.schedule.paused=false`"
+            ));
+        }
         let topic = self.defaults.resolve(own);
         let Some(retention_ms) = TopicPolicy::of(&topic).retention.ms else { return };
         let limit = Clock::wall().unix_ms().saturating_sub_unsigned(retention_ms);

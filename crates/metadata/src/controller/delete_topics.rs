@@ -165,7 +165,7 @@ fn unknown(requested: &TopicRef) -> ApiError {
     }
 }
 
-fn deletion(topic: &TopicImage, image: &MetadataImage) -> Vec<Change> {
+pub(super) fn deletion(topic: &TopicImage, image: &MetadataImage) -> Vec<Change> {
     let resource = ConfigResource::topic(&topic.name);
     let keys = image.configs.of(&resource).into_iter().flat_map(|values| values.keys().cloned());
     let configs = keys.map(|key| Change::ConfigRemoved(ConfigRemoved { resource: resource.clone(), key }));

@@ -1,9 +1,10 @@
 //! The tokens, the lease and the backups in the object store, and the creation of topics whose records are there.
 
+use super::delete_topics::deletion;
 use super::mirrors::new_epochs;
 use super::{ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewTopic};
 use crate::change::{BackupPauses, Change, ConfigSet, StoreToken, TopicLoad, TopicLoadSet, TopicOrigin};
-use crate::features::{has_format_4, has_format_5, has_format_6};
+use crate::features::{has_format_4, has_format_5, has_format_6, has_format_7};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::ConfigRequester;
 use common::backup_catalog::{BackupCatalog, BackupErasure, BackupEvent};
@@ -159,6 +160,11 @@ pub enum LoadTopic {
         topic: Uuid,
         has_losses: bool,
     },
+    /// Like `Begin`, with [`TopicLoad::Salvaging`]. Needs `drave.version` 9, like `Abandon`.
+    Salvage(Box<CreateFromBackup>),
+    /// Deletes the topic for good, unless its restore has finished. No application has written to it, so it needs no
+    /// protection.
+    Abandon(Uuid),
 }
 
 impl Command for LoadTopic {
@@ -169,11 +175,20 @@ impl Command for LoadTopic {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let set = |topic, load| Change::TopicLoadSet(TopicLoadSet { topic, load });
+        let mut begin = |create: &CreateFromBackup, load| {
+            let (mut changes, outcome) = create.decide(image, inputs)?;
+            changes.extend((!changes.is_empty()).then(|| set(create.origin.topic, load)));
+            Ok((changes, outcome))
+        };
         match *self {
-            LoadTopic::Begin(ref create) => {
-                let (mut changes, outcome) = create.decide(image, inputs)?;
-                changes.extend((!changes.is_empty()).then(|| set(create.origin.topic, TopicLoad::Running)));
-                Ok((changes, outcome))
+            LoadTopic::Begin(ref create) => begin(create, TopicLoad::Running),
+            LoadTopic::Salvage(_) | LoadTopic::Abandon(_) if !has_format_7(image) => {
+                Err(ErrorCode::UnsupportedVersion)
+            }
+            LoadTopic::Salvage(ref create) => begin(create, TopicLoad::Salvaging),
+            LoadTopic::Abandon(topic) => {
+                let unfinished = image.topics.by_id(topic).filter(|topic| topic.is_loading());
+                Ok((unfinished.map_or(vec![], |topic| deletion(topic, image)), Ok(())))
             }
             LoadTopic::Finish { topic, has_losses } => match image.topics.by_id(topic) {
                 None => Ok((vec![], Err(ErrorCode::UnknownTopicId.into()))),
