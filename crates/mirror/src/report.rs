@@ -83,9 +83,11 @@ fn with_status(
     let diverged = link.partition(at.partition).diverged_at.map(|offset| {
         format!("the source was truncated below offset {offset}; fail over to keep this copy, or delete the topic here to copy it again")
     });
+    let now = services.broker.clock.now().wall;
     MirrorPosition {
+        is_source_silent: status.is_source_silent(now),
         source_end: status.source_end.map(|(end, _)| end),
-        lag_ms: Some(status.lag(log.end, services.broker.clock.now().wall).as_millis() as u64),
+        lag_ms: Some(status.lag(log.end, now).as_millis() as u64),
         stopped_by: diverged.or(status.stopped_by().filter(|_| !is_paused)),
         ..log
     }

@@ -82,9 +82,13 @@ impl CopyStatus {
         self.goal = self.goal.filter(|(end, _)| *end > own_end).or(self.source_end);
     }
 
+    pub fn is_source_silent(&self, now: Wall) -> bool {
+        self.source_end.is_none_or(|(_, time)| now.since(time) >= SILENCE)
+    }
+
     pub fn lag(&self, own_end: Offset, now: Wall) -> Duration {
         let is_current =
-            self.source_end.is_some_and(|(end, time)| end <= own_end && now.since(time) < SILENCE);
+            !self.is_source_silent(now) && self.source_end.is_some_and(|(end, _)| end <= own_end);
         if is_current { Duration::ZERO } else { now.since(self.complete_at) }
     }
 
@@ -117,5 +121,6 @@ mod tests {
             assert_eq!(status.lag(own_end, at(time)).as_secs(), lag, "at {time}");
         }
         assert_eq!(status.lag(40, at(65)).as_secs(), 60, "the source is silent");
+        assert_eq!([6, 65].map(|time| status.is_source_silent(at(time))), [false, true]);
     }
 }

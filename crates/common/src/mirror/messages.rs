@@ -142,6 +142,8 @@ pub struct MirrorPosition {
     pub unseen_by_cleaner: Option<Offset>,
     /// The first offset that is not only in the object store. Known from `drave.version` 8.
     pub local_start: Option<Offset>,
+    /// The source has not responded lately, so `source_end` may be outdated.
+    pub is_source_silent: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -11,12 +11,14 @@ use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorOptions, TopicSettingRule};
 use common::problems::abridged;
-use config::{Overrides, SHARE_FILTER};
+use config::{Overrides, SHARE_FILTER, is_schedule_paused};
 use host::configs::{effective, overrides};
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{self, TTL, copy_target, is_principal_key, only_principals};
 use std::collections::{BTreeMap, BTreeSet};
+
+const SCHEDULE_PAUSED: &str = "drave.schedule.paused";
 
 #[derive(Default)]
 pub(crate) struct SettingsState {
@@ -39,6 +41,8 @@ struct Settings {
     last: Overrides,
     /// Here: the essential settings of a topic that it does not override.
     defaults: Overrides,
+    /// Here: a failback is about to replace the settings of this topic.
+    awaits_failback: bool,
     /// At the source: the group may have nothing to do with the compared topics.
     is_optional: bool,
     /// Why the copies do not run here as the principal that configured them.
@@ -143,6 +147,7 @@ impl SettingsState {
             let principal_warning = mirror.principal_warning(&values);
             let mut own = Settings { values, last, principal_warning, ..Default::default() };
             if resource.kind == ResourceKind::Topic {
+                own.awaits_failback = awaits_failback(&image, &mirror.name, &resource.name);
                 let described = broker.describe_topic(&own.values).into_iter();
                 let essential = described.filter(|it| TopicSettingRule::ESSENTIAL.contains(&&*it.name));
                 own.defaults = essential.filter_map(|it| Some((it.name, it.value?))).into_btree();
@@ -212,12 +217,23 @@ impl SettingsState {
 
 impl Settings {
     fn compare_values(&self, source: &Settings, mut add: impl FnMut(DifferenceEffect, String, bool)) {
-        let Settings { values, omitted, last, defaults, is_optional: _, principal_warning: _ } = self;
+        let Settings {
+            values,
+            omitted,
+            last,
+            defaults,
+            awaits_failback,
+            is_optional: _,
+            principal_warning: _,
+        } = self;
         let keys = [&source.values, &source.omitted, values, omitted].into_iter().flat_map(Overrides::keys);
         for key in btree_set(keys.filter(|key| !is_principal_key(key))) {
             let theirs = source.omitted.get(key).or(source.values.get(key));
             let own = values.get(key).or(omitted.get(key)).or(defaults.get(key));
-            if items(theirs).map(canonical).eq(items(own).map(canonical)) {
+            // A promotion has required the pause, and the read-only topic will deliver nothing either way.
+            let is_pause_lifted =
+                *awaits_failback && key == SCHEDULE_PAUSED && !is_schedule_paused(&source.values);
+            if is_pause_lifted || items(theirs).map(canonical).eq(items(own).map(canonical)) {
                 continue;
             }
             let detail = match key.as_str() {

@@ -13,6 +13,11 @@ fn is_stopped(position: Option<&MirrorPosition>) -> bool {
     position.is_none_or(|it| it.stopped_by.is_some())
 }
 
+/// `None` unless the end offset of the source is known.
+fn current(position: Option<&MirrorPosition>) -> Option<&MirrorPosition> {
+    position.filter(|it| !it.is_source_silent)
+}
+
 pub fn state(mirror: &MirrorSummary) -> &'static str {
     match (mirror.has_ended, mirror.is_paused) {
         (true, _) => "ended",
@@ -43,7 +48,7 @@ pub fn mirrors(report: &MirrorReport) -> Table {
             (promoted.len() + copied.len()).into(),
             promoted.len().into(),
             positions().filter(|it| is_stopped(*it)).count().into(),
-            positions().map(|it| it?.lag()).sum::<Option<i64>>().into(),
+            positions().map(|it| current(it)?.lag()).sum::<Option<i64>>().into(),
             positions().filter_map(|it| it?.lag_ms).max().into(),
         ]);
     }
@@ -103,8 +108,8 @@ pub fn partitions(report: &MirrorReport) -> Table {
             index.into(),
             state.into(),
             stored.promotion.map(|(end, _)| end.offset).or(position.map(|it| it.end)).into(),
-            position.and_then(|it| it.source_end).into(),
-            position.and_then(MirrorPosition::lag).into(),
+            current(position).and_then(|it| it.source_end).into(),
+            current(position).and_then(MirrorPosition::lag).into(),
             position.and_then(|it| it.lag_ms).into(),
             (!details.is_empty()).then(|| details.join("; ")).into(),
         ]);

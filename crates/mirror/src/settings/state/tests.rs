@@ -56,6 +56,20 @@ fn a_setting_has_the_effect_that_clients_would_suffer_here() {
 }
 
 #[test]
+fn a_failback_does_not_list_the_pause_that_a_promotion_has_required() {
+    let paused = "drave.schedule.paused=true";
+    for (source, local, awaits_failback, count) in [
+        ("", paused, true, 0),
+        ("drave.schedule.paused=false", paused, true, 0),
+        (paused, "", true, 1),
+        ("", paused, false, 1),
+    ] {
+        let (source, local) = pair(source, local, local);
+        assert_eq!(effects((source, Settings { awaits_failback, ..local })).len(), count);
+    }
+}
+
+#[test]
 fn settings_that_are_not_copied_are_warnings() {
     let (source, local) = pair("", "", "");
     assert_eq!(
