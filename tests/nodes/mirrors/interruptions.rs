@@ -1,4 +1,4 @@
-//! A node is killed in the middle of a switch.
+//! A node is killed, or its source falls silent, in the middle of a switch.
 
 use super::old_source::{read_frame, write_frame};
 use crate::fixtures::mirrors::SMALL;
@@ -28,7 +28,7 @@ impl SwitchBarrier {
             let request = read_frame(&mut client)?;
             if request.starts_with(&LIST_OFFSETS) && self.is_switching() {
                 self.is_reached.store(true, SeqCst);
-                wait_until("the node is killed", || self.watched.lock().unwrap().is_none());
+                wait_until("the test ends the silence", || self.watched.lock().unwrap().is_none());
                 return Ok(());
             }
             write_frame(&mut server, &request)?;
@@ -66,12 +66,18 @@ impl ProxiedNode {
         ProxiedNode { broker, user, barrier }
     }
 
-    fn crash_during(&mut self, words: &str, ProxiedNode { barrier, .. }: &ProxiedNode) {
+    /// Returns once the switch waits for the source of `barrier`.
+    fn begin_switch(&self, words: &str, barrier: &SwitchBarrier) -> Running {
         barrier.is_reached.store(false, SeqCst);
         *barrier.watched.lock().unwrap() = Some(self.user.address.clone());
         let mut command = self.user.command("drave", &Vec::from_iter(words.split(' ')));
         let running = Running::start(&mut command, &self.user.home.path().join("log"));
         wait_until(words, || barrier.is_reached.load(SeqCst));
+        running
+    }
+
+    fn crash_during(&mut self, words: &str, ProxiedNode { barrier, .. }: &ProxiedNode) {
+        let running = self.begin_switch(words, barrier);
         self.broker.kill9();
         drop(running);
         *barrier.watched.lock().unwrap() = None;
@@ -90,6 +96,24 @@ fn mirrored(topics: &[&str]) -> (ProxiedNode, ProxiedNode) {
     new.user.follow(&old.user);
     topics.iter().for_each(|topic| new.user.await_copy(&old.user, topic));
     (old, new)
+}
+
+#[test]
+fn a_mirror_fails_over_while_the_promotion_of_another_waits_for_its_source() {
+    let (old, new) = mirrored(&["t"]);
+    let (lost, other) = super::node();
+    other.drave("topic create urgent -p 1").ok();
+    other.write("urgent", 0..2);
+    new.user.drave(&format!("mirror create second --from-bootstrap {} --yes", other.address)).ok();
+    new.user.await_copy(&other, "urgent");
+    drop(lost);
+
+    let mut promotion = new.begin_switch("mirror promote m --yes", &old.barrier);
+    new.user.drave("mirror failover second --yes").ok();
+    assert!(!promotion.ended() && old.barrier.is_switching(), "{}", promotion.said());
+    new.user.write("urgent", 2..3);
+    assert_eq!(new.user.values("urgent"), "0 1 2");
+    *old.barrier.watched.lock().unwrap() = None;
 }
 
 #[test]
