@@ -129,7 +129,7 @@ impl Active {
     }
 
     /// The age of the segment, from its first timestamp to `timestamp`. Without timestamps the broker's clock is used.
-    fn age_ms(&mut self, timestamp: i64, now: Wall) -> Result<i64, ScanError> {
+    pub fn age_ms(&mut self, timestamp: i64, now: Wall) -> Result<i64, ScanError> {
         let first = self.first_timestamp()?;
         let (from, to) =
             if first >= 0 { (first, timestamp) } else { (self.created.unix_ms(), now.unix_ms()) };

@@ -41,6 +41,17 @@ impl LogWriter {
         Ok(())
     }
 
+    /// Rolls the active segment if its first batch has exceeded `max.compaction.lag.ms`, so that an idle log is
+    /// compacted too.
+    pub fn seal_older_than(&mut self, max_lag_ms: i64, now: Now) -> Result<(), LogError> {
+        self.check_alive()?;
+        let may_be_due = max_lag_ms < i64::MAX && self.active.len() > 0;
+        if may_be_due && self.active.age_ms(now.wall.unix_ms(), now.wall)? > max_lag_ms {
+            self.roll(now)?;
+        }
+        Ok(())
+    }
+
     /// Whether `more` requires a new segment.
     pub(super) fn must_roll(&mut self, more: Addition, now: Now) -> Result<bool, AppendError> {
         let jitter_ms = self.jitter_ms();

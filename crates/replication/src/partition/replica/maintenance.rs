@@ -236,13 +236,14 @@ impl Replica {
         let Ok(mut inner) = self.lock_for(LogDeletion::in_any_epoch(DeletionReason::Compaction)) else {
             return Ok(None);
         };
-        if let Err(error) = inner.log.seal_copied_batches(now) {
+        let config = &settings.compaction;
+        let sealed = inner.log.seal_copied_batches(now);
+        if let Err(error) = sealed.and_then(|()| inner.log.seal_older_than(config.max_lag_ms, now)) {
             self.storage_error(&mut inner, &error);
         }
         let overdue_from = inner.log.overdue_from();
         let first_dirty = overdue_from.unwrap_or(inner.log.compacted_end());
         drop(inner);
-        let config = &settings.compaction;
         let last_stable = self.published_offsets().last_stable;
         let newest = (config.min_lag_ms > 0)
             .then(|| Wall::from_unix_ms(now.wall.unix_ms().saturating_sub(config.min_lag_ms)));
