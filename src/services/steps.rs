@@ -168,7 +168,8 @@ fn upload(replica: &Replica, goal: Option<Range<Offset>>) -> Result<UploadProgre
     } else {
         Some(format!("its leader has another value of {}", config::BACKUP_ALL_TOPICS))
     };
-    let awaits_commit = replica.published_offsets().last_stable <= remote.end && remote.end < goal.end;
+    let limit = tiering.upload_limit();
+    let awaits_commit = limit <= remote.end && limit < goal.end;
     Ok(UploadProgress { goal, remote, failure, awaits_commit, pinned: None })
 }
 

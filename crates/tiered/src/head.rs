@@ -1,5 +1,6 @@
 //! The list of a partition's remote segments, without I/O.
 
+use crate::disk_copy::{CleanerProgress, DiskCopy};
 use crate::encoding::{StoredFields, VersionedObject};
 use crate::fork::OwnerFork;
 use crate::object::{ObjectId, PART_BYTES, Section};
@@ -42,10 +43,13 @@ pub struct PartitionHead {
     pub compacted_end: Offset,
     #[serde(skip)]
     pub(crate) extension: HeadExtension,
-    /// Release 0.7.0 or a later one has finished a round of compaction. If so, `true` follows all other fields. Earlier
-    /// releases ignore it, and omit it when they write the head.
+    /// Release 0.7.0 or a later one has finished a round of compaction. This field and the next follow all others,
+    /// unless they have their defaults. Earlier releases ignore them, and omit them when they write the head.
     #[serde(skip)]
     pub(crate) has_recent_round: bool,
+    /// `None` for a tiered log, and if an earlier release has written the head.
+    #[serde(skip)]
+    pub(crate) copy: Option<DiskCopy>,
 }
 
 /// Follows the other fields in format 2. Only takeovers and backups from `drave.version` 7 fill it.
@@ -61,11 +65,12 @@ pub(crate) struct HeadExtension {
 
 impl VersionedObject for PartitionHead {
     fn to_stored(&self) -> Bytes {
-        match (self.extension == HeadExtension::default(), self.has_recent_round) {
-            (true, false) => StoredFields::encode(1, self),
-            (true, true) => StoredFields::encode(1, &(self, true)),
-            (false, false) => StoredFields::encode(2, &(self, &self.extension)),
-            (false, true) => StoredFields::encode(2, &(self, &self.extension, true)),
+        let last = (self.has_recent_round, &self.copy);
+        match (self.extension == HeadExtension::default(), last == (false, &None)) {
+            (true, true) => StoredFields::encode(1, self),
+            (true, false) => StoredFields::encode(1, &(self, last)),
+            (false, true) => StoredFields::encode(2, &(self, &self.extension)),
+            (false, false) => StoredFields::encode(2, &(self, &self.extension, last)),
         }
     }
 
@@ -76,7 +81,8 @@ impl VersionedObject for PartitionHead {
             2 => fields.take()?,
             _ => return None,
         };
-        Some(PartitionHead { extension, has_recent_round: fields.take() == Some(true), ..base })
+        let (has_recent_round, copy) = fields.take().unwrap_or_default();
+        Some(PartitionHead { extension, has_recent_round, copy, ..base })
     }
 }
 
@@ -126,6 +132,27 @@ impl PartitionHead {
 
     pub fn owner(&self) -> Option<Uuid> {
         self.extension.owner
+    }
+
+    /// Whether it is only the copy of an untiered log, on which no replica may rely.
+    pub fn is_disk_copy(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    /// The segments whose objects may not list all their aborted transactions. Only a log on disk can serve them.
+    pub fn unstable_segments(&self) -> Vec<RemoteSegment> {
+        let is_unstable = |id| self.copy.as_ref().is_some_and(|copy| copy.unstable.contains(&id));
+        self.segments.iter().copied().filter(|segment| is_unstable(segment.id)).collect()
+    }
+
+    /// How far the cleaner had come in the log that this head copies. `None` if that is unknown.
+    pub fn cleaner_progress(&self) -> Option<CleanerProgress> {
+        self.copy.as_ref()?.cleaner
+    }
+
+    /// Whether it copies a compacted log, and may lack records that have replaced earlier ones.
+    pub(crate) fn is_unfinished_copy(&self) -> bool {
+        self.cleaner_progress().is_some_and(|cleaner| self.end() < cleaner.seen_end)
     }
 
     /// The first offset that is not uploaded.
@@ -232,6 +259,7 @@ impl PartitionHead {
         self.extension.pins.diverge_from(0);
         (self.segments, self.epochs) = Default::default();
         (self.log_start, self.compacted_end) = (start, 0);
+        self.copy = self.copy.as_ref().map(|_| DiskCopy::default());
     }
 
     /// Whether a segment has an upload time up to this one, in milliseconds since the epoch.
@@ -343,6 +371,16 @@ mod tests {
                 (None, None)
             );
         }
+    }
+
+    #[test]
+    fn the_state_of_a_copy_follows_the_fields_that_earlier_releases_read() {
+        let plain = head(&[1, 2]);
+        let cleaner = Some(CleanerProgress { compacted_end: 1, seen_end: 2 });
+        let copy = Some(DiskCopy { unstable: plain.objects().collect(), cleaner });
+        let (head, earlier) = (PartitionHead { copy, ..plain.clone() }, plain.encode());
+        assert!(head.encode().starts_with(&earlier[..earlier.len() - 4]));
+        assert_eq!(PartitionHead::decode(&head.encode()), Some(head));
     }
 
     #[test]

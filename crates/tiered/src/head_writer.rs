@@ -1,6 +1,7 @@
 //! The leader's changes of a head, and the search for the objects that it no longer names.
 
 use crate::deletion::UnusedObjects;
+use crate::disk_copy::UploadedVersion;
 use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::manifest::{ManifestId, ManifestRef};
@@ -36,8 +37,14 @@ fn deleted_offsets(head: &PartitionHead, local: &LogView) -> Option<Range<Offset
     (!offsets.is_empty()).then_some(offsets)
 }
 
+/// Whether the copy of a compacted log lacks keys once it is claimed. Only the leader that has begun an upload is sure
+/// to have the records that complete it.
+fn must_begin_again(head: &PartitionHead, claimed: &PartitionHead) -> bool {
+    claimed.is_unfinished_copy() && (claimed.leader_epoch != head.leader_epoch || claimed.end() < head.end())
+}
+
 impl HeadWriter {
-    /// Fences all earlier writers. `local` is the log of the leader in `epoch`.
+    /// Fences all earlier writers. `local` is the untiered log of the leader in `epoch`, so it has all records.
     pub async fn claim(
         log: &Arc<RemoteLog>,
         stored: Option<(Arc<PartitionHead>, ObjectVersion)>,
@@ -45,12 +52,16 @@ impl HeadWriter {
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
         let (head, version) = HeadWriter::or_empty(log, stored).await?;
-        let next = HeadWriter::successor(log, &head, epoch, local).await?;
+        let mut next = HeadWriter::successor(log, &head, epoch, local).await?;
+        next.copy.get_or_insert_default();
+        if must_begin_again(&head, &next) {
+            next.clear(local.log_start_offset);
+        }
         HeadWriter::replace(log, &head, version, next, local).await
     }
 
-    /// Like [`HeadWriter::claim`], but skips the offsets that an unclean election has left without any object.
-    /// `on_lost` receives them before the head changes, so that no crash hides the loss.
+    /// Like [`HeadWriter::claim`], for a tiered log. Skips the offsets that an unclean election has left without any
+    /// object. `on_lost` receives them before the head changes, so that no crash hides the loss.
     pub async fn claim_despite_loss<Reported: Future<Output = ()>>(
         log: &Arc<RemoteLog>,
         stored: Option<(Arc<PartitionHead>, ObjectVersion)>,
@@ -61,6 +72,10 @@ impl HeadWriter {
         let (head, version) = HeadWriter::or_empty(log, stored).await?;
         let (local_start, is_foreign) = (local.local_log_start_offset(), head.owner() != log.store.owner());
         let mut next = HeadWriter::successor(log, &head, epoch, local).await?;
+        if must_begin_again(&head, &next) {
+            // The leader replaces it before it ends the copy. Followers of release 0.6.0 may rely on it until then.
+            next.copy.get_or_insert_default().cleaner = None;
+        }
         if is_foreign && local.log_start_offset < next.log_start {
             // The other cluster has deleted records that were only in the store.
             on_lost(local.log_start_offset..next.log_start).await;
@@ -158,6 +173,23 @@ impl HeadWriter {
         &self.head
     }
 
+    /// Records how contiguous uploads came about, if the head is the copy of an untiered log. The next write must add
+    /// them to the head.
+    pub fn describe_uploads(&mut self, added: &[RemoteSegment], version: UploadedVersion, local: &LogView) {
+        let start = self.head.log_start.max(local.log_start_offset);
+        if self.head.is_disk_copy() {
+            let copy = Arc::make_mut(&mut self.head).copy.get_or_insert_default();
+            added.iter().for_each(|segment| copy.add(segment, version, segment.id.start <= start));
+        }
+    }
+
+    /// Lets replicas rely on the former copy of an untiered log. It must have no unstable segments.
+    pub async fn end_copy(self, local: &LogView) -> Result<HeadWriter, TierError> {
+        let mut next = PartitionHead::clone(&self.head);
+        next.copy = None;
+        self.commit(next, &[], local).await
+    }
+
     /// Adds the next segment, or replaces those with its offsets. Adopts the leader's log start offset.
     pub async fn update(
         self,
@@ -203,7 +235,11 @@ impl HeadWriter {
 
     /// For the copy of an untiered log: drops the segments that the disk no longer has, or all unless the copy
     /// `is_wanted`. A copy that lacks the first records of the disk begins again. An unchanged copy costs no request.
-    pub async fn follow_disk(self, local: &LogView, is_wanted: bool) -> Result<HeadWriter, TierError> {
+    pub async fn follow_disk(mut self, local: &LogView, is_wanted: bool) -> Result<HeadWriter, TierError> {
+        if !self.head.is_disk_copy() {
+            // Tiering was disabled in this leader epoch.
+            Arc::make_mut(&mut self.head).copy.get_or_insert_default();
+        }
         let (head, start) = (&self.head, local.log_start_offset);
         let begins_again = head.log_start > start || (!is_wanted && !head.segments.is_empty());
         if !begins_again
@@ -264,6 +300,9 @@ impl HeadWriter {
 
     fn follow(&self, next: &mut PartitionHead, local: &LogView) {
         next.follow(local.log_start_offset, &local.epochs);
+        if let Some(copy) = &mut next.copy {
+            copy.retain(&next.segments);
+        }
         next.close_outdated_pin(&self.head, self.log.store.catalog().as_deref());
     }
 

@@ -16,7 +16,8 @@
 //! ```
 //! These rules keep acknowledged records safe:
 //!
-//! 1. Only records below the last stable offset are uploaded, so an upload by a deposed leader does no harm.
+//! 1. Only records below the high watermark are uploaded, so an upload by a deposed leader does no harm. A tiered log
+//!    stops at the last stable offset, so that each object lists all its aborted transactions.
 //! 2. A segment name never has two contents. Requests are repeated unchanged, and a repeated upload is a new object.
 //! 3. A leader writes its epoch to `head` before any other change, and again after each failure. That fences earlier
 //!    leaders and its own delayed requests. Only reading `head` back proves that a write has succeeded.
@@ -39,6 +40,7 @@
 //! 4. A restore writes its hold and then reads the backup. Expiry deletes the backup and then reads the holds.
 //! 5. An erasure is in the store before it releases any object.
 //! 6. The head of an untiered topic only follows the disk. No replica reads its records, or adopts its offsets.
+//! 7. Such a copy of a compacted log begins again if a new leader finds it cut or unfinished. A tiered log never does.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -50,6 +52,7 @@ mod cluster;
 mod compact;
 mod comparison;
 mod deletion;
+mod disk_copy;
 mod encoding;
 mod error;
 mod fork;
@@ -78,6 +81,7 @@ pub use check::ObjectCheck;
 pub use compact::{CompactionPolicy, RemoteCompaction};
 pub use comparison::{IntactManifests, ObjectFault, StoreComparison};
 pub use deletion::{ObjectDeletion, UnusedObjects};
+pub use disk_copy::{CleanerProgress, UploadedVersion};
 pub use encoding::{StoredFields, VersionedObject};
 pub use error::{RemoteMiss, TierError, TierFailure};
 pub use head::{PartitionHead, RemoteSegment};

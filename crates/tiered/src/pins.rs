@@ -75,13 +75,17 @@ impl PartitionHead {
     }
 
     /// The records of a manifest, whose contents are `saved`, followed by the later ones of this live head. `None` if
-    /// records between them are deleted, their histories differ, or compaction may have removed a tombstone.
+    /// records between them are deleted, their histories differ, or compaction may have removed a tombstone or a value
+    /// whose replacement is not uploaded.
     pub fn continuing(&self, manifest: &ManifestRef, saved: &PartitionHead) -> Option<PartitionHead> {
         let end = self.extension.pins.all.iter().find(|pin| pin.id == manifest.id)?.continued_at?;
         let tail = self.within(end..Offset::MAX);
         // An upload may have merged the last segments of the manifest with later records.
         let joint = tail.first().map_or(end, |first| first.id.start);
-        if self.log_start > end || self.compacted_end > joint.max(saved.compacted_end) {
+        if self.log_start > end
+            || self.compacted_end > joint.max(saved.compacted_end)
+            || self.is_unfinished_copy()
+        {
             return None;
         }
         let mut joined = saved.clone();
@@ -90,6 +94,9 @@ impl PartitionHead {
             last.end = joint;
         }
         joined.segments.extend(tail);
+        if let Some(copy) = &self.copy {
+            joined.copy.get_or_insert_default().unstable.extend(&copy.unstable);
+        }
         joined.leader_epoch = joined.leader_epoch.max(self.leader_epoch);
         joined.follow(saved.log_start, &self.epochs());
         Some(joined)

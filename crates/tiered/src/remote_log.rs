@@ -86,6 +86,11 @@ impl RemoteLog {
         catalog.erasures.keys().filter(|it| it.topic == self.id.topic).map(|it| it.through).max()
     }
 
+    /// The number of the earliest backup that still keeps its objects.
+    pub fn earliest_backup(&self) -> Option<u64> {
+        self.store.catalog()?.backups.keys().next().copied()
+    }
+
     pub async fn load_head(&self) -> Result<Option<(Arc<PartitionHead>, ObjectVersion)>, TierError> {
         let Some((bytes, version)) = self.store.get(&self.head_name()).await? else { return Ok(None) };
         let head = PartitionHead::decode(&bytes).ok_or_else(|| TierError::Corrupt(self.head_name()))?;

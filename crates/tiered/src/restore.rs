@@ -143,6 +143,12 @@ impl PartitionRestore {
         &self.markers
     }
 
+    /// Whether a tiered log can serve copies of its objects. Otherwise only a restore to the disks finds all aborted
+    /// transactions.
+    pub fn can_be_copied(&self) -> bool {
+        self.head.unstable_segments().is_empty()
+    }
+
     /// Copies the segments that `target` lacks, and returns its future head. `on_copied` receives the size of each
     /// segment, even if an earlier run has copied it.
     pub async fn copy_to(
@@ -220,6 +226,7 @@ impl PartitionRestore {
 impl RemoteLog {
     /// The copy must be [sealed](crate::TopicCopy::seal), so that an existing head stems from the same plan.
     pub async fn add_restored_head(&self, mut head: PartitionHead) -> Result<(), TierError> {
+        head.copy = None;
         head.extension = HeadExtension { owner: self.store.owner(), ..HeadExtension::default() };
         if self.load_head().await?.is_none() {
             self.write_head(head, PutCondition::IfAbsent).await?;

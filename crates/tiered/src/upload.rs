@@ -190,7 +190,7 @@ impl Source {
 }
 
 impl RemoteLog {
-    /// Copies the offsets, which must be below the last stable offset, to a new object.
+    /// Copies committed offsets to a new object. It lists only the transactions that have been aborted so far.
     pub async fn upload(
         &self,
         log: &LogReader,

@@ -5,6 +5,7 @@ use crate::fixtures::releases::releases;
 use crate::fixtures::schemas::REGISTRY;
 use crate::fixtures::settings::ACLS;
 use crate::fixtures::share::{Member, REJECT, produce};
+use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::{User, documented, shell};
 use crate::support::broker::{Broker, this_build};
 use crate::support::cluster::{BOTH, Cluster};
@@ -188,6 +189,31 @@ fn a_new_producer_is_not_taken_for_a_restored_one() {
         &format!("drave backup restore --yes --from {}; echo new | drave produce t", store.url()),
     );
     assert_eq!(restored.values("t"), "old new");
+}
+
+#[test]
+fn a_transaction_is_restored_with_its_offset_or_aborted_without_it() {
+    let store = Store::new();
+    let (original, user) = store.node(&[]);
+    shell(&user, "drave topic create input a b; seq 2 | drave produce input");
+    user.drave("group seek transactional-group --topic input --to 0 --create consumer --yes").ok();
+    let mut wire = Wire::connect(&original.address());
+    let mut job = Producer::start(&mut wire, "job");
+    assert_eq!([job.produce(12, "a", 0), job.produce(12, "b", 0), job.commit_offset(5, "input")], [0; 3]);
+    shell(&user, "echo later | drave produce a");
+    let open = back_up(&user);
+    assert_eq!(job.end(5, true), 0);
+    for (backup, results, input) in
+        [(open, "later\n", "1\n"), (back_up(&user), "value\nlater\nvalue\n", "2\n")]
+    {
+        let (_restored, user) = node(&[]);
+        user.drave(&format!("backup restore --yes --from {} --backup {backup}", store.url())).ok();
+        assert_eq!(
+            shell(&user, "for t in a b; do drave consume $t --from start --exit --committed; done"),
+            results
+        );
+        assert_eq!(user.drave("consume input --group transactional-group --count 1").ok(), input);
+    }
 }
 
 #[test]

@@ -4,7 +4,8 @@ use common::problems::abridged;
 use host::steps::{FAILOVER_TIME, StepError, StepResult, UploadProgress};
 use std::time::Duration;
 
-/// The default `transaction.timeout.ms`, and the time until the coordinator notices it.
+/// The default `transaction.timeout.ms`, and the time until the coordinator notices it. Untiered logs wait only for
+/// replication, from `drave.version` 9.
 const TRANSACTION_TIME: Duration = Duration::from_secs(75);
 /// For one segment. Uploads that hang fail much earlier.
 const UPLOAD_TIME: Duration = Duration::from_secs(600);

@@ -117,7 +117,9 @@ impl Restore<'_> {
     /// Whether the records return to the disks.
     fn is_loaded(&self, plan: &TopicPlan<'_>) -> bool {
         let is_empty = plan.losses.is_empty() && plan.partitions.iter().all(|it| it.offsets().end == 0);
-        let stays_in_store = is_tiered(&plan.saved.configs) && self.is_within_own_store();
+        let stays_in_store = is_tiered(&plan.saved.configs)
+            && self.is_within_own_store()
+            && plan.partitions.iter().all(PartitionRestore::can_be_copied);
         self.created(plan.command.origin.source).is_some() || !(is_empty || stays_in_store)
     }
 

@@ -1,7 +1,8 @@
 //! The task of one replica that is tiered or backed up. The package `tiered` states the safety rules.
 //!
 //! ```text
-//!   leader     claim the head ─► adopt the log start ─► upload ─► verify ─► pin ─► delete unused objects ─► compact
+//!   leader     claim the head ─► adopt the log start and any untiered copy ─► upload ─► verify ─► pin
+//!              ─► delete unused objects ─► compact
 //!   follower   read the head ─► skip the records that the leader no longer has ─► verify
 //!   untiered   claim the head ─► follow the disk ─► for a backup: upload and pin ─► delete unused objects
 //! ```
@@ -30,7 +31,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::log::LogView;
 use tiered::{
-    HeadWriter, PartitionHead, RemoteCompaction, RemoteSegment, RemoteStore, TierError, UnusedObjects,
+    CleanerProgress, HeadWriter, PartitionHead, RemoteCompaction, RemoteSegment, RemoteStore, TierError,
+    UnusedObjects, UploadedVersion,
 };
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
@@ -60,6 +62,15 @@ pub struct TieringTask {
     awaits_turn: bool,
     /// For the next step only.
     turn: Option<OwnedSemaphorePermit>,
+}
+
+/// The state of the log from which uploads start.
+struct UploadBasis {
+    /// See [`storage::log::LogWriter::compaction_mark`].
+    mark: i64,
+    /// The offset at which they stop.
+    limit: Offset,
+    version: UploadedVersion,
 }
 
 impl TieringTask {
@@ -205,6 +216,12 @@ impl TieringTask {
         } else if local.log_start_offset > log_start {
             writer = writer.update(None, &local).await?;
         }
+        if self.replica.tiering().uploads() && writer.head().is_disk_copy() {
+            writer = self.adopt_copy(writer).await?;
+            if writer.head().is_disk_copy() {
+                return self.sweep(writer).await;
+            }
+        }
         if self.replica.tiering().uploads() && writer.head().end() < self.replica.indivisible_end() {
             let start = writer.head().log_start;
             writer = self.replace_from(writer, start).await?;
@@ -223,11 +240,41 @@ impl TieringTask {
             }
         }
         writer = self.serve_backup(writer, &local).await?;
+        let swept = self.sweep(writer).await;
+        if let Some(writer) = self.writer.take() {
+            self.writer = self.compact(writer).await;
+        }
+        swept
+    }
+
+    /// Keeps the writer for the next step, even if the sweep fails.
+    async fn sweep(&mut self, mut writer: HeadWriter) -> Result<(), TierError> {
         // No head names these objects, so the sweep deletes them.
         self.staged = None;
         let swept = writer.sweep(&mut self.unused).await;
-        self.writer = self.compact(writer).await;
+        self.writer = Some(writer);
         swept
+    }
+
+    /// The offset at which uploads for this head stop. Only the copy of an untiered log records its open transactions.
+    fn upload_limit(&self, head: &PartitionHead) -> Offset {
+        if head.is_disk_copy() {
+            self.replica.tiering().upload_limit()
+        } else {
+            self.replica.published_offsets().last_stable
+        }
+    }
+
+    /// In this order, the limit is beyond all that the cleaner has seen for this version of the log, and beyond the
+    /// last stable offset only if a transaction is open.
+    fn basis(&self, head: &PartitionHead) -> UploadBasis {
+        let (replica, mark) = (&self.replica, self.replica.compaction_mark());
+        let progress =
+            |compacted_end| CleanerProgress { compacted_end, seen_end: replica.unseen_by_cleaner() };
+        let cleaner = replica.compacted_end().map(progress);
+        let limit = self.upload_limit(head);
+        let version = UploadedVersion { last_stable: replica.published_offsets().last_stable, cleaner };
+        UploadBasis { mark, limit, version }
     }
 
     /// Closed segments that begin below this offset are uploaded. A backup overrides the topic's copy lag.
@@ -248,11 +295,17 @@ impl TieringTask {
         seam::run_blocking(move || table.data_losses().record(&replica.dir(), loss)).await;
     }
 
-    async fn upload(&mut self, writer: HeadWriter, offsets: Range<Offset>) -> Result<HeadWriter, TierError> {
+    async fn upload(
+        &mut self,
+        mut writer: HeadWriter,
+        offsets: Range<Offset>,
+    ) -> Result<HeadWriter, TierError> {
         self.compaction.take_if(|round| offsets.start < round.end());
-        let epoch = writer.head().leader_epoch;
-        let added = self.upload_object(writer.head(), offsets, self.replica.compaction_mark()).await?;
-        writer.update(Some(added), &*self.led_log(epoch)?).await
+        let UploadBasis { mark, version, .. } = self.basis(writer.head());
+        let added = self.upload_object(writer.head(), offsets, mark).await?;
+        let local = self.led_log(writer.head().leader_epoch)?;
+        writer.describe_uploads(&[added], version, &local);
+        writer.update(Some(added), &local).await
     }
 
     /// Fails unless the log still has this compaction mark afterwards: tiering may have been disabled for a while.
@@ -430,7 +483,8 @@ impl TieringTask {
     /// The remote segments that local retention waits for, each with the offset up to which it does.
     fn to_verify(&self, head: &PartitionHead, matching_end: Offset) -> Vec<(RemoteSegment, Offset)> {
         let awaited = self.awaited();
-        let end = awaited.end.min(matching_end);
+        // The leader may yet replace the objects that it has uploaded for an untiered log.
+        let end = if head.is_disk_copy() { 0 } else { awaited.end.min(matching_end) };
         head.within(awaited.start..end).iter().map(|segment| (*segment, segment.end.min(end))).collect()
     }
 

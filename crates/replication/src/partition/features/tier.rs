@@ -148,6 +148,18 @@ impl<'a> ReplicaTiering<'a> {
         settings.tier.as_ref().map_or(settings.backup_copy == BackupCopy::Maintained, |tier| tier.uploads)
     }
 
+    /// The offset at which uploads stop: the high watermark of an untiered log, or else the last stable offset.
+    pub fn upload_limit(&self) -> Offset {
+        let (settings, offsets) = (self.replica.settings.load(), self.replica.published.current());
+        let passes_open = settings.tier.is_none() && settings.backs_up_open_transactions;
+        if passes_open { offsets.high_watermark } else { offsets.last_stable }
+    }
+
+    /// `max.compaction.lag.ms` is set, so replaced and deleted values must not stay for ever.
+    pub(in crate::partition) fn limits_compaction_lag(&self) -> bool {
+        self.replica.settings.load().compaction.max_lag_ms < i64::MAX
+    }
+
     /// The offset from which the running backup keeps deleted records on disk.
     pub(in crate::partition) fn reserved_from(&self) -> Option<Offset> {
         self.backup()?.first_needed()

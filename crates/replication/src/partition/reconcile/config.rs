@@ -7,7 +7,7 @@ use common::timing::TargetRules;
 use common::types::{Mono, TopicPartition};
 use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
 use metadata::MetadataImage;
-use metadata::features::{backs_up_all_topics, has_format_4, has_format_6};
+use metadata::features::{backs_up_all_topics, has_format_4, has_format_6, has_format_7};
 use metadata::image::{ConfigResource, ResourceKind, TopicsDelta};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -148,6 +148,7 @@ impl TopicSettings {
         let topic = TopicConfig::resolve(&self.effective, own);
         let mut settings = ReplicaSettings::of(&topic, self.effective.log_maintenance.producer_id_expiration);
         settings.backup_copy = BackupCopy::of(&topic, backs_up_all_topics(image, &self.effective));
+        settings.backs_up_open_transactions = has_format_7(image);
         settings.log.has_complete_snapshots = has_format_6(image);
         settings
     }

@@ -41,6 +41,9 @@ pub struct ReplicaSettings {
     /// `None` without `remote.storage.enable`.
     pub tier: Option<TierSettings>,
     pub backup_copy: BackupCopy,
+    /// The copy of an untiered log may pass the last stable offset. Release 0.6.0 would serve such objects once the
+    /// topic is tiered, and with them aborted records.
+    pub backs_up_open_transactions: bool,
     /// Replicas that replication throttles limit (KIP-73), as leaders and as followers.
     pub leader_throttled: ThrottledReplicas,
     pub follower_throttled: ThrottledReplicas,
@@ -105,6 +108,7 @@ impl ReplicaSettings {
                 }),
             }),
             backup_copy: BackupCopy::of(topic, false),
+            backs_up_open_transactions: false,
             leader_throttled: topic.leader_throttled_replicas.clone(),
             follower_throttled: topic.follower_throttled_replicas.clone(),
         }

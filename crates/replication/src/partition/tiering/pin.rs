@@ -2,9 +2,12 @@
 //!
 //! An untiered log is uploaded only for backups, and its own cleaner keeps running. Its copy is appended to, so it
 //! mixes versions of the log. That yields the right value of each key if the copy has every tombstone that was purged
-//! since, and reaches past every record that has made the cleaner remove another.
+//! since, and reaches past every record that has made the cleaner remove another. A new leader therefore begins it
+//! again if it is cut or unfinished.
+//!
+//! The copy reaches the high watermark, so no backup waits for an application. A restore aborts its open transactions.
 
-use super::TieringTask;
+use super::{TieringTask, UploadBasis};
 use crate::partition::deletion::DeletionReason;
 use crate::partition::replica::{BackupCopy, PinRequest};
 use common::types::{LeaderEpoch, Offset};
@@ -89,10 +92,7 @@ impl TieringTask {
         writer = writer.rewrite(&local).await?;
         let lost = self.tier.log.lost_segments(writer.head()).await?;
         for segment in lost {
-            // The upload of an earlier one may have replaced it.
-            let is_current = writer.head().segments.contains(&segment);
-            let offsets = self.replaceable(writer.head(), &segment);
-            if let Some(offsets) = offsets.filter(|_| is_current) {
+            if let Some(offsets) = self.replaceable(writer.head(), &segment) {
                 writer = self.upload_again(writer, offsets).await?;
                 tracing::warn!(partition = %self.replica.name(), object = %segment.name(), "uploaded a lost segment again");
             }
@@ -133,10 +133,7 @@ impl TieringTask {
                 outcome => outcome?,
             };
         }
-        self.staged = None;
-        let swept = writer.sweep(&mut self.unused).await;
-        self.writer = Some(writer);
-        swept
+        self.sweep(writer).await
     }
 
     async fn copy_and_pin(
@@ -149,22 +146,23 @@ impl TieringTask {
             writer = self.replace_lost(writer).await?;
         }
         if self.needs_new_copy(writer.head(), request.number) {
+            if !self.can_replace(writer.head()) {
+                return Ok(writer);
+            }
             let start = writer.head().log_start.max(self.led_log(request.epoch)?.log_start_offset);
             writer = self.replace_from(writer, start).await?;
         }
-        // In this order, `stable` is beyond all that the cleaner has seen for this version of the log.
-        let mark = self.replica.compaction_mark();
-        let stable = self.replica.published_offsets().last_stable;
+        let UploadBasis { mark, limit, version } = self.basis(writer.head());
         let (local, mut added) = (self.led_log(request.epoch)?, None);
         let active = local.active_base_offset()..local.log_end_offset;
         // Each upload can replace earlier parts of its segment, but none that the cleaner has changed.
-        let uncompacted = self.replica.compacted_end().unwrap_or(0);
+        let uncompacted = version.cleaner.map_or(0, |cleaner| cleaner.compacted_end);
         for (segment, is_sealed) in
             local.sealed_segments().into_iter().map(|it| (it, true)).chain([(active, false)])
         {
-            let (end, is_whole) = (segment.end.min(stable), is_sealed && segment.end <= stable);
+            let (end, is_whole) = (segment.end.min(limit), is_sealed && segment.end <= limit);
             let uploaded = added.map_or(writer.head().end(), |added: RemoteSegment| added.end);
-            if uploaded.max(local.log_start_offset) >= end || !(is_whole || stable >= goal) {
+            if uploaded.max(local.log_start_offset) >= end || !(is_whole || limit >= goal) {
                 continue;
             }
             if added.is_some() {
@@ -180,24 +178,29 @@ impl TieringTask {
                 added = Some(
                     self.upload_object(writer.head(), start.max(local.log_start_offset)..end, mark).await?,
                 );
+                writer.describe_uploads(added.as_slice(), version, &local);
             }
         }
         match added {
-            _ if stable >= goal => self.answer_pin(writer, added, request).await,
+            _ if limit >= goal => self.answer_pin(writer, added, request).await,
             Some(_) => writer.update(added, &*self.led_log(request.epoch)?).await,
             None => Ok(writer),
         }
     }
 
-    /// Whether the copy of a compacted log lacks a purged tombstone, has grown too large, or may have the replaced
-    /// values of a topic that was erased from the backups.
+    /// Whether the copy of a compacted log may lack keys or a purged tombstone, has grown too large, or has replaced
+    /// values that must leave the store: after an erasure, or for `max.compaction.lag.ms`.
     fn needs_new_copy(&self, head: &PartitionHead, number: u64) -> bool {
-        if self.replica.compacted_end().is_none() {
-            return false;
-        }
+        let Some(compacted_end) = self.replica.compacted_end() else { return false };
         let stored: u64 = head.segments.iter().map(|segment| segment.bytes).sum();
         let erased = self.tier.log.last_erased_backup().filter(|through| *through < number);
-        head.end() < self.replica.indivisible_end()
+        // The copy is replaced only once no backup precedes it, which is once per backup retention.
+        let is_overdue = self.replica.tiering().limits_compaction_lag()
+            && head.cleaner_progress().is_some_and(|copied| copied.compacted_end < compacted_end)
+            && head.has_upload_until(self.tier.log.earliest_backup().unwrap_or(number) as i64);
+        self.may_lack_keys(head)
+            || is_overdue
+            || head.end() < self.replica.indivisible_end()
             || stored > MAX_GROWTH * self.replica.reader().view().size()
             || erased.is_some_and(|through| head.has_upload_until(through as i64))
     }

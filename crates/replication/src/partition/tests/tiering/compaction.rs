@@ -35,7 +35,7 @@ impl Node {
     }
 
     /// Reads as a client with `read_committed` does.
-    async fn entries(&self) -> Vec<Entry> {
+    pub(super) async fn entries(&self) -> Vec<Entry> {
         let (mut offset, mut found) = (0, vec![]);
         while offset < self.replica.published_offsets().log_end {
             let read = self.read(offset).await.unwrap();

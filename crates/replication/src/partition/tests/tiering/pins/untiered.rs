@@ -6,8 +6,11 @@ use crate::partition::replica::{BackupCopy, ReplicaSettings};
 use storage::batch::records;
 use storage::disk::fault::Rng;
 use storage::log::OffsetMap;
+use tiered::PartitionRestore;
+use tokio::time::timeout;
 
 const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=0";
+const TIERED: &str = "remote.storage.enable=true local.retention.bytes=0";
 
 impl BackedUp {
     async fn untiered(settings: &str) -> BackedUp {
@@ -21,17 +24,52 @@ impl BackedUp {
         let pairs = all.split(' ').filter_map(|pair| pair.split_once('='));
         let own = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let topic = config::TopicConfig::resolve(&BrokerConfig::default(), &own);
-        self.leader
-            .replica
-            .configure(Arc::new(ReplicaSettings { backup_copy, ..ReplicaSettings::of(&topic, HOUR) }));
+        let mut settings = ReplicaSettings::of(&topic, HOUR);
+        (settings.backup_copy, settings.backs_up_open_transactions) = (backup_copy, true);
+        for node in [&self.leader, &self.other] {
+            node.replica.configure(Arc::new(settings.clone()));
+        }
+    }
+
+    /// The follower has the first value of six keys. The leader has replaced five of them, and has compacted its log.
+    async fn with_outdated_follower() -> BackedUp {
+        let mut cluster = BackedUp::untiered(COMPACTED).await;
+        (0..6).for_each(|key| cluster.leader.put((key, Some(1)), None));
+        cluster.other.catch_up(&cluster.leader).await;
+        (1..9).for_each(|key| cluster.leader.put((key, Some(2)), None));
+        cluster.clean();
+        cluster
+    }
+
+    /// Gives the leader the time of so many requests for a backup. Returns whether it has pinned its log.
+    async fn try_back_up(&mut self, number: u64, requests: u32) -> bool {
+        self.begin(number);
+        let replica = self.leader.replica.clone();
+        let offsets = replica.published_offsets();
+        let request = PinRequest { number, repairs: false, epoch: offsets.leader_epoch };
+        replica.request_pin(request, offsets.log_end).unwrap();
+        _ = timeout(requests * MemoryBucket::LATENCY, self.leader.task.step()).await;
+        replica.request_pin(request, offsets.log_end).unwrap().is_some()
+    }
+
+    async fn live_segments(&self) -> Vec<tiered::RemoteSegment> {
+        self.log().load_head().await.unwrap().unwrap_or_default().0.segments.clone()
+    }
+
+    async fn plan(&self, manifest: ManifestRef) -> PartitionRestore {
+        PartitionRestore::plan(self.log(), &self.saved(manifest).await, &[]).await.unwrap()
     }
 
     fn clean(&self) {
+        self.clean_at(NOW);
+    }
+
+    fn clean_at(&self, now: Now) {
         let replica = &self.leader.replica;
         replica.sync().unwrap();
-        if let Some(segments) = replica.compactable(NOW).unwrap() {
+        if let Some(segments) = replica.compactable(now).unwrap() {
             let compacted = segments.compact(
-                &replica.compaction_rules(NOW),
+                &replica.compaction_rules(now),
                 &mut OffsetMap::new(1 << 12, 0),
                 &mut |_| true,
             );
@@ -183,4 +221,141 @@ async fn the_backup_after_an_erasure_lacks_the_values_that_the_cleaner_has_remov
     let replaced = cluster.back_up(3).await;
     assert!(!cluster.entries(replaced).await.contains(&(0, Some(1))));
     assert_eq!(cluster.back_up(4).await, replaced);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_copy_of_a_compacted_log_begins_again_after_an_unclean_election() {
+    let mut cluster = BackedUp::with_outdated_follower().await;
+    let (earlier, replaced) = (cluster.back_up(1).await, table(&cluster.leader.entries().await));
+    cluster.elect_other(1);
+    let later = cluster.back_up(2).await;
+    cluster.sweep().await;
+    assert_eq!(table(&cluster.entries(later).await), (0..6).map(|key| (key, 1)).collect());
+    assert_eq!(table(&cluster.entries(earlier).await), replaced);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_same_leader_continues_an_unfinished_copy_of_a_compacted_log() {
+    for (requests, is_replaced) in (1..30).flat_map(|requests| [(requests, false), (requests, true)]) {
+        let mut cluster = BackedUp::with_outdated_follower().await;
+        cluster.try_back_up(1, requests).await;
+        let begun = cluster.live_segments().await;
+        if is_replaced {
+            cluster.elect_other(1);
+        }
+        cluster.leader.put((0, Some(3)), None);
+        let manifest = cluster.back_up(2).await;
+        assert_eq!(
+            table(&cluster.entries(manifest).await),
+            table(&cluster.leader.entries().await),
+            "{requests}"
+        );
+        assert!(is_replaced || cluster.live_segments().await.starts_with(&begun[..begun.len().min(1)]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_copy_stays_in_the_head_of_a_tiered_log_until_it_is_replaced() {
+    let mut cluster = BackedUp::with_outdated_follower().await;
+    cluster.back_up(1).await;
+    cluster.configure(&format!("{COMPACTED} {TIERED}"), BackupCopy::Maintained);
+    cluster.elect_other(1);
+    assert_eq!(cluster.leader.tier().await, Ok(6));
+    assert_eq!(table(&cluster.leader.entries().await), (0..6).map(|key| (key, 1)).collect());
+    assert!(!cluster.log().load_head().await.unwrap().unwrap().0.detached.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_copy_of_unknown_history_is_renewed_once() {
+    // The head of a tiered log has only the fields of release 0.6.0.
+    let mut cluster = BackedUp::start().await;
+    (0..6).for_each(|key| cluster.leader.put((key, Some(1)), None));
+    let (earlier, objects) = (cluster.back_up(1).await, cluster.live_segments().await);
+    cluster.configure(COMPACTED, BackupCopy::Maintained);
+    cluster.leader.learn(1, 1, "");
+    let renewed = cluster.back_up(2).await;
+    assert!(cluster.live_segments().await.iter().all(|segment| !objects.contains(segment)));
+    cluster.leader.learn(1, 2, "");
+    cluster.sweep().await;
+    assert!(cluster.try_back_up(3, 100).await);
+    assert_eq!(cluster.live_segments().await, cluster.saved(renewed).await.segments);
+    assert_eq!(cluster.entries(earlier).await, cluster.entries(renewed).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_transaction_delays_no_backup_and_is_aborted_until_one_has_its_marker() {
+    let mut cluster = BackedUp::untiered("").await;
+    let commit = TransactionMarker { committed: true, ..cluster.leader.begin_transaction() };
+    for number in 1..=3 {
+        cluster.leader.produce("abc");
+        let manifest = cluster.back_up(number).await;
+        let plan = cluster.plan(manifest).await;
+        assert_eq!((manifest.end, plan.aborted.len()), (1 + 3 * number as Offset, 1));
+        assert!(!plan.can_be_copied());
+    }
+    cluster.leader.replica.append_marker(commit, None, NOW).unwrap();
+    let manifest = cluster.back_up(4).await;
+    assert_eq!((manifest.end, cluster.plan(manifest).await.aborted), (11, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_open_transaction_is_uploaded_while_an_earlier_release_may_lead() {
+    let mut cluster = BackedUp::start().await;
+    let topic = config::TopicConfig::resolve(&BrokerConfig::default(), &Default::default());
+    let settings =
+        ReplicaSettings { backup_copy: BackupCopy::Maintained, ..ReplicaSettings::of(&topic, HOUR) };
+    cluster.leader.replica.configure(Arc::new(settings));
+    cluster.leader.begin_transaction();
+    assert_eq!((cluster.try_back_up(1, 100).await, cluster.live_segments().await), (false, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_object_with_an_open_transaction_is_uploaded_again() {
+    let mut cluster = BackedUp::untiered("").await;
+    cluster.leader.begin_transaction();
+    cluster.leader.produce("abc");
+    cluster.back_up(1).await;
+    cluster.lose("/00000").await;
+    cluster.begin(2);
+    let manifest = cluster.pin(2, true).await;
+    assert_eq!(cluster.records(manifest).await, "tabc");
+    assert_eq!(cluster.saved(manifest).await.unstable_segments().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tiered_log_serves_no_object_that_was_uploaded_before_its_abort() {
+    let mut cluster = BackedUp::untiered("").await;
+    let abort = cluster.leader.begin_transaction();
+    cluster.leader.produce("abc");
+    let manifest = cluster.back_up(1).await;
+    cluster.configure(TIERED, BackupCopy::Maintained);
+    assert_eq!(cluster.leader.tier().await, Ok(0));
+    cluster.leader.replica.append_marker(abort, None, NOW).unwrap();
+    cluster.other.catch_up(&cluster.leader).await;
+    assert_eq!(cluster.other.tier().await, Ok(0), "the follower waits for the new objects");
+    for node in [&mut cluster.leader, &mut cluster.other] {
+        assert_eq!((node.tier().await, node.read(0).await.unwrap().aborted), (Ok(5), Some(vec![(7, 0)])));
+    }
+    cluster.sweep().await;
+    assert_eq!(cluster.records(manifest).await, "tabc");
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_compaction_lag_a_deleted_value_leaves_the_copy_once_no_backup_precedes_that() {
+    let mut cluster = BackedUp::untiered("cleanup.policy=compact max.compaction.lag.ms=1000").await;
+    (0..20).for_each(|key| cluster.leader.put((key, Some(1)), None));
+    cluster.back_up(1).await;
+    for (key, number, is_renewed) in [(0, 2, true), (1, 3, false)] {
+        // No later record closes the segment of the tombstone.
+        cluster.leader.put((key, None), None);
+        cluster.clean_at(Now { wall: NOW.wall.plus(HOUR), ..NOW });
+        let manifest = cluster.back_up(number).await;
+        assert_eq!(cluster.entries(manifest).await.contains(&(key, Some(1))), !is_renewed);
+    }
+    cluster.expire(1);
+    let renewed = cluster.back_up(4).await;
+    assert!(!cluster.entries(renewed).await.contains(&(1, Some(1))));
+    [2, 3].into_iter().for_each(|number| cluster.expire(number));
+    assert_eq!(cluster.back_up(5).await, renewed);
+    assert_eq!(cluster.sweep().await, cluster.saved(renewed).await.segments.len());
 }
