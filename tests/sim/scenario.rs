@@ -1,6 +1,7 @@
 //! Scenarios. Each starts a cluster with clients, causes one kind of trouble, and checks that the cluster
 //! recovers.
 
+mod backed_up_changes;
 mod backups;
 mod balancing;
 mod combined;
@@ -97,7 +98,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 35] = [
+pub const SCENARIOS: [Scenario; 36] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("quiet", quiet::run),
@@ -122,6 +123,7 @@ pub const SCENARIOS: [Scenario; 35] = [
     ("tiering", tiering::run),
     ("unclean_tiering", tiering::run_unclean),
     ("backups", backups::run),
+    ("backed_up_changes", backed_up_changes::run),
     ("balancing", balancing::run),
     ("schemas", schemas::run),
     ("mirroring", mirroring::run),

@@ -1,4 +1,5 @@
 //! After any later operation except erasure and expiry, each retained backup restores the same records and offsets.
+//! They give each key its committed value, whatever transactions were open and whatever compaction has removed.
 
 use super::logs::map_records;
 use crate::client::command::backup_job;
@@ -7,6 +8,7 @@ use crate::client::wire::checked;
 use crate::client::{Client, consumer};
 use crate::world::World;
 use kafka_protocol::ResponseError;
+use std::collections::BTreeMap;
 use std::io;
 use transport::wire::backup::{BackupOperation, RestoreOptions};
 
@@ -16,43 +18,65 @@ const RETRIES: usize = 2;
 /// Offset, timestamp, key and value.
 pub type ConsumedRecord = (i64, i64, [Option<Vec<u8>>; 2]);
 
+/// The value of each key that is not deleted.
+pub type KeyTable = BTreeMap<Vec<u8>, Vec<u8>>;
+
+#[derive(Clone)]
+pub struct Backup {
+    store_id: String,
+    number: u64,
+}
+
 /// A topic with one partition, as a consumer saw it at the time of a backup.
 pub struct BackedUpTopic {
     pub name: &'static str,
-    store_id: String,
-    backup: u64,
+    backup: Backup,
     end: i64,
     records: Vec<ConsumedRecord>,
 }
 
 /// Takes a complete backup. These topics must start at offset 0, and must not change meanwhile.
 pub fn back_up(world: &mut World, client: &Client, topics: &[&'static str]) -> Vec<BackedUpTopic> {
-    let mut report = world.complete(client.until_done(|| backup_job(client, BackupOperation::Create)));
-    let summary = report.backups.remove(0);
-    let backup = summary.details.expect("the details of a backup").number;
+    let backup = world.complete(Backup::create(client));
     let mut saved = vec![];
     for &name in topics {
         let (end, records) = world.complete(client.until_done(|| read(client, name)));
         assert!(!records.is_empty(), "{name} has no records to back up");
-        saved.push(BackedUpTopic { name, store_id: summary.store_id.clone(), backup, end, records });
+        saved.push(BackedUpTopic { name, backup: backup.clone(), end, records });
     }
     saved
 }
 
-impl BackedUpTopic {
-    pub fn check(&self, world: &mut World, client: &Client) {
-        if let Some(violation) = self.violation(world, client) {
-            panic!("backup {} of {}: {violation}", self.backup, self.name);
+impl Backup {
+    /// Takes a complete backup.
+    pub async fn create(client: &Client) -> Backup {
+        let summary =
+            client.until_done(|| backup_job(client, BackupOperation::Create)).await.backups.remove(0);
+        Backup {
+            store_id: summary.store_id,
+            number: summary.details.expect("the details of a backup").number,
         }
     }
 
-    /// Restores the topic under a new name, and consumes it.
-    pub fn violation(&self, world: &mut World, client: &Client) -> Option<String> {
-        let copy = format!("{}-{}", self.name, world.now());
+    /// The restored topic must have one of the `expected` states.
+    pub fn check_table(&self, world: &mut World, client: &Client, topic: &str, expected: &[KeyTable]) {
+        let found = self.restore(world, client, topic).map(|(_, records)| table_of(&records));
+        let is_expected = found.as_ref().is_ok_and(|table| expected.contains(table));
+        assert!(is_expected, "backup {} of {topic}: restored {found:?} instead of {expected:?}", self.number);
+    }
+
+    /// Restores a topic under a new name, and consumes it.
+    fn restore(
+        &self,
+        world: &mut World,
+        client: &Client,
+        topic: &str,
+    ) -> io::Result<(i64, Vec<ConsumedRecord>)> {
+        let copy = format!("{topic}-{}", world.now());
         let operation = BackupOperation::Restore(RestoreOptions {
             from: Some(self.store_id.clone()),
-            backup: Some(self.backup),
-            topic: Some(self.name.into()),
+            backup: Some(self.number),
+            topic: Some(topic.into()),
             new_name: Some(copy.clone()),
             ..RestoreOptions::default()
         });
@@ -61,10 +85,22 @@ impl BackedUpTopic {
         for _ in 0..RETRIES {
             outcome = outcome.or_else(|_| restore());
         }
-        if let Err(error) = outcome {
-            return Some(format!("the restore fails: {error}"));
+        outcome.map(|_| world.complete(client.until_done(|| read(client, &copy))))
+    }
+}
+
+impl BackedUpTopic {
+    pub fn check(&self, world: &mut World, client: &Client) {
+        if let Some(violation) = self.violation(world, client) {
+            panic!("backup {} of {}: {violation}", self.backup.number, self.name);
         }
-        let (end, records) = world.complete(client.until_done(|| read(client, &copy)));
+    }
+
+    pub fn violation(&self, world: &mut World, client: &Client) -> Option<String> {
+        let (end, records) = match self.backup.restore(world, client, self.name) {
+            Ok(restored) => restored,
+            Err(error) => return Some(format!("the restore fails: {error}")),
+        };
         let (found, expected) = ((end, &records), (self.end, &self.records));
         (found != expected).then(|| format!("restored {found:?} instead of {expected:?}"))
     }
@@ -75,6 +111,11 @@ impl BackedUpTopic {
             client.pause(500).await;
         }
     }
+}
+
+pub fn table_of(records: &[ConsumedRecord]) -> KeyTable {
+    let last = BTreeMap::from_iter(records.iter().map(|(_, _, [key, value])| (key.clone(), value.clone())));
+    last.into_iter().filter_map(|(key, value)| key.zip(value)).collect()
 }
 
 /// The end offset, and the records from offset 0 on. There are none if the log starts later.

@@ -46,6 +46,12 @@ impl Tiers {
                 continue;
             }
             let (name, end) = (replicas[0].1.name(), head.end());
+            if head.is_disk_copy() {
+                let is_on_disk =
+                    replicas.iter().all(|(_, replica)| replica.local_log_start() <= seen.log_start);
+                assert!(is_on_disk, "{name}: a replica relies on the copy of an untiered log");
+                continue;
+            }
             let (epoch, old_start, old_end) =
                 std::mem::replace(&mut seen.head, (head.leader_epoch, head.log_start, end));
             assert!(
