@@ -30,7 +30,7 @@ LINTERS = [
     Check("lint", "actionlint", ("actionlint", "shellcheck"), "actionlint"),
     Check("lint", "cargo-deny", ("cargo-deny",), "cargo deny --workspace check licenses bans sources"),
     Check("lint", "notices", (), "packaging/notices.py >/dev/null"),
-    Check("lint", "gate", (), "PYTHONPATH=.ci python3 -m unittest discover -s tests/gate"),
+    Check("lint", "gate", (), "PYTHONPATH=.ci:tests python3 -m unittest discover -s tests/gate"),
 ]
 
 
@@ -88,6 +88,7 @@ HEAVY = [
         f"{CARGO} build --workspace --bins --tests; "
         f'DRAVE_KAFKA_HOME= PATH="$PATH:$DRAVE_S3_SERVERS" {BINARY}-bench --quick --drave {BINARY}',
     ),
+    Check(NIGHTLY, "ageing", (), f"PYTHONPATH=tests python3 -m ageing {BINARY} --rounds 18"),
     Check(NIGHTLY, "fresh-properties", (), f"PROPTEST_RNG_SEED={NIGHTLY_SEED} {CARGO} test --workspace --no-fail-fast"),
     fresh_seeds("swarm", 900),
     fresh_seeds("trouble", 600),
