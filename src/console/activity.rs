@@ -104,6 +104,11 @@ pub async fn read(cx: &Context, query: ActivityQuery) -> Result<ActivityPage, Co
         if report.lacks_groups {
             page.omissions.push(format!("The groups of node {node} are missing: it has not loaded them."));
         }
+        if report.omits_lag {
+            page.omissions.push(format!(
+                "Node {node} has too many groups without members, and omits the lag of the longest unused ones."
+            ));
+        }
         page.history_starts.extend(report.history_start.map(|first| (node.0, first)));
         last_minute = last_minute.min(report.history.keys().next_back().copied().unwrap_or(i64::MAX));
         all.merge(report);

@@ -50,12 +50,15 @@ pub async fn serve(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::plain_text;
+    use crate::http::{in_chunks, plain_text};
     use hyper::StatusCode;
+    use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
     const BUFFER: usize = 1 << 16;
     const SLOW: Duration = Duration::from_secs(20);
+
+    static CHUNKS: AtomicUsize = AtomicUsize::new(0);
 
     /// Sends the requests, and reads only after the server has closed the connection. Returns the status codes, and the
     /// lifetime of the connection.
@@ -63,6 +66,10 @@ mod tests {
         let mut routes = HttpRoutes::default();
         routes.get("/page", |_| async { plain_text(StatusCode::OK, "") });
         routes.get("/large", |_| async { plain_text(StatusCode::OK, vec![b'x'; 2 * BUFFER]) });
+        routes.get("/chunks", |_| async {
+            let chunks = (0..1_000).map(|_| "x".repeat(BUFFER));
+            in_chunks("text/plain", chunks.inspect(|_| _ = CHUNKS.fetch_add(1, Ordering::Relaxed)))
+        });
         routes.get("/slow", |_| async {
             tokio::time::advance(SLOW).await;
             plain_text(StatusCode::OK, "")
@@ -95,6 +102,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_does_not_read_is_disconnected() {
         assert!(exchange(1, &["GET /large"]).await.1 <= REQUEST_TIMEOUT);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn chunks_are_written_only_as_the_client_reads() {
+        assert_eq!(exchange(1, &["GET /chunks"]).await.0, [200]);
+        assert!((1..16).contains(&CHUNKS.load(Ordering::Relaxed)));
     }
 
     #[tokio::test(start_paused = true)]

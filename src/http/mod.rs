@@ -23,7 +23,7 @@ pub use body::{HttpBodyError, read_body};
 pub use handshakes::tls_for_browsers;
 pub use login::{HttpLoginError, LoginMethod, Visitor, context, log_in};
 pub use query::query_parameter;
-pub use routes::{HttpRequest, HttpResponse, HttpRoutes, plain_text, with_type};
+pub use routes::{HttpRequest, HttpResponse, HttpRoutes, in_chunks, plain_text, with_type};
 pub use schema_registry::serve_registry;
 pub use server::{HttpBindError, HttpServer};
 pub use sessions::Sessions;

@@ -2,13 +2,16 @@
 
 use super::login::Visitor;
 use futures_util::future::BoxFuture;
-use http_body_util::Full;
-use hyper::body::{Bytes, Incoming};
+use futures_util::stream;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::{Bytes, Frame, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
+use std::convert::Infallible;
 
 pub type HttpRequest = Request<Incoming>;
-pub type HttpResponse = Response<Full<Bytes>>;
+pub type HttpResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
 type Handler = dyn Fn(Visitor, HttpRequest) -> BoxFuture<'static, HttpResponse> + Send + Sync;
 
@@ -81,8 +84,17 @@ pub fn plain_text(status: StatusCode, text: impl Into<Bytes>) -> HttpResponse {
 }
 
 pub fn with_type(content_type: &'static str, status: StatusCode, body: impl Into<Bytes>) -> HttpResponse {
-    let mut response = Response::new(Full::new(body.into()));
+    let mut response = Response::new(Full::new(body.into()).boxed_unsync());
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
+}
+
+/// Takes the next chunk only when the client has nearly received the previous one.
+pub fn in_chunks(
+    content_type: &'static str,
+    chunks: impl Iterator<Item = String> + Send + 'static,
+) -> HttpResponse {
+    let frames = stream::iter(chunks.map(|chunk| Ok(Frame::data(Bytes::from(chunk)))));
+    with_type(content_type, StatusCode::OK, "").map(|_| StreamBody::new(frames).boxed_unsync())
 }

@@ -164,7 +164,7 @@ impl Monitoring {
     fn report(&self, name: &str) -> Option<String> {
         match name {
             tagged::DELAYS => Some(delays::report(&self.observe())),
-            tagged::METRICS => Some(self.metrics(NamingRules::default())),
+            tagged::METRICS => Some(self.metrics(NamingRules::default()).collect()),
             tagged::LOG => Some((self.0.log)()),
             FILTERED_LOG => Some(self.0.filtered_log.get()?() + OMITTED_LINES),
             _ => None,
@@ -188,13 +188,8 @@ impl Monitoring {
     }
 
     /// All metrics.
-    fn metrics(&self, names: NamingRules) -> String {
-        let observation = self.observe();
-        let mut page = Page::new(names);
-        for metric in catalogue::SECTIONS.iter().flat_map(|(_, metrics)| *metrics) {
-            page.add(metric, |samples| (metric.read)(&observation, samples));
-        }
-        page.into_text()
+    fn metrics(&self, names: NamingRules) -> Page {
+        Page::new(self.observe(), names)
     }
 
     async fn log_problems(&self) {

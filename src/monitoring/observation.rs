@@ -15,6 +15,7 @@ use common::metrics::{ApiTimes, ConnectionGroup, ConnectionTotals, Durations, To
 use common::problems::Severity;
 use common::quota::WaitingClients;
 use common::types::{BrokerId, Wall};
+use coordinator::group::census::GroupCounts;
 use metadata::MetadataImage;
 use metadata::image::{PartitionImage, ReplicaPlacement};
 use mirror::ObservedMirror;
@@ -94,6 +95,7 @@ pub struct Observation {
     /// Whether partitions have metrics of their own.
     pub shows_partitions: bool,
     pub groups: GroupLags,
+    pub group_counts: GroupCounts,
     pub shared: SharedPartitions,
     pub share_outcomes: CountedPartitions,
     /// The schedule topics whose records this broker delivers.
@@ -217,6 +219,9 @@ impl Observation {
             cordoned_dirs: broker.map_or(vec![], |broker| image.brokers.cordoned_dirs(broker.id).to_vec()),
             log_dirs: broker.map_or(vec![], |broker| broker.dirs.all().to_vec()),
             groups: broker.map(|broker| broker.services.group_lags.borrow().clone()).unwrap_or_default(),
+            group_counts: broker
+                .map(|broker| broker.services.group_counts.borrow().clone())
+                .unwrap_or_default(),
             shared: broker
                 .map(|broker| broker.services.shared_partitions.borrow().clone())
                 .unwrap_or_default(),

@@ -1,7 +1,8 @@
 //! A page of samples in Prometheus' text format, version 0.0.4.
 
-use super::catalogue::{Kind, Metric};
+use super::catalogue::{Kind, Metric, SECTIONS};
 use super::names::{MetricName, NamingRules};
+use super::observation::Observation;
 use common::metrics::Durations;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
@@ -11,6 +12,9 @@ const QUANTILES: [(&str, f64); 6] =
     [("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.95), ("0.98", 0.98), ("0.99", 0.99), ("0.999", 0.999)];
 /// The limits of a histogram's buckets are powers of two, from 32 µs to 34 s.
 const BUCKETS: std::ops::RangeInclusive<u32> = 5..=25;
+/// A chunk of the page ends with the part of a metric that reaches this size.
+const CHUNK_BYTES: usize = 1_000_000;
+const ITEMS_PER_PART: usize = 16;
 
 /// A counter and its rate over the last minute or two.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -28,15 +32,24 @@ pub struct Measured {
 
 /// The samples of one metric.
 pub struct Samples<'a> {
-    page: &'a mut Page,
+    page: &'a mut Buffer,
     metric: &'a Metric,
     family: String,
     labels: Vec<String>,
+    part: usize,
+    is_last_part: bool,
 }
 
-/// A page of metrics.
-#[derive(Debug)]
+/// A page of metrics, which is written as it is read.
 pub struct Page {
+    observation: Observation,
+    metrics: std::vec::IntoIter<&'static Metric>,
+    /// The metric that is written next, and its part. `None` at the end.
+    next: Option<(&'static Metric, usize)>,
+    buffer: Buffer,
+}
+
+struct Buffer {
     names: NamingRules,
     text: String,
     /// By the rules for MBeans, metrics share families, and all samples of a family must stand together.
@@ -44,29 +57,62 @@ pub struct Page {
 }
 
 impl Page {
-    pub fn new(names: NamingRules) -> Page {
-        Page { names, text: String::new(), beans: BTreeMap::new() }
+    pub fn new(observation: Observation, names: NamingRules) -> Page {
+        let mut metrics = Vec::from_iter(SECTIONS.iter().flat_map(|(_, metrics)| *metrics)).into_iter();
+        let buffer = Buffer { names, text: String::new(), beans: BTreeMap::new() };
+        Page { observation, next: metrics.next().map(|first| (first, 0)), metrics, buffer }
     }
 
-    /// Adds a metric with the samples that `read` writes.
-    pub fn add(&mut self, metric: &Metric, read: impl FnOnce(&mut Samples<'_>)) {
-        let family = metric.name.text(self.names);
-        if self.names != NamingRules::Jmx {
+    pub fn is_finished(&self) -> bool {
+        self.next.is_none()
+    }
+
+    fn write_part(&mut self, metric: &'static Metric, part: usize) {
+        let Buffer { names, text, .. } = &mut self.buffer;
+        let family = metric.name.text(*names);
+        if part == 0 && *names != NamingRules::Jmx {
             let kind = metric.kind.type_name(&family);
             let reason = metric.constant.map(|reason| format!(" Always 0: {reason}")).unwrap_or_default();
-            let _ = writeln!(self.text, "# HELP {family} {}{reason}\n# TYPE {family} {kind}", metric.help);
+            let _ = writeln!(text, "# HELP {family} {}{reason}\n# TYPE {family} {kind}", metric.help);
         }
-        let labels = metric.labels.iter().map(|label| self.names.label(label)).collect();
-        read(&mut Samples { page: self, metric, family, labels });
+        let labels = metric.labels.iter().map(|label| names.label(label)).collect();
+        let mut samples =
+            Samples { page: &mut self.buffer, metric, family, labels, part, is_last_part: true };
+        (metric.read)(&self.observation, &mut samples);
+        self.next = if samples.is_last_part {
+            self.metrics.next().map(|next| (next, 0))
+        } else {
+            Some((metric, part + 1))
+        };
     }
+}
 
-    pub fn into_text(mut self) -> String {
-        self.beans.values().for_each(|family| self.text.push_str(family));
-        self.text
+impl Iterator for Page {
+    type Item = String;
+
+    fn next(&mut self) -> Option<String> {
+        self.next?;
+        while let Some((metric, part)) = self.next.filter(|_| self.buffer.text.len() < CHUNK_BYTES) {
+            self.write_part(metric, part);
+        }
+        let mut chunk = std::mem::take(&mut self.buffer.text);
+        if self.is_finished() {
+            chunk.extend(std::mem::take(&mut self.buffer.beans).into_values());
+        }
+        Some(chunk)
     }
 }
 
 impl Samples<'_> {
+    /// The items whose samples are due, for a list that clients can make as long as they like. The page calls the
+    /// metric again for each further part.
+    pub fn part_of<'t, T>(&mut self, all: &'t [T]) -> &'t [T] {
+        let mut parts = all.chunks(ITEMS_PER_PART);
+        let part = parts.nth(self.part);
+        self.is_last_part = parts.next().is_none();
+        part.unwrap_or_default()
+    }
+
     pub fn gauge(&mut self, labels: &[&str], value: impl Display) {
         self.line("", "Value", labels, None, value);
     }
@@ -120,7 +166,7 @@ impl Samples<'_> {
         extra: Option<(&str, &str)>,
         value: impl Display,
     ) {
-        let Samples { page, metric, family, labels: names } = self;
+        let Samples { page, metric, family, labels: names, .. } = self;
         let (text, bean) = match (page.names, metric.name) {
             (NamingRules::Jmx, MetricName::Bean(domain, kind, name)) => {
                 *family = format!("kafka_{domain}_{kind}_{attribute}");

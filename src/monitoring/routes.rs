@@ -2,7 +2,8 @@
 
 use super::Monitoring;
 use super::names::NamingRules;
-use crate::http::{HttpResponse, HttpRoutes, plain_text, query_parameter, with_type};
+use super::page::Page;
+use crate::http::{HttpResponse, HttpRoutes, in_chunks, plain_text, query_parameter, with_type};
 use hyper::StatusCode;
 use std::future::ready;
 
@@ -29,10 +30,20 @@ impl Monitoring {
 fn metrics(monitoring: &Monitoring, query: &str) -> HttpResponse {
     let wanted = query_parameter(query, "names");
     match wanted.as_deref().map_or(Some(NamingRules::default()), NamingRules::parse) {
-        Some(names) => with_type(METRICS, StatusCode::OK, monitoring.metrics(names)),
+        Some(names) => send(monitoring.metrics(names)),
         None => {
             plain_text(StatusCode::BAD_REQUEST, "invalid names parameter: use strimzi, confluent or jmx\n")
         }
+    }
+}
+
+/// A page of one chunk has a `Content-Length`.
+fn send(mut page: Page) -> HttpResponse {
+    let first = page.next().unwrap_or_default();
+    if page.is_finished() {
+        with_type(METRICS, StatusCode::OK, first)
+    } else {
+        in_chunks(METRICS, std::iter::once(first).chain(page))
     }
 }
 

@@ -29,6 +29,7 @@ use activity::ActivityHistory;
 use backup::{BackupServices, Backups};
 use balancer::BalancerStatus;
 use config::{Overrides, TopicConfig};
+use coordinator::group::census::GroupCounts;
 use coordinator::group::config::GroupConfig;
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::share::config::ShareStateConfig;
@@ -81,6 +82,7 @@ pub struct Services {
     pub schemas: Arc<SchemaRegistry>,
     pub balancer: Mutex<BalancerStatus>,
     pub group_lags: watch::Sender<GroupLags>,
+    pub(crate) group_counts: watch::Sender<GroupCounts>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
     pub share_outcomes: watch::Sender<CountedPartitions>,
     /// For share groups, `committed` is the number of finished records.
@@ -160,6 +162,7 @@ impl Services {
             schemas,
             balancer: Mutex::default(),
             group_lags: watch::Sender::default(),
+            group_counts: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),
             share_outcomes: watch::Sender::default(),
             share_lags: watch::Sender::default(),

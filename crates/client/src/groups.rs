@@ -22,6 +22,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use transport::wire::tagged;
 
 /// The newest versions that name groups and topics one by one.
@@ -51,6 +52,16 @@ impl CoordinatedGroup {
         let is_known = ["", "classic", "consumer"].iter().any(|kind| self.kind.eq_ignore_ascii_case(kind));
         is_known && ["", "consumer"].contains(&&*self.protocol)
     }
+}
+
+/// A group without members whose offsets no queue, mirror or transaction needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AbandonedGroup {
+    pub group: String,
+    pub coordinator: i32,
+    /// The time since its last commit, or since its last member left.
+    pub unused_for: Duration,
+    pub offsets: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -364,6 +375,56 @@ impl ClusterClient {
             }
         }
         Ok(errors)
+    }
+
+    /// The abandoned groups of all brokers, by coordinator and name.
+    pub async fn abandoned_groups(&mut self) -> Result<Vec<AbandonedGroup>, ClientError> {
+        let request = ListGroupsRequest::default().with_unknown_tagged_field(tagged::UNUSED, Bytes::new());
+        let mut groups = vec![];
+        for coordinator in self.brokers.keys().copied().collect::<Vec<_>>() {
+            let address = format!("broker {coordinator}");
+            let response = self.call(Destination::Broker(coordinator), i16::MAX, &request).await?;
+            ClientError::check(&address, response.error_code, None)?;
+            if !response.unknown_tagged_fields.contains_key(&tagged::UNUSED) {
+                let api = "this command, which needs Drave 0.7.0 or later".into();
+                return Err(ClientError::Unsupported { address, api });
+            }
+            groups.extend(response.groups.iter().filter_map(|listed| {
+                let mut numbers = tagged::decode_numbers(listed.unknown_tagged_fields.get(&tagged::UNUSED)?);
+                let unused_for = Duration::from_millis(numbers.next()?.try_into().ok()?);
+                let group = listed.group_id.to_string();
+                Some(AbandonedGroup { group, coordinator, unused_for, offsets: numbers.next()? })
+            }));
+        }
+        groups.sort_by(|a, b| (a.coordinator, &a.group).cmp(&(b.coordinator, &b.group)));
+        Ok(groups)
+    }
+
+    /// Deletes those of one coordinator's groups that are still abandoned and unused for this time. Returns the number
+    /// of the groups that it spares.
+    ///
+    /// The request goes to the broker that has listed the groups, because another one might ignore the condition.
+    pub async fn prune_groups(
+        &mut self,
+        groups: &[AbandonedGroup],
+        unused_for: Duration,
+        outcomes: &mut ItemOutcomes,
+    ) -> Result<usize, ClientError> {
+        let Some(first) = groups.first() else { return Ok(0) };
+        let ms = i64::try_from(unused_for.as_millis()).unwrap_or(i64::MAX);
+        let request = DeleteGroupsRequest::default()
+            .with_groups_names(groups.iter().map(|it| id(&it.group)).collect())
+            .with_unknown_tagged_field(tagged::UNUSED, tagged::encode_numbers([ms]));
+        let mut spared = 0;
+        for result in self.call(Destination::Broker(first.coordinator), i16::MAX, &request).await?.results {
+            match ErrorCode::from_code(result.error_code) {
+                Some(ErrorCode::NonEmptyGroup) => spared += 1,
+                // It has expired meanwhile.
+                Some(ErrorCode::GroupIdNotFound) => outcomes.add(subject(&result.group_id), Ok(())),
+                _ => outcomes.check(subject(&result.group_id), result.error_code, None),
+            }
+        }
+        Ok(spared)
     }
 
     pub async fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {

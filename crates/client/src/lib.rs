@@ -52,7 +52,7 @@ pub use connection::ClientConnection;
 pub use error::ClientError;
 pub use features::{ClusterFeature, ClusterFeatures, LevelChange, WantedLevel};
 pub use group_samples::ProgressSample;
-pub use groups::{ConsumerGroup, CoordinatedGroup, GroupConsumer};
+pub use groups::{AbandonedGroup, ConsumerGroup, CoordinatedGroup, GroupConsumer};
 pub use link::{HostAnswer, HostBroker};
 pub use membership::GroupMembership;
 pub use moves::{DescribedLogDir, ElectionKind, LogDirReplica, OngoingMove, PartitionMove};

@@ -166,7 +166,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
     /// Reads from the machine of every shard. Skips shards that this broker lost or cannot load.
     pub async fn query_all<R: Send + 'static>(
         &self,
-        query: impl Fn(&M, Now) -> R,
+        mut query: impl FnMut(&M, Now) -> R,
     ) -> Result<Vec<R>, ErrorCode> {
         let shards: Vec<_> = self.shards.lock().values().cloned().collect();
         let mut replies = Vec::with_capacity(shards.len());
@@ -183,6 +183,17 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
             }
         }
         Ok(replies)
+    }
+
+    /// Joins the lists of all shards without copying their items.
+    pub(crate) async fn collect_all<T: Send + 'static>(
+        &self,
+        query: impl Fn(&M, Now) -> Vec<T>,
+    ) -> Result<Vec<T>, ErrorCode> {
+        let lists = self.query_all(query).await?;
+        let mut all = Vec::with_capacity(lists.iter().map(Vec::len).sum());
+        lists.into_iter().for_each(|list| all.extend(list));
+        Ok(all)
     }
 
     /// Fails if a shard cannot load, so that a list would be incomplete.

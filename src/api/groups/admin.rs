@@ -5,16 +5,19 @@ use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, Handled};
+use bytes::Bytes;
 use common::types::ErrorCode;
+use coordinator::group::census::UnusedGroup;
 use coordinator::group::command::*;
 use coordinator::group::groups::GroupCoordinator;
-use coordinator::group::machine::GroupMachine;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::*;
 use metadata::change::Operation;
 use std::sync::Arc;
+use std::time::Duration;
 use transport::messages::delete_groups_response::DeletableGroupResult;
 use transport::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use transport::wire::tagged;
 
 /// First version of DescribeGroups with authorized operations.
 const DESCRIBE_OPERATIONS_SINCE: i16 = 3;
@@ -97,14 +100,19 @@ fn member_response(member: MemberDescription) -> DescribedGroupMember {
 
 impl Api for ListGroupsRequest {
     async fn handle(self, cx: Context) -> Handled<ListGroupsResponse> {
+        let (client, right) = (cx.clone(), Authorized::for_filtered_list());
+        if self.unknown_tagged_fields.contains_key(&tagged::UNUSED) {
+            let response = move |reply| {
+                let response = list_response(&client, reply, unused_group);
+                response.with_unknown_tagged_field(tagged::UNUSED, Bytes::new())
+            };
+            return Ok(call(&cx, right, |groups| async move { groups.unused().await }, response).await);
+        }
         let list = ListGroups {
             states: self.states_filter.iter().map(string).collect(),
             types: self.types_filter.iter().map(string).collect(),
         };
-        let client = cx.clone();
-        let response =
-            move |reply: ListReply| list_response(reply.map(|groups| visible_groups(&client, groups)));
-        let right = Authorized::for_filtered_list();
+        let response = move |reply| list_response(&client, reply, listed_group);
         Ok(call(&cx, right, |groups| async move { groups.list(list).await }, response).await)
     }
 
@@ -113,21 +121,30 @@ impl Api for ListGroupsRequest {
     }
 }
 
-fn visible_groups(cx: &Context, groups: Vec<ListedGroup>) -> Vec<ListedGroup> {
+/// Omits the groups that the client may not describe.
+fn list_response<T>(
+    cx: &Context,
+    reply: Result<Vec<T>, ErrorCode>,
+    listed: fn(T) -> list_groups_response::ListedGroup,
+) -> ListGroupsResponse {
+    let mut groups = match reply {
+        Ok(groups) => Vec::from_iter(groups.into_iter().map(listed)),
+        Err(error) => return ListGroupsRequest::refuse(error),
+    };
     let image = cx.image();
-    let sees_all = cx.may(&image, Operation::Describe, Resource::Cluster);
-    let is_visible =
-        |group: &ListedGroup| sees_all || cx.may(&image, Operation::Describe, Resource::Group(&group.group));
-    groups.into_iter().filter(is_visible).collect()
+    if !cx.may(&image, Operation::Describe, Resource::Cluster) {
+        groups.retain(|group| cx.may(&image, Operation::Describe, Resource::Group(&group.group_id)));
+    }
+    ListGroupsResponse::default().with_groups(groups)
 }
 
-fn list_response(reply: ListReply) -> ListGroupsResponse {
-    match reply {
-        Ok(groups) => {
-            ListGroupsResponse::default().with_groups(groups.into_iter().map(listed_group).collect())
-        }
-        Err(error) => ListGroupsRequest::refuse(error),
-    }
+fn unused_group(
+    UnusedGroup { group, unused_for, offsets }: UnusedGroup,
+) -> list_groups_response::ListedGroup {
+    let numbers = tagged::encode_numbers([unused_for.as_millis() as i64, offsets as i64]);
+    list_groups_response::ListedGroup::default()
+        .with_group_id(GroupId(text(group)))
+        .with_unknown_tagged_field(tagged::UNUSED, numbers)
 }
 
 fn listed_group(found: ListedGroup) -> list_groups_response::ListedGroup {
@@ -140,11 +157,18 @@ fn listed_group(found: ListedGroup) -> list_groups_response::ListedGroup {
 
 impl Api for DeleteGroupsRequest {
     async fn handle(self, cx: Context) -> Handled<DeleteGroupsResponse> {
+        let unused_for = self.unknown_tagged_fields.get(&tagged::UNUSED).map(|field| unused_time(field));
         let names = names(self.groups_names);
         let (right, names, denied) = cx.authorize_groups(Operation::Delete, names);
         let response = |replies| delete_response(replies, denied);
-        Ok(call(&cx, right, |groups| delete_all(groups, names), response).await)
+        Ok(call(&cx, right, |groups| delete_all(groups, names, unused_for), response).await)
     }
+}
+
+/// A malformed field spares every group.
+fn unused_time(field: &[u8]) -> Duration {
+    let ms = tagged::decode_numbers(field).next().and_then(|ms| u64::try_from(ms).ok());
+    ms.map_or(Duration::MAX, Duration::from_millis)
 }
 
 fn delete_response(
@@ -166,11 +190,14 @@ fn delete_response(
     DeleteGroupsResponse::default().with_results(results.collect())
 }
 
-async fn delete_all(groups: Arc<GroupCoordinator>, names: Vec<String>) -> Vec<(String, DeleteGroupReply)> {
+async fn delete_all(
+    groups: Arc<GroupCoordinator>,
+    names: Vec<String>,
+    unused_for: Option<Duration>,
+) -> Vec<(String, DeleteGroupReply)> {
     let delete = async |group: String| {
-        let delete = |machine: &mut GroupMachine, ticket, now| machine.delete_group(&group, ticket, now);
-        let deleted = groups.execute(&group, delete).await;
-        (group, deleted.flatten())
+        let deleted = groups.delete(&group, unused_for).await;
+        (group, deleted)
     };
     in_order(names.into_iter().map(delete)).await
 }

@@ -23,9 +23,13 @@ fn count_each(at: &Observation, out: &mut Samples<'_>, total: impl Fn(&SharedPar
     });
 }
 
-fn each_account(at: &Observation, mut write: impl FnMut(ShareOutcomes, [&str; 3])) {
-    for counted in at.share_outcomes.iter().filter(|_| at.shows_partitions) {
-        write(counted.outcomes, [&counted.group, &counted.topic, &counted.partition.to_string()]);
+fn each_account(
+    at: &Observation,
+    out: &mut Samples<'_>,
+    write: impl Fn(&mut Samples<'_>, ShareOutcomes, [&str; 3]),
+) {
+    for counted in out.part_of(&at.share_outcomes).iter().filter(|_| at.shows_partitions) {
+        write(out, counted.outcomes, [&counted.group, &counted.topic, &counted.partition.to_string()]);
     }
 }
 
@@ -34,7 +38,7 @@ fn records(count: i64) -> Counted {
 }
 
 fn count_outcomes(at: &Observation, out: &mut Samples<'_>) {
-    each_account(at, |it, [group, topic, partition]| {
+    each_account(at, out, |out, it, [group, topic, partition]| {
         for (outcome, count) in [
             ("accepted", it.accepted),
             ("filtered", it.filtered),
@@ -58,19 +62,19 @@ pub(super) const METRICS: &[Metric] = &[
     counter(
         MetricName::Plain("drave_sharegroup_expired_total"),
         "The dead-lettered or dropped records that exceeded a TTL. Stored like the completed records.",
-        |at, out| each_account(at, |it, labels| out.counter(&labels, records(it.expired))),
+        |at, out| each_account(at, out, |out, it, labels| out.counter(&labels, records(it.expired))),
     )
     .by(PARTITION),
     counter(
         MetricName::Plain("drave_sharegroup_redriven_total"),
         "Completed records that a redrive returned to the group. Stored like the completed records.",
-        |at, out| each_account(at, |it, labels| out.counter(&labels, records(it.redriven))),
+        |at, out| each_account(at, out, |out, it, labels| out.counter(&labels, records(it.redriven))),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_counted_since_seconds"),
         "The Unix time at which the counts of completed, expired and redriven records began.",
-        |at, out| each_account(at, |it, labels| out.gauge(&labels, it.since / 1_000)),
+        |at, out| each_account(at, out, |out, it, labels| out.gauge(&labels, it.since / 1_000)),
     )
     .by(PARTITION),
     gauge(

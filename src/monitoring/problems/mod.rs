@@ -15,6 +15,7 @@ mod tiering;
 
 use crate::api::problems::for_brokers;
 use crate::api::{BrokerContext, ControllerContext, Node};
+use crate::services::lag::abandoned_groups;
 use crate::services::share_groups::{share_outcomes, share_stats};
 use crate::services::{balancer, cordon, failed_links};
 use common::problems::{self, Problem};
@@ -50,6 +51,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
 
 const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     (problems::DISK, node::disks),
+    ("abandoned_groups", |node| abandoned_groups::problems(&node.services)),
     ("address", |node| failed_links::problems(&node.services)),
     ("disk_bandwidth", disk_bandwidth::saturated_disks),
     ("balancer", |node| balancer::problems(&node.services)),

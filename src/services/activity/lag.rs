@@ -1,7 +1,7 @@
 //! The consumer lag of each group in each topic, with one sample per minute.
 
 use super::{MINUTE_MS, Minute};
-use crate::services::lag::group_lag::{GroupLag, PartitionLag};
+use crate::services::lag::group_lag::{GroupLag, LagInTopic};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -42,19 +42,14 @@ impl LagSample {
 }
 
 impl LagSeries {
-    fn add(&mut self, at_ms: i64, partitions: &[PartitionLag]) {
-        let mut sample = LagSample { at_ms, ..LagSample::default() };
-        for PartitionLag { committed, records, .. } in partitions {
-            let Some(records) = records else { continue };
-            sample.partitions += 1;
-            sample.consumed = sample.consumed.saturating_add(*committed);
-            sample.lag = sample.lag.saturating_add_unsigned(*records);
-        }
+    fn add(&mut self, at_ms: i64, topic: &LagInTopic) {
+        let sample =
+            LagSample { at_ms, partitions: topic.known, consumed: topic.consumed, lag: topic.records };
         if self.samples.len() > 1 {
             self.samples.pop_if(|last| last.minute() == sample.minute());
         }
         self.samples.push(sample);
-        self.unread_since = partitions.iter().filter_map(|partition| partition.unread_since).min();
+        self.unread_since = topic.unread_since;
     }
 
     /// The growth of the lag per minute. Only samples of the same number of partitions are comparable.
@@ -82,13 +77,12 @@ impl LagSeries {
 }
 
 impl LagHistory {
-    /// The partitions of each topic must be adjacent.
     pub fn add<'a>(&mut self, at_ms: i64, groups: impl Iterator<Item = &'a GroupLag>) {
         self.sampled_at_ms = at_ms;
-        for group in groups.filter(|group| !group.partitions.is_empty()) {
+        for group in groups.filter(|group| group.has_history && !group.topics.is_empty()) {
             let topics = self.groups.entry(group.group.clone()).or_default();
-            for partitions in group.partitions.chunk_by(|a, b| a.topic == b.topic) {
-                topics.entry(partitions[0].topic.clone()).or_default().add(at_ms, partitions);
+            for topic in &group.topics {
+                topics.entry(topic.topic.clone()).or_default().add(at_ms, topic);
             }
         }
         // The new coordinator of a group reports the current minute.
@@ -144,6 +138,7 @@ impl LagHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::services::lag::group_lag::PartitionLag;
 
     /// Each sample has its second, and the committed offset and lag of each partition.
     fn history(samples: &[(i64, &[(i64, u64)])]) -> LagHistory {
@@ -157,7 +152,7 @@ mod tests {
                 unread_since: None,
             };
             let partitions = partitions.iter().map(partition).collect();
-            let group = GroupLag { group: "g".into(), state: "Stable", members: 1, partitions };
+            let group = GroupLag::new("g".into(), "Stable", partitions);
             history.add(second * 1000, [group].iter());
         }
         history
@@ -194,12 +189,7 @@ mod tests {
             unread_since: None,
         };
         for second in [0, 5, 60, 120] {
-            let group = |nth| GroupLag {
-                group: format!("{second}-{nth}"),
-                state: "Empty",
-                members: 0,
-                partitions: vec![partition.clone()],
-            };
+            let group = |nth| GroupLag::new(format!("{second}-{nth}"), "Empty", vec![partition.clone()]);
             let groups: Vec<_> = (0..live).map(group).collect();
             history.add(second * 1000, groups.iter());
             assert!(groups.iter().all(|group| history.current(&group.group).count() == 1));

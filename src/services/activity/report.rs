@@ -3,6 +3,7 @@
 
 use super::{ActivityHistory, MINUTE_MS};
 use crate::services::Services;
+use crate::services::lag::group_lag::GroupLag;
 use common::btree::IntoBTree;
 use common::types::LagTrend;
 use coordinator::group::command::{ListGroups, ListedGroup};
@@ -48,6 +49,8 @@ pub struct ActivityReport {
     pub history_start: Option<i64>,
     /// The coordinator cannot list its groups.
     pub lacks_groups: bool,
+    /// The lag of some groups is missing because of `drave.metrics.max.partitions`.
+    pub(crate) omits_lag: bool,
 }
 
 /// Per second.
@@ -294,6 +297,7 @@ impl ActivityReport {
 
     fn add_groups(&mut self, services: &Services, listed: Vec<ListedGroup>, scope: &impl ActivityScope) {
         let (image, sampled) = (services.broker.metadata.image(), services.group_lags.borrow().clone());
+        let has_omitted = services.group_counts.borrow().omitted > 0;
         let history = services.activity.lock();
         for ListedGroup { group, state, kind, .. } in
             listed.into_iter().filter(|at| scope.has_group(&at.group))
@@ -310,8 +314,9 @@ impl ActivityReport {
                 Some((name.clone(), lag))
             });
             let topics = topics.into_btree();
-            let members =
-                sampled.binary_search_by(|lag| lag.group.cmp(&group)).ok().map(|at| sampled[at].members);
+            let lag = GroupLag::find(&sampled, &group);
+            self.omits_lag |= lag.map_or(has_omitted && state == "Empty", |lag| !lag.has_history);
+            let members = lag.map(|lag| lag.members);
             self.groups
                 .insert(group, GroupActivity { kind: kind.into(), state: state.into(), members, topics });
         }

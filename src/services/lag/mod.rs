@@ -1,4 +1,5 @@
 //! The lag of groups.
 
+pub(crate) mod abandoned_groups;
 pub mod group_lag;
 pub mod partition_ends;

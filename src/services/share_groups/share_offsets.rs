@@ -92,7 +92,7 @@ pub async fn share_lags(services: &Arc<Services>) -> Option<Vec<GroupLag>> {
     let mut lags = vec![];
     for ListedGroup { group, state, .. } in services.groups.list(list).await.ok()? {
         let partitions = partition_lags(services, &group).await.unwrap_or_default();
-        lags.push(GroupLag { group, state, members: 0, partitions });
+        lags.push(GroupLag::new(group, state, partitions));
     }
     Some(lags)
 }

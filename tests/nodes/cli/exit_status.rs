@@ -43,6 +43,7 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave group redrive workers", 0),
     ("drave group discard workers --yes", 0),
     ("drave group delete nobody --yes", 3),
+    ("drave group prune --unused-for 1d", 0),
     ("drave acl add User:al --operation read --topic orders", 0),
     ("drave acl list", 0),
     ("drave acl delete User:al --operation read --topic orders", 0),

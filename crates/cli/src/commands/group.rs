@@ -3,6 +3,7 @@
 mod dead_letters;
 mod outcomes;
 mod progress;
+mod prune;
 mod redrive;
 mod seek;
 
@@ -12,6 +13,7 @@ use crate::operations::groups::{GroupLagRow, SeekTarget, lag, leaders_of, ordere
 use crate::operations::partitions::{PartitionChoice, RecordPlace};
 use crate::operations::position::{POSITIONS, Position};
 use crate::operations::target::ClusterArgs;
+use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, clear_terminal, is_stdout_closed};
 use crate::terminal::screen::Screen;
@@ -24,6 +26,7 @@ use common::types::counted;
 use dead_letters::{ShownLetters, dead_letters};
 use outcomes::{OUTCOME_COLUMNS, add_outcomes, outcome_cells};
 use progress::{add_summary, name_idle_members, state_text};
+use prune::prune;
 use redrive::{discard, redrive};
 use seek::{NewGroupType, plan_seek, seek};
 use std::collections::BTreeMap;
@@ -136,6 +139,18 @@ enum GroupAction {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Deletes abandoned groups, except those that a queue, a mirror or a transaction needs
+    Prune {
+        /// Deletes only groups that have had neither members nor commits for this long, such as 1d
+        #[arg(long, value_name = "duration", value_parser = parse_duration)]
+        unused_for: Duration,
+        /// Deletes only groups whose name starts with this text
+        #[arg(long, value_name = "text")]
+        prefix: Option<String>,
+        /// Skips the confirmation prompt
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 impl GroupArgs {
@@ -190,6 +205,9 @@ impl GroupArgs {
                     outcomes.add(format!("group {group}"), cluster.delete_group(&group).await);
                 }
                 outcomes.finish("deleted")?;
+            }
+            GroupAction::Prune { unused_for, prefix, yes } => {
+                prune(cluster, screen, &prefix.unwrap_or_default(), unused_for, yes).await?
             }
         }
         Ok(())

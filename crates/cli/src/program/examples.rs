@@ -15,6 +15,7 @@ const EXAMPLES: &[&str] = &[
     "drave group redrive mailers --record mails:0:17",
     "drave group discard mailers --record mails:0:17",
     "drave group delete billing",
+    "drave group prune --unused-for 1d --prefix web-",
     "drave queue create mails --group mailers --retry-for 6h",
     "drave consume orders --from start --exit",
     "drave consume mails --share mailers",

@@ -16,6 +16,7 @@ settings! {
         /// (false).
         console: ConsoleAccess = text("drave.console.enable").default("local").any_case(&["local", "true", "false"]),
         /// A node that leads more than this number of partitions exports per-topic instead of per-partition metrics.
+        /// It also limits the lag metrics of groups without consumers.
         max_partitions: usize = int("drave.metrics.max.partitions").default("2000").at_least(0),
         /// How long after its start a node fails /health/ready while its replicas are catching up; -1 means no limit.
         ready_timeout: Option<Duration> = long("drave.health.ready.timeout.ms").default("600000").at_least(-1),

@@ -1,6 +1,7 @@
-//! DescribeGroups, ListGroups and DeleteGroups.
+//! DescribeGroups, ListGroups and DeleteGroups, and the use of groups for metrics.
 
 use super::any::AnyGroup;
+use super::census::GroupUsage;
 use super::classic::ClassicGroupState;
 use super::command::{
     DeleteGroupReply, GroupDescription, GroupSummary, ListGroups, ListedGroup, SummarizedOffset,
@@ -8,7 +9,8 @@ use super::command::{
 use super::machine::{GroupMachine, GroupOutput};
 use super::records::GroupEvent;
 use crate::machine::{StepOutput, Ticket};
-use common::types::{ErrorCode, Now};
+use common::types::{ErrorCode, Now, Wall};
+use metadata::MetadataImage;
 use std::collections::HashMap;
 
 impl GroupMachine {
@@ -41,8 +43,57 @@ impl GroupMachine {
         groups.filter(is_selected).collect()
     }
 
-    pub fn summaries(&self) -> Vec<GroupSummary> {
-        self.groups.iter().map(|(name, entry)| self.summary(name, &entry.group)).collect()
+    pub(crate) fn summaries_where(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<GroupSummary> {
+        let wanted = self.groups.iter().filter(|(name, _)| is_wanted(name));
+        wanted.map(|(name, entry)| self.summary(name, &entry.group)).collect()
+    }
+
+    /// Visits the topics of each group, but none of its offsets.
+    pub(super) fn usages(&self) -> impl Iterator<Item = GroupUsage<'_>> {
+        let image = (self.metadata)();
+        self.groups.iter().map(move |(name, entry)| self.usage(name, &entry.group, &image))
+    }
+
+    fn usage<'a>(&self, name: &'a str, group: &'a AnyGroup, image: &MetadataImage) -> GroupUsage<'a> {
+        let committed = self.offsets.with_span(name);
+        let commits = committed.map(|(_, span)| *span).unwrap_or_default();
+        let (mut topics, mut offsets) = (0, 0);
+        let (mut is_queue_group, mut is_mirrored) = (matches!(group, AnyGroup::Share(_)), false);
+        for (topic, partitions) in committed.into_iter().flat_map(|(topics, _)| topics) {
+            // A deleted topic keeps its offsets as long as it can be restored.
+            let Some(found) = image.topics.by_name(topic) else { continue };
+            (topics, offsets) = (topics + 1, offsets + partitions.len());
+            is_queue_group |= image.configs.is_queue_of(topic, name);
+            is_mirrored |= found.is_read_only();
+        }
+        let is_needed =
+            is_queue_group || is_mirrored || commits.has_own_expiry || self.offsets.in_transaction(name);
+        GroupUsage {
+            name,
+            group,
+            topics,
+            offsets,
+            commits,
+            used_at: group.retained_from(commits.last).unwrap_or(commits.last),
+            is_queue_group,
+            is_prunable: offsets > 0 && group.is_abandoned() && !is_needed,
+        }
+    }
+
+    /// Deletes a group that [`GroupCoordinator::unused`](super::groups::GroupCoordinator::unused) would list, unless it
+    /// was used after `cutoff`.
+    pub(super) fn prune(
+        &mut self,
+        group: &str,
+        cutoff: Wall,
+        ticket: Ticket<DeleteGroupReply>,
+        now: Now,
+    ) -> GroupOutput {
+        let usage = self.group(group).map(|found| self.usage(group, found, &(self.metadata)()));
+        if usage.is_some_and(|usage| !usage.is_prunable || usage.used_at > cutoff) {
+            return StepOutput::reply(ticket, Err(ErrorCode::NonEmptyGroup));
+        }
+        self.delete_group(group, ticket, now)
     }
 
     pub fn subscribers(&self, topic: &str) -> Vec<String> {

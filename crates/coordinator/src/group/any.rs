@@ -3,7 +3,7 @@
 use super::classic::ClassicGroup;
 use super::command::CommitOffsets;
 use super::consumer::ConsumerProtocolGroup;
-use super::records::{GroupEvent, OffsetCommit};
+use super::records::GroupEvent;
 use super::share::ShareProtocolGroup;
 use super::streams::StreamsProtocolGroup;
 use common::types::{ErrorCode, TopicPartition, Wall};
@@ -38,7 +38,7 @@ pub trait Group {
 
     /// The time from which the retention of an offset counts: the later of its commit and the time when the group
     /// became empty. `None` if the offset cannot expire now.
-    fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall>;
+    fn retained_from(&self, committed_at: Wall) -> Option<Wall>;
 
     /// Removes the records of the group, but not its offsets.
     fn tombstones(&self, group: &str) -> Vec<GroupEvent>;

@@ -163,7 +163,7 @@ impl GroupMachine {
 
     /// The client may have set an expiry itself.
     fn is_expired(&self, group: &AnyGroup, commit: &OffsetCommit, wall: Wall) -> bool {
-        match (group.retained_from(commit), commit.expires_at) {
+        match (group.retained_from(commit.committed_at), commit.expires_at) {
             (None, _) => false,
             (Some(_), Some(expires_at)) => wall >= expires_at,
             (Some(from), None) => wall.since(from) >= self.config.offsets.retention,

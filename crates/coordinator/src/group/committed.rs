@@ -160,7 +160,10 @@ impl GroupMachine {
                 if pending.is_some_and(|partitions| partitions.contains_key(&partition)) {
                     without_offset(partition, Some(ErrorCode::UnstableOffsetCommit))
                 } else {
-                    fetched(partition, committed.and_then(|partitions| partitions.get(&partition)))
+                    fetched(
+                        partition,
+                        committed.and_then(|partitions| partitions.get(&partition)).map(Box::as_ref),
+                    )
                 }
             });
             FetchedTopic { partitions: partitions.collect(), name }

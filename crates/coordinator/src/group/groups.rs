@@ -1,6 +1,7 @@
 //! The interface of the group coordinator for request handlers.
 
 use super::backup::SavedOffset;
+use super::census::{ChosenGroup, GroupCensus, GroupCounts, UnusedGroup};
 use super::command::*;
 use super::config::GroupConfig;
 use super::hash;
@@ -191,24 +192,50 @@ impl GroupCoordinator {
     /// The groups of all shards on this broker. Fails with `CoordinatorLoadInProgress` while a shard is loading.
     pub async fn list(&self, list: ListGroups) -> ListReply {
         self.shards.check_complete()?;
-        Ok(self.shards.query_all(|machine, _| machine.list(&list)).await?.concat())
+        self.shards.collect_all(|machine, _| machine.list(&list)).await
     }
 
-    /// All groups of this broker with their committed offsets. Fails with `CoordinatorLoadInProgress` while a shard is
-    /// loading.
-    pub async fn summaries(&self) -> Result<Vec<GroupSummary>, ErrorCode> {
-        Ok(self.shards.query_all(|machine, _| machine.summaries()).await?.concat())
+    /// Counts the groups of this broker, and chooses those with metrics. `limit` is `drave.metrics.max.partitions`.
+    /// Fails with `CoordinatorLoadInProgress` while a shard is loading.
+    pub async fn census(&self, limit: usize) -> Result<(GroupCounts, Vec<ChosenGroup>), ErrorCode> {
+        let mut census = GroupCensus::new(limit);
+        let visit = |machine: &GroupMachine, now: Now| {
+            machine.usages().for_each(|usage| census.add(&usage, now.wall));
+        };
+        self.shards.query_all(visit).await?;
+        Ok(census.finish())
+    }
+
+    /// Some groups of this broker with their committed offsets. Fails like [`GroupCoordinator::census`].
+    pub async fn summaries_where(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<GroupSummary>, ErrorCode> {
+        self.shards.collect_all(move |machine, _| machine.summaries_where(&is_wanted)).await
+    }
+
+    /// The groups of this broker that can be pruned. Fails like [`GroupCoordinator::list`].
+    pub async fn unused(&self) -> Result<Vec<UnusedGroup>, ErrorCode> {
+        self.shards.check_complete()?;
+        let unused = |machine: &GroupMachine, now| {
+            let now = self.clock.for_expiry(now).wall;
+            machine.usages().filter_map(|usage| usage.unused(now)).collect()
+        };
+        self.shards.collect_all(unused).await
+    }
+
+    /// With `unused_for`, fails with `NonEmptyGroup` unless the group can be pruned and was not used within that time.
+    pub async fn delete(&self, group: &str, unused_for: Option<Duration>) -> DeleteGroupReply {
+        let delete = |machine: &mut GroupMachine, ticket, now| match unused_for {
+            Some(time) => machine.prune(group, self.clock.for_expiry(now).wall.minus(time), ticket, now),
+            None => machine.delete_group(group, ticket, now),
+        };
+        self.execute(group, delete).await?
     }
 
     /// The groups of this broker whose members subscribe to `topic`.
     pub async fn subscribers(&self, topic: &str) -> Result<BTreeSet<String>, ErrorCode> {
-        Ok(self
-            .shards
-            .query_all(|machine, _| machine.subscribers(topic))
-            .await?
-            .into_iter()
-            .flatten()
-            .collect())
+        self.shards.collect_all(|machine, _| machine.subscribers(topic)).await.map(BTreeSet::from_iter)
     }
 
     /// See [`GroupMachine::await_share_work`].

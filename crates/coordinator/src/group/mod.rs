@@ -6,6 +6,7 @@
 mod admin;
 mod any;
 pub mod backup;
+pub mod census;
 mod classic;
 mod cleanup;
 pub mod command;

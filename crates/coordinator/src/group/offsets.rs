@@ -9,12 +9,13 @@
 
 use super::history::EarlierCommit;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey};
-use common::types::Uuid;
+use common::types::{Uuid, Wall};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Topic → partition → offset.
 type TopicOffsets<T> = BTreeMap<String, BTreeMap<i32, T>>;
-pub type CommittedTopics = TopicOffsets<SequencedCommit>;
+/// A node of the map has room for eleven values, and is usually half empty, so the values are boxed.
+pub type CommittedTopics = TopicOffsets<Box<SequencedCommit>>;
 /// The commits of open transactions, by producer id.
 pub type PendingTopics = TopicOffsets<BTreeMap<i64, SequencedCommit>>;
 
@@ -46,9 +47,30 @@ impl SequencedCommit {
     }
 }
 
+/// Facts about all commits of a group that this shard has applied, so that a census visits no offset.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CommitSpan {
+    pub first: Wall,
+    pub last: Wall,
+    /// A client has chosen the retention of an offset.
+    pub has_own_expiry: bool,
+}
+
+impl CommitSpan {
+    fn of(commit: &OffsetCommit) -> CommitSpan {
+        let at = commit.committed_at;
+        CommitSpan { first: at, last: at, has_own_expiry: commit.expires_at.is_some() }
+    }
+
+    fn extend(&mut self, other: CommitSpan) {
+        (self.first, self.last) = (self.first.min(other.first), self.last.max(other.last));
+        self.has_own_expiry |= other.has_own_expiry;
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct GroupOffsets {
-    committed: HashMap<String, CommittedTopics>,
+    committed: HashMap<String, (CommittedTopics, CommitSpan)>,
     /// Offsets that become committed if their producer's transaction commits.
     pending: HashMap<String, PendingTopics>,
     /// The keys of `pending`, by producer id.
@@ -58,6 +80,10 @@ pub struct GroupOffsets {
 
 impl GroupOffsets {
     pub fn of(&self, group: &str) -> Option<&CommittedTopics> {
+        self.committed.get(group).map(|(topics, _)| topics)
+    }
+
+    pub fn with_span(&self, group: &str) -> Option<&(CommittedTopics, CommitSpan)> {
         self.committed.get(group)
     }
 
@@ -68,7 +94,7 @@ impl GroupOffsets {
 
     /// The committed offsets, by group.
     pub fn all(&self) -> impl Iterator<Item = (&String, &CommittedTopics)> {
-        self.committed.iter()
+        self.committed.iter().map(|(group, (topics, _))| (group, topics))
     }
 
     /// Keys whose offset was committed for the topic with this name and id. Includes pending offsets without a
@@ -86,14 +112,13 @@ impl GroupOffsets {
     }
 
     pub fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&OffsetCommit> {
-        Some(&self.committed.get(group)?.get(topic)?.get(&partition)?.commit)
+        Some(&self.of(group)?.get(topic)?.get(&partition)?.commit)
     }
 
     /// The committed offsets of `group`, without their sequence numbers.
     pub fn commits(&self, group: &str) -> Vec<(String, i32, OffsetCommit)> {
-        let each = |(topic, partitions): (&String, &BTreeMap<i32, SequencedCommit>)| {
-            let commit = |(at, found): (&i32, &SequencedCommit)| (topic.clone(), *at, found.commit.clone());
-            partitions.iter().map(commit).collect::<Vec<_>>()
+        let each = |(topic, partitions): (&String, &BTreeMap<i32, Box<SequencedCommit>>)| {
+            Vec::from_iter(partitions.iter().map(|(at, found)| (topic.clone(), *at, found.commit.clone())))
         };
         self.of(group).into_iter().flatten().flat_map(each).collect()
     }
@@ -115,14 +140,18 @@ impl GroupOffsets {
     }
 
     fn put_if_later(&mut self, key: &OffsetKey, mut commit: SequencedCommit) {
-        let topics = self.committed.entry(key.group.clone()).or_default();
+        let span = CommitSpan::of(&commit.commit);
+        let (topics, all) = self.committed.entry(key.group.clone()).or_insert((BTreeMap::new(), span));
+        all.extend(span);
         let partitions = topics.entry(key.topic.clone()).or_default();
-        let previous = partitions.get(&key.partition);
-        if previous.is_some_and(|previous| previous.sequence >= commit.sequence) {
-            return;
+        match partitions.get_mut(&key.partition) {
+            Some(previous) if previous.sequence >= commit.sequence => {}
+            Some(previous) => {
+                commit.earlier = previous.before(&commit.commit);
+                **previous = commit;
+            }
+            None => _ = partitions.insert(key.partition, Box::new(commit)),
         }
-        commit.earlier = previous.and_then(|previous| previous.before(&commit.commit));
-        partitions.insert(key.partition, commit);
     }
 
     fn sequenced(&mut self, commit: OffsetCommit) -> SequencedCommit {
@@ -132,12 +161,26 @@ impl GroupOffsets {
 
     /// Removes the committed and the pending offset.
     pub fn remove(&mut self, key: &OffsetKey) {
-        for producer_id in take(&mut self.pending, key).unwrap_or_default().keys() {
+        for producer_id in self.take_pending(key).keys() {
             if let Some(keys) = self.transactions.get_mut(producer_id) {
                 keys.remove(key);
             }
         }
-        take(&mut self.committed, key);
+        if let Some((topics, _)) = self.committed.get_mut(&key.group) {
+            take(topics, key);
+            if topics.is_empty() {
+                self.committed.remove(&key.group);
+            }
+        }
+    }
+
+    fn take_pending(&mut self, key: &OffsetKey) -> BTreeMap<i64, SequencedCommit> {
+        let Some(topics) = self.pending.get_mut(&key.group) else { return BTreeMap::new() };
+        let taken = take(topics, key);
+        if topics.is_empty() {
+            self.pending.remove(&key.group);
+        }
+        taken.unwrap_or_default()
     }
 
     pub fn put_pending(&mut self, producer_id: i64, key: &OffsetKey, commit: OffsetCommit) {
@@ -153,7 +196,7 @@ impl GroupOffsets {
 
     pub fn end_transaction(&mut self, producer_id: i64, committed: bool) {
         for key in self.transactions.remove(&producer_id).unwrap_or_default() {
-            let mut commits = take(&mut self.pending, &key).unwrap_or_default();
+            let mut commits = self.take_pending(&key);
             if let Some(commit) = commits.remove(&producer_id).filter(|_| committed) {
                 self.put_if_later(&key, commit);
             }
@@ -173,7 +216,7 @@ impl GroupOffsets {
 
     /// Groups with a committed or pending offset for one of `topics`.
     pub fn groups_with(&self, topics: &HashSet<String>) -> Vec<String> {
-        let committed = self.committed.iter().filter(|(_, committed)| has_any(committed, topics));
+        let committed = self.all().filter(|(_, committed)| has_any(committed, topics));
         let pending = self.pending.iter().filter(|(_, pending)| has_any(pending, topics));
         let committed = committed.map(|(group, _)| group.clone());
         let mut groups: Vec<String> = committed.chain(pending.map(|(group, _)| group.clone())).collect();
@@ -183,16 +226,12 @@ impl GroupOffsets {
     }
 }
 
-/// Removes an offset, and its topic and group if they have no other.
-fn take<T>(groups: &mut HashMap<String, TopicOffsets<T>>, key: &OffsetKey) -> Option<T> {
-    let topics = groups.get_mut(&key.group)?;
+/// Removes an offset, and its topic if that has no other.
+fn take<T>(topics: &mut TopicOffsets<T>, key: &OffsetKey) -> Option<T> {
     let partitions = topics.get_mut(&key.topic)?;
     let taken = partitions.remove(&key.partition);
     if partitions.is_empty() {
         topics.remove(&key.topic);
-    }
-    if topics.is_empty() {
-        groups.remove(&key.group);
     }
     taken
 }

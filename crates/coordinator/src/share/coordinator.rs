@@ -174,7 +174,7 @@ impl ShareCoordinator {
         &self,
         letters_start: impl Fn(TopicPartition) -> Offset,
     ) -> Result<Vec<(SharePartitionKey, i64)>, ErrorCode> {
-        Ok(self.shards.query_all(|machine, _| machine.awaiting_redrive(&letters_start)).await?.concat())
+        self.shards.collect_all(|machine, _| machine.awaiting_redrive(&letters_start)).await
     }
 
     /// For a partition whose log begins at `log_start`.
@@ -189,7 +189,7 @@ impl ShareCoordinator {
 
     /// The outcomes of all share partitions that this broker coordinates.
     pub async fn all_outcomes(&self) -> Result<Vec<(SharePartitionKey, ShareOutcomes)>, ErrorCode> {
-        Ok(self.shards.query_all(|machine, _| machine.all_outcomes()).await?.concat())
+        self.shards.collect_all(|machine, _| machine.all_outcomes()).await
     }
 
     /// The lowest offset of a log partition that any key still needs. A task deletes the records below it.

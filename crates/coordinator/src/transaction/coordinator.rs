@@ -125,7 +125,7 @@ impl TransactionCoordinator {
     /// The transactions of all shards on this broker. Fails with `CoordinatorLoadInProgress` while a shard is loading.
     pub async fn list(&self, list: ListTransactions) -> Result<Vec<ListedTransaction>, ErrorCode> {
         self.shards.check_complete()?;
-        Ok(self.shards.query_all(|machine, now| machine.list(&list, now.wall)).await?.concat())
+        self.shards.collect_all(|machine, now| machine.list(&list, now.wall)).await
     }
 
     /// The committed transactions that still lack markers: each transactional id with the time of its commit.

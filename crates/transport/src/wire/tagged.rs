@@ -100,6 +100,11 @@ pub const SQS_SECRET: i32 = 10_017;
 /// A broker has the partitions of a transaction synced, or asks a coordinator about its producers.
 pub const TRANSACTION: i32 = 10_020;
 
+/// A field of ListGroups, without a value, which the response repeats. It then lists only the groups that can be
+/// pruned, each with this field: the milliseconds since its last use, and the number of its offsets. In DeleteGroups,
+/// it has the milliseconds for which the groups must have been unused. The others get NON_EMPTY_GROUP.
+pub const UNUSED: i32 = 10_000;
+
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and
 /// earlier releases create nothing. In the response, the field confirms the restore.

@@ -63,6 +63,8 @@ const UNCHANGED: &[&str] = &[
     "kafka_server_kafkaserver_linux_disk_write_bytes",
     // Needs thousands of partitions.
     "drave_metrics_partitions_omitted",
+    // Needs many groups: see `groups::abandoned`.
+    "drave_metrics_groups_omitted",
     // Need records that a share group gives up: see `share_dead_letters`.
     "drave_sharegroup_dead_letters_total",
     "drave_sharegroup_stopped",

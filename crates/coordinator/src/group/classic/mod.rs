@@ -23,7 +23,7 @@ mod timers;
 
 use super::any::Group;
 use super::command::CommitOffsets;
-use super::records::{GroupEvent, OffsetCommit};
+use super::records::GroupEvent;
 use super::subscription;
 use common::types::{ErrorCode, Mono, Wall};
 pub use member::{GroupMember, MEMBER_OVERHEAD_BYTES, as_millis};
@@ -139,12 +139,12 @@ impl Group for ClassicGroup {
     }
 
     /// While the group has members, only the offsets of topics that a stable consumer group no longer reads expire.
-    fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall> {
+    fn retained_from(&self, committed_at: Wall) -> Option<Wall> {
         match self.state {
-            _ if self.protocol_type.is_none() => Some(commit.committed_at),
-            ClassicGroupState::Empty => Some(commit.committed_at).max(self.since),
+            _ if self.protocol_type.is_none() => Some(committed_at),
+            ClassicGroupState::Empty => Some(committed_at).max(self.since),
             ClassicGroupState::Stable if self.is_consumer() && self.knows_subscription() => {
-                Some(commit.committed_at)
+                Some(committed_at)
             }
             _ => None,
         }

@@ -23,7 +23,7 @@ pub mod records;
 use super::any::{Group, MemberEpochs};
 use super::classic::MEMBER_OVERHEAD_BYTES;
 use super::command::CommitOffsets;
-use super::records::{GroupEvent, OffsetCommit};
+use super::records::GroupEvent;
 use super::subscribed::{NameCounts, SubscribedTopics, count};
 use super::subscription;
 pub use assignor::Assignor;
@@ -121,8 +121,8 @@ impl Group for ConsumerProtocolGroup {
         subscription::CONSUMER.to_owned()
     }
 
-    fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall> {
-        Some(commit.committed_at).max(self.epoch.empty_since)
+    fn retained_from(&self, committed_at: Wall) -> Option<Wall> {
+        Some(committed_at).max(self.epoch.empty_since)
     }
 
     fn tombstones(&self, group: &str) -> Vec<GroupEvent> {

@@ -24,7 +24,7 @@ use super::classic::MEMBER_OVERHEAD_BYTES;
 use super::consumer::put;
 use super::consumer::records::GroupEpoch;
 use super::fields::PartitionSet;
-use super::records::{GroupEvent, OffsetCommit};
+use super::records::GroupEvent;
 use super::subscribed::SubscribedTopics;
 pub use assignor::SIMPLE;
 use command::{ShareGroupDescription, ShareMemberDescription};
@@ -94,8 +94,8 @@ impl Group for ShareProtocolGroup {
     }
 
     /// Offsets of an earlier group with the same id expire.
-    fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall> {
-        Some(commit.committed_at)
+    fn retained_from(&self, committed_at: Wall) -> Option<Wall> {
+        Some(committed_at)
     }
 
     fn tombstones(&self, group: &str) -> Vec<GroupEvent> {

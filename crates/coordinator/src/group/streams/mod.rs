@@ -22,7 +22,7 @@ use super::any::{Group, MemberEpochs};
 use super::classic::MEMBER_OVERHEAD_BYTES;
 use super::command::CommitOffsets;
 use super::consumer::put;
-use super::records::{GroupEvent, OffsetCommit};
+use super::records::GroupEvent;
 use super::subscribed::pairs_size;
 use common::types::{ErrorCode, Mono, TopicPartition, Wall};
 use plan::TopologyPlan;
@@ -113,8 +113,8 @@ impl Group for StreamsProtocolGroup {
         STREAMS.to_owned()
     }
 
-    fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall> {
-        Some(commit.committed_at).max(self.epoch.empty_since)
+    fn retained_from(&self, committed_at: Wall) -> Option<Wall> {
+        Some(committed_at).max(self.epoch.empty_since)
     }
 
     fn tombstones(&self, group: &str) -> Vec<GroupEvent> {

@@ -149,9 +149,9 @@ impl GroupCommand {
             GroupCommand::List(list) => {
                 call(ticket, GroupReply::List, |ticket| StepOutput::reply(ticket, machine.list(&list)))
             }
-            GroupCommand::Summarize => {
-                call(ticket, GroupReply::Summaries, |ticket| StepOutput::reply(ticket, machine.summaries()))
-            }
+            GroupCommand::Summarize => call(ticket, GroupReply::Summaries, |ticket| {
+                StepOutput::reply(ticket, machine.summaries_where(|_| true))
+            }),
             GroupCommand::DeleteGroup(group) => {
                 call(ticket, GroupReply::DeleteGroup, |ticket| machine.delete_group(&group, ticket, now))
             }

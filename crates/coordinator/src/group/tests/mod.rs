@@ -1,5 +1,6 @@
 //! Tests of the group state machine: text scenarios, random operations, and records written by Kafka.
 
+mod census;
 mod command;
 mod consumer_runner;
 mod consumer_soak;
