@@ -110,7 +110,12 @@ impl LocalSteps {
     async fn perform_for_mirror(&self, step: MirrorStep) -> Result<Bytes, ErrorCode> {
         let (groups, shares) = (&self.groups, &self.share_coordinator);
         match step {
-            MirrorStep::ReadOffsets { partition } => groups.stored_positions(partition).await.map(to_json),
+            MirrorStep::ReadOffsets { partition, topics: None } => {
+                groups.stored_positions(partition).await.map(to_json)
+            }
+            MirrorStep::ReadOffsets { partition, topics: Some(topics) } => {
+                groups.stored_positions_in(partition, &topics).await.map(to_json)
+            }
             MirrorStep::ReadShareStarts { partition } => {
                 shares.stored_positions(partition).await.map(to_json)
             }

@@ -5,7 +5,7 @@ use crate::LocalBroker;
 use crate::private_call::{Encoded, PrivateCall};
 use bytes::Bytes;
 use common::types::{
-    BrokerId, ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition,
+    BrokerId, ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition, Uuid,
 };
 use coordinator::group::backup::SavedOffset;
 use coordinator::mirrored::LastCopy;
@@ -18,7 +18,7 @@ use metadata::features::{has_format_5, has_format_6};
 use peer::{LeaderCallError, LeaderClient, LeaderRoute, ShareStateClient};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
@@ -127,7 +127,8 @@ pub enum BackupStep {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorStep {
-    ReadOffsets { partition: i32 },
+    // Releases before 0.7.0 neither send nor heed `topics`.
+    ReadOffsets { partition: i32, topics: Option<BTreeSet<Uuid>> },
     ReadShareStarts { partition: i32 },
     CopyOffsets { group: String, offsets: Vec<SavedOffset> },
     RemoveOffsets { group: String, partitions: Vec<TopicPartition> },
@@ -273,7 +274,7 @@ impl Steps {
     pub async fn ask_all_coordinators<T: DeserializeOwned>(
         &self,
         topic: &str,
-        step: fn(i32) -> BackupStep,
+        step: impl Fn(i32) -> BackupStep + Copy,
     ) -> Vec<StepResult<T>> {
         let count = self.broker.metadata.image().topics.by_name(topic).map_or(0, |it| it.partition_count());
         let ask = |partition: i32| {

@@ -60,25 +60,28 @@ impl Mirror {
         self.store_last_copies().await;
         let names = self.definition()?.options.groups.matcher()?;
         let mut groups = source.source_groups(&names, state == MirrorState::Promoting).await?;
-        let local = match self.local_positions().await {
+        let copies = self.copies().await;
+        let logs = followed_logs(&copies, all, state);
+        let local = match self.local_positions(&topics_of(&logs)).await {
             Err(_) if groups.is_empty() => return Ok(()),
             local => local?,
         };
-        let copies = self.copies().await;
-        let logs = followed_logs(&copies, all, state);
         // A listing omits the groups of an offline coordinator, and those that the user may not describe.
         for (group, is_share) in
             unlisted(&groups, &local, &logs).into_iter().filter(|it| names.matches(&it.0))
         {
             groups.push(source.unlisted_group(&group, is_share).await);
         }
-        let progress = self.source_progress(&groups, &copies, &logs, findings)?;
+        let progress = self.source_progress(groups, &copies, &logs, findings)?;
         arrival::note_stopped(&copies, &progress, findings);
         let failures = failures::read(source, &progress, &copies, state, findings).await?;
-        let plan = Plan::new(&progress, &progress.positions, &local, &logs);
-        if plan.changes.is_empty() {
+        let Plan { changes, kept } = Plan::new(&progress, &progress.positions, &local, &logs);
+        let is_current = changes.is_empty();
+        // Both can have an entry for every offset, and `merge_progress` computes them again.
+        drop((local, changes));
+        if is_current {
             self.progress.lock().await.waiting = None;
-            note_kept(plan.kept, findings);
+            note_kept(kept, findings);
             return self.follow_failures(&failures, all, state).await;
         }
         // A topic can be new since `all`, or deleted with its offsets.
@@ -104,7 +107,8 @@ impl Mirror {
         // As in `merge_progress`, the states are read under the lock.
         let memory = self.progress.lock().await;
         let logs = followed_logs(&self.copies().await, topics, state);
-        failures::store(self, found, &memory.complete(self.stored_positions().await?), &logs).await
+        failures::store(self, found, &memory.complete(self.stored_positions(&topics_of(&logs)).await?), &logs)
+            .await
     }
 
     async fn copies(&self) -> Copies {
@@ -117,7 +121,7 @@ impl Mirror {
 
     fn source_progress(
         &self,
-        groups: &[SourceGroup],
+        groups: Vec<SourceGroup>,
         copies: &Copies,
         logs: &LogRanges,
         findings: &mut SyncFindings,
@@ -128,7 +132,7 @@ impl Mirror {
             let offsets = match offsets {
                 Ok(offsets) => offsets,
                 Err(error) => {
-                    findings.group_failed(group, item_error(error, "Describe"));
+                    findings.group_failed(group, item_error(&error, "Describe"));
                     continue;
                 }
             };
@@ -163,7 +167,7 @@ impl Mirror {
         let mut memory = self.progress.lock().await;
         // The states are read under the lock, so that an older pass cannot undo that of a promotion.
         let logs = followed_logs(&self.copies().await, topics, state);
-        let local = memory.complete(self.stored_positions().await?);
+        let local = memory.complete(self.stored_positions(&topics_of(&logs)).await?);
         let Plan { mut changes, mut kept } = Plan::new(progress, safe, &local, &logs);
         self.check_removals(&mut changes)?;
         for (group, error) in self.write_changes(&changes, &mut memory).await {
@@ -210,7 +214,8 @@ impl Mirror {
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
         let mut memory = self.progress.lock().await;
-        let changes = plan::clamped(memory.complete(self.stored_positions().await?), ranges, resets_shares);
+        let stored = self.stored_positions(&topics_of(ranges)).await?;
+        let changes = plan::clamped(memory.complete(stored), ranges, resets_shares);
         for (group, error) in self.write_changes(&changes, &mut memory).await {
             findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));
         }
@@ -229,7 +234,7 @@ impl Mirror {
         let mut memory = self.progress.lock().await;
         let (image, names) = (self.image(), self.definition()?.options.groups.matcher()?);
         let mut changes = PositionChanges::new();
-        for (key, local) in memory.complete(self.stored_positions().await?) {
+        for (key, local) in memory.complete(self.stored_positions(topics).await?) {
             if topics.contains(&key.at.topic) && names.matches(&key.group) {
                 let last_copy = local.superseded(self.promoted_at(&image, key.at));
                 changes.insert(key, PositionChange::Remember(Some(last_copy)));
@@ -258,6 +263,10 @@ fn followed_logs(copies: &Copies, topics: &SourceTopics, state: MirrorState) -> 
         }
     }
     logs
+}
+
+fn topics_of(logs: &LogRanges) -> BTreeSet<Uuid> {
+    logs.keys().map(|at| at.topic).into_btree()
 }
 
 /// The groups with a last copy that are not among `listed`, each with whether it is a share group.

@@ -2,8 +2,11 @@
 
 use super::command::{CommitOffsets, CommitPartition, CommitReply, CommitTopic};
 use super::machine::{GroupMachine, GroupOutput};
+use super::offsets::CommittedTopics;
+use super::records::OffsetCommit;
 use crate::machine::{StepOutput, Ticket};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
+use metadata::MetadataImage;
 use serde::{Deserialize, Serialize};
 
 /// Backups store this type, so its fields are final.
@@ -14,24 +17,36 @@ pub struct SavedOffset {
     pub metadata: String,
 }
 
+/// The commits of a group that have an offset.
+pub(super) fn saved_in<'a>(
+    topics: &'a CommittedTopics,
+    image: &'a MetadataImage,
+) -> impl Iterator<Item = (TopicPartition, &'a OffsetCommit)> {
+    topics.iter().flat_map(move |(name, partitions)| {
+        partitions.iter().filter_map(move |(&partition, found)| {
+            let commit = &found.commit;
+            // The first release stored no topic id.
+            let topic =
+                if commit.topic_id.is_nil() { image.topics.by_name(name)?.id } else { commit.topic_id };
+            (commit.offset >= 0).then_some((TopicPartition { topic, partition }, commit))
+        })
+    })
+}
+
 impl GroupMachine {
     /// The committed offsets, by group.
     pub fn saved_offsets(&self) -> Vec<(String, Vec<SavedOffset>)> {
         let image = (self.metadata)();
-        let of_group = |group: &str| {
-            let saved = self.offsets.commits(group).into_iter().filter_map(|(name, partition, commit)| {
-                // The first release stored no topic id.
-                let topic =
-                    if commit.topic_id.is_nil() { image.topics.by_name(&name)?.id } else { commit.topic_id };
-                Some(SavedOffset {
-                    at: TopicPartition { topic, partition },
-                    offset: commit.offset,
-                    metadata: commit.metadata,
-                })
-            });
-            saved.filter(|saved| saved.offset >= 0).collect()
+        let of_group = |(group, topics): (&String, &CommittedTopics)| {
+            let mut saved = Vec::from_iter(saved_in(topics, &image).map(|(at, commit)| SavedOffset {
+                at,
+                offset: commit.offset,
+                metadata: commit.metadata.clone(),
+            }));
+            saved.shrink_to_fit();
+            (group.clone(), saved)
         };
-        let mut all: Vec<_> = self.offsets.all().map(|(group, _)| (group.clone(), of_group(group))).collect();
+        let mut all = Vec::from_iter(self.offsets.all().map(of_group));
         all.sort_by(|a, b| a.0.cmp(&b.0));
         all
     }

@@ -268,4 +268,16 @@ impl GroupCoordinator {
             .execute(partition, |machine, ticket, _| StepOutput::reply(ticket, machine.stored_positions()))
             .await
     }
+
+    /// The same, only in these topics.
+    pub async fn stored_positions_in(
+        &self,
+        partition: i32,
+        topics: &BTreeSet<Uuid>,
+    ) -> Result<Vec<StoredPosition>, ErrorCode> {
+        let read = |machine: &mut GroupMachine, ticket, _| {
+            StepOutput::reply(ticket, machine.stored_positions_where(|topic| topics.contains(&topic)))
+        };
+        self.shards.execute(partition, read).await
+    }
 }

@@ -1,26 +1,35 @@
 //! Committed offsets that follow a mirror's source, each with its last copy.
 
-use super::backup::SavedOffset;
+use super::backup::{SavedOffset, saved_in};
 use super::command::CommitReply;
 use super::machine::{GroupMachine, GroupOutput};
 use super::offsets::topic_of;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey};
 use crate::machine::{StepOutput, Ticket};
 use crate::mirrored::{LastCopy, StoredPosition};
-use common::types::{ErrorCode, Now, TopicPartition};
+use common::types::{ErrorCode, Now, TopicPartition, Uuid};
 
 impl GroupMachine {
     pub fn stored_positions(&self) -> Vec<StoredPosition> {
-        let mut found = vec![];
-        for (group, offsets) in self.saved_offsets() {
-            found.extend(offsets.into_iter().map(|SavedOffset { at, offset, metadata }| StoredPosition {
-                last_copy: self.last_copy(&group, at),
-                changed_at: self.commit_at(&group, at).map_or(0, |(_, commit)| commit.committed_at.unix_ms()),
-                group: group.clone(),
-                at,
-                offset,
-                metadata,
-            }));
+        self.stored_positions_where(|_| true)
+    }
+
+    /// The positions in the topics whose id is wanted.
+    pub fn stored_positions_where(&self, is_wanted: impl Fn(Uuid) -> bool) -> Vec<StoredPosition> {
+        let (image, mut found) = ((self.metadata)(), vec![]);
+        for (group, topics) in self.offsets.all() {
+            for (at, commit) in saved_in(topics, &image).filter(|(at, _)| is_wanted(at.topic)) {
+                // An offset of a deleted topic has neither a last copy nor a time.
+                let current = self.commit_at(group, at).map(|(_, current)| current);
+                found.push(StoredPosition {
+                    group: group.clone(),
+                    at,
+                    offset: commit.offset,
+                    metadata: commit.metadata.clone(),
+                    last_copy: current.and_then(|current| current.last_copy),
+                    changed_at: current.map_or(0, |current| current.committed_at.unix_ms()),
+                });
+            }
         }
         found
     }

@@ -116,11 +116,12 @@ impl GroupOffsets {
     }
 
     /// The committed offsets of `group`, without their sequence numbers.
-    pub fn commits(&self, group: &str) -> Vec<(String, i32, OffsetCommit)> {
-        let each = |(topic, partitions): (&String, &BTreeMap<i32, Box<SequencedCommit>>)| {
-            Vec::from_iter(partitions.iter().map(|(at, found)| (topic.clone(), *at, found.commit.clone())))
-        };
-        self.of(group).into_iter().flatten().flat_map(each).collect()
+    #[cfg(test)]
+    pub fn commits(&self, group: &str) -> Vec<(&String, i32, &OffsetCommit)> {
+        let topics = self.of(group).into_iter().flatten();
+        topics
+            .flat_map(|(topic, all)| all.iter().map(move |(at, found)| (topic, *at, &found.commit)))
+            .collect()
     }
 
     /// Whether an open transaction may still change this offset.

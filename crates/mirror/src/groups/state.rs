@@ -69,9 +69,9 @@ impl ProgressState {
                 Ok(()) => {}
             }
         }
+        let listed = groups.into_iter().map(|it| it.listed);
         let consumers =
-            groups.iter().filter(|it| self.groups.contains_key(&(it.listed.group.clone(), false)));
-        let consumers = Vec::from_iter(consumers.map(|it| it.listed.clone()));
+            Vec::from_iter(listed.filter(|it| self.groups.contains_key(&(it.group.clone(), false))));
         for SourceGroup { listed, offsets } in source.committed_offsets(consumers, true).await? {
             if offsets.is_err_and(|error| error.code() == Some(ErrorCode::UnstableOffsetCommit)) {
                 self.in_transaction.insert(listed.group);
@@ -137,7 +137,7 @@ impl ProgressState {
         for (at, log) in positions(&mirror.services, &ids).await {
             state.logs.extend(place(at).map(|place| (place, log.start..log.end)));
         }
-        let local = mirror.local_positions().await.unwrap_or_else(|error| {
+        let local = mirror.local_positions(&ids).await.unwrap_or_else(|error| {
             state.incomplete = Some(error.to_string());
             BTreeMap::new()
         });

@@ -6,7 +6,7 @@ use super::plan::{
 };
 use crate::Mirror;
 use common::btree::IntoBTree;
-use common::types::{LoadedShareState, SharePartitionKey, TopicPartition};
+use common::types::{LoadedShareState, SharePartitionKey, TopicPartition, Uuid};
 use coordinator::group::backup::SavedOffset;
 use coordinator::mirrored::{LastCopy, StoredPosition};
 use futures_util::future::{join_all, try_join_all};
@@ -15,7 +15,7 @@ use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use metadata::features::has_format_5;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const PARALLEL_GROUPS: usize = 16;
 /// With the longest metadata, they still fit into one batch.
@@ -68,18 +68,22 @@ impl Mirror {
         }
     }
 
-    pub(super) async fn local_positions(&self) -> StepResult<LocalPositions> {
-        let stored = self.stored_positions().await?;
+    pub(super) async fn local_positions(&self, topics: &BTreeSet<Uuid>) -> StepResult<LocalPositions> {
+        let stored = self.stored_positions(topics).await?;
         Ok(self.progress.lock().await.complete(stored))
     }
 
-    pub(super) async fn stored_positions(&self) -> StepResult<LocalPositions> {
+    /// Has at least the positions in these topics.
+    pub(super) async fn stored_positions(&self, topics: &BTreeSet<Uuid>) -> StepResult<LocalPositions> {
         let (offsets, starts) = if has_format_5(&self.image()) {
-            let offsets = |partition| BackupStep::Mirror(MirrorStep::ReadOffsets { partition });
+            let offsets = |partition| {
+                BackupStep::Mirror(MirrorStep::ReadOffsets { partition, topics: Some(topics.clone()) })
+            };
             let starts = |partition| BackupStep::Mirror(MirrorStep::ReadShareStarts { partition });
             (self.read_all(OFFSETS_TOPIC, offsets).await?, self.read_all(SHARE_STATE_TOPIC, starts).await?)
         } else {
-            self.positions_without_copies().await?
+            let (offsets, starts) = self.positions_without_copies().await?;
+            (vec![offsets], vec![starts])
         };
         let keyed = |is_share| {
             move |StoredPosition { group, at, offset, metadata, last_copy, changed_at }| {
@@ -89,7 +93,9 @@ impl Mirror {
                 )
             }
         };
-        Ok(offsets.into_iter().map(keyed(false)).chain(starts.into_iter().map(keyed(true))).into_btree())
+        // Each coordinator's list is freed as the map grows.
+        let offsets = offsets.into_iter().flatten().map(keyed(false));
+        Ok(offsets.chain(starts.into_iter().flatten().map(keyed(true))).into_btree())
     }
 
     /// The committed offsets and the start offsets, by the steps that release 0.4.0 knows.
@@ -106,12 +112,14 @@ impl Mirror {
         let committed = self.read_all::<(String, Vec<SavedOffset>)>(OFFSETS_TOPIC, |partition| {
             BackupStep::ReadOffsets { partition }
         });
-        for (group, saved) in committed.await? {
+        for (group, saved) in committed.await?.into_iter().flatten() {
             offsets
                 .extend(saved.into_iter().map(|it| position(group.clone(), it.at, it.offset, it.metadata)));
         }
         let shared = self.read_all(SHARE_STATE_TOPIC, |partition| BackupStep::ReadShareStates { partition });
-        for (SharePartitionKey { group, partition }, LoadedShareState { state, .. }) in shared.await? {
+        for (SharePartitionKey { group, partition }, LoadedShareState { state, .. }) in
+            shared.await?.into_iter().flatten()
+        {
             starts.extend(state.finished_end().map(|start| position(group, partition, start, String::new())));
         }
         Ok((offsets, starts))
@@ -120,10 +128,9 @@ impl Mirror {
     async fn read_all<T: DeserializeOwned>(
         &self,
         topic: &str,
-        step: fn(i32) -> BackupStep,
-    ) -> StepResult<Vec<T>> {
-        let read = self.services.steps.ask_all_coordinators::<Vec<T>>(topic, step).await;
-        Ok(read.into_iter().collect::<StepResult<Vec<_>>>()?.into_iter().flatten().collect())
+        step: impl Fn(i32) -> BackupStep + Copy,
+    ) -> StepResult<Vec<Vec<T>>> {
+        self.services.steps.ask_all_coordinators(topic, step).await.into_iter().collect()
     }
 
     /// Returns the errors by group.

@@ -159,3 +159,15 @@ fn only_a_group_that_nothing_has_used_or_needs_is_pruned() {
     let tally = |groups| GroupTally { groups, offsets: groups * PARTITIONS };
     assert_eq!((counts.unused, counts.unused_within_a_day), (tally(2), tally(1)));
 }
+
+#[test]
+fn a_mirror_copies_nothing_of_the_groups_in_other_topics() {
+    let allocations = [20, 200].map(|count| {
+        let mut groups = Groups::new();
+        groups.abandon(count);
+        let machine = &groups.0.driver.machine;
+        assert_eq!(machine.stored_positions_where(|_| true).len(), count * PARTITIONS);
+        ALLOCATOR.allocations(|| assert_eq!(machine.stored_positions_where(|_| false), []))
+    });
+    assert_eq!(allocations, [0; 2]);
+}
