@@ -135,6 +135,7 @@ pub fn spawn(
         seam::spawn(share_stats::run(services.clone())),
         seam::spawn(share_outcomes::run(services.clone())),
         seam::spawn(queues::count_dead_letters(services.clone())),
+        seam::spawn(queues::recover_merged_ranges(services.clone())),
     ];
     let graceful = vec![
         // Makes the partitions on disk match the metadata.

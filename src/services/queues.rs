@@ -16,7 +16,7 @@ use super::Services;
 use common::problems::{Problem, shell_word};
 use common::seam;
 use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateSummary, counted};
-pub use dead_letters::{count_dead_letters, letters_start};
+pub use dead_letters::{count_dead_letters, letters_start, recover_merged_ranges};
 pub use expiry::expire_records;
 use futures_util::future::join_all;
 use metadata::controller::SHARE_STATE_TOPIC;

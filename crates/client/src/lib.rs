@@ -63,7 +63,7 @@ pub use queue_plan::{FOREVER, QueuePlan, QueuePlanError, QueueSpec, sqs_schedule
 pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
-pub use reopen::RedriveOutcome;
+pub use reopen::{GivenUpList, RedriveOutcome, offset_runs};
 pub use share_backlog::{ShareBacklog, ShareHistoryCounts, SourceFailures};
 pub use share_groups::{DescribedShareGroup, SharedOffsets};
 pub use share_membership::ShareMembership;

@@ -19,7 +19,7 @@ pub use coordinator_partition::coordinator_partition;
 pub use error_code::ErrorCode;
 pub use fetch_order::{FetchOrder, PartitionTurn};
 pub use given_up::{
-    GivenUpIndex, GivenUpRange, LoadedShareState, RedriveSource, ShareHistory, ShareStateChange,
+    GivenUpIndex, GivenUpRange, LetterSpan, LoadedShareState, RedriveSource, ShareHistory, ShareStateChange,
 };
 pub use host_lookup::look_up;
 pub use lag_trend::LagTrend;

@@ -282,6 +282,11 @@ impl ShareStateClient {
         features::has_format_4(&self.metadata.peek())
     }
 
+    /// Whether every node can read spans of dead letters among those records.
+    pub fn stores_spans(&self) -> bool {
+        features::has_format_7(&self.metadata.peek())
+    }
+
     pub async fn delete(&self, key: SharePartitionKey) -> Result<(), ErrorCode> {
         self.call(ShareStateRequest::Delete { key }).await.map(|_| ())
     }

@@ -1,9 +1,16 @@
 //! The leader's index of the records that the group has given up, with the changes that are not yet written.
 
+mod spans;
+
 use crate::offsets::OffsetRange;
 use common::types::{GivenUpIndex, GivenUpRange, Offset, RedriveSource, TopicPartition};
+use spans::Packing;
+pub use spans::{
+    FoundLetter, FoundLetters, IndexRead, IndexReply, IndexSizes, LetterSearch, MergedRecords,
+    RecoveredRecords,
+};
 
-/// The most ranges in the index. A snapshot of the share coordinator contains all of them.
+/// The ranges of a full index. A snapshot of the share coordinator contains all of them.
 pub const MAX_RANGES: usize = 50_000;
 /// The same for a group without a dead-letter topic, which can redrive only single records.
 pub const MAX_RANGES_WITHOUT_LETTERS: usize = 1_000;
@@ -21,11 +28,14 @@ pub struct Failures {
     letters_start: Option<(TopicPartition, Offset)>,
     /// Records with a copy that a redrive has not found in the log, although it has older ones.
     lost: GivenUpIndex,
+    packing: Packing,
 }
 
 impl Failures {
     pub fn stored(index: GivenUpIndex) -> Failures {
-        Failures { index, ..Failures::default() }
+        let mut failures = Failures { index, ..Failures::default() };
+        failures.packing.retained_from = Some(0);
+        failures
     }
 
     /// Begins the index of a group whose outcomes below `end` are unknown.
@@ -53,7 +63,7 @@ impl Failures {
     /// Notes that the log has no records at these offsets, and forgets those without a copy.
     pub fn missing(&mut self, offsets: OffsetRange) {
         for range in Vec::from_iter(self.within(offsets)) {
-            if range.is_copied() {
+            if range.letters().is_some() {
                 self.lost.apply(range);
             } else {
                 self.set(GivenUpRange { source: None, ..range });
@@ -78,7 +88,8 @@ impl Failures {
 
     pub fn log_start_moved(&mut self, log_start: Offset) {
         if log_start > self.log_start {
-            let deleted = self.index.within(self.log_start, log_start - 1).filter(|range| !range.is_copied());
+            let deleted =
+                self.index.within(self.log_start, log_start - 1).filter(|range| range.letters().is_none());
             deleted
                 .collect::<Vec<_>>()
                 .into_iter()
@@ -98,27 +109,42 @@ impl Failures {
         if self.letters_start.replace((at, start)) == Some((at, start)) {
             return;
         }
-        let is_gone = |range: &GivenUpRange| match range.source {
-            Some(RedriveSource::Copy { at: own, shift, .. }) if own == at => range.last + shift < start,
-            Some(RedriveSource::Copy { at: other, .. }) => !exists(other),
-            _ => false,
+        let is_gone = |range: &GivenUpRange| {
+            range.letters().is_some_and(|own| if own.at == at { own.last < start } else { !exists(own.at) })
         };
         let gone: Vec<_> = self.index.within(0, self.log_start - 1).filter(is_gone).collect();
         gone.into_iter().for_each(|range| self.set(GivenUpRange { source: None, ..range }));
     }
 
-    /// Joins the oldest ranges in the log if there are more than `max`. The outcomes between them become unknown, but
-    /// no record is lost: a queue retains all of them. Ranges below `from` stay, as a queue may be deleting them.
-    pub fn limit(&mut self, max: usize, from: Offset) {
+    /// Makes room in a full index that spans cannot shrink. `start` is the start offset of the group.
+    pub fn limit(&mut self, has_dead_letter_topic: bool, start: Offset) {
+        if !has_dead_letter_topic {
+            self.merge(MAX_RANGES_WITHOUT_LETTERS, self.log_start, start);
+        } else if !self.stores_spans() {
+            self.merge(MAX_RANGES, self.log_start, start);
+        } else if self.index.range_count() > MAX_RANGES && !self.is_packing() {
+            // Only ranges that a queue retains anyway, because of an earlier record without a copy.
+            let retained = self.index.within(self.log_start, Offset::MAX).find(GivenUpRange::is_retained);
+            retained.into_iter().for_each(|retained| self.merge(MAX_RANGES, retained.last + 1, start));
+        }
+    }
+
+    /// Joins the oldest ranges from `from` on if there are more than `max`. The outcomes between them become unknown,
+    /// but no record is lost: a queue retains all of them. Copies below `start` stay, as a queue may be deleting their
+    /// records.
+    fn merge(&mut self, max: usize, from: Offset, start: Offset) {
         let Some(excess) = self.index.range_count().checked_sub(max + 1) else { return };
-        let copied = self.index.within(self.log_start, from - 1).filter(GivenUpRange::is_copied).last();
-        let first = copied.map_or(self.log_start, |range| range.last + 1);
+        let copied = self.index.within(from, start - 1).filter(|range| range.letters().is_some()).last();
+        let first = copied.map_or(from, |range| range.last + 1);
         let oldest: Vec<_> = self.index.within(first, Offset::MAX).take(excess + 2 + max / 8).collect();
         let (Some(first), Some(last)) = (oldest.first(), oldest.last()) else { return };
         let has_letter = oldest.iter().any(|range| range.source != Some(RedriveSource::Log));
         let source = Some(if has_letter { RedriveSource::Merged } else { RedriveSource::Log });
         if oldest.len() > 1 || first.source != source {
             self.set(GivenUpRange { first: first.first, last: last.last, source });
+            if has_letter {
+                self.packing.retained_from = Some(self.log_start);
+            }
         }
     }
 
@@ -176,11 +202,24 @@ mod tests {
     }
 
     #[test]
-    fn a_full_index_retains_new_records_and_forgets_no_copy_that_is_needed() {
+    fn a_merge_retains_new_records_and_forgets_no_copy_that_is_needed() {
         let mut failures = copied(5);
         failures.log_start_moved(5);
-        failures.limit(2, 15);
+        failures.merge(2, 5, 15);
         assert_eq!(shown(&failures), [(0, 0, false), (10, 10, false), (20, 40, true)]);
+    }
+
+    #[test]
+    fn with_spans_only_ranges_after_a_retained_record_are_merged() {
+        let count = MAX_RANGES as i64 + 10;
+        let mut failures = copied(count);
+        failures.enable_spans(IndexSizes { ranges: usize::MAX / 2, ..IndexSizes::USUAL });
+        failures.limit(true, 0);
+        assert_eq!(failures.index.range_count() as i64, count);
+        failures.set(OffsetRange::single(15).with_source(Some(RedriveSource::Retained)));
+        failures.limit(true, 0);
+        assert_eq!(shown(&failures)[..3], [(0, 0, false), (10, 10, false), (15, 15, true)]);
+        assert!(failures.index.range_count() < MAX_RANGES);
     }
 
     #[test]

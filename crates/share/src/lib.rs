@@ -32,6 +32,7 @@ mod tests;
 
 pub use budget::OrderBudget;
 pub use delivery::DeadLetterReason;
+pub use failures::{FoundLetter, FoundLetters, LetterSearch, MergedRecords, RecoveredRecords};
 pub use key_index::HashedKey;
 pub use limits::ShareLimits;
 pub use offsets::OffsetRange;

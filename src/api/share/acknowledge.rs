@@ -8,7 +8,10 @@ use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::{Api, ApiReply, Handled};
 use crate::services::queues::letters_start;
-use common::types::{ErrorCode, GivenUpRange, Offset, RedriveSource, TopicPartition};
+use crate::services::share_groups::dead_letters::count_span;
+use common::types::{
+    ErrorCode, GivenUpRange, LetterSpan, Offset, RedriveSource, SharePartitionKey, TopicPartition,
+};
 use coordinator::group::consumer::records::by_topic;
 use share::RedriveReply;
 use share::leader::FINAL_EPOCH;
@@ -21,6 +24,9 @@ use transport::messages::share_acknowledge_response::{
 use transport::messages::{BrokerId, ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use transport::wire::fetch_response::Endpoint;
 use transport::wire::tagged;
+
+/// The most cut spans of a partition whose dead letters one request reads. The others report an upper limit.
+const MAX_COUNTED_SPANS: usize = 16;
 
 impl Api for ShareAcknowledgeRequest {
     async fn handle(self, cx: Context) -> Handled<ShareAcknowledgeResponse> {
@@ -36,9 +42,10 @@ impl Api for ShareAcknowledgeRequest {
         let cx = cx.parked();
         Ok(ApiReply::of(async move {
             let mut outcomes = staged.outcomes().await;
-            for (_, outcome) in &mut outcomes {
+            for (at, outcome) in &mut outcomes {
                 if let Ok(Some(RedriveReply::Listed { log_start, given_up, .. })) = outcome {
-                    remove_deleted(&cx, *log_start, given_up).await;
+                    let key = SharePartitionKey { group: session.group.clone(), partition: *at };
+                    remove_deleted(&cx, key, *log_start, given_up).await;
                 }
             }
             response(&cx, outcomes, lock_duration)
@@ -51,17 +58,45 @@ impl Api for ShareAcknowledgeRequest {
     }
 }
 
-/// Removes the records below `log_start` whose dead letters are known to be deleted too.
-async fn remove_deleted(cx: &Context, log_start: Offset, given_up: &mut Vec<GivenUpRange>) {
-    let mut starts = BTreeMap::new();
-    for range in given_up.iter_mut().filter(|range| range.first < log_start) {
-        let Some(RedriveSource::Copy { at, shift, .. }) = range.source else { continue };
-        if let Entry::Vacant(unknown) = starts.entry(at) {
-            unknown.insert(letters_start(&cx.node.services, at).await);
+/// Removes the records below `log_start` whose dead letters are known to be deleted too, and counts those that remain
+/// in each span.
+async fn remove_deleted(
+    cx: &Context,
+    key: SharePartitionKey,
+    log_start: Offset,
+    given_up: &mut Vec<GivenUpRange>,
+) {
+    let (services, mut starts, mut reads) = (&cx.node.services, BTreeMap::new(), 0..MAX_COUNTED_SPANS);
+    for range in given_up.iter_mut().filter(|range| range.first < log_start || range.is_span()) {
+        let Some(letters) = range.letters() else { continue };
+        if let Entry::Vacant(unknown) = starts.entry(letters.at) {
+            unknown.insert(letters_start(services, letters.at).await);
         }
-        range.first = starts[&at].saturating_sub(shift).clamp(range.first, log_start);
+        let start = starts[&letters.at];
+        if let Some(RedriveSource::Copy { shift, .. }) = range.source {
+            range.first = start.saturating_sub(shift).clamp(range.first, log_start);
+            continue;
+        }
+        let mut records = range.span_records(start);
+        if records.is_none() && reads.next().is_some() {
+            records = count_span(&services.share_state, &key, *range).await;
+        }
+        let records = records.map_or(letters.records, |records| records as u32);
+        range.source = Some(RedriveSource::Span(LetterSpan { records, ..letters }));
     }
-    given_up.retain(|range| range.first <= range.last);
+    given_up.retain(|range| range.max_records() > 0);
+}
+
+/// Adds the fields for the records that can return.
+fn with_given_up(data: PartitionData, start: Offset, given_up: Vec<GivenUpRange>) -> PartitionData {
+    let (spans, runs): (Vec<_>, Vec<_>) = given_up.into_iter().partition(GivenUpRange::is_span);
+    let numbers = [start].into_iter().chain(runs.iter().flat_map(|range| [range.first, range.last]));
+    let data = data.with_unknown_tagged_field(tagged::GIVEN_UP, tagged::encode_numbers(numbers));
+    if spans.is_empty() {
+        return data;
+    }
+    let numbers = spans.iter().flat_map(|span| [span.first, span.last, span.max_records()]);
+    data.with_unknown_tagged_field(tagged::GIVEN_UP_SPANS, tagged::encode_numbers(numbers))
 }
 
 fn acknowledgements(request: &ShareAcknowledgeRequest) -> Result<PartitionAcknowledgements<'_>, ErrorCode> {
@@ -91,9 +126,7 @@ fn response(
         let code = match outcome {
             Ok(None) => return data,
             Ok(Some(RedriveReply::Listed { start, given_up, .. })) => {
-                let numbers =
-                    [start].into_iter().chain(given_up.iter().flat_map(|range| [range.first, range.last]));
-                return data.with_unknown_tagged_field(tagged::GIVEN_UP, tagged::encode_numbers(numbers));
+                return with_given_up(data, start, given_up);
             }
             Ok(Some(RedriveReply::Counts(counts))) => {
                 let counts = tagged::encode_numbers([counts.changed, counts.deleted, counts.skipped]);

@@ -6,6 +6,8 @@
 
 mod batch;
 mod copy;
+mod recovery;
+mod search;
 
 use crate::services::leaders::internal_producer::InternalProducer;
 use crate::services::topics::auto_create;
@@ -20,10 +22,17 @@ use config::{CompressionType, GroupDeadLetters, is_queue};
 use futures_util::future::{BoxFuture, FutureExt};
 use host::configs;
 use host::copy_permission::CopySetting;
+use host::metadata_wait::catch_up;
 use metadata::image::ConfigResource;
 use peer::ShareStateClient;
-use share::leader::{DeadLetterTopics, GivenUpRecords};
-use share::{CopiedRecords, WrittenLetters};
+use recovery::LetterComparison;
+use search::{LetterCollector, LetterOrigin};
+pub(crate) use search::{count_span, letters_key};
+use share::leader::{DeadLetterTopics, GivenUpRecords, ShareLog};
+use share::{
+    CopiedRecords, FoundLetters, LetterSearch, MergedRecords, OffsetRange, RecoveredRecords, WrittenLetters,
+};
+use std::hash::RandomState;
 use std::sync::Arc;
 use storage::sync::Mutex;
 
@@ -92,19 +101,61 @@ impl DeadLetterTopics for DeadLetterProducer {
     ) -> BoxFuture<'static, Result<Vec<Bytes>, String>> {
         async move {
             let CopiedRecords { at, epoch, offsets } = copies;
-            let image = self.producer.broker.metadata.image();
-            let Some(topic) = image.topics.by_id(at.topic) else {
-                let waits = "the dead-letter topic was deleted, but can still be restored";
-                return if self.exists(at) { Err(waits.to_owned()) } else { Ok(vec![]) };
-            };
+            let Some(name) = self.name_of(at)? else { return Ok(vec![]) };
             let first = offsets[0].1;
             let last = offsets.iter().fold(first, |last, (_, letter)| last.max(*letter));
-            let letters = SharePartitionKey { partition: at, ..key.clone() };
-            let failure = |code| format!("partition {}-{}: {code}", topic.name, at.partition);
-            let read = self.leaders.dead_letters(letters, first, last).await.map_err(failure)?;
+            let failure = |code| format!("partition {name}: {code}");
+            let read = self.leaders.dead_letters(letters_key(at), first, last).await.map_err(failure)?;
             let restored =
                 seam::run_blocking(move || copy::restore(&key, &read.into(), epoch, &offsets)).await;
             restored.ok_or_else(|| failure(ErrorCode::CorruptMessage))
+        }
+        .boxed()
+    }
+
+    fn find(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+        search: LetterSearch,
+    ) -> BoxFuture<'static, Result<FoundLetters, String>> {
+        async move {
+            let Some(name) = self.name_of(search.at)? else {
+                return Ok(FoundLetters { letters: vec![], last: search.records.last });
+            };
+            search::find(&self.leaders, &key, search)
+                .await
+                .map_err(|code| format!("partition {name}: {code}"))
+        }
+        .boxed()
+    }
+
+    fn recover(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+        log: Arc<dyn ShareLog>,
+        epoch: LeaderEpoch,
+        MergedRecords { records, previous, limit }: MergedRecords,
+    ) -> BoxFuture<'static, Result<Option<RecoveredRecords>, String>> {
+        async move {
+            // A former leader of the dead-letter topic would lack the latest dead letters.
+            catch_up(&self.producer.broker.metadata).await.map_err(|code| format!("the metadata: {code}"))?;
+            let Destination { topic, at, batch } = self.destination(&key).await?;
+            // If the destination has changed, the dead letters may be in either partition.
+            let has_all = at.topic != key.partition.topic && previous.is_none_or(|previous| previous == at);
+            let Some((source, max_bytes)) = batch.copied().filter(|_| has_all) else { return Ok(None) };
+            let failure = |code| format!("topic {topic}: {code}");
+            let (first, end) = self.leaders.bounds(letters_key(at), None).await.map_err(failure)?;
+            let letters = OffsetRange { first, last: end - 1 };
+            let search = LetterSearch { at, epoch: LeaderEpoch(i32::MAX), letters, records, limit };
+            let mut found =
+                LetterCollector::new(&key, LetterOrigin::Topic(source, key.partition.topic), search);
+            found.hasher = Some(RandomState::new());
+            let found = found.read(&self.leaders).await.map_err(failure)?;
+            let Some(comparison) = LetterComparison::new(found, max_bytes) else { return Ok(None) };
+            comparison
+                .run(log, epoch)
+                .await
+                .map_err(|code| format!("the original records cannot be read: {code}"))
         }
         .boxed()
     }
@@ -117,6 +168,17 @@ impl DeadLetterTopics for DeadLetterProducer {
 impl DeadLetterProducer {
     pub fn new(producer: InternalProducer, leaders: Arc<ShareStateClient>) -> DeadLetterProducer {
         DeadLetterProducer { producer, leaders, cycle_warning: Mutex::default() }
+    }
+
+    /// `topic-partition` for a partition with dead letters. `None` if it is deleted for good.
+    fn name_of(&self, at: TopicPartition) -> Result<Option<String>, String> {
+        match self.producer.broker.metadata.image().topics.by_id(at.topic) {
+            Some(topic) => Ok(Some(format!("{}-{}", topic.name, at.partition))),
+            None if self.exists(at) => {
+                Err("the dead-letter topic was deleted, but can still be restored".into())
+            }
+            None => Ok(None),
+        }
     }
 
     /// A record of the dead-letter topic serves as its own dead letter. Another one would be delivered and fail again,

@@ -1,6 +1,6 @@
 //! Share groups (KIP-932): their state, offsets, dead letters and statistics.
 
-pub(super) mod dead_letters;
+pub(crate) mod dead_letters;
 pub mod share_offsets;
 pub mod share_outcomes;
 pub mod share_state;

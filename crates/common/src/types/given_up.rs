@@ -19,6 +19,23 @@ pub enum RedriveSource {
     Copy { at: TopicPartition, shift: i64, epoch: LeaderEpoch },
     /// Like `Retained`, for ranges that were merged in a full index. The group has accepted some of these records.
     Merged,
+    /// Like `Copy`, but only for the records that these dead letters name. Since `drave.version` 9.
+    Span(LetterSpan),
+}
+
+/// The part of a dead-letter topic's partition that has the copies of a range's failed records. It can also have dead
+/// letters of other ranges and share partitions. If several name one record, the last one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LetterSpan {
+    pub at: TopicPartition,
+    /// The dead letters were written in this leader epoch or before.
+    pub epoch: LeaderEpoch,
+    /// The offsets of the range's first and last dead letter.
+    pub first: Offset,
+    pub last: Offset,
+    /// The number of failed records while the range has `width` offsets. A seek or a truncation can cut it.
+    pub records: u32,
+    pub width: i64,
 }
 
 /// Consecutive records with the same source. `None` removes them from the index.
@@ -81,6 +98,12 @@ impl GivenUpIndex {
         parts.filter(|part| part.first <= part.last)
     }
 
+    /// The complete range that contains an offset.
+    pub fn range_at(&self, offset: Offset) -> Option<GivenUpRange> {
+        let (&first, &(last, source)) = self.0.range(..=offset).next_back()?;
+        (offset <= last).then_some(GivenUpRange { first, last, source: Some(source) })
+    }
+
     pub fn apply(&mut self, GivenUpRange { mut first, mut last, source }: GivenUpRange) {
         // Includes the neighbours, which may have the same source.
         let touched = self.0.range(..=last.saturating_add(1)).rev();
@@ -109,6 +132,63 @@ impl GivenUpRange {
 
     pub fn is_retained(&self) -> bool {
         matches!(self.source, Some(RedriveSource::Retained | RedriveSource::Merged))
+    }
+
+    pub fn is_merged(&self) -> bool {
+        self.source == Some(RedriveSource::Merged)
+    }
+
+    pub fn is_span(&self) -> bool {
+        matches!(self.source, Some(RedriveSource::Span(_)))
+    }
+
+    fn width(&self) -> i64 {
+        (self.last - self.first).saturating_add(1)
+    }
+
+    /// The dead letters that contain the records, if there are any.
+    pub fn letters(&self) -> Option<LetterSpan> {
+        match self.source? {
+            RedriveSource::Copy { at, shift, epoch } => {
+                let [first, last] = [self.first, self.last].map(|offset| offset.saturating_add(shift));
+                let records = u32::try_from(self.width()).unwrap_or(u32::MAX);
+                Some(LetterSpan { at, epoch, first, last, records, width: self.width() })
+            }
+            RedriveSource::Span(span) => Some(span),
+            RedriveSource::Log | RedriveSource::Retained | RedriveSource::Merged => None,
+        }
+    }
+
+    /// The range in a cluster that has its dead letters at the same offsets of another partition, up to another leader
+    /// epoch. `None`: the cluster lacks them, so a queue retains the records.
+    pub fn with_letters_in(self, place: Option<(TopicPartition, LeaderEpoch)>) -> GivenUpRange {
+        use RedriveSource::{Copy, Merged, Retained, Span};
+        let source = self.source.map(|source| match (source, place) {
+            (Copy { shift, .. }, Some((at, epoch))) => Copy { at, shift, epoch },
+            (Copy { .. }, None) => Retained,
+            (Span(span), Some((at, epoch))) => Span(LetterSpan { at, epoch, ..span }),
+            (Span(_), None) => Merged,
+            (other, _) => other,
+        });
+        GivenUpRange { source, ..self }
+    }
+
+    /// An upper limit of its failed records.
+    pub fn max_records(&self) -> i64 {
+        match self.source {
+            Some(RedriveSource::Span(span)) => self.width().min(span.records.into()),
+            _ => self.width(),
+        }
+    }
+
+    /// The failed records of a span whose dead letters are deleted below `letters_start`. `None` if only reading them
+    /// can tell, and for other ranges.
+    pub fn span_records(&self, letters_start: Offset) -> Option<i64> {
+        let Some(RedriveSource::Span(span)) = self.source else { return None };
+        if span.last < letters_start {
+            return Some(0);
+        }
+        (span.first >= letters_start && span.width == self.width()).then_some(span.records.into())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The interface of the share coordinator for the rest of the broker.
 
 use super::config::ShareStateConfig;
-use super::counts::ShareCounts;
+use super::counts::{AwaitingRedrive, ShareCounts};
 use super::machine::{ShareStateMachine, ShareStateStep};
 use crate::group::hash;
 use crate::log::ShardLog;
@@ -167,6 +167,14 @@ impl ShareCoordinator {
     /// See [`ShareStateMachine::given_up`].
     pub async fn given_up(&self, key: SharePartitionKey) -> Result<Option<Vec<GivenUpRange>>, ErrorCode> {
         self.run(key, |machine, key, _| Ok((machine.given_up(&key), vec![]))).await
+    }
+
+    /// See [`ShareStateMachine::dead_lettered`]. Fails while a shard is loading.
+    pub async fn dead_lettered(
+        &self,
+        letters_start: impl Fn(TopicPartition) -> Offset,
+    ) -> Result<Vec<(SharePartitionKey, AwaitingRedrive)>, ErrorCode> {
+        Ok(self.shards.query_all(|machine, _| machine.dead_lettered(&letters_start)).await?.concat())
     }
 
     /// See [`ShareStateMachine::awaiting_redrive`]. Fails while a shard is loading.

@@ -32,33 +32,56 @@ impl ShareCounts {
                 counts.redriven += waiting(first, last.min(log_start - 1));
             }
             if source != Some(RedriveSource::Log) {
-                counts.given_up += last - first + 1 - waiting(first, last);
+                counts.given_up += range.max_records().min(last - first + 1 - waiting(first, last));
             }
         }
         counts
     }
 }
 
-/// The dead-lettered records that have not returned. `letters_start` gives the log start offset of a partition of a
-/// dead-letter topic: the copies below it are deleted.
-pub(super) fn awaiting_redrive(
-    snapshot: &ShareStateSnapshot,
-    letters_start: impl Fn(TopicPartition) -> Offset,
-) -> i64 {
-    let count = |GivenUpRange { first, last, source }| {
-        let first = match source? {
-            RedriveSource::Log => return None,
-            RedriveSource::Copy { at, shift, .. } => first.max(letters_start(at).saturating_sub(shift)),
-            RedriveSource::Retained | RedriveSource::Merged => first,
-        };
-        (first <= last).then(|| last - first + 1 - waiting(&snapshot.state, first, last))
-    };
-    snapshot
-        .history
-        .iter()
-        .flat_map(|history| history.given_up.within(0, Offset::MAX))
-        .filter_map(count)
-        .sum()
+/// The dead-lettered records that have not returned.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AwaitingRedrive {
+    pub records: i64,
+    /// Further ones are in these spans, which were cut. Only reading their dead letters can tell how many.
+    pub cut_spans: Vec<GivenUpRange>,
+    /// An unknown number of further ones are in merged ranges.
+    pub has_merged: bool,
+}
+
+impl AwaitingRedrive {
+    /// `letters_start` gives the log start offset of a partition of a dead-letter topic: the copies below it are
+    /// deleted.
+    pub(super) fn of(
+        snapshot: &ShareStateSnapshot,
+        letters_start: impl Fn(TopicPartition) -> Offset,
+    ) -> AwaitingRedrive {
+        let (state, mut found) = (&snapshot.state, AwaitingRedrive::default());
+        for mut range in snapshot.history.iter().flat_map(|history| history.given_up.within(0, Offset::MAX)) {
+            let GivenUpRange { first, last, source } = range;
+            let ended_from =
+                |first| if first > last { 0 } else { last - first + 1 - waiting(state, first, last) };
+            match source {
+                None | Some(RedriveSource::Log) => {}
+                Some(RedriveSource::Retained) => found.records += ended_from(first),
+                Some(RedriveSource::Copy { at, shift, .. }) => {
+                    found.records += ended_from(first.max(letters_start(at).saturating_sub(shift)));
+                }
+                Some(RedriveSource::Merged) => found.has_merged = true,
+                Some(RedriveSource::Span(span)) => {
+                    // Only a seek returns the records of a span, and then all from the start offset on.
+                    if waiting(state, first, last) > 0 {
+                        range.last = state.start_offset.unwrap_or(0) - 1;
+                    }
+                    match range.span_records(letters_start(span.at)) {
+                        Some(records) => found.records += records,
+                        None => found.cut_spans.extend((first <= range.last).then_some(range)),
+                    }
+                }
+            }
+        }
+        found
+    }
 }
 
 /// The records from `first` to `last` that are yet to be delivered.

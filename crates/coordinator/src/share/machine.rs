@@ -1,7 +1,7 @@
 //! The state machine of one `__share_group_state` partition.
 
 use super::config::ShareStateConfig;
-use super::counts::{ShareCounts, awaiting_redrive};
+use super::counts::{AwaitingRedrive, ShareCounts};
 use super::record::{ShareStateEvent, ShareStateSnapshot, ShareStateUpdate, UNKNOWN_COUNT};
 use super::{batches, history};
 use crate::group::records::STRING_MAX_BYTES;
@@ -260,17 +260,26 @@ impl ShareStateMachine {
         Some(history.given_up.within(0, Offset::MAX).collect())
     }
 
-    /// The share partitions with dead letters that await a redrive, and their numbers. `letters_start` gives the log
-    /// start offset of a partition of a dead-letter topic.
+    /// The share partitions with dead letters that await a redrive. `letters_start` gives the log start offset of a
+    /// partition of a dead-letter topic.
+    pub fn dead_lettered(
+        &self,
+        letters_start: impl Fn(TopicPartition) -> Offset,
+    ) -> Vec<(SharePartitionKey, AwaitingRedrive)> {
+        let found = self.snapshots.values().filter_map(|key| {
+            let found = AwaitingRedrive::of(&self.partitions.get(key)?.snapshot, &letters_start);
+            (found != AwaitingRedrive::default()).then(|| (key.clone(), found))
+        });
+        found.collect()
+    }
+
+    /// Only the known numbers of [`ShareStateMachine::dead_lettered`].
     pub fn awaiting_redrive(
         &self,
         letters_start: impl Fn(TopicPartition) -> Offset,
     ) -> Vec<(SharePartitionKey, i64)> {
-        let counted = self.snapshots.values().filter_map(|key| {
-            let count = awaiting_redrive(&self.partitions.get(key)?.snapshot, &letters_start);
-            (count > 0).then(|| (key.clone(), count))
-        });
-        counted.collect()
+        let counted = self.dead_lettered(letters_start).into_iter().map(|(key, found)| (key, found.records));
+        counted.filter(|(_, records)| *records > 0).collect()
     }
 
     pub fn outcomes(&self, key: &SharePartitionKey) -> Option<ShareOutcomes> {

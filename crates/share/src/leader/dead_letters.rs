@@ -1,10 +1,12 @@
 //! The topics for dead letters, as the leaders of partitions use them (KIP-1191).
 
 use super::log::ShareLog;
-use crate::{CopiedRecords, DeadLetters, WrittenLetters};
+use crate::{
+    CopiedRecords, DeadLetters, FoundLetters, LetterSearch, MergedRecords, RecoveredRecords, WrittenLetters,
+};
 use bytes::Bytes;
 use common::types::{LeaderEpoch, SharePartitionKey, TopicPartition};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt, ready};
 use std::sync::Arc;
 
 /// Records that a group gives up, and the log that has them.
@@ -32,6 +34,27 @@ pub trait DeadLetterTopics: Send + Sync + 'static {
         key: SharePartitionKey,
         copies: CopiedRecords,
     ) -> BoxFuture<'static, Result<Vec<Bytes>, String>>;
+
+    /// Finds the dead letters of a share partition that still exist. An error is the reason why they cannot be read.
+    fn find(
+        self: Arc<Self>,
+        _key: SharePartitionKey,
+        _search: LetterSearch,
+    ) -> BoxFuture<'static, Result<FoundLetters, String>> {
+        ready(Err("the dead letters cannot be searched".to_owned())).boxed()
+    }
+
+    /// Finds the failed ones among the first merged records, in a log that this broker leads in `epoch`. `None` if the
+    /// dead letters do not show them.
+    fn recover(
+        self: Arc<Self>,
+        _key: SharePartitionKey,
+        _log: Arc<dyn ShareLog>,
+        _epoch: LeaderEpoch,
+        _merged: MergedRecords,
+    ) -> BoxFuture<'static, Result<Option<RecoveredRecords>, String>> {
+        ready(Ok(None)).boxed()
+    }
 
     /// Whether a partition exists, or can be restored.
     fn exists(&self, at: TopicPartition) -> bool;

@@ -42,6 +42,11 @@ pub trait ShareStateStore: Send + Sync + 'static {
 
     /// Whether a write may contain the records that the group has given up.
     fn stores_history(&self) -> bool;
+
+    /// Whether spans of dead letters may be among them.
+    fn stores_spans(&self) -> bool {
+        false
+    }
 }
 
 impl ShareStateStore for ShareStateClient {
@@ -84,5 +89,9 @@ impl ShareStateStore for ShareStateClient {
 
     fn stores_history(&self) -> bool {
         ShareStateClient::stores_history(self)
+    }
+
+    fn stores_spans(&self) -> bool {
+        ShareStateClient::stores_spans(self)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::SharePartition;
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState, Saved};
+use crate::failures::{Failures, IndexRead, IndexReply, IndexSizes};
 use crate::offsets::OffsetRange;
 use common::types::{GivenUpRange, Mono, Offset, TopicPartition};
 use std::time::Duration;
@@ -58,7 +59,7 @@ impl SharePartition {
         }
         let mut letters = vec![];
         let is_due = |at: Mono| at <= now;
-        if !self.dead_letters.retry_at(self.ranges.summary().has_dead_letter).is_some_and(is_due) {
+        if !self.next_letters_at().is_some_and(is_due) {
             return letters;
         }
         let (mut from, mut room) = (self.ranges.start(), BATCH);
@@ -74,6 +75,28 @@ impl SharePartition {
         }
         self.dead_letters.is_in_flight = true;
         letters
+    }
+
+    pub(super) fn next_letters_at(&self) -> Option<Mono> {
+        let has_room = !self.failures.as_ref().is_some_and(Failures::is_overfull);
+        self.dead_letters.retry_at(self.has_dead_letters() && has_room)
+    }
+
+    /// The cluster can store spans of dead letters. Has no effect before [`SharePartition::track_failures`].
+    pub(crate) fn enable_spans(&mut self, sizes: IndexSizes) {
+        self.failures.iter_mut().for_each(|failures| failures.enable_spans(sizes));
+    }
+
+    /// The next read of dead letters for the index of failed records. None while another one is in flight.
+    pub(crate) fn next_index_read(&mut self) -> Option<IndexRead> {
+        self.failures.as_mut()?.begin_read(&self.ranges, self.limits.has_dead_letter_topic)
+    }
+
+    /// `None`: the read has failed.
+    pub(crate) fn index_read_ended(&mut self, reply: Option<IndexReply>) {
+        if self.failures.as_mut().is_some_and(|failures| failures.end_read(reply, &self.ranges)) {
+            self.writes.request();
+        }
     }
 
     /// These records are in the dead-letter topic. `exists` tells whether the partition of older dead letters does.

@@ -377,7 +377,7 @@ impl SharePartition {
     /// saved. A record that crashes the only member would otherwise come back at once.
     pub fn has_work(&self) -> bool {
         let waits = self.ranges.summary().wait_end < Mono::MAX || self.breaker.pause_end().is_some();
-        waits || self.has_dead_letters()
+        waits || self.has_dead_letters() || self.failures.as_ref().is_some_and(Failures::is_reading)
     }
 
     /// The next time at which a lock, back-off or pause ends, or at which a failed write or dead letter may be
@@ -385,7 +385,7 @@ impl SharePartition {
     pub fn next_deadline(&self) -> Option<Mono> {
         let summary = self.ranges.summary();
         let write = self.writes.retry_at(summary.has_change);
-        let dead_letter = self.dead_letters.retry_at(summary.has_dead_letter);
+        let dead_letter = self.next_letters_at();
         let scan = self.order.as_ref().map(|index| index.retry_at).filter(|at| *at > Mono::MIN);
         let waits = [Some(summary.wait_end), self.breaker.pause_end(), write, dead_letter, scan];
         waits.into_iter().flatten().min().filter(|at| *at < Mono::MAX)

@@ -2,6 +2,7 @@
 
 use super::{Acknowledgement, SharePartition, WriteNumber};
 use crate::delivery::{Delivery, Saved};
+use crate::failures::{Failures, IndexRead};
 use crate::offsets::OffsetRange;
 use crate::ranges::RangeTree;
 use common::types::{DISCARD, ErrorCode, GivenUpRange, LIST_GIVEN_UP, Offset, REOPEN, RedriveSource};
@@ -21,7 +22,8 @@ pub enum Redrive {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RedriveReply {
     Counts(RedriveCounts),
-    /// The dead-lettered records that wait for a redrive. Those below `log_start` depend on their copies.
+    /// The dead-lettered records that wait for a redrive. Those below `log_start` depend on their copies. Of the
+    /// records in a span, only some have failed.
     Listed {
         start: Offset,
         log_start: Offset,
@@ -58,7 +60,37 @@ impl Redrive {
 }
 
 impl SharePartition {
-    /// Applies a request. It is final with the outcome of the returned write.
+    /// A span whose dead letters must be read before a request can be applied. Fails like [`SharePartition::reopen`],
+    /// so that no request unpacks more records than can return.
+    pub(crate) fn span_to_unpack(&self, request: &Redrive) -> Result<Option<GivenUpRange>, ErrorCode> {
+        let Some(failures) = &self.failures else { return Ok(None) };
+        match request {
+            Redrive::Reopen(wanted) => {
+                let packed = wanted.iter().flat_map(|offsets| failures.within(*offsets));
+                let records: i64 = packed.filter(GivenUpRange::is_span).map(|part| part.max_records()).sum();
+                self.check_room(records as usize)?;
+                Ok(wanted.iter().find_map(|offsets| failures.spans_at(*offsets).next()))
+            }
+            Redrive::Discard(wanted) => Ok(wanted.iter().find_map(|offsets| {
+                failures
+                    .spans_at(*offsets)
+                    .find(|span| span.first < offsets.first || span.last > offsets.last)
+            })),
+            Redrive::List(_) => Ok(None),
+        }
+    }
+
+    /// Begins to take the records of a request out of a span. `None` while another read is in flight.
+    pub(crate) fn unpack(&mut self, span: GivenUpRange, request: &Redrive) -> Option<IndexRead> {
+        let (Redrive::Reopen(wanted) | Redrive::Discard(wanted) | Redrive::List(wanted)) = request;
+        self.failures.as_mut()?.begin_unpack(span, wanted)
+    }
+
+    pub(crate) fn is_unpacking(&self) -> bool {
+        self.failures.as_ref().is_some_and(Failures::is_unpacking)
+    }
+
+    /// Applies a request. It is final with the outcome of the returned write. Records in spans do not return.
     pub fn redrive(&mut self, request: &Redrive) -> Result<(WriteNumber, RedriveReply), ErrorCode> {
         match request {
             Redrive::Reopen(wanted) => {
@@ -69,11 +101,11 @@ impl SharePartition {
                 Ok((self.reopen(&failed)?, RedriveReply::Counts(RedriveCounts { changed, deleted, skipped })))
             }
             Redrive::Discard(wanted) => {
-                let found: Vec<_> = self.dead_lettered(wanted).into_iter().map(OffsetRange::from).collect();
+                let found = self.dead_lettered(wanted);
                 let failures = self.failures.as_mut().ok_or(ErrorCode::UnsupportedVersion)?;
-                found.iter().for_each(|offsets| failures.set(offsets.with_source(None)));
+                found.iter().for_each(|range| failures.set(GivenUpRange { source: None, ..*range }));
                 self.writes.request();
-                let changed = count_below(&found, Offset::MAX);
+                let changed = found.iter().map(GivenUpRange::max_records).sum();
                 Ok((
                     self.writes.next,
                     RedriveReply::Counts(RedriveCounts { changed, ..RedriveCounts::default() }),
@@ -81,7 +113,7 @@ impl SharePartition {
             }
             Redrive::List(wanted) => {
                 let mut given_up = self.dead_lettered(wanted);
-                given_up.retain(|range| range.source != Some(RedriveSource::Merged));
+                given_up.retain(|range| !range.is_merged());
                 Ok((
                     self.writes.next,
                     RedriveReply::Listed { start: self.ranges.start(), log_start: self.log_start, given_up },
@@ -99,7 +131,7 @@ impl SharePartition {
         let mut lost = 0;
         if let Some(failures) = &mut self.failures {
             for offsets in missing {
-                let without_copy = failures.within(*offsets).filter(|range| !range.is_copied());
+                let without_copy = failures.within(*offsets).filter(|range| range.letters().is_none());
                 lost += without_copy.map(|range| OffsetRange::from(range).count()).sum::<i64>();
                 failures.missing(*offsets);
             }
@@ -132,7 +164,9 @@ impl SharePartition {
     /// The records that the group has given up, or may have, and that still exist.
     fn recoverable(&self, offsets: OffsetRange) -> Vec<OffsetRange> {
         match &self.failures {
-            Some(failures) => failures.within(offsets).map(OffsetRange::from).collect(),
+            Some(failures) => {
+                failures.within(offsets).filter(|range| !range.is_span()).map(OffsetRange::from).collect()
+            }
             None => offsets
                 .overlap(OffsetRange { first: self.log_start, last: self.ranges.end() - 1 })
                 .into_iter()
@@ -149,10 +183,7 @@ impl SharePartition {
     /// The start offset may move back, with the records between still finished. No other change does that, so the next
     /// write has the complete state and replaces the stored one.
     pub(crate) fn reopen(&mut self, offsets: &[OffsetRange]) -> Result<WriteNumber, ErrorCode> {
-        // Each of them can split another range.
-        if self.ranges.count() + 2 * offsets.len() > MAX_RANGES {
-            return Err(ErrorCode::ThrottlingQuotaExceeded);
-        }
+        self.check_room(offsets.len())?;
         if let Some(first) = offsets.iter().map(|range| range.first).min() {
             self.move_start_back(first);
         }
@@ -162,6 +193,12 @@ impl SharePartition {
         }
         self.writes.replace_from = Some(self.writes.next);
         Ok(self.writes.next)
+    }
+
+    fn check_room(&self, reopened_ranges: usize) -> Result<(), ErrorCode> {
+        // Each of them can split another range.
+        let has_room = self.ranges.count() + 2 * reopened_ranges <= MAX_RANGES;
+        has_room.then_some(()).ok_or(ErrorCode::ThrottlingQuotaExceeded)
     }
 
     fn move_start_back(&mut self, first: Offset) {

@@ -2,7 +2,6 @@
 
 use super::SharePartition;
 use crate::delivery::{Delivery, DeliveryState, Saved};
-use crate::failures::{MAX_RANGES, MAX_RANGES_WITHOUT_LETTERS};
 use crate::limits::ShareLimits;
 use crate::ranges::DeliveryRange;
 use common::types::{Mono, ShareState, ShareStateBatch, ShareStateChange};
@@ -101,8 +100,7 @@ impl SharePartition {
         }
         self.writes.added_batches = if replaces { 0 } else { self.writes.added_batches + batches.len() };
         let given_up = self.failures.as_mut().map_or(vec![], |failures| {
-            let max = if self.limits.has_dead_letter_topic { MAX_RANGES } else { MAX_RANGES_WITHOUT_LETTERS };
-            failures.limit(max, self.ranges.start());
+            failures.limit(self.limits.has_dead_letter_topic, self.ranges.start());
             failures.begin_write(accepted)
         });
         let number = self.writes.next;

@@ -7,3 +7,4 @@ mod retries;
 pub(crate) mod saved;
 mod scenarios;
 mod soak;
+mod spans;

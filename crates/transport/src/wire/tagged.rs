@@ -118,6 +118,9 @@ pub const REDRIVEN: i32 = 10_000;
 /// A field of a partition in the response to ShareAcknowledge: the first unfinished offset, then the first and last
 /// offset of each run of dead-lettered records that can return.
 pub const GIVEN_UP: i32 = 10_001;
+/// Likewise: the first offset, the last offset and the number of such records for each range in which they are not
+/// listed one by one. From `drave.version` 9.
+pub const GIVEN_UP_SPANS: i32 = 10_002;
 
 /// Reserved: release 0.5.0 sends it for a partition in a follower's Fetch and in its response.
 pub const COMPACTED_COPY: i32 = 10_000;

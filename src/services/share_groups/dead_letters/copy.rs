@@ -7,7 +7,8 @@ use bytes::Bytes;
 use common::btree::IntoBTree;
 use common::types::{LeaderEpoch, Offset, SharePartitionKey};
 use std::collections::BTreeMap;
-use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, Record};
+use std::hash::{BuildHasher, RandomState};
+use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, Header, Record};
 use storage::compress::Compression;
 
 /// The prefix of the headers that the broker writes.
@@ -64,22 +65,44 @@ pub fn restore(
     Some(wanted.iter().map_while(|(offset, _)| restored.remove(offset)).collect())
 }
 
+/// The text of a header that the broker writes.
+pub fn own_header<'a>(letter: &Record<'a>, wanted: &str) -> Option<&'a str> {
+    let is_wanted = |name: &[u8]| name.strip_prefix(OWN.as_bytes()) == Some(wanted.as_bytes());
+    std::str::from_utf8(letter.headers.into_iter().find(|(name, _)| is_wanted(name))?.1?).ok()
+}
+
+/// The offset of the record that a dead letter names. `None` if it is of another group or partition index.
+pub fn named_record(key: &SharePartitionKey, letter: &Record<'_>) -> Option<Offset> {
+    // The topic id is that of the cluster in which the record failed, which may be the source of a mirror.
+    let is_same = own_header(letter, "group")? == key.group
+        && own_header(letter, "partition")?.parse() == Ok(key.partition.partition);
+    own_header(letter, "offset").filter(|_| is_same)?.parse().ok()
+}
+
+pub fn record_hash(hasher: &RandomState, record: &Record<'_>) -> u64 {
+    hasher.hash_one((record.timestamp, record.key, record.value, Vec::from_iter(record.headers)))
+}
+
+/// The [`record_hash`] of the record in a dead letter. `None` if it contains none.
+pub fn content_hash(hasher: &RandomState, letter: &Record<'_>) -> Option<u64> {
+    let (timestamp, headers) = copied_fields(letter)?;
+    Some(hasher.hash_one((timestamp, letter.key, letter.value, headers)))
+}
+
+/// The timestamp and the headers of the record in a dead letter.
+fn copied_fields<'a>(letter: &Record<'a>) -> Option<(i64, Vec<Header<'a>>)> {
+    own_header(letter, COPY)?;
+    let headers = letter.headers.filter(|(name, _)| !name.starts_with(OWN.as_bytes()));
+    let headers = headers.map(|(name, value)| (name.strip_prefix(ESCAPE).unwrap_or(name), value));
+    Some((own_header(letter, TIMESTAMP)?.parse().ok()?, headers.collect()))
+}
+
 /// `None` if the dead letter does not contain this record.
 fn original(key: &SharePartitionKey, offset: Offset, letter: &Record<'_>) -> Option<Bytes> {
-    let own = |wanted: &str| {
-        let is_wanted = |name: &[u8]| name.strip_prefix(OWN.as_bytes()) == Some(wanted.as_bytes());
-        std::str::from_utf8(letter.headers.into_iter().find(|(name, _)| is_wanted(name))?.1?).ok()
-    };
-    // The topic id is that of the cluster in which the record failed, which may be the source of a mirror.
-    let is_same = own("group")? == key.group
-        && own("partition")?.parse() == Ok(key.partition.partition)
-        && own("offset")?.parse() == Ok(offset);
-    own(COPY).filter(|_| is_same)?;
-    let headers = letter.headers.filter(|(name, _)| !name.starts_with(OWN.as_bytes()));
-    let headers: Vec<_> =
-        headers.map(|(name, value)| (name.strip_prefix(ESCAPE).unwrap_or(name), value)).collect();
+    named_record(key, letter).filter(|named| *named == offset)?;
+    let (timestamp, headers) = copied_fields(letter)?;
     let mut batch = BatchBuilder::new(Compression::NONE);
-    batch.push(own(TIMESTAMP)?.parse().ok()?, letter.key, letter.value, &headers);
+    batch.push(timestamp, letter.key, letter.value, &headers);
     let mut batch = batch.finish().ok()?;
     batch.assign(offset, LeaderEpoch::NONE);
     Some(batch.to_bytes())

@@ -40,9 +40,9 @@ pub(crate) struct DeadLetter {
 
 impl DeadLetter {
     fn state(&self, waiting: &GivenUpByPartition, times: &StateTimes) -> &'static str {
-        match waiting.get(&self.place).map(|(_, index)| index.within(self.offset, self.offset).count()) {
-            Some(1..) => "awaits a redrive",
-            Some(0) if !times.has_forgotten(&self.place, self.time) => "redriven or discarded",
+        match waiting.get(&self.place).and_then(|(_, list)| list.contains(self.offset)) {
+            Some(true) => "awaits a redrive",
+            Some(false) if !times.has_forgotten(&self.place, self.time) => "redriven or discarded",
             _ => "unknown",
         }
     }

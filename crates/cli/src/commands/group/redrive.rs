@@ -6,7 +6,7 @@
 
 use super::dead_letters::{DeadLetter, DeadLetterReader};
 use crate::operations::groups::given_up::{
-    GivenUpByPartition, StateTimes, dead_letter_topic, has_level, list_given_up, record_count, topic_id,
+    GivenUpByPartition, StateTimes, dead_letter_topic, has_level, list_given_up, topic_id,
 };
 use crate::operations::groups::{inactive_group, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
@@ -14,13 +14,16 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, stderr};
 use crate::terminal::screen::Screen;
-use client::{ClusterClient, ConfigOwner, NamedPartition, OffsetAt, RedriveOutcome};
+use client::{
+    ClusterClient, ConfigOwner, GivenUpList, NamedPartition, OffsetAt, RedriveOutcome, offset_runs,
+};
 use common::btree::btree_set;
 use common::problems::shell_word;
-use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid, counted};
+use common::types::{ErrorCode, Uuid, counted};
 use config::QUEUE_GROUPS;
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -62,18 +65,21 @@ pub async fn redrive(
     match &single {
         Some(RecordPlace { place, offset }) => {
             let outcome = match topic_id(cluster, place).await? {
-                Some(topic) => reopen(cluster, group, topic, place, &[*offset]).await?,
+                Some(topic) => reopen(cluster, group, topic, place, &offset_runs(&[*offset])).await?,
                 None => RedriveOutcome { deleted: 1, ..RedriveOutcome::default() },
             };
             counts.insert(place.clone(), outcome);
         }
         None => {
             let mut remaining = list_given_up(cluster, group, all).await?;
-            forgotten = return_new(cluster, group, &mut counts, &mut remaining).await?;
+            if all {
+                return_spans(cluster, group, &mut counts, &remaining).await?;
+            }
+            forgotten = return_new(cluster, group, &mut counts, &mut remaining, all).await?;
             if all {
                 return_remaining(cluster, group, &mut counts, remaining).await?;
             } else {
-                left = remaining.values().map(|(_, index)| record_count(index)).sum();
+                left = remaining.values().map(|(_, list)| list.record_count()).sum();
             }
         }
     }
@@ -141,13 +147,32 @@ async fn warn_of_ttl(
     Ok(())
 }
 
+/// Returns the records that their leaders do not list one by one. That precedes the new dead letters: afterwards, a
+/// span could include a record that has returned and failed again.
+async fn return_spans(
+    cluster: &mut ClusterClient,
+    group: &str,
+    counts: &mut CountsByPartition,
+    listed: &GivenUpByPartition,
+) -> Result<(), CommandError> {
+    for (place, (topic, list)) in listed {
+        for (offsets, _) in &list.spans {
+            // The other numbers include the offsets between the failed records.
+            let returned =
+                reopen(cluster, group, *topic, place, std::slice::from_ref(offsets)).await?.changed;
+            counts.entry(place.clone()).or_default().changed += returned;
+        }
+    }
+    Ok(())
+}
+
 async fn return_remaining(
     cluster: &mut ClusterClient,
     group: &str,
     counts: &mut CountsByPartition,
     remaining: GivenUpByPartition,
 ) -> Result<(), CommandError> {
-    for (place, (topic, index)) in remaining {
+    for (place, (topic, GivenUpList { index, .. })) in remaining {
         let mut next = 0;
         loop {
             let part: Vec<i64> = index
@@ -157,7 +182,7 @@ async fn return_remaining(
                 .collect();
             let Some(last) = part.last() else { break };
             next = last + 1;
-            let outcome = reopen(cluster, group, topic, &place, &part).await?;
+            let outcome = reopen(cluster, group, topic, &place, &offset_runs(&part)).await?;
             counts.entry(place.clone()).or_default().add(outcome);
         }
     }
@@ -175,9 +200,9 @@ pub async fn skip_finished(
     for (place, _) in partitions {
         if let Some(start) = starts.get_mut(place)
             && let Some(topic) = topic_id(cluster, place).await?
-            && let Some((exact, _)) = cluster.given_up(group, topic, place).await?
+            && let Some(list) = cluster.list_given_up(group, topic, place).await?
         {
-            *start = exact;
+            *start = list.start;
         }
     }
     Ok(())
@@ -201,10 +226,10 @@ pub async fn discard(
         return Err(CommandError::NotFound(format!("share group {group} does not exist or has no offsets")));
     }
     if single.is_none() && !yes && !screen.is_confirmed() {
-        for ((topic, partition), (_, index)) in list_given_up(cluster, group, true).await? {
+        for ((topic, partition), (_, list)) in list_given_up(cluster, group, true).await? {
             screen.tell(format!(
                 "{topic}-{partition}: {}",
-                counted(record_count(&index), "dead-lettered record")
+                counted(list.record_count(), "dead-lettered record")
             ))?;
         }
     }
@@ -235,6 +260,7 @@ async fn return_new(
     group: &str,
     counts: &mut CountsByPartition,
     remaining: &mut GivenUpByPartition,
+    have_spans_returned: bool,
 ) -> Result<usize, CommandError> {
     let (state_times, mut forgotten) = (StateTimes::of(cluster, group).await, 0);
     let topic = dead_letter_topic(cluster, group).await?;
@@ -246,15 +272,18 @@ async fn return_new(
         let mut letters = DeadLetterReader::open(cluster, partition, |_| next).await?;
         while let Some(read) = letters.next(cluster, group).await? {
             let mut records: BTreeMap<NamedPartition, Vec<DeadLetter>> = BTreeMap::new();
-            for letter in read {
+            let is_in_span = |letter: &DeadLetter| {
+                remaining.get(&letter.place).is_some_and(|(_, list)| list.contains(letter.offset).is_none())
+            };
+            for letter in read.into_iter().filter(|letter| !(have_spans_returned && is_in_span(letter))) {
                 records.entry(letter.place.clone()).or_default().push(letter);
             }
             for (place, letters) in records {
-                let index = remaining.get_mut(&place).map(|(_, index)| index);
+                let list = remaining.get_mut(&place).map(|(_, list)| list);
                 let counts = counts.entry(place.clone()).or_default();
                 let returned_before = counts.changed;
                 let topic = topic_id(cluster, &place).await?;
-                return_records(cluster, group, topic, (&place, index), &letters, counts).await?;
+                return_records(cluster, group, topic, (&place, list), &letters, counts).await?;
                 let older =
                     letters.iter().filter(|it| it.is_of(topic) && state_times.has_forgotten(&place, it.time));
                 let older = btree_set(older.map(|letter| letter.offset)).len();
@@ -296,24 +325,22 @@ async fn return_records(
     cluster: &mut ClusterClient,
     group: &str,
     topic: Option<Uuid>,
-    (place, remaining): (&NamedPartition, Option<&mut GivenUpIndex>),
+    (place, remaining): (&NamedPartition, Option<&mut GivenUpList>),
     letters: &[DeadLetter],
     counts: &mut RedriveOutcome,
 ) -> Result<(), CommandError> {
     // A mirrored dead letter has the topic id of the source, so the leader's list decides on it.
-    let is_listed =
-        |offset| remaining.as_ref().is_some_and(|index| index.within(offset, offset).next().is_some());
+    let is_listed = |offset| remaining.as_ref().is_some_and(|list| list.contains(offset) != Some(false));
     let exists = |letter: &&DeadLetter| letter.is_of(topic) || is_listed(letter.offset);
     let offsets = letters.iter().filter(exists).map(|letter| letter.offset);
     let (all, offsets) = (btree_set(letters.iter().map(|letter| letter.offset)), btree_set(offsets));
     counts.deleted += (all.len() - offsets.len()) as i64;
-    if let Some(index) = remaining {
-        offsets
-            .iter()
-            .for_each(|&offset| index.apply(GivenUpRange { first: offset, last: offset, source: None }));
+    if let Some(list) = remaining {
+        offsets.iter().for_each(|offset| list.remove(*offset));
     }
     for part in Vec::from_iter(offsets).chunks(RECORDS_AT_ONCE) {
-        let outcome = match reopen(cluster, group, topic.unwrap_or_default(), place, part).await {
+        let outcome = match reopen(cluster, group, topic.unwrap_or_default(), place, &offset_runs(part)).await
+        {
             // The group has no state there. Such a dead letter must not block the later ones.
             Err(CommandError::Client(error))
                 if error.code() == Some(ErrorCode::UnknownServerError)
@@ -332,10 +359,11 @@ async fn return_records(
 async fn assumed_outcome(
     cluster: &mut ClusterClient,
     place: &NamedPartition,
-    offsets: &[i64],
+    runs: &[RangeInclusive<i64>],
 ) -> Result<RedriveOutcome, CommandError> {
     let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
     let start = cluster.offsets(&partition, OffsetAt::Start).await?[place];
+    let offsets = Vec::from_iter(runs.iter().cloned().flatten());
     let deleted = offsets.partition_point(|offset| *offset < start) as i64;
     Ok(RedriveOutcome { changed: offsets.len() as i64 - deleted, deleted, skipped: 0 })
 }
@@ -346,11 +374,11 @@ async fn reopen(
     group: &str,
     topic: Uuid,
     place: &NamedPartition,
-    offsets: &[i64],
+    runs: &[RangeInclusive<i64>],
 ) -> Result<RedriveOutcome, CommandError> {
     let mut is_told = false;
     loop {
-        match cluster.reopen(group, topic, place, offsets).await {
+        match cluster.reopen_runs(group, topic, place, runs).await {
             Err(error) if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded) => {
                 if !is_told {
                     let progress =
@@ -362,7 +390,7 @@ async fn reopen(
             }
             Err(error) => return Err(error.into()),
             Ok(Some(outcome)) => return Ok(outcome),
-            Ok(None) => return assumed_outcome(cluster, place, offsets).await,
+            Ok(None) => return assumed_outcome(cluster, place, runs).await,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The records that a share group has dead-lettered, and that a redrive would return.
 
 use crate::terminal::error::CommandError;
-use client::{ClientError, ClusterClient, ConfigOwner, Destination, NamedPartition};
-use common::types::{ErrorCode, GivenUpIndex, Uuid};
+use client::{ClientError, ClusterClient, ConfigOwner, Destination, GivenUpList, NamedPartition};
+use common::types::{ErrorCode, Uuid};
 pub use config::DEAD_LETTER_TOPIC;
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const OUTCOMES_SINCE: i16 = 7;
 
 /// With the ids of their topics.
-pub type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpIndex)>;
+pub type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpList)>;
 
 pub async fn dead_letter_topic(cluster: &mut ClusterClient, group: &str) -> Result<String, CommandError> {
     let configs = match cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await {
@@ -33,7 +33,7 @@ pub async fn dead_letter_topic(cluster: &mut ClusterClient, group: &str) -> Resu
 /// The dead-lettered records of a group that a redrive would return. 0 if the user may not list them.
 pub async fn awaiting_redrive(cluster: &mut ClusterClient, group: &str) -> i64 {
     let listed = list_given_up(cluster, group, false).await.unwrap_or_default();
-    listed.values().map(|(_, index)| record_count(index)).sum()
+    listed.values().map(|(_, list)| list.record_count()).sum()
 }
 
 pub async fn has_level(cluster: &mut ClusterClient, level: i16) -> Result<bool, CommandError> {
@@ -60,10 +60,6 @@ impl StateTimes {
     }
 }
 
-pub fn record_count(index: &GivenUpIndex) -> i64 {
-    index.within(0, i64::MAX).map(|range| range.last - range.first + 1).sum()
-}
-
 /// With `needs_all`, a partition that cannot be listed is an error.
 pub async fn list_given_up(
     cluster: &mut ClusterClient,
@@ -78,10 +74,10 @@ pub async fn list_given_up(
     };
     for (place, offsets) in offsets {
         let (Some(_), Some(topic)) = (offsets.start, topic_id(cluster, &place).await?) else { continue };
-        match cluster.given_up(group, topic, &place).await {
+        match cluster.list_given_up(group, topic, &place).await {
             // The user could not return these records.
             Err(error) if !needs_all && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
-            listed => found.extend(listed?.map(|(_, index)| (place, (topic, index)))),
+            listed => found.extend(listed?.map(|list| (place, (topic, list)))),
         }
     }
     Ok(found)

@@ -2,7 +2,7 @@
 
 use super::driver::{Driver, batch, key};
 use crate::mirrored::LastCopy;
-use crate::share::counts::ShareCounts;
+use crate::share::counts::{AwaitingRedrive, ShareCounts};
 use common::testing::START;
 use common::types::*;
 
@@ -54,6 +54,26 @@ fn redriven_records_below_the_log_start_are_counted_until_they_end() {
     let counts = ShareCounts { redriven: 4, attempted: 2, given_up: 6 };
     assert_eq!(driver.machine.counts(&key("g"), 10), counts);
     assert_eq!(driver.machine.counts(&key("g"), 0), ShareCounts { redriven: 0, ..counts });
+}
+
+#[test]
+fn only_the_failed_records_of_spans_and_none_of_merged_ranges_are_counted() {
+    let mut driver = Driver::new(0);
+    driver.initialize("g", 1, Some(200)).unwrap();
+    let (at, epoch) = (key("g").partition, LeaderEpoch(0));
+    let source =
+        Some(RedriveSource::Span(LetterSpan { at, epoch, first: 10, last: 30, records: 7, width: 100 }));
+    let span = GivenUpRange { first: 0, last: 99, source };
+    let given_up = vec![span, GivenUpRange { first: 100, last: 199, source: Some(RedriveSource::Merged) }];
+    let change = ShareStateChange { state: driver.read("g", 0).unwrap(), replaces: false, given_up };
+    driver.finish(driver.machine.write(key("g"), change, None, START.wall)).unwrap();
+    let found = |driver: &Driver, start| driver.load_from(0).dead_lettered(|_| start).remove(0).1;
+    let expected = |records, cut_spans| AwaitingRedrive { records, cut_spans, has_merged: true };
+    assert_eq!(found(&driver, 10), expected(7, vec![]));
+    assert_eq!(found(&driver, 11), expected(0, vec![span]));
+    assert_eq!(found(&driver, 31), expected(0, vec![]));
+    driver.initialize("g", 2, Some(50)).unwrap();
+    assert_eq!(found(&driver, 0), expected(0, vec![GivenUpRange { last: 49, ..span }]));
 }
 
 #[test]

@@ -114,6 +114,7 @@ struct Inner {
     /// The stuck members that the log has named.
     logged_members: Vec<String>,
     unreadable_warning: RepeatedWarning,
+    search_warning: RepeatedWarning,
     /// The attempts to write dead letters that have failed since the last success.
     dead_letter_failures: u32,
     /// The time at which the task looks at the state, unless it is woken before.
@@ -164,6 +165,7 @@ impl LedPartition {
                 taken_failures: [0; 2],
                 logged_members: vec![],
                 unreadable_warning: RepeatedWarning::default(),
+                search_warning: RepeatedWarning::default(),
                 dead_letter_failures: 0,
                 next_look: Mono::MIN,
                 is_reading: false,

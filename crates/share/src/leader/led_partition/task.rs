@@ -4,6 +4,7 @@
 
 use super::lifecycle::LoadState;
 use super::{Inner, LedPartition, NO_END};
+use crate::failures::{IndexRead, IndexReply, IndexSizes};
 use crate::leader::dead_letters::GivenUpRecords;
 use crate::leader::store::ShareStateStore;
 use crate::{SharePartition, ShareWrite, WriteNumber, WrittenLetters};
@@ -18,11 +19,14 @@ use tokio::time::{Instant, Sleep, sleep};
 
 /// The failure in a row that is logged. A new leader of the topic for dead letters usually accepts the second attempt.
 const LOGGED_FAILURE: u32 = 2;
+/// The time between a failed recovery of merged ranges and the next one. Each can read a whole partition.
+const RECOVERY_DELAY: Duration = Duration::from_secs(5);
 
 /// Work that begins now.
 struct DueWork {
     write: Option<(ShareWrite, ShareOutcomes)>,
     letters: Option<GivenUpRecords>,
+    index_read: Option<IndexRead>,
     checks_for_seek: bool,
 }
 
@@ -65,7 +69,7 @@ impl LedPartition {
         store: &Arc<dyn ShareStateStore>,
         mut stored_epoch: LeaderEpoch,
     ) -> WriteEnd {
-        let (mut write, mut letters, mut seek_check) = (None, None, None);
+        let (mut write, mut letters, mut index_read, mut seek_check) = (None, None, None, None);
         let mut timer = LockTimer { sleep: Box::pin(sleep(Duration::ZERO)), at: Mono::MAX };
         loop {
             if write.is_none() {
@@ -82,6 +86,9 @@ impl LedPartition {
             if let Some(given_up) = due.letters {
                 letters = Some(self.letters.clone().write(given_up));
             }
+            if let Some(read) = due.index_read {
+                index_read = Some(self.read_for_index(read).boxed());
+            }
             if due.checks_for_seek {
                 seek_check = Some(store.clone().summary(self.key.clone()));
             }
@@ -92,6 +99,7 @@ impl LedPartition {
                     self.written(number, outcome.map(drop));
                 }
                 outcome = completed(&mut letters) => self.letters_written(outcome),
+                outcome = completed(&mut index_read) => self.index_read_ended(outcome),
                 summary = completed(&mut seek_check) => self.seek_checked(summary),
                 () = self.work.notified() => {}
                 () = timer.elapsed() => {}
@@ -131,14 +139,25 @@ impl LedPartition {
         if !is_writing && store.stores_history() {
             state.track_failures(None);
         }
+        if store.stores_spans() {
+            state.enable_spans(IndexSizes::USUAL);
+        }
         state.log_start_moved(self.log.published().current().log_start);
-        let are_due = !inner.seek_check.blocks_deliveries();
-        for (request, missing, outcome) in inner.redrives.extract_if(.., |_| are_due) {
-            match state.redrive_without(&request, &missing) {
+        let (are_due, mut index_read) =
+            (!inner.seek_check.blocks_deliveries() && !state.is_unpacking(), None);
+        for (request, missing, outcome) in Vec::from_iter(inner.redrives.extract_if(.., |_| are_due)) {
+            let span = state.span_to_unpack(&request);
+            if let Ok(Some(span)) = span {
+                index_read = index_read.or_else(|| state.unpack(span, &request));
+                inner.redrives.push((request, missing, outcome));
+                continue;
+            }
+            match span.and_then(|_| state.redrive_without(&request, &missing)) {
                 Ok((write, reply)) => inner.acknowledged.push((write, Some(reply), outcome)),
                 Err(code) => _ = outcome.send(Err(code)),
             }
         }
+        let index_read = index_read.or_else(|| state.next_index_read());
         let letters = self.next_given_up(state, now);
         let write = state.next_write(now).map(|write| (write, state.outcomes()));
         let kept_until = inner.leases.kept_until(now);
@@ -155,7 +174,7 @@ impl LedPartition {
         inner.unused_end = NO_END;
         self.log_stuck_members(inner);
         self.serve_next(inner, now);
-        Ok(DueWork { write, letters, checks_for_seek: inner.seek_check.begin() })
+        Ok(DueWork { write, letters, index_read, checks_for_seek: inner.seek_check.begin() })
     }
 
     fn next_given_up(&self, state: &mut SharePartition, now: Mono) -> Option<GivenUpRecords> {
@@ -169,6 +188,35 @@ impl LedPartition {
             letters,
             copies,
         })
+    }
+
+    async fn read_for_index(&self, read: IndexRead) -> Result<IndexReply, String> {
+        let (letters, key) = (self.letters.clone(), self.key.clone());
+        match read {
+            IndexRead::Search(search) => letters.find(key, search).await.map(IndexReply::Found),
+            IndexRead::Recover(merged) => {
+                let recovered = letters.recover(key, self.log.clone(), self.epoch(), merged).await;
+                if recovered.is_err() {
+                    sleep(RECOVERY_DELAY).await;
+                }
+                recovered.map(IndexReply::Recovered)
+            }
+        }
+    }
+
+    fn index_read_ended(&self, outcome: Result<IndexReply, String>) {
+        let inner = &mut *self.inner.lock();
+        let Some(state) = inner.state.loaded_mut() else { return };
+        if let Err(reason) = &outcome {
+            if inner.search_warning.admit(self.clock.mono()) {
+                let (group, partition) = (self.group(), self.log.name());
+                tracing::warn!(group, partition, reason, "cannot read the dead letters of a share group");
+            }
+            for (.., outcome) in inner.redrives.extract_if(.., |_| state.is_unpacking()) {
+                _ = outcome.send(Err(ErrorCode::OffsetNotAvailable));
+            }
+        }
+        state.index_read_ended(outcome.ok());
     }
 
     fn log_stuck_members(&self, inner: &mut Inner) {

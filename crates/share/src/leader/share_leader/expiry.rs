@@ -1,4 +1,4 @@
-//! Expiry without members. A share partition is loaded only if its oldest record has expired.
+//! Work without members. For expiry, a share partition is loaded only if its oldest record has expired.
 
 use super::ShareLeader;
 use crate::leader::led_partition::ExpiryRun;
@@ -8,6 +8,11 @@ use common::types::Offset;
 use std::sync::Arc;
 
 impl ShareLeader {
+    /// Has the task of a share partition look for merged ranges that it can recover. It stays loaded until it is done.
+    pub fn recover_merged(self: &Arc<Self>, group: &str, log: Arc<dyn ShareLog>) {
+        drop(self.join_without_session(group, log).map(ExpiryRun));
+    }
+
     /// Gives up the expired records at the head of a partition. By its stored state, the share group has finished all
     /// records below `finished`.
     pub async fn expire_oldest(self: &Arc<Self>, group: &str, log: Arc<dyn ShareLog>, finished: Offset) {

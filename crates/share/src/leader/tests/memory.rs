@@ -2,12 +2,12 @@
 
 use crate::leader::{DeadLetterTopics, GivenUpRecords, ShareLog, ShareStateStore};
 use crate::tests::saved::SavedState;
-use crate::{CopiedRecords, DeadLetters, WrittenLetters};
+use crate::{CopiedRecords, DeadLetters, FoundLetter, FoundLetters, LetterSearch, WrittenLetters};
 use bytes::Bytes;
 use common::types::{
-    ErrorCode, LeaderEpoch, LoadedShareState, Offset, PartitionEpoch, RedriveSource, ShareHistory,
-    ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, TopicPartition, Uuid,
-    Wall,
+    ErrorCode, GivenUpRange, LeaderEpoch, LoadedShareState, Offset, PartitionEpoch, RedriveSource,
+    ShareHistory, ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
+    TopicPartition, Uuid, Wall,
 };
 use config::AutoOffsetReset;
 use futures_util::future::{BoxFuture, FutureExt};
@@ -218,6 +218,10 @@ impl MemoryStore {
         std::mem::take(&mut self.writes.lock())
     }
 
+    pub fn add_given_up(&self, range: GivenUpRange) {
+        self.saved.lock().entry(PARTITION).or_default().given_up.get_or_insert_default().apply(range);
+    }
+
     /// An administrator sets the start offset, in the next state epoch.
     pub fn reset(&self, start_offset: Offset) {
         self.state_epoch.fetch_add(1, Ordering::Relaxed);
@@ -295,6 +299,8 @@ pub struct MemoryLetters {
     pub is_closed: AtomicBool,
     /// Dead letters contain their records. Once this is unset, these are deleted.
     pub copies: AtomicBool,
+    /// The records that a search finds. Their dead letters have the same offsets.
+    pub named: Mutex<Vec<Offset>>,
 }
 
 impl DeadLetterTopics for MemoryLetters {
@@ -325,6 +331,19 @@ impl DeadLetterTopics for MemoryLetters {
         let is_closed = self.is_closed.load(Ordering::Relaxed);
         async move { if is_closed { Err("closed".to_owned()) } else { Ok(vec![Bytes::new(); found]) } }
             .boxed()
+    }
+
+    fn find(
+        self: Arc<Self>,
+        _: SharePartitionKey,
+        LetterSearch { records, epoch, .. }: LetterSearch,
+    ) -> BoxFuture<'static, Result<FoundLetters, String>> {
+        let named =
+            self.named.lock().clone().into_iter().filter(|it| (records.first..=records.last).contains(it));
+        let letters = named.map(|record| FoundLetter { record, letter: record, epoch }).collect();
+        let found = FoundLetters { letters, last: records.last };
+        let is_closed = self.is_closed.load(Ordering::Relaxed);
+        async move { if is_closed { Err("closed".to_owned()) } else { Ok(found) } }.boxed()
     }
 
     fn exists(&self, _: TopicPartition) -> bool {

@@ -10,7 +10,7 @@ use crate::leader::{
 use crate::{Acknowledgement, AcquireMode, DeadLetters, OffsetRange, Redrive, RedriveReply};
 use common::seam::Clock;
 use common::testing::{Words, come_out_as_written, replay_lines};
-use common::types::{ErrorCode, LeaderEpoch, TopicPartition};
+use common::types::{ErrorCode, LeaderEpoch, LetterSpan, RedriveSource, TopicPartition};
 use config::BrokerConfig;
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigResource, ConfigSet, FeatureLevel};
@@ -153,6 +153,7 @@ impl Runner {
             "fetch" => self.fetch(&first, words).await,
             "queue" => log.is_queue.store(true, Ordering::Relaxed),
             "copies" => self.letters.copies.store(!words.has("deleted"), Ordering::Relaxed),
+            "span" => self.store_span(words.0[1..].iter().map(|word| range(word).first).collect()),
             "problems" => {
                 self.leader.problems().iter().for_each(|(_, problem)| self.say(format!("{problem:?}")))
             }
@@ -165,6 +166,14 @@ impl Runner {
 
     fn say(&self, text: String) {
         self.said.lock().push(text);
+    }
+
+    fn store_span(&self, failed: Vec<i64>) {
+        let (first, last, records) = (failed[0], failed[failed.len() - 1], failed.len() as u32);
+        let (at, epoch, width) = (PARTITION, LeaderEpoch(0), last - first + 1);
+        let source = RedriveSource::Span(LetterSpan { at, epoch, first, last, records, width });
+        self.store.add_given_up(OffsetRange { first, last }.with_source(Some(source)));
+        *self.letters.named.lock() = failed;
     }
 
     /// The stored counts that are not zero.
@@ -317,10 +326,10 @@ impl Runner {
             led.redrive(request(words.0[2..].iter().copied().map(range).collect())).expect("a leader");
         let (name, said) = (name.to_owned(), self.said.clone());
         tokio::spawn(async move {
-            let outcome = outcome.await.expect("an outcome").expect("a write").expect("counts");
-            let outcome = match outcome {
-                RedriveReply::Counts(counts) => format!("{counts:?}"),
-                RedriveReply::Listed { start, given_up, .. } => {
+            let outcome = match outcome.await.expect("an outcome").map(|reply| reply.expect("counts")) {
+                Err(code) => format!("{code:?}"),
+                Ok(RedriveReply::Counts(counts)) => format!("{counts:?}"),
+                Ok(RedriveReply::Listed { start, given_up, .. }) => {
                     given_up.iter().fold(format!("start {start}, given up:"), |text, range| {
                         text + " " + &show((*range).into())
                     })
