@@ -1,6 +1,7 @@
 //! The stored form of a backup. Times are in milliseconds since the epoch.
 //!
 //! Format 1 is a [`ClusterBackup`], whose fields are final. In format 2, a [`BackupExtension`] follows it.
+//! From `drave.version` 9 on, a share state can contain spans of dead letters, which earlier releases fail to decode.
 
 use super::abridged;
 use super::access::SavedAccess;

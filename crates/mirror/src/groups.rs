@@ -74,7 +74,7 @@ impl Mirror {
         }
         let progress = self.source_progress(groups, &copies, &logs, findings)?;
         arrival::note_stopped(&copies, &progress, findings);
-        let failures = failures::read(source, &progress, &copies, state, findings).await?;
+        let failures = failures::read(source, &progress, &copies, state, &self.image(), findings).await?;
         let Plan { changes, kept } = Plan::new(&progress, &progress.positions, &local, &logs);
         let is_current = changes.is_empty();
         // Both can have an entry for every offset, and `merge_progress` computes them again.

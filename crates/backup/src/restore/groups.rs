@@ -4,7 +4,7 @@ use super::Restore;
 use crate::error::{BackupError, BackupResult};
 use common::btree::IntoBTree;
 use common::types::{
-    ErrorCode, GivenUpRange, LoadedShareState, Offset, RedriveSource, SharePartitionKey, ShareState,
+    ErrorCode, GivenUpRange, LetterSpan, LoadedShareState, Offset, SharePartitionKey, ShareState,
     ShareStateChange, TopicPartition, Uuid,
 };
 use coordinator::group::backup::SavedOffset;
@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use host::steps::BackupStep;
 use host::steps::retry_during_failover;
 use metadata::controller::OFFSETS_TOPIC;
+use metadata::features::has_format_7;
 use metadata::image::{ConfigResource, ResourceKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -53,6 +54,21 @@ impl Restore<'_> {
             return Ok(());
         }
         Err(BackupError::ActiveGroups(active))
+    }
+
+    /// A node of release 0.6.0 cannot read spans of dead letters.
+    pub(super) fn check_spans(&self) -> BackupResult<()> {
+        let chosen =
+            self.backup.share_states.iter().flatten().filter(|(key, _)| self.is_chosen(key.partition));
+        let mut ranges =
+            chosen.flat_map(|(_, saved)| &saved.history).flat_map(|it| it.given_up.within(0, Offset::MAX));
+        if !has_format_7(&self.metadata().image()) && ranges.any(|range| range.is_span()) {
+            return Err(BackupError::NeedsLevel {
+                what: "the dead letters in this backup require",
+                level: 9,
+            });
+        }
+        Ok(())
     }
 
     /// Names the groups whose saved progress lies below the restored records.
@@ -165,19 +181,17 @@ impl Restore<'_> {
 
     /// The dead letters may have been restored too, or have stayed in this cluster.
     fn with_restored_source(&self, range: GivenUpRange) -> GivenUpRange {
-        let Some(RedriveSource::Copy { at, shift, epoch }) = range.source else { return range };
+        let Some(LetterSpan { at, epoch, last, .. }) = range.letters() else { return range };
         if self.metadata().image().topics.is_kept(at.topic) {
             return range;
         }
-        let letters =
-            self.counterpart(at).filter(|(_, offsets)| range.last.saturating_add(shift) < offsets.end);
-        let source = letters.map_or(RedriveSource::Retained, |(at, _)| {
+        let letters = self.counterpart(at).filter(|(_, offsets)| last < offsets.end);
+        range.with_letters_in(letters.map(|(at, _)| {
             // Batches that return to disk are appended in the epochs of the restored partition.
             let image = self.metadata().image();
             let restored = image.topics.by_id(at.topic).and_then(|topic| topic.partition(at.partition));
-            RedriveSource::Copy { at, shift, epoch: restored.map_or(epoch, |it| it.leader_epoch.max(epoch)) }
-        });
-        GivenUpRange { source: Some(source), ..range }
+            (at, restored.map_or(epoch, |it| it.leader_epoch.max(epoch)))
+        }))
     }
 
     async fn restore_group(&self, group: &str, progress: &Progress) -> BackupResult<()> {

@@ -9,17 +9,20 @@ use client::{ClusterClient, NamedPartition, SourceFailures};
 use common::btree::btree_set;
 use common::mirror::MirrorState;
 use common::types::{
-    ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LoadedShareState, Offset, RedriveSource,
+    ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LetterSpan, LoadedShareState, Offset, RedriveSource,
     SharePartitionKey, ShareStateChange, TopicPartition,
 };
 use coordinator::share::history;
 use host::steps::retry_during_failover;
 use metadata::MetadataImage;
+use metadata::features::has_format_7;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 const UNLISTED: &str = "the source does not list this group's failed records, so a queue retains all its finished \
                         records and a redrive returns none; grant the mirror's user Read on the group";
+const NEEDS_SPANS: &str = "this group has too many failed records for this cluster's drave.version, so a redrive \
+                           returns only the latest; run `drave feature upgrade`";
 
 /// The failures at the source, by the local partition.
 pub(super) type FailuresByGroup = BTreeMap<PositionKey, SourceFailures>;
@@ -31,6 +34,7 @@ pub(super) async fn read(
     progress: &SourceProgress,
     copies: &Copies,
     state: MirrorState,
+    image: &MetadataImage,
     findings: &mut SyncFindings,
 ) -> MirrorResult<FailuresByGroup> {
     let (topics, mut found) = (btree_set(copies.keys().map(String::as_str)), FailuresByGroup::new());
@@ -46,6 +50,9 @@ pub(super) async fn read(
                             None => findings.note(UNLISTED.into(), group),
                         }
                     }
+                    if !has_format_7(image) && has_spans(&failures) {
+                        findings.note(NEEDS_SPANS.into(), group);
+                    }
                     let at = TopicPartition { topic: copy.id, partition: place.1 };
                     found.insert(PositionKey { group: group.clone(), is_share: true, at }, failures);
                 }
@@ -57,6 +64,11 @@ pub(super) async fn read(
         }
     }
     Ok(found)
+}
+
+fn has_spans(failures: &SourceFailures) -> bool {
+    let SourceFailures::Listed(bytes) = failures else { return false };
+    history::decode(bytes).is_some_and(|(_, ranges)| ranges.iter().any(GivenUpRange::is_span))
 }
 
 /// Asks the partition's leader, as `drave group redrive` does.
@@ -83,11 +95,11 @@ pub(super) async fn store(
             SourceFailures::Listed(bytes) => {
                 let (_, ranges) = history::decode(bytes).ok_or(ErrorCode::CorruptMessage)?;
                 let topics = |at| local_letters(&image, &mirror.name, at);
-                translated(ranges, finished, topics)
+                translated(ranges, finished, has_format_7(&image), topics)
             }
             SourceFailures::Offsets(index) => {
                 let retained = |range| GivenUpRange { source: Some(RedriveSource::Retained), ..range };
-                translated(index.within(0, Offset::MAX).map(retained).collect(), finished, |_| None)
+                translated(index.within(0, Offset::MAX).map(retained).collect(), finished, false, |_| None)
             }
             SourceFailures::Unlisted if is_queue(&image, key) => suspected(finished),
             SourceFailures::Unlisted => continue,
@@ -119,22 +131,18 @@ fn local_letters(
 fn translated(
     ranges: Vec<GivenUpRange>,
     finished: Range<Offset>,
+    stores_spans: bool,
     local_letters: impl Fn(TopicPartition) -> Option<(TopicPartition, LeaderEpoch)>,
 ) -> GivenUpIndex {
     let (mut index, mut places) = (GivenUpIndex::default(), BTreeMap::new());
-    for GivenUpRange { first, last, source } in ranges {
-        let source = match source {
-            Some(RedriveSource::Copy { at, shift, .. }) => {
-                match *places.entry(at).or_insert_with(|| local_letters(at)) {
-                    Some((at, epoch)) => Some(RedriveSource::Copy { at, shift, epoch }),
-                    None => Some(RedriveSource::Retained),
-                }
-            }
-            other => other,
-        };
-        let mut range = GivenUpRange { first, last: last.min(finished.end - 1), source };
-        if !range.is_copied() {
-            range.first = first.max(finished.start);
+    for mut range in ranges {
+        if let Some(LetterSpan { at, .. }) = range.letters() {
+            let place = *places.entry(at).or_insert_with(|| local_letters(at));
+            range = range.with_letters_in(place.filter(|_| stores_spans || !range.is_span()));
+        }
+        range.last = range.last.min(finished.end - 1);
+        if range.letters().is_none() {
+            range.first = range.first.max(finished.start);
         }
         if range.first <= range.last {
             index.apply(range);
@@ -146,7 +154,7 @@ fn translated(
 /// Any finished record that the source's queue has not deleted can be one that it retains for a redrive.
 fn suspected(finished: Range<Offset>) -> GivenUpIndex {
     let all = GivenUpRange { first: 0, last: finished.end, source: Some(RedriveSource::Merged) };
-    translated(vec![all], finished, |_| None)
+    translated(vec![all], finished, false, |_| None)
 }
 
 /// Writes in place of the partition's leader, which has no members to serve.
@@ -191,8 +199,24 @@ mod tests {
             (at.topic.as_u128() == 1)
                 .then_some((TopicPartition { topic: Uuid::from_u128(7), ..at }, LeaderEpoch(3)))
         };
-        let found = Vec::from_iter(translated(source, 10..20, mirrored).within(0, Offset::MAX));
+        let found = Vec::from_iter(translated(source, 10..20, true, mirrored).within(0, Offset::MAX));
         assert_eq!(found, ranges(&[(1, 2, copy(7, -1, 3)), (10, 12, retained), (18, 19, retained)]));
+    }
+
+    #[test]
+    fn a_span_follows_its_dead_letters_or_is_merged() {
+        let place = |topic| (TopicPartition { topic: Uuid::from_u128(topic), partition: 0 }, LeaderEpoch(3));
+        let span = |(at, epoch)| {
+            let span = LetterSpan { at, epoch, first: 0, last: 5, records: 4, width: 15 };
+            ranges(&[(1, 15, Some(RedriveSource::Span(span)))])
+        };
+        let found = |stores_spans, local| {
+            Vec::from_iter(translated(span(place(1)), 10..20, stores_spans, |_| local).within(0, Offset::MAX))
+        };
+        let merged = ranges(&[(10, 15, Some(RedriveSource::Merged))]);
+        assert_eq!(found(true, Some(place(7))), span(place(7)));
+        assert_eq!(found(true, None), merged);
+        assert_eq!(found(false, Some(place(7))), merged);
     }
 
     #[test]
