@@ -25,6 +25,9 @@ use transport::dialer::Dialers;
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const ELECTION_MIN: Duration = Duration::from_millis(500);
 const ELECTION_MAX: Duration = Duration::from_millis(800);
+/// The metadata log stays in memory, where an entry takes several times its size. The entries before the latest snapshot
+/// get this part of the memory, and so do those after it.
+const LOG_MEMORY_DIVISOR: usize = 64;
 
 /// New partitions in one request, as in Kafka.
 const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -71,12 +74,16 @@ impl MetadataSetup {
             clock: components.clock,
             fresh_id: Box::new(kafka_uuid::fresh),
         };
+        let defaults = raft::QuorumSettings::new(member, dir.clone());
+        let log_bytes = (config::available_memory() / LOG_MEMORY_DIVISOR) as u64;
         let settings = raft::QuorumSettings {
+            snapshot_bytes: defaults.snapshot_bytes.min(log_bytes),
+            keep_bytes: defaults.keep_bytes.min(log_bytes),
             executor: disk_executor(),
             heartbeat: HEARTBEAT,
             election_min: ELECTION_MIN,
             election_max: ELECTION_MAX,
-            ..raft::QuorumSettings::new(member, dir.clone())
+            ..defaults
         };
         let names = &config.controller_listener_names;
         let listeners = config.listeners.iter().filter(|listener| names.contains(&listener.name));

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use super::check::InvalidSetting;
 use super::layers::{Layers, Overrides};
+use super::memory;
 use super::network::NetworkConfig;
 use super::read::ConfigReader;
 use super::security::{NameChanges, SecurityConfig};
@@ -213,10 +214,10 @@ impl BrokerConfig {
             replication: ReplicationSettings::read(read)?,
             throttled_rates: ThrottledRates::read(read)?,
             log_maintenance: LogMaintenanceSettings::read(read)?,
-            cleaner: CleanerSettings::read(read)?,
+            cleaner: memory::cleaner(read, memory::available_memory())?,
             scrub: ScrubSettings::read(read)?,
             balancer: BalancerSettings::read(read)?,
-            remote_storage: RemoteStorageSettings::read(read)?,
+            remote_storage: memory::remote_storage(read, memory::available_memory())?,
             group_coordinator: GroupCoordinatorSettings::read(read)?,
             classic_groups: ClassicGroupSettings::read(read)?,
             consumer_groups: ConsumerGroupSettings::read(read)?,

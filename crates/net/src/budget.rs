@@ -5,16 +5,15 @@
 //! frames, one of them at a time may overdraw the budget. In total, requests take at most the budget and one frame of
 //! `socket.request.max.bytes`, and the same once more for the reserve.
 
-use std::fs;
-use std::path::Path;
 use std::sync::Arc;
 
-use super::memory;
 use common::metrics::MEMORY_WAITS;
 use kafka_protocol::messages::ApiKey;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 use transport::wire::frame::Hold;
+
+pub use config::available_memory;
 
 /// The unit of charges, in bytes.
 const UNIT: usize = 1024;
@@ -147,17 +146,4 @@ impl Charge {
 /// The budget if `queued.max.request.bytes` is -1: an eighth of the memory that is available to this process at start.
 pub fn default_budget_bytes() -> usize {
     available_memory() / 8
-}
-
-/// The bytes that the machine and the control groups leave to this process.
-pub fn available_memory() -> usize {
-    const UNKNOWN: usize = 4 << 30;
-    let available = mem_available().unwrap_or(UNKNOWN);
-    available.min(memory::limit(Path::new("/")).unwrap_or(usize::MAX))
-}
-
-fn mem_available() -> Option<usize> {
-    let info = fs::read_to_string("/proc/meminfo").ok()?;
-    let line = info.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    Some(line.trim().strip_suffix(" kB")?.trim().parse::<usize>().ok()? * 1024)
 }

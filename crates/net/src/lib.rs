@@ -14,7 +14,6 @@ mod foreign;
 mod idle;
 pub mod listener;
 mod login;
-mod memory;
 mod produce_window;
 mod reader;
 mod registry;

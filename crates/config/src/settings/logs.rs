@@ -38,6 +38,7 @@ settings! {
         /// The number of log cleaner threads. Each thread compacts one log at a time.
         threads: usize = int("log.cleaner.threads").default("1").at_least(1).cluster_wide(),
         /// The memory for deduplicating keys during compaction, divided among the cleaner threads.
+        /// The default shrinks to an eighth of the available memory.
         dedupe_buffer_bytes: usize = long("log.cleaner.dedupe.buffer.size")
             .bytes()
             .default("134217728")

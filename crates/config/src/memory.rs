@@ -1,10 +1,58 @@
-//! The memory limit of this process's control groups (`MemoryMax=` of a service, `--memory` of a container).
+//! The memory that this process may use, from which the budgets follow. Its control groups may limit it (`MemoryMax=`
+//! of a service, `--memory` of a container).
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use super::check::InvalidSetting;
+use super::read::ConfigReader;
+use super::settings::{CleanerSettings, RemoteStorageSettings};
+
+/// The offset map needs half as much again while it grows.
+const CLEANER_DIVISOR: usize = 8;
+const REMOTE_STORAGE_DIVISOR: usize = 4;
+/// The least value of `drave.remote.storage.buffer.bytes`.
+pub(super) const MIN_REMOTE_BUFFER_BYTES: usize = 48 << 20;
+
+/// The bytes that the machine and the control groups leave to this process at its start.
+pub fn available_memory() -> usize {
+    const UNKNOWN: usize = 4 << 30;
+    static AVAILABLE: LazyLock<usize> =
+        LazyLock::new(|| mem_available().unwrap_or(UNKNOWN).min(limit(Path::new("/")).unwrap_or(usize::MAX)));
+    *AVAILABLE
+}
+
+/// Reads the settings, and fits the default of their buffer into `memory` bytes.
+pub(super) fn cleaner(read: &ConfigReader<'_>, memory: usize) -> Result<CleanerSettings, InvalidSetting> {
+    let mut settings = CleanerSettings::read(read)?;
+    if !read.is_set("log.cleaner.dedupe.buffer.size") {
+        settings.dedupe_buffer_bytes = settings.dedupe_buffer_bytes.min(memory / CLEANER_DIVISOR);
+    }
+    Ok(settings)
+}
+
+/// Like [`cleaner`].
+pub(super) fn remote_storage(
+    read: &ConfigReader<'_>,
+    memory: usize,
+) -> Result<RemoteStorageSettings, InvalidSetting> {
+    let mut settings = RemoteStorageSettings::read(read)?;
+    if !read.is_set("drave.remote.storage.buffer.bytes") {
+        let share = (memory / REMOTE_STORAGE_DIVISOR).max(MIN_REMOTE_BUFFER_BYTES);
+        settings.buffer_bytes = settings.buffer_bytes.min(share);
+    }
+    Ok(settings)
+}
+
+fn mem_available() -> Option<usize> {
+    let info = fs::read_to_string("/proc/meminfo").ok()?;
+    let line = info.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
+    Some(line.trim().strip_suffix(" kB")?.trim().parse::<usize>().ok()? * 1024)
+}
 
 /// The lowest limit of the process's control group and its ancestors, in bytes. `root` is `/`, except in tests.
-pub fn limit(root: &Path) -> Option<usize> {
+fn limit(root: &Path) -> Option<usize> {
     let read = |file| fs::read_to_string(root.join(file)).ok();
     let groups = read("proc/self/cgroup")?;
     let mounts = read("proc/self/mountinfo")?;
@@ -41,6 +89,7 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Layers;
 
     const V2: &str = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
     const V1: &str = "\
@@ -60,6 +109,21 @@ mod tests {
             fs::write(path, text).unwrap();
         }
         limit(root.path())
+    }
+
+    #[test]
+    fn only_default_buffers_shrink_with_the_memory() {
+        let buffers = |layers: &Layers, mib: usize| {
+            let (read, memory) = (ConfigReader::of(layers), mib << 20);
+            let map = cleaner(&read, memory).unwrap().dedupe_buffer_bytes;
+            [map, remote_storage(&read, memory).unwrap().buffer_bytes].map(|bytes| bytes >> 20)
+        };
+        let mut layers = Layers::default();
+        assert_eq!([128, 256, 2560].map(|mib| buffers(&layers, mib)), [[16, 48], [32, 64], [128, 128]]);
+        for key in ["log.cleaner.dedupe.buffer.size", "drave.remote.storage.buffer.bytes"] {
+            layers.fixed.insert(key.into(), "134217728".into());
+        }
+        assert_eq!(buffers(&layers, 256), [128, 128]);
     }
 
     #[test]
