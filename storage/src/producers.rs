@@ -4,27 +4,25 @@
 //! batch. A failed write therefore leaves no trace. Followers and recovery only apply. The state is a function of the
 //! log. Snapshots save recovery from reading the whole log.
 
+mod expiry;
 mod snapshot;
 mod state;
 
+pub(crate) use expiry::{Expired, Expiry, Obsolete, SPARED_WRITERS};
 pub use snapshot::SnapshotError;
 pub use state::{BatchMark, ProducerState};
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use thiserror::Error;
 
 use crate::batch::{BatchHeader, EndTxn, Outcome, next_sequence};
 use crate::epochs::LeaderEpoch;
 use crate::index::AbortedTxn;
-use crate::time::Wall;
 
 /// The bit in the ids of producers that may repeat their last batch after an outage of any length, as the leaders of
 /// schedule topics do. Their state outlasts `producer.id.expiration.ms`. Allocated ids never get this high.
 pub const LONG_LIVED_PRODUCER: i64 = 1 << 62;
-const LONG_LIVED_EXPIRATION_MS: i64 = 365 * 86_400_000;
-/// The most idle producers of that kind in a partition. Any client can claim such an id.
-const MAX_LONG_LIVED: usize = 10_000;
 
 /// The sender of a batch, which determines the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +66,10 @@ pub struct Producers {
     open: BTreeMap<i64, i64>,
     /// Ended transactions whose marker may be above the high watermark: offset of the marker by first offset.
     unreplicated: BTreeMap<i64, i64>,
-    /// Producers that were expired at the last check, by the timestamps of their records, and have sent nothing since.
-    idle: BTreeSet<i64>,
+    /// The producers that the next check may remove.
+    last_check: Option<Expiry>,
+    /// The entries of `states` and `unreplicated` after the last removal of obsolete ones.
+    trimmed_entries: usize,
     /// The end of the applied batches.
     end: i64,
 }
@@ -161,7 +161,6 @@ impl Producers {
     }
 
     fn apply_data(&mut self, header: &BatchHeader) {
-        self.idle.remove(&header.producer_id);
         let state = self.states.entry(header.producer_id).or_default();
         state.note_batch(header);
         if header.attributes.is_transactional() && state.txn_first_offset.is_none() {
@@ -200,25 +199,13 @@ impl Producers {
         self.unreplicated.retain(|_, last_offset| *last_offset >= high_watermark);
     }
 
-    pub fn has_open_transaction(&self, id: i64) -> bool {
-        self.states.get(&id).is_some_and(|state| state.txn_first_offset.is_some())
+    /// An offset below which all markers are replicated.
+    pub(crate) fn replicated_end(&self) -> i64 {
+        self.unreplicated.values().copied().min().unwrap_or(self.end)
     }
 
-    /// Removes producers without an open transaction that have been idle for `after_ms` (`producer.id.expiration.ms`),
-    /// if they were also expired at the last call. Record timestamps may be arbitrary and clocks may jump, but a
-    /// producer that has just sent a batch may retry it.
-    pub fn expire(&mut self, now: Wall, after_ms: i64) {
-        let expired = self.states.iter().filter(|(_, state)| state.expired(now, after_ms));
-        let mut expired: BTreeSet<i64> = expired.map(|(id, _)| *id).collect();
-        let long_lived = expired.range(LONG_LIVED_PRODUCER..).map(|id| (*id, &self.states[id]));
-        let mut spared: Vec<_> =
-            long_lived.filter(|(_, state)| !state.expired(now, LONG_LIVED_EXPIRATION_MS)).collect();
-        spared.sort_by_key(|(_, state)| state.last_timestamp);
-        for (id, _) in spared.iter().rev().take(MAX_LONG_LIVED) {
-            expired.remove(id);
-        }
-        self.states.retain(|id, _| !(expired.contains(id) && self.idle.contains(id)));
-        self.idle = expired.into_iter().filter(|id| self.states.contains_key(id)).collect();
+    pub fn has_open_transaction(&self, id: i64) -> bool {
+        self.states.get(&id).is_some_and(|state| state.txn_first_offset.is_some())
     }
 
     /// Forgets the producers of the records below `end`, which come from another cluster: this one may assign the same
@@ -241,6 +228,13 @@ impl Producers {
     /// The producers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &ProducerState)> {
         self.states.iter().map(|(id, state)| (*id, state))
+    }
+
+    /// The producers with an open transaction, ordered by id.
+    pub fn in_transaction(&self) -> impl Iterator<Item = (i64, &ProducerState)> {
+        let mut ids: Vec<i64> = self.open.values().copied().collect();
+        ids.sort_unstable();
+        ids.into_iter().filter_map(|id| Some((id, self.get(id)?)))
     }
 
     pub fn get(&self, id: i64) -> Option<&ProducerState> {

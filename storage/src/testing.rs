@@ -8,6 +8,7 @@ use std::io::Write;
 
 thread_local! {
     static BYTES: Cell<isize> = const { Cell::new(0) };
+    static PEAK: Cell<isize> = const { Cell::new(0) };
     static COUNT: Cell<usize> = const { Cell::new(0) };
     static LARGEST: Cell<usize> = const { Cell::new(0) };
 }
@@ -20,6 +21,7 @@ pub struct MeasuringAllocator;
 unsafe impl GlobalAlloc for MeasuringAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         BYTES.set(BYTES.get() + layout.size() as isize);
+        PEAK.set(PEAK.get().max(BYTES.get()));
         COUNT.set(COUNT.get() + 1);
         LARGEST.set(LARGEST.get().max(layout.size()));
         // SAFETY: the caller's guarantees apply to the system's allocator too.
@@ -37,6 +39,14 @@ impl MeasuringAllocator {
     /// The bytes that this thread has allocated, less those that it has freed.
     pub fn bytes(&self) -> isize {
         BYTES.get()
+    }
+
+    /// The most bytes that `work` holds at a time on this thread.
+    pub fn peak(&self, work: impl FnOnce()) -> isize {
+        let before = BYTES.get();
+        PEAK.set(before);
+        work();
+        PEAK.get() - before
     }
 
     /// The number of allocations of `work` on this thread.

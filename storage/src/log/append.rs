@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use crate::batch::{BatchHeader, EndTxn, HEADER_LEN, Prepared, RawBatch, batches, records};
 use crate::epochs::LeaderEpoch;
-use crate::producers::{AppendDecision, AppendOrigin, BatchMark};
+use crate::producers::{AppendDecision, AppendOrigin, BatchMark, SPARED_WRITERS};
 use crate::time::Now;
 
 use super::Offset;
@@ -167,6 +167,10 @@ impl LogWriter {
         self.sync_active_later()?;
         for batch in batches {
             self.apply(batch);
+        }
+        if self.producers.len() > SPARED_WRITERS && self.expiry_file.get().is_none() {
+            // Without the file, recovery would take the earlier writers of old records for expired.
+            self.expiry_file.store(&self.shared.dir, self.producers.implied_expiry());
         }
         self.publish();
         self.active.segment.evict_index_entries();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::producers::Expired;
 use crate::time::Wall;
 
 /// Named after Kafka's topic keys. `None` means no limit, which Kafka writes as -1. May change at run time.
@@ -45,6 +46,14 @@ impl LogConfig {
     pub(crate) fn has_expired(&self, newest: i64, now: Wall) -> bool {
         let limit = self.retention_ms.filter(|_| self.delete);
         limit.is_some_and(|limit| now.unix_ms().saturating_sub(newest) > limit as i64)
+    }
+
+    /// The producers that have expired at `now` according to their timestamps, except for the `spared` last ones.
+    pub(crate) fn expired_producers(&self, now: Wall, spared: usize) -> Expired {
+        Expired::UpTo {
+            timestamp: now.unix_ms().saturating_sub_unsigned(self.producer_id_expiration_ms),
+            spared,
+        }
     }
 }
 

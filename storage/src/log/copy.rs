@@ -276,6 +276,9 @@ impl LogWriter {
         self.activate(fresh, now);
         self.segments.iter().for_each(|segment| segment.health.lock().distrust(0..segment.len()));
         self.removed.clear();
+        if let Some(expiry) = self.expiry_file.get() {
+            self.expiry_file.store(&shared.dir, expiry);
+        }
         self.synced_end_offset = self.log_end_offset;
         syncs.moved_in = self.pending.reset();
         syncs.epochs.replaced_by(copy.epochs.as_deref().unwrap_or_default());

@@ -217,7 +217,7 @@ impl LogWriter {
     pub fn prepare_repair(&mut self, now: Now) -> Result<(), LogError> {
         self.check_alive()?;
         if self.lacks_producer_state && can_replay(&self.shared.dir, &self.segments)? {
-            self.restore_producers_at(self.log_end_offset, None)?;
+            self.restore_producers_at(self.log_end_offset, None, now)?;
             self.publish();
         }
         let active = Arc::clone(&self.active.segment);

@@ -99,10 +99,9 @@ fn first_at_or_after(
 
 /// Whether the record may be in a damaged part of the nth segment, because the next segment does not begin earlier.
 fn may_be_missing(view: &LogView, nth: usize, timestamp: i64) -> bool {
-    let next = || view.batches(nth + 1, view.end_offset_of(nth)).ok()?.next_batch().ok()?;
-    let is_next_earlier = || {
-        nth + 1 < view.segments.len() && next().is_some_and(|first| first.header.max_timestamp < timestamp)
-    };
+    let next = || view.batches(nth + 1, view.end_offset_of(nth)).ok()?.next_header().ok()?;
+    let is_next_earlier =
+        || nth + 1 < view.segments.len() && next().is_some_and(|first| first.max_timestamp < timestamp);
     view.segments[nth].lacks_records() && !is_next_earlier()
 }
 

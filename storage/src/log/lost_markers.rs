@@ -13,7 +13,7 @@ use super::reader::LogReader;
 use super::recover::{can_replay, replay, snapshots_in};
 use super::{LogView, Offset};
 use crate::batch::{BatchHeader, HEADER_LEN, Outcome, RawBatch};
-use crate::producers::Producers;
+use crate::producers::{Obsolete, Producers};
 
 /// The size of a batch with a transaction marker.
 const MARKER_BYTES: usize = HEADER_LEN + 17;
@@ -60,11 +60,11 @@ impl LogReader {
                 continue;
             }
             let mut at = later[0].base_offset();
-            let mut producers = replay(dir, &snapshots_in(dir)?, earlier, at, at)?.producers;
+            let mut producers = replay(dir, &snapshots_in(dir)?, earlier, at, at, Obsolete::ALL)?.producers;
             while at < lost.start {
                 let stored = self.read_stored(at..lost.start).map_err(io::Error::other)?;
                 for batch in stored.batches.iter().flatten() {
-                    producers.apply(&batch.header, marker_of(batch));
+                    producers.replay(&batch.header, marker_of(batch), Obsolete::ALL);
                 }
                 at = stored.end;
             }
@@ -89,7 +89,7 @@ impl LogReader {
             return Ok(vec![]);
         }
         let (aborted, mut markers, mut epochs) = (view.known_aborted(lost), vec![], BTreeMap::new());
-        for (id, state) in producers.iter().filter(|(_, state)| state.txn_first_offset.is_some()) {
+        for (id, state) in producers.in_transaction() {
             match aborted.iter().find(|txn| txn.producer_id == id && txn.first_offset < lost.start) {
                 Some(txn) if txn.last_offset < lost.end => {
                     markers.push((id, LostMarker::Known(Outcome::Abort)))

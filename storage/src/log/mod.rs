@@ -20,6 +20,7 @@ mod copy;
 mod damage;
 mod epoch_file;
 mod error;
+mod expiry_file;
 mod flush;
 mod group;
 mod invariants;

@@ -10,12 +10,12 @@
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 
 use super::Offset;
 use super::writer::LogWriter;
 use crate::batch::BatchHeader;
-use crate::disk::{FileSlice, Open};
+use crate::disk::{File, FileSlice, Open};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry, encode};
 use crate::producers::Producers;
 use crate::segment::Segment;
@@ -25,7 +25,10 @@ use crate::segment::window::{BLOCK_BYTES, ReadPath};
 
 /// Kafka and earlier releases delete a file with such a name at startup, so they cannot leave an outdated one.
 pub const RESUME_POINTS: &str = "09223372036854775807.resume.deleted";
-const MAX_FILE_BYTES: u64 = 64 << 20;
+/// Bounds the memory for an entry whose length is damaged.
+const MAX_ENTRY_BYTES: u64 = 64 << 20;
+/// The CRC and the length of an entry.
+const ENTRY_HEAD_LEN: usize = 8;
 /// Each entry repeats the state of all producers, so the interval is multiplied for every so many of them.
 const PRODUCERS_PER_INTERVAL: usize = 1000;
 
@@ -153,12 +156,20 @@ fn take_sized<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     bytes.split_off(..len as usize)
 }
 
-/// The next intact entry. `crc` is that of the previous one.
-fn take_entry<'a>(bytes: &mut &'a [u8], crc: &mut u32) -> Option<(Mark, &'a [u8])> {
-    let stored = bytes.try_get_u32().ok()?;
-    let mut body = take_sized(bytes)?;
-    *crc = crc32c::crc32c_append(*crc, body);
-    Some((Mark::take(&mut body).ok()?, body)).filter(|_| stored == *crc)
+/// The entry at byte `at`, without its mark, if it is intact. `crc` is that of the previous one. Advances both.
+fn read_entry(file: &Arc<dyn File>, at: &mut u64, crc: &mut u32) -> Option<(Mark, Bytes)> {
+    let mut head = [0; ENTRY_HEAD_LEN];
+    file.read_exact_at(&mut head, *at).ok()?;
+    let (mut head, start) = (&head[..], *at + ENTRY_HEAD_LEN as u64);
+    let (stored, len) = (head.get_u32(), u64::from(head.get_u32()));
+    if len > MAX_ENTRY_BYTES.min(file.len().ok()?.saturating_sub(start)) {
+        return None;
+    }
+    let entry = Bytes::from(FileSlice { file: file.clone(), at: start, len: len as usize }.read().ok()?);
+    (*at, *crc) = (start + len, crc32c::crc32c_append(*crc, &entry));
+    let mut body = &entry[..];
+    let mark = Mark::take(&mut body).ok().filter(|_| stored == *crc)?;
+    Some((mark, entry.slice_ref(body)))
 }
 
 /// The state of a segment after one of its durable batches.
@@ -178,22 +189,21 @@ impl ResumePoint {
     /// The last point of `segment` at or below `recovery_point`. The scan that follows reports any fault of the disk.
     pub fn find(segment: &Arc<Segment>, expected: &Expected, recovery_point: Offset) -> Option<ResumePoint> {
         let file = segment.dir().open_file(RESUME_POINTS, Open::Read).ok()?;
-        let bytes =
-            FileSlice { len: file.len().ok()?.min(MAX_FILE_BYTES) as usize, file, at: 0 }.read().ok()?;
         let (mut offsets, mut times, mut aborted) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut rest, mut crc, mut last) = (&bytes[..], 0, None);
-        while let Some((mark, mut body)) = take_entry(&mut rest, &mut crc)
+        let (mut at, mut crc, mut last) = (0, 0, None);
+        while let Some((mark, entry)) = read_entry(&file, &mut at, &mut crc)
             && mark.base_offset == segment.base_offset()
             && mark.end_offset <= recovery_point
         {
+            let mut body = &entry[..];
             offsets.append(&mut take_entries(&mut body, mark.base_offset)?);
             times.append(&mut take_entries(&mut body, mark.base_offset)?);
             aborted.append(&mut take_entries(&mut body, mark.base_offset)?);
-            last = Some((mark, body, (bytes.len() - rest.len()) as u64));
+            last = Some((mark, entry.slice_ref(body), at));
         }
         let (mark, snapshot, file_len) = last?;
         let last_batch = last_batch(segment, expected, &mark)?;
-        let producers = Producers::decode_snapshot(snapshot, mark.end_offset).ok()?;
+        let producers = Producers::decode_snapshot(&snapshot, mark.end_offset).ok()?;
         Some(ResumePoint { mark, last_batch, offsets, times, aborted, producers, file_len })
     }
 
@@ -225,7 +235,7 @@ fn last_batch(segment: &Arc<Segment>, expected: &Expected, mark: &Mark) -> Optio
     let mut batches = Verifier::new(segment, expected.clone(), ReadPath::Buffered, IndexUse::None);
     batches.window.read_bytes = BLOCK_BYTES;
     batches.seek(Cursor::new(mark.last_batch_at, None));
-    Some(batches.verify_next().ok()??.header).filter(|header| {
+    batches.verify_header().ok()?.filter(|header| {
         (header.crc, header.next_offset()) == (mark.last_batch_crc, mark.end_offset)
             && expected.epoch_at(header.last_offset()) == Some(header.partition_leader_epoch)
     })

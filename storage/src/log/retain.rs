@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use crate::producers::{Expiry, Obsolete};
 use crate::segment::Segment;
 use crate::segment::scan::ScanError;
 use crate::time::{Mono, Now, Wall};
@@ -14,6 +15,11 @@ use super::removed::{OldFiles, Removed};
 use super::view::LogView;
 use super::writer::LogWriter;
 use super::{LogConfig, Offset};
+
+/// A producer snapshot up to this size costs no more than any other file.
+const SMALL_SNAPSHOT_BYTES: usize = 4096;
+/// A producer of old records would have to retry after the first batches of so many others like it.
+const SPARED_HISTORIC_PRODUCERS: usize = 10_000;
 
 /// The outcome of a retention run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +64,42 @@ impl LogWriter {
     }
 
     /// Like [`Self::retain`]. A tiered log removes the local copies of records below `uploaded_end`.
+    #[expect(clippy::disallowed_methods, reason = "the ban applies to the callers of this method")]
     pub fn retain_uploaded(
+        &mut self,
+        now: Now,
+        high_watermark: Offset,
+        uploaded_end: Offset,
+    ) -> Result<Retained, LogError> {
+        self.check_alive()?;
+        let expiry = self.producers.check_expiry(now.wall, self.config.producer_id_expiration_ms as i64);
+        self.note_expiry(expiry);
+        self.remove_due(now, high_watermark, uploaded_end)
+    }
+
+    /// Keeps the memory of a log bounded while it copies a history, whose producers have mostly expired. The batches
+    /// do not show when they were written, so the last producers stay, whatever their timestamps.
+    pub fn forget_historic_producers(&mut self, now: Wall) {
+        let producers = self.config.expired_producers(now, SPARED_HISTORIC_PRODUCERS);
+        let expiry = self.producers.trim(Obsolete { producers, high_watermark: 0 });
+        self.note_expiry(expiry);
+    }
+
+    fn note_expiry(&mut self, expiry: Option<Expiry>) {
+        if let Some(expiry) = expiry {
+            self.expiry_file.store(&self.shared.dir, expiry);
+            self.publish();
+        }
+    }
+
+    /// Whether the removal of the active segment would write more bytes for the producer snapshot than it frees.
+    pub fn is_roll_wasteful(&self) -> bool {
+        self.producers.snapshot_len() > SMALL_SNAPSHOT_BYTES.max(self.active.len() as usize)
+    }
+
+    /// Like [`Self::retain_uploaded`], for runs between the periodic ones. Expires no producer, because the time
+    /// between two checks is all that a writer of old records has for its retries.
+    pub fn remove_due(
         &mut self,
         now: Now,
         high_watermark: Offset,
@@ -91,7 +132,6 @@ impl LogWriter {
         uploaded_end: Offset,
     ) -> Result<Retained, LogError> {
         self.check_alive()?;
-        self.producers.expire(now.wall, self.config.producer_id_expiration_ms as i64);
         let (count, awaits_sync) = self.removable(now, high_watermark, uploaded_end)?;
         let count = self.divisible_count(count);
         if count == 0 {

@@ -23,7 +23,7 @@ use crate::compress::Compression;
 use crate::disk::FileSlice;
 use crate::epochs::{EpochEntry, EpochRun, LeaderEpoch};
 use crate::index::AbortedTxn;
-use crate::producers::Producers;
+use crate::producers::{Obsolete, Producers};
 use crate::segment::Segment;
 use crate::segment::builder::SegmentBuilder;
 use crate::segment::directory::if_exists;
@@ -70,7 +70,8 @@ impl LogReader {
             return Ok(None);
         };
         let dir = &self.shared().dir;
-        let state = replay(dir, &snapshots_in(dir)?, &view.segments[..nth], offsets.start, offsets.start)?;
+        let (earlier, start) = (&view.segments[..nth], offsets.start);
+        let state = replay(dir, &snapshots_in(dir)?, earlier, start, start, Obsolete::ALL)?;
         let source = view.segments[nth].clone();
         let is_verified = matches!(source.traits().aborted, AbortedIndex::Crc(_));
         let known_aborted = source.aborted_txns().ok().filter(|_| is_verified);
@@ -130,7 +131,7 @@ impl SegmentRewrite {
         if self.damaged_from.is_none() && self.is_full(header) {
             self.finish_segment()?;
         }
-        let aborted = self.state.producers.apply(header, marker_of(batch));
+        let aborted = self.state.producers.replay(header, marker_of(batch), Obsolete::ALL);
         self.builder()?.push(header, &batch.bytes)?;
         self.index_aborted(header.base_offset..header.next_offset(), aborted)?;
         EpochRun::extend(&mut self.epochs, header);

@@ -197,7 +197,7 @@ impl SegmentRead<'_> {
             if (has_last || bytes > MAX_VERIFIED_BYTES) && !is_first {
                 return Ok(ReadEnd::Segment);
             }
-            batches.verify_next()?;
+            batches.verify_header()?;
             if header.last_offset() >= self.wanted.below {
                 break;
             }

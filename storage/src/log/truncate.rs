@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use crate::disk::Open;
 use crate::index::TimeEntry;
+use crate::producers::Obsolete;
 use crate::segment::Segment;
 use crate::segment::directory::if_exists;
 use crate::segment::health::{AbortedIndex, Traits};
@@ -97,7 +98,7 @@ impl LogWriter {
         let cut = CutPoint { nth, end_offset: batches.end_offset(), kept: batches.cursor().at };
         if cut.end_offset < offset {
             // Only its header has shown that the next batch is not below `offset`.
-            batches.next_batch()?;
+            batches.next_header()?;
         }
         Ok(cut)
     }
@@ -194,7 +195,7 @@ impl LogWriter {
         self.purged_end = self.purged_end.min(Some(offset));
         self.pending.invalidate_running();
         Arc::make_mut(&mut self.epochs).truncate_from_end(offset);
-        self.restore_producers_at(offset, point)?;
+        self.restore_producers_at(offset, point, now)?;
         self.store_side_files(nth > 0 && self.snapshot_at != Some(offset))?;
         self.shared.dir.sync()?;
         if let Some(marker) = marker {
@@ -224,18 +225,24 @@ impl LogWriter {
         &mut self,
         offset: Offset,
         point: Option<ResumePoint>,
+        now: Now,
     ) -> Result<(), LogError> {
         let (late, snapshots): (Vec<Offset>, Vec<Offset>) =
             self.snapshots()?.into_iter().partition(|at| *at > offset);
         self.drop_snapshots(late)?;
         self.snapshot_at = snapshots.last().copied();
         let (dir, segments) = (&self.shared.dir, &self.segments);
+        self.expiry_file.truncate_to(dir, offset)?;
+        let obsolete = Obsolete {
+            producers: self.expiry_file.expired(&self.config, now.wall),
+            high_watermark: if self.lacks_producer_state { 0 } else { self.producers.replicated_end() },
+        };
         let replayed = match point.filter(|point| Some(point.end_offset()) > self.snapshot_at) {
             Some(mut point) => {
                 point.producers.keep_unreplicated(&self.producers);
-                replay_onto(point.producers, dir, &snapshots, segments, offset)?
+                replay_onto(point.producers, dir, &snapshots, segments, offset, obsolete)?
             }
-            None => replay(dir, &snapshots, segments, offset, offset)?,
+            None => replay(dir, &snapshots, segments, offset, offset, obsolete)?,
         };
         (self.producers, self.lacks_producer_state) = (replayed.producers, !replayed.is_complete);
         if self.segments.iter().any(|segment| segment.needs_repair()) {

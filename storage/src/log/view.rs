@@ -30,6 +30,7 @@ pub struct LogView {
     /// Number of changes that removed or truncated files.
     pub(crate) file_changes: u64,
     pub(crate) is_tiered: bool,
+    pub(crate) producer_count: usize,
 }
 
 impl LogView {
@@ -41,6 +42,11 @@ impl LogView {
 
     pub fn segment_count(&self) -> usize {
         self.segments.len()
+    }
+
+    /// The number of producers whose state the log holds.
+    pub fn producer_count(&self) -> usize {
+        self.producer_count
     }
 
     /// Bytes of all segments.

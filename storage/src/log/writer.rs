@@ -10,6 +10,7 @@ use crate::segment::directory::Directory;
 
 use super::active::Active;
 use super::error::LogError;
+use super::expiry_file::ExpiryFile;
 use super::reader::LogReader;
 use super::recover::ReplayedProducers;
 use super::removed::Removed;
@@ -32,6 +33,7 @@ pub struct LogWriter {
     pub(super) synced_end_offset: Offset,
     pub(super) epochs: Arc<EpochCache>,
     pub(super) producers: Producers,
+    pub(super) expiry_file: ExpiryFile,
     /// While set, no snapshot is written, and the aborted transactions of new segments are unreliable.
     pub(super) lacks_producer_state: bool,
     pub(super) pending: Pending,
@@ -75,6 +77,7 @@ impl LogWriter {
             synced_end_offset: view.synced_end_offset,
             epochs: view.epochs.clone(),
             producers,
+            expiry_file: ExpiryFile::default(),
             lacks_producer_state: !is_complete,
             pending,
             removed: Vec::new(),
@@ -159,6 +162,7 @@ impl LogWriter {
     /// See [`Producers::forget_foreign`].
     pub fn forget_foreign_producers(&mut self, end: Offset, last_marker_at: i64) {
         self.producers.forget_foreign(end, last_marker_at);
+        self.publish();
     }
 
     /// Removes the latest epoch if nothing was written in it. Followers have no records of it, and the next records may
@@ -232,6 +236,7 @@ impl LogWriter {
             active_len: self.active.len(),
             file_changes: self.file_changes,
             is_tiered: self.config.is_tiered,
+            producer_count: self.producers.len(),
         }
     }
 }

@@ -84,9 +84,9 @@ pub(super) fn add_continuation(
 fn first_run(view: &LogView, nth: usize, from: Offset) -> Result<Option<EpochRun>, ScanError> {
     let (mut batches, mut runs) = (view.batches(nth, from)?, vec![]);
     while runs.len() < 2
-        && let Some(batch) = batches.next_batch()?
+        && let Some(header) = batches.next_header()?
     {
-        EpochRun::extend(&mut runs, &batch.header);
+        EpochRun::extend(&mut runs, &header);
     }
     Ok(runs.into_iter().next())
 }

@@ -61,19 +61,24 @@ impl Producers {
         self.encode(true)
     }
 
+    /// The least size of the snapshot file.
+    pub(crate) fn snapshot_len(&self) -> usize {
+        HEAD_LEN + self.states.len() * ENTRY_LEN
+    }
+
     pub(crate) fn encode(&self, is_complete: bool) -> Vec<u8> {
-        let mut body = Vec::with_capacity(HEAD_LEN - CRC_END + self.states.len() * ENTRY_LEN);
-        body.extend_from_slice(&(self.states.len() as i32).to_be_bytes());
+        let mut out = Vec::with_capacity(self.snapshot_len());
+        out.extend_from_slice(&VERSION.to_be_bytes());
+        out.resize(CRC_END, 0);
+        out.extend_from_slice(&(self.states.len() as i32).to_be_bytes());
         for (id, state) in &self.states {
-            put_entry(&mut body, *id, state);
+            put_entry(&mut out, *id, state);
         }
         for (id, state) in self.states.iter().filter(|_| is_complete) {
-            state.batches.iter().rev().skip(1).for_each(|mark| put_batch(&mut body, *id, mark));
+            state.batches.iter().rev().skip(1).for_each(|mark| put_batch(&mut out, *id, mark));
         }
-        let mut out = Vec::with_capacity(CRC_END + body.len());
-        out.extend_from_slice(&VERSION.to_be_bytes());
-        out.extend_from_slice(&crc32c::crc32c(&body).to_be_bytes());
-        out.extend_from_slice(&body);
+        let crc = crc32c::crc32c(&out[CRC_END..]).to_be_bytes();
+        out[CRC_END - crc.len()..CRC_END].copy_from_slice(&crc);
         out
     }
 
@@ -114,7 +119,7 @@ fn put_entry(out: &mut Vec<u8>, id: i64, state: &ProducerState) {
     out.extend_from_slice(&id.to_be_bytes());
     out.extend_from_slice(&state.epoch.to_be_bytes());
     out.extend_from_slice(&state.last_sequence().to_be_bytes());
-    out.extend_from_slice(&last.map_or(-1, |mark| mark.last_offset).to_be_bytes());
+    out.extend_from_slice(&state.last_offset().to_be_bytes());
     out.extend_from_slice(&last.map_or(0, |mark| mark.offset_delta).to_be_bytes());
     out.extend_from_slice(&state.last_timestamp.to_be_bytes());
     out.extend_from_slice(&state.coordinator_epoch.0.to_be_bytes());

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use crate::batch::{BatchHeader, EndTxn, NO_TIMESTAMP};
 use crate::epochs::LeaderEpoch;
-use crate::time::Wall;
 
 /// Number of batches kept for duplicate detection: as many as a producer may have in flight.
 pub(super) const KEPT_BATCHES: usize = 5;
@@ -90,6 +89,8 @@ impl ProducerState {
         if self.batches.len() == KEPT_BATCHES {
             self.batches.pop_front();
         }
+        // Many producers send a single batch.
+        self.batches.reserve_exact(1);
         self.batches.push_back(BatchMark {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
@@ -114,7 +115,13 @@ impl ProducerState {
         }
     }
 
-    pub(super) fn expired(&self, now: Wall, after_ms: i64) -> bool {
-        self.txn_first_offset.is_none() && now.unix_ms().saturating_sub(self.last_timestamp) >= after_ms
+    /// The offset of the last data batch. -1 if the current epoch has written none.
+    pub(super) fn last_offset(&self) -> i64 {
+        self.last_batch().map_or(-1, |mark| mark.last_offset)
+    }
+
+    /// Whether the producer has no open transaction, and its last timestamp is at most `timestamp`.
+    pub(super) fn is_idle_since(&self, timestamp: i64) -> bool {
+        self.txn_first_offset.is_none() && self.last_timestamp <= timestamp
     }
 }

@@ -152,7 +152,7 @@ impl Inspection {
         self.batches.seek(Cursor::new(start, None));
         loop {
             let indexed = self.batches.indexed_offset()?;
-            let Some(RawBatch { header, .. }) = self.batches.verify_next()? else { return Ok(()) };
+            let Some(header) = self.batches.verify_header()? else { return Ok(()) };
             let is_long = self.position() - start >= CONVINCING_RUN_BYTES;
             if indexed == Some(header.last_offset())
                 || claimed_end == Some(header.base_offset)

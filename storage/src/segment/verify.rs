@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::Segment;
 use super::scan::ScanError;
-use super::window::{BLOCK_BYTES, ReadPath, Window};
+use super::window::{BLOCK_BYTES, CACHED_READ_BYTES, ReadPath, Window};
 use crate::batch::{BatchError, BatchHeader, CRC_FROM, HEADER_LEN, RawBatch};
 use crate::disk::{MOST_LOADED, is_damaged};
 use crate::epochs::{EpochCache, LeaderEpoch};
@@ -113,7 +113,7 @@ impl Verifier {
         while self.cursor.end_offset < Some(offset)
             && self.peek()?.is_some_and(|header| header.last_offset() < offset)
         {
-            self.verify_next()?;
+            self.verify_header()?;
         }
         match self.cursor.end_offset {
             Some(_) => Ok(()),
@@ -140,6 +140,11 @@ impl Verifier {
         self.verify_next().inspect_err(|error| self.segment.note_error(error))
     }
 
+    /// Like [`Self::next_batch`], for a caller that needs no records.
+    pub fn next_header(&mut self) -> Result<Option<BatchHeader>, ScanError> {
+        self.verify_header().inspect_err(|error| self.segment.note_error(error))
+    }
+
     /// The unverified header of the next batch. `None` at the end of a complete segment.
     pub fn peek(&mut self) -> Result<Option<BatchHeader>, ScanError> {
         let at = self.cursor.at;
@@ -163,10 +168,29 @@ impl Verifier {
 
     pub fn verify_next(&mut self) -> Result<Option<RawBatch>, ScanError> {
         let Some(header) = self.peek()? else { return Ok(None) };
-        let (at, end) = (self.cursor.at, self.cursor.at + header.size() as u64);
-        if header.size() > MAX_UNCONFIRMED_BYTES && self.crc_of(at + CRC_FROM as u64, end)? != header.crc {
-            return Err(self.mismatch("the batch does not match its CRC"));
+        if header.size() > MAX_UNCONFIRMED_BYTES {
+            self.check_crc_in_pieces(&header)?;
         }
+        self.load(header).map(Some)
+    }
+
+    /// Like [`Self::verify_next`], in bounded memory. A large batch is left in the page cache instead of the window.
+    pub fn verify_header(&mut self) -> Result<Option<BatchHeader>, ScanError> {
+        let Some(header) = self.peek()? else { return Ok(None) };
+        if header.size() + HEADER_LEN <= MOST_LOADED {
+            return self.load(header).map(|_| Some(header));
+        }
+        self.check_crc_in_pieces(&header)?;
+        let next = match self.window.get(self.cursor.at + header.size() as u64, HEADER_LEN) {
+            Ok(bytes) => BatchHeader::parse(bytes).ok(),
+            Err(error) if is_damaged(&error) => None,
+            Err(error) => return Err(error.into()),
+        };
+        self.pass(&header, next.as_ref()).map(|()| Some(header))
+    }
+
+    fn load(&mut self, header: BatchHeader) -> Result<RawBatch, ScanError> {
+        let (at, end) = (self.cursor.at, self.cursor.at + header.size() as u64);
         let next = match self.window.get(at, header.size() + HEADER_LEN) {
             Ok(bytes) => BatchHeader::parse(&bytes[header.size()..]).ok(),
             Err(error) if is_damaged(&error) => self.window.get(at, header.size()).map(|_| None)?,
@@ -174,22 +198,40 @@ impl Verifier {
         };
         let batch = RawBatch { header, bytes: self.window.slice(at..end).unwrap_or_default() };
         batch.check_crc().map_err(|source| ScanError::Broken { at, source })?;
-        if !self.has_valid_offsets(&header, next.as_ref())? {
+        self.pass(&header, next.as_ref()).map(|()| batch)
+    }
+
+    /// Verifies the fields that the CRC does not cover, and moves the cursor past the batch.
+    fn pass(&mut self, header: &BatchHeader, next: Option<&BatchHeader>) -> Result<(), ScanError> {
+        if !self.has_valid_offsets(header, next)? {
             return Err(self.mismatch("the batch has a wrong base offset"));
         }
-        if !self.has_valid_epoch(&header, next.as_ref()) {
+        if !self.has_valid_epoch(header, next) {
             return Err(self.mismatch("the batch has a wrong leader epoch"));
         }
-        let epoch = Some(header.partition_leader_epoch);
-        self.cursor = Cursor { at: end, end_offset: Some(header.next_offset()), epoch };
-        Ok(Some(batch))
+        let (at, epoch) = (self.cursor.at + header.size() as u64, Some(header.partition_leader_epoch));
+        self.cursor = Cursor { at, end_offset: Some(header.next_offset()), epoch };
+        Ok(())
+    }
+
+    /// Reads through the page cache, from which the batch is sent or loaded next, unless the device is to be checked.
+    fn check_crc_in_pieces(&mut self, header: &BatchHeader) -> Result<(), ScanError> {
+        let path = self.window.path;
+        if path == ReadPath::DirectIfCold {
+            self.window.path = ReadPath::Buffered;
+            self.window.clear();
+        }
+        let crc = self.crc_of(self.cursor.at + CRC_FROM as u64, self.cursor.at + header.size() as u64);
+        self.window.path = path;
+        if crc? == header.crc { Ok(()) } else { Err(self.mismatch("the batch does not match its CRC")) }
     }
 
     fn crc_of(&mut self, mut at: u64, end: u64) -> Result<u32, ScanError> {
         let mut crc = 0;
         while at < end {
-            let bytes = self.window.get(at, 1)?;
-            let part = &bytes[..bytes.len().min((end - at) as usize)];
+            let rest = (end - at) as usize;
+            let bytes = self.window.get(at, rest.min(CACHED_READ_BYTES))?;
+            let part = &bytes[..bytes.len().min(rest)];
             crc = crc32c::crc32c_append(crc, part);
             at += part.len() as u64;
         }

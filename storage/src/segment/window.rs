@@ -14,7 +14,7 @@ pub(crate) const BLOCK_BYTES: usize = 4096;
 /// Shorter reads use the page cache, and may run on a thread that must not block.
 const SHORT_READ_BYTES: usize = 64 << 10;
 /// Bytes of one read from the page cache. They stay in the processor's cache until they are parsed.
-const CACHED_READ_BYTES: usize = 256 << 10;
+pub(super) const CACHED_READ_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadPath {

@@ -84,7 +84,11 @@ impl OffsetMap {
     }
 
     fn grow(&mut self) {
-        let len = (self.slots.len() * 2).max(FIRST_SLOTS).min(self.max_slots);
+        // The sizes are halves of the limit, so that the last but one is not nearly as large.
+        let mut len = self.max_slots;
+        while len / 2 > self.slots.len() && len / 2 >= FIRST_SLOTS {
+            len /= 2;
+        }
         let mut larger = vec![FREE; len];
         for slot in self.slots.iter().filter(|slot| slot.offset >= 0) {
             let at = find(&larger, slot.hash);
@@ -125,6 +129,16 @@ mod tests {
         assert_eq!(map.get(&key(90_000)), None);
         map.clear();
         assert_eq!((map.get(&key(5)), map.is_empty()), (None, true));
+    }
+
+    #[test]
+    fn a_growing_map_needs_at_most_half_its_limit_more() {
+        let mut map = OffsetMap::new(4100 * SLOT_BYTES, 7);
+        let sizes = (0..4).map(|_| {
+            map.grow();
+            map.slots.len()
+        });
+        assert_eq!(Vec::from_iter(sizes), [1025, 2050, 4100, 4100]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::batch::{BatchHeader, EndTxn};
 use crate::log::{LogConfig, Offset};
-use crate::producers::Producers;
+use crate::producers::{Obsolete, Producers};
 use crate::segment::Segment;
 use crate::segment::builder::SegmentBuilder;
 use crate::segment::directory::Directory;
@@ -100,7 +100,7 @@ impl<'a> Output<'a> {
             self.start_segment(self.end)?;
         }
         self.bytes += bytes.len() as u64;
-        let aborted = self.producers.apply(header, marker);
+        let aborted = self.producers.replay(header, marker, Obsolete::ALL);
         if let Some(current) = &mut self.current {
             current.builder.push(header, bytes)?;
             aborted.into_iter().for_each(|txn| current.builder.segment.add_aborted(txn));

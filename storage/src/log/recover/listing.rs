@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::disk::{DirEntry, Disk, File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::log::error::LogError;
+use crate::log::expiry_file::EXPIRED_PRODUCERS;
 use crate::log::offset_mark::OffsetMark;
 use crate::log::segment_list::{SEGMENT_LIST, SegmentList};
 use crate::log::{LogCheckpoint, Offset, RESUME_POINTS};
@@ -25,6 +26,7 @@ pub struct Listing {
     files: BTreeMap<(String, Offset), u64>,
     is_marked: bool,
     pub has_resume_points: bool,
+    pub has_expiry_file: bool,
     pub has_offset_marks: bool,
     list: SegmentList,
     /// The CRC of the list as it is stored. `u64::MAX` if the file is damaged.
@@ -142,16 +144,25 @@ impl Listing {
         let marks = [OffsetMark::PURGED_END.0, OffsetMark::CLEANER_END.0, OffsetMark::INTACT_CUT.0];
         let has_offset_marks = entries.iter().any(|entry| marks.contains(&entry.name.as_str()));
         let mut files = BTreeMap::new();
-        let (mut is_marked, mut has_resume_points) = (false, false);
+        let (mut is_marked, mut has_resume_points, mut has_expiry_file) = (false, false, false);
         for entry in entries.into_iter().filter(|entry| !entry.is_dir && entry.name != SEGMENT_LIST) {
             is_marked |= entry.name == MARKER_FILE;
             if entry.name == RESUME_POINTS {
                 has_resume_points = true;
+            } else if entry.name == EXPIRED_PRODUCERS {
+                has_expiry_file = true;
             } else if let Some((offset, kind)) = parse_name(&entry.name) {
                 files.insert((kind.to_owned(), offset), entry.len);
             }
         }
-        Listing { files, is_marked, has_resume_points, has_offset_marks, ..Listing::default() }
+        Listing {
+            files,
+            is_marked,
+            has_resume_points,
+            has_expiry_file,
+            has_offset_marks,
+            ..Listing::default()
+        }
     }
 
     /// Marks a directory without segments as created by Drave.

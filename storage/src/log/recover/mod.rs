@@ -23,6 +23,7 @@ use std::sync::atomic::Ordering;
 
 use crate::disk::{DiskErrorKind, File, Open, classify_error};
 use crate::epochs::{EpochCache, EpochRun, LeaderEpoch};
+use crate::producers::Obsolete;
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{LOCAL_START, SNAPSHOT, file_name};
@@ -32,6 +33,7 @@ use crate::time::{Now, Wall};
 use super::active::Active;
 use super::epoch_file::EpochFile;
 use super::error::LogError;
+use super::expiry_file::ExpiryFile;
 use super::offset_mark::OffsetMark;
 use super::resume_point::{RESUME_POINTS, ResumePoint};
 use super::roll::new_segment;
@@ -444,11 +446,7 @@ impl Load<'_> {
         let snapshots = self.remove_stray_snapshots()?;
         let newest = self.first_rebuilt.unwrap_or(self.log_end_offset);
         self.remove_unused_resume_points()?;
-        let (dir, segments, end) = (&self.dir, &self.segments, self.log_end_offset);
-        let replayed = match self.resume_point.take() {
-            Some(point) => replay_onto(point.producers, dir, &snapshots, segments, end)?,
-            None => replay(dir, &snapshots, segments, newest, end)?,
-        };
+        let (replayed, expiry_file) = self.restore_producers(&snapshots, newest, now.wall)?;
         self.close_segments()?;
         if !self.start.clean {
             // A killed process may have left file names that are not durable yet.
@@ -467,6 +465,7 @@ impl Load<'_> {
             active_len: active.len(),
             file_changes: 0,
             is_tiered: self.config.is_tiered,
+            producer_count: replayed.producers.len(),
         };
         let snapshot_at = snapshots.last().copied();
         let base = active.segment.base_offset();
@@ -474,6 +473,7 @@ impl Load<'_> {
         let mut log =
             LogWriter::new(self.dir, self.config, view, active, replayed, self.pending, snapshot_at);
         log.shared.between_syncs().epochs = self.epoch_file;
+        log.expiry_file = expiry_file;
         // Earlier releases stored the epoch of an idle leader when they stopped. That entry describes no record, and
         // must not cost the first start two fsyncs for each partition.
         let is_unchanged = self.start.clean && !needs_snapshot && log.has_stored_written_epochs();
@@ -487,6 +487,26 @@ impl Load<'_> {
             }
             stored => stored.map(|()| log),
         }
+    }
+
+    /// Starts from the resume point, or else from a snapshot at or below `newest`.
+    fn restore_producers(
+        &mut self,
+        snapshots: &[Offset],
+        newest: Offset,
+        now: Wall,
+    ) -> Result<(ReplayedProducers, ExpiryFile), LogError> {
+        let (dir, segments, end) = (&self.dir, &self.segments, self.log_end_offset);
+        let mut file =
+            if self.listing.has_expiry_file { ExpiryFile::read(dir) } else { ExpiryFile::default() };
+        file.truncate_to(dir, end)?;
+        let high_watermark = self.replica.map_or(0, |(replica, _)| replica.high_watermark);
+        let obsolete = Obsolete { producers: file.expired(&self.config, now), high_watermark };
+        let replayed = match self.resume_point.take() {
+            Some(point) => replay_onto(point.producers, dir, snapshots, segments, end, obsolete)?,
+            None => replay(dir, snapshots, segments, newest, end, obsolete)?,
+        };
+        Ok((replayed, file))
     }
 
     /// Starts an empty segment at the log start offset if the log has no segments or ends below it.

@@ -13,7 +13,7 @@ use crate::disk::Open;
 use crate::log::Offset;
 use crate::log::append::marker_of;
 use crate::log::error::LogError;
-use crate::producers::Producers;
+use crate::producers::{Expired, Obsolete, Producers};
 use crate::segment::Segment;
 use crate::segment::directory::Directory;
 use crate::segment::health::AbortedIndex;
@@ -36,12 +36,13 @@ pub fn replay(
     segments: &[Arc<Segment>],
     newest: Offset,
     end: Offset,
+    obsolete: Obsolete,
 ) -> Result<ReplayedProducers, LogError> {
     let first = segments.first().map_or(end, |s| s.base_offset());
     let mut usable = snapshots.iter().rev().filter(|offset| **offset <= newest);
     let producers =
         usable.find_map(|offset| load(dir, *offset)).unwrap_or_else(|| Producers::starting_at(first));
-    replay_onto(producers, dir, snapshots, segments, end)
+    replay_onto(producers, dir, snapshots, segments, end, obsolete)
 }
 
 /// Like [`replay`], from a known state.
@@ -51,10 +52,11 @@ pub fn replay_onto(
     snapshots: &[Offset],
     segments: &[Arc<Segment>],
     end: Offset,
+    obsolete: Obsolete,
 ) -> Result<ReplayedProducers, LogError> {
     let from = producers.end();
     let state = ReplayedProducers { producers, is_complete: true };
-    let mut replay = Replay { state, dir, snapshots, has_gap: false };
+    let mut replay = Replay { state, dir, snapshots, obsolete, has_gap: false };
     let skipped = segments.partition_point(|s| s.base_offset() <= from).saturating_sub(1);
     for (nth, segment) in segments.iter().enumerate().skip(skipped) {
         let base = segment.base_offset();
@@ -74,6 +76,9 @@ pub fn replay_onto(
         }
     }
     replay.advance_to(end);
+    if let Expired::Known(expiry) = obsolete.producers {
+        replay.state.producers.forget(expiry);
+    }
     Ok(replay.state)
 }
 
@@ -118,11 +123,20 @@ pub fn read_snapshot(dir: &Directory, offset: Offset) -> io::Result<Producers> {
     Producers::decode_snapshot(&bytes, offset).map_err(|why| invalid(why.to_string()))
 }
 
+/// Only a control batch is loaded.
+fn next_with_marker(batches: &mut Verifier) -> Result<Option<(BatchHeader, Option<EndTxn>)>, ScanError> {
+    if batches.peek().is_ok_and(|next| next.is_some_and(|header| header.attributes.is_control())) {
+        return Ok(batches.next_batch()?.map(|batch| (batch.header, marker_of(&batch))));
+    }
+    Ok(batches.next_header()?.map(|header| (header, None)))
+}
+
 struct Replay<'a> {
     state: ReplayedProducers,
     dir: &'a Directory,
     /// Their offsets, ascending.
     snapshots: &'a [Offset],
+    obsolete: Obsolete,
     /// Records are missing since the last snapshot.
     has_gap: bool,
 }
@@ -151,8 +165,8 @@ impl Replay<'_> {
         let len = segment.len();
         if !segment.is_trusted(0..len) {
             let mut batches = Verifier::at(segment, from, Expected::new(segment, len, end, Arc::default()))?;
-            while let Some(batch) = batches.next_batch()? {
-                self.add(segment, &batch.header, marker_of(&batch));
+            while let Some((header, marker)) = next_with_marker(&mut batches)? {
+                self.add(segment, &header, marker);
             }
             return Ok(());
         }
@@ -172,7 +186,7 @@ impl Replay<'_> {
     fn add(&mut self, segment: &Segment, header: &BatchHeader, marker: Option<EndTxn>) {
         self.advance_to(header.base_offset);
         self.has_gap |= header.count <= header.last_offset_delta;
-        if let Some(aborted) = self.state.producers.apply(header, marker) {
+        if let Some(aborted) = self.state.producers.replay(header, marker, self.obsolete) {
             segment.add_aborted(aborted);
         }
     }

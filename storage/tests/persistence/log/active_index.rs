@@ -1,12 +1,8 @@
 //! The indexes of the active segment, of which only the newest entries are in memory.
 
 use storage::log::{LogCheckpoint, LogConfig, LogWriter, Offset};
-use storage::testing::MeasuringAllocator;
 
 use super::fixture::*;
-
-#[global_allocator]
-static ALLOCATOR: MeasuringAllocator = MeasuringAllocator;
 
 /// Each batch gets an entry in both indexes, as 4 KiB of records do by default.
 fn fixture() -> Fixture {

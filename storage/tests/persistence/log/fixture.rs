@@ -11,8 +11,12 @@ use storage::epochs::LeaderEpoch;
 use storage::files::FileCache;
 use storage::log::{Append, Appended, LogCheckpoint, LogConfig, LogEnv, LogWriter, Offset};
 use storage::producers::{AppendDecision, AppendOrigin};
+use storage::testing::MeasuringAllocator;
 use storage::time::{Mono, Now, Wall};
 use tempfile::TempDir;
+
+#[global_allocator]
+pub static ALLOCATOR: MeasuringAllocator = MeasuringAllocator;
 
 pub const CLEAN: LogCheckpoint =
     LogCheckpoint { recovery_point: 0, log_start_offset: 0, clean: true, written_end: None };
