@@ -49,6 +49,7 @@ pub struct HostedPartition {
     /// Bytes of the log.
     pub size: u64,
     pub segments: usize,
+    pub(crate) producer_ids: usize,
 }
 
 /// Facts about the whole cluster.
@@ -140,6 +141,7 @@ impl HostedPartition {
             min_insync: replica.min_insync(),
             size: replica.size(),
             segments: replica.segment_count(),
+            producer_ids: replica.producer_count(),
         })
     }
 

@@ -35,6 +35,13 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(manager("PartitionCount"), "Partitions with a replica on this broker.", |at, out| {
         out.gauge(&[], at.partitions.len() + at.offline_replicas);
     }),
+    gauge(
+        manager("ProducerIdCount"),
+        "Producer ids whose state this broker holds, counted once for each replica.",
+        |at, out| {
+            out.gauge(&[], at.partitions.iter().map(|partition| partition.producer_ids).sum::<usize>());
+        },
+    ),
     gauge(manager("OfflineReplicaCount"), "Offline replicas on this broker.", |at, out| {
         out.gauge(&[], at.offline_replicas);
     }),

@@ -2,6 +2,7 @@
 
 use super::changes::BackgroundTask;
 use super::checkpoint;
+use super::deletion::RetentionRun;
 use super::deletion::directories::remove_marked;
 use super::parallel::{self, SYNCING_THREADS};
 use super::reconcile::PendingDeletion;
@@ -222,12 +223,12 @@ impl DirMaintenance {
         let urgent: Vec<_> = replicas.iter().filter(is_urgent).cloned().collect();
         // Room on a nearly full disk is needed at once, also if somebody has just shortened the retention of a topic.
         let is_low = self.dir.space().is_low();
-        if is_due(&mut self.retention_due, now, self.config.log_maintenance.retention_check_interval)
-            || is_low
-        {
-            self.apply_retention(&self.replicas(), now, hold);
+        if is_due(&mut self.retention_due, now, self.config.log_maintenance.retention_check_interval) {
+            self.apply_retention(RetentionRun::Periodic, &self.replicas(), now, hold);
+        } else if is_low {
+            self.apply_retention(RetentionRun::LowSpace, &self.replicas(), now, hold);
         } else if !urgent.is_empty() {
-            self.apply_retention(&urgent, now, hold);
+            self.apply_retention(RetentionRun::Requested, &urgent, now, hold);
         }
         self.checkpoint_due(now);
         if is_low {
@@ -322,7 +323,7 @@ impl DirMaintenance {
         self.table.all().into_iter().filter(|replica| replica.dir().id() == self.dir.id()).collect()
     }
 
-    fn apply_retention(&self, replicas: &[Arc<Replica>], now: Now, hold: DeletionHold) {
+    fn apply_retention(&self, run: RetentionRun, replicas: &[Arc<Replica>], now: Now, hold: DeletionHold) {
         let mut tiered: Vec<_> =
             replicas.iter().filter(|replica| replica.tiering().is_tiered()).cloned().collect();
         tiered.iter().for_each(|replica| replica.expire_tiered(hold));
@@ -331,7 +332,7 @@ impl DirMaintenance {
         checkpoint::write_starts(&self.table, &tiered);
         for replica in replicas {
             let wall = hold.time_for(|| replica.reader().view().earliest_timestamp());
-            retain(replica, Now { wall, ..now });
+            retain(replica, run, Now { wall, ..now });
         }
     }
 
@@ -352,11 +353,11 @@ impl DirMaintenance {
     }
 }
 
-fn retain(replica: &Replica, now: Now) {
-    let mut retained = replica.retain(now);
+fn retain(replica: &Replica, run: RetentionRun, now: Now) {
+    let mut retained = replica.retain_for(run, now);
     if retained.as_ref().is_ok_and(|retained| retained.awaits_sync) && replica.request_flush() {
         replica.flush();
-        retained = replica.retain(now);
+        retained = replica.retain_for(run, now);
     }
     replica.set_fault(LogFault::Retention, retained.as_ref().err().map(ToString::to_string));
     match retained {

@@ -103,6 +103,12 @@ impl<'a> ReplicaQueue<'a> {
         self.replica.settings.load().queue.as_ref().is_some_and(|queue| queue.max_bytes < u64::MAX)
     }
 
+    /// Whether so many bytes of deleted records leave most of `drave.queue.max.bytes` free. They count towards it from
+    /// the next append to their segment until the next check of the groups.
+    pub(in crate::partition) fn can_spare(&self, bytes: u64) -> bool {
+        self.replica.settings.load().queue.as_ref().is_some_and(|queue| bytes < queue.max_bytes / 4)
+    }
+
     /// Whether producers have to wait until records are finished and deleted.
     pub fn is_full(&self) -> bool {
         self.replica

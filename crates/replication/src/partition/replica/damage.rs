@@ -113,7 +113,7 @@ impl Replica {
     /// The producer id and first offset of each transaction that is known to be open.
     pub(in crate::partition) fn open_transactions(&self) -> Vec<(i64, Offset)> {
         let log = &self.inner.lock().log;
-        let known = log.producers().iter().filter(|_| !log.lacks_producer_state());
+        let known = log.producers().in_transaction().filter(|_| !log.lacks_producer_state());
         known.filter_map(|(id, state)| Some((id, state.txn_first_offset?))).collect()
     }
 

@@ -128,6 +128,10 @@ impl Replica {
             let inherited = inner.log.inherit_purged_end(records, leader.high_watermark);
             inherited.map_err(|error| self.storage_error(&mut inner, &error))?;
             let appended = inner.log.append_as_follower(records, now);
+            // An in-sync replica must know all producers that may retry.
+            if !inner.state.is_in_sync(self.me) || inner.is_read_only() {
+                inner.log.forget_historic_producers(now.wall);
+            }
             // After an error, the batches before it remain, and the next fetch continues after them.
             if inner.log.log_end_offset() > fetched_at.offset {
                 inner.durability.appended(records.len() as u64, now);

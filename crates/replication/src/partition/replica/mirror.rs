@@ -60,6 +60,7 @@ impl Replica {
         let mut inner = self.inner.lock();
         inner.check_mirror_position(position)?;
         let (appended, bytes) = (inner.log.append_as_follower(&records, now), records.len() as u64);
+        inner.log.forget_historic_producers(now.wall);
         // After an error, the batches before it remain.
         inner.durability.appended(bytes, now);
         self.log_changed(&mut inner);
@@ -94,7 +95,7 @@ impl Replica {
 
     pub fn undecided_transactions(&self) -> Vec<OpenTransaction> {
         let inner = self.inner.lock();
-        let open = inner.log.producers().iter().filter_map(|(id, state)| {
+        let open = inner.log.producers().in_transaction().filter_map(|(id, state)| {
             let end = state.last_batch().map_or(inner.log.log_end_offset(), |last| last.last_offset + 1);
             let producer = ProducerIdAndEpoch { id, epoch: state.epoch };
             Some(OpenTransaction { producer, offsets: state.txn_first_offset?..end })

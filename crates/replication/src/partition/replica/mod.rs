@@ -212,6 +212,11 @@ impl Replica {
         self.reader.view().segment_count()
     }
 
+    /// The number of producers whose state this replica holds.
+    pub fn producer_count(&self) -> usize {
+        self.reader.view().producer_count()
+    }
+
     pub fn local_log_start(&self) -> Offset {
         self.reader.view().local_log_start_offset()
     }

@@ -166,7 +166,7 @@ impl Replica {
             return vec![];
         }
         let inner = self.inner.lock();
-        inner.log.producers().iter().filter_map(|(id, _)| inner.unmarked_transaction(id)).collect()
+        inner.log.producers().in_transaction().filter_map(|(id, _)| inner.unmarked_transaction(id)).collect()
     }
 
     /// Appends a marker, if this broker leads, in `required_epoch` if given. Returns the offset to be committed and the
@@ -255,7 +255,7 @@ impl Inner {
     /// The producers with an open transaction from before a leader epoch.
     fn transactions_before(&self, epoch: LeaderEpoch) -> Vec<(i64, ProducerState)> {
         let is_earlier = |first: Offset| self.log.epochs().epoch_at(first).is_none_or(|began| began < epoch);
-        let open = self.log.producers().iter();
+        let open = self.log.producers().in_transaction();
         let open = open.filter(|(_, state)| state.txn_first_offset.is_some_and(is_earlier));
         open.map(|(id, state)| (id, state.clone())).collect()
     }

@@ -161,6 +161,46 @@ fn a_full_queue_takes_records_again_once_others_are_finished() {
     assert_eq!(append(&replica, "5"), Ok(5));
 }
 
+/// A queue whose producers have each sent one job, and its maintenance after the first periodic run.
+fn finished_queue(
+    life: &mut BrokerProcess,
+    producers: i64,
+    max_bytes: &str,
+) -> log_maintenance::LogMaintenance {
+    let queue = vec![set("drave.queue.groups", "workers"), set("drave.queue.max.bytes", max_bytes)];
+    life.reconciler.reconcile(image(1, &[created(TOPIC, 0), queue].concat()), NOW);
+    let replica = life.replica(TOPIC);
+    for id in 0..producers {
+        let producer = ProducerFields { id, epoch: 0, base_sequence: 0 };
+        let mut job = BatchBuilder::new(Compression::NONE).producer(producer);
+        job.push(NOW.wall.unix_ms(), None, Some(b"job"), &[]);
+        replica
+            .append(LeaderAppend { records: job.finish().unwrap().to_bytes(), acks: Acks::All }, NOW)
+            .unwrap();
+        replica.delete_records(id + 1).unwrap();
+    }
+    let mut maintenance = maintenance_of(life);
+    maintenance.round(NOW);
+    assert_eq!(replica.size(), 0);
+    maintenance
+}
+
+#[test]
+fn a_quiet_queue_leaves_its_producer_snapshot_to_the_periodic_run() {
+    for (producers, max_bytes, is_left) in
+        [(200, "-1", true), (2000, "-1", true), (20, "-1", false), (200, "200", false)]
+    {
+        let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(41)));
+        let mut maintenance = finished_queue(&mut life, producers, max_bytes);
+        let replica = life.replica(TOPIC);
+        replica.delete_records(append(&replica, "job").unwrap() + 1).unwrap();
+        maintenance.round(NOW.plus(Duration::from_secs(1)));
+        assert_eq!(replica.size() > 0, is_left, "{producers} producers, at most {max_bytes} bytes");
+        maintenance.round(NOW.plus(Duration::from_mins(5)));
+        assert_eq!((replica.size(), replica.producer_count()), (0, producers as usize));
+    }
+}
+
 /// Appends go to open files, and checkpoints can still be created, so no write fails.
 #[test]
 fn an_emptied_directory_goes_offline_in_the_next_round() {

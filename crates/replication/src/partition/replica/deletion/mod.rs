@@ -92,6 +92,17 @@ impl LogDeletion {
     }
 }
 
+/// The occasion for retention.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::partition) enum RetentionRun {
+    /// `log.retention.check.interval.ms` has passed. Only this run expires producers.
+    Periodic,
+    /// The disk is nearly full.
+    LowSpace,
+    /// A queue has changed, or segments were uploaded.
+    Requested,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Guard {
     DirOnline,
@@ -318,6 +329,10 @@ impl Replica {
     /// Applies retention: removes old segments from the log. [`Replica::delete_old_files`] deletes their files later.
     /// Blocks.
     pub fn retain(&self, now: Now) -> Result<Retained, LogError> {
+        self.retain_for(RetentionRun::Periodic, now)
+    }
+
+    pub(in crate::partition) fn retain_for(&self, run: RetentionRun, now: Now) -> Result<Retained, LogError> {
         self.reader.view().verify_expired(&self.settings.load().log, now.wall);
         let mut inner = self.inner.lock();
         let (old_start, old_local_start) = (inner.log.log_start_offset(), inner.log.local_log_start_offset());
@@ -328,7 +343,16 @@ impl Replica {
         let reserved = self.tiering().reserved_from().filter(|_| may_wait());
         let removable_end = inner.state.high_watermark().min(reserved.unwrap_or(Offset::MAX));
         let uploaded_end = self.tiering().verified_end().min(inner.offsets().last_stable);
-        let retained = inner.log.retain_uploaded(now, removable_end, uploaded_end);
+        let retained = match run {
+            RetentionRun::Periodic => inner.log.retain_uploaded(now, removable_end, uploaded_end),
+            RetentionRun::Requested if self.can_keep_active_segment(&inner.log) => {
+                let sealed_end = inner.log.view().active_base_offset();
+                inner.log.remove_due(now, removable_end.min(sealed_end), uploaded_end)
+            }
+            RetentionRun::Requested | RetentionRun::LowSpace => {
+                inner.log.remove_due(now, removable_end, uploaded_end)
+            }
+        };
         self.tiering().set_due_end(|| inner.log.removal_due_end(now).unwrap_or(0));
         match &retained {
             Ok(retained) if retained.segments == 0 => {}
@@ -345,6 +369,13 @@ impl Replica {
             }
         }
         retained
+    }
+
+    /// Whether the active segment is left to the periodic run. A quiet queue would otherwise write the state of all its
+    /// producers after each job.
+    fn can_keep_active_segment(&self, log: &LogWriter) -> bool {
+        let view = log.view();
+        log.is_roll_wasteful() && self.queue().can_spare(view.size_from(view.active_base_offset()))
     }
 
     /// The limit that has removed the last segment. Call this under the same lock as the removal.
