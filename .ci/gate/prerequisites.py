@@ -132,11 +132,17 @@ def released_data() -> None:
         install(f"zstd -dqf {quote(str(folder))}/{release}/drave.zst -o {binary} && chmod +x {binary}")
 
 
-def earlier_releases() -> None:
+def previous_release() -> None:
     if not os.environ.get("DRAVE_RELEASED"):
         shared("released", "DRAVE_RELEASED")
         released_data()
         os.environ["DRAVE_RELEASED"] = ":".join(map(released_binary, RELEASES))
+
+
+def earlier_releases() -> None:
+    previous_release()
+    if len(os.environ["DRAVE_RELEASED"].split(":")) < len(RELEASES):
+        raise Missing(f"DRAVE_RELEASED does not name all {len(RELEASES)} releases", False)
 
 
 def protobuf_files() -> None:
@@ -215,6 +221,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "kombu suite": partial(sqs_suite, "DRAVE_KOMBU_SUITE"),
     "mkfs.ext4": partial(debian, "e2fsprogs", "mkfs.ext4"),
     "moto suite": partial(sqs_suite, "DRAVE_MOTO_SUITE"),
+    "previous release": previous_release,
     "released data": released_data,
     "root": root,
 }

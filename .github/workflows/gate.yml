@@ -30,6 +30,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The previous release is built from the history.
+          fetch-depth: ${{ inputs.part == 'upgrade' && '0' || '1' }}
       - run: git config --global --add safe.directory "$PWD"
       # A cache that was saved with zstd is found only if zstd is installed.
       - run: apt-get update && apt-get install --yes --no-install-recommends python3 zstd
@@ -74,6 +76,12 @@ jobs:
           echo "DOCKER_HOST=$DOCKER_HOST" >>"$GITHUB_ENV"
           setsid --fork dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 </dev/null
           timeout 60 sh -c 'until docker info; do sleep 1; done' || { cat /var/log/dockerd.log; exit 1; }
+
+      - name: Build the previous release
+        if: inputs.part == 'upgrade'
+        run: |
+          binary=$(.ci/previous-release)
+          echo "DRAVE_RELEASED=$binary" >>"$GITHUB_ENV"
 
       - run: .ci/run ${PART:+"$PART"}
         env:

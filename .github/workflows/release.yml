@@ -1,4 +1,5 @@
 # For a tag such as v0.3.0: builds and smoke-tests the release on both architectures, and publishes it if all tests pass.
+# They include rolling upgrades from the previous release, which gate.yml builds from its commit.
 name: release
 on:
   push:

@@ -32,6 +32,13 @@ class Declarations(unittest.TestCase):
         for reason in ["", "flaky", "needs luck", "slow needs kcat"]:
             self.assertRaises(BuildError, declare, "drave::nodes", "cli::lists", reason)
 
+    def test_the_previous_release_does_not_pass_for_all_earlier_ones(self):
+        with mock.patch.dict("os.environ", DRAVE_RELEASED="previous"):
+            prerequisites.PROVIDERS["previous release"]()
+            self.assertRaises(prerequisites.Missing, prerequisites.PROVIDERS["earlier releases"])
+        with mock.patch.dict("os.environ", DRAVE_RELEASED=":".join(prerequisites.RELEASES)):
+            prerequisites.PROVIDERS["earlier releases"]()
+
     def test_a_test_outside_all_areas_is_refused(self):
         self.assertRaises(BuildError, declare, "drave::nodes", "elsewhere::lists", None)
         self.assertRaises(BuildError, declare, "drave-new", "tests::works", None)

@@ -1,7 +1,7 @@
 //! Rolling upgrades from earlier releases and downgrades, while clients produce and consume.
 
 use crate::fixtures::admin::{coordinator, set_password};
-use crate::fixtures::releases::{has_queues, has_users, releases, serves};
+use crate::fixtures::releases::{given_releases, has_queues, has_users, releases, serves};
 use crate::groups::streams_groups::{self, Story};
 use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster, DEFAULT_COORDINATORS, DEFAULT_TIMEOUTS};
@@ -65,9 +65,9 @@ fn rolling_upgrades_and_downgrades_lose_no_record() {
 
 /// Controllers dial the brokers of earlier releases, and those of earlier releases dial all brokers.
 #[test]
-#[ignore = "slow, needs Python clients, earlier releases"]
+#[ignore = "slow, needs Python clients, previous release"]
 fn dedicated_controllers_are_upgraded_before_or_after_their_brokers() {
-    let released = releases().pop().unwrap();
+    let released = given_releases().pop().unwrap();
     for order in [[1, 2, 3, 4, 5, 6], [4, 5, 6, 1, 2, 3]] {
         let roles = [[CONTROLLER; 3], [BROKER; 3]].concat();
         let mut cluster = Cluster::running(&released, &roles, &[NO_NEW_TOPICS]);
@@ -88,9 +88,9 @@ fn dedicated_controllers_are_upgraded_before_or_after_their_brokers() {
 /// The clients log in as a user with few rights. The groups of two of them use the consumer protocol. After each
 /// step, all nodes know the users and ACLs that were added by nodes of either release.
 #[test]
-#[ignore = "slow, needs Kafka tools, Python clients, earlier releases"]
+#[ignore = "slow, needs Kafka tools, Python clients, previous release"]
 fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
-    for released in releases().into_iter().filter(|released| has_users(released)) {
+    for released in given_releases().into_iter().filter(|released| has_users(released)) {
         let mut cluster = Cluster::prepared(&[BOTH; 3], &[&[NO_NEW_TOPICS], &ACCESS_CONTROL[..]].concat());
         let listeners = NODES.map(|id| cluster.add_listener(id, "CLIENTS", "SASL_PLAINTEXT"));
         NODES.iter().for_each(|id| cluster.node(*id).install(&released));
@@ -112,9 +112,9 @@ fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
 
 /// Jobs pass through a schedule topic and a queue all the time, also while the new level is finalised and afterwards.
 #[test]
-#[ignore = "needs Python clients, earlier releases"]
+#[ignore = "needs Python clients, previous release"]
 fn rolling_upgrades_and_downgrades_keep_schedules_queues_and_share_groups() {
-    for released in releases().into_iter().filter(|released| has_queues(released)) {
+    for released in given_releases().into_iter().filter(|released| has_queues(released)) {
         let mut cluster =
             Cluster::running(&released, &[BOTH; 3], &[&[NO_NEW_TOPICS], &FEW_COORDINATORS[..]].concat());
         let bootstrap = cluster.bootstrap();
