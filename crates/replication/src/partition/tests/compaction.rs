@@ -113,6 +113,17 @@ async fn the_cleaner_follows_the_cleanup_policy_of_an_open_log() {
     }
 }
 
+#[test]
+fn a_resigned_replica_begins_no_compaction() {
+    let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(50)));
+    life.reconciler.reconcile(with_policy(1, "compact"), NOW);
+    let replica = life.replica(TOPIC);
+    (0..20).for_each(|nth| put(&replica, "a", &nth.to_string()));
+    assert!(replica.compactable(NOW).unwrap().is_some());
+    replica.step_down();
+    assert!(replica.compactable(NOW).unwrap().is_none());
+}
+
 #[tokio::test]
 async fn retention_cannot_void_every_round() {
     let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(50)));

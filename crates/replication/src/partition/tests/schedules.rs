@@ -66,12 +66,18 @@ fn a_full_schedule_takes_only_cancellations() {
 
 #[test]
 fn a_target_recognises_a_delivery_that_it_would_no_longer_accept() {
-    let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(4)));
     let delivery = |base_sequence| {
         tombstone(&[]).producer(ProducerFields { id: LONG_LIVED_PRODUCER, epoch: 0, base_sequence })
     };
-    assert_eq!(append_twice(&configure(&mut life, 1, vec![]), delivery(0)), [Ok(0); 2]);
-    let replica = configure(&mut life, 2, vec![set("max.message.bytes", "10")]);
-    assert_eq!(append_twice(&replica, delivery(0)), [Ok(0); 2]);
-    assert_eq!(append_twice(&replica, delivery(1)), [Err(ErrorCode::MessageTooLarge); 2]);
+    let full_queue = vec![set("drave.queue.groups", "workers"), set("drave.queue.max.records", "1")];
+    for (settings, refusal) in [
+        (vec![set("max.message.bytes", "10")], ErrorCode::MessageTooLarge),
+        (full_queue, ErrorCode::NotEnoughReplicas),
+    ] {
+        let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(4)));
+        assert_eq!(append_twice(&configure(&mut life, 1, vec![]), delivery(0)), [Ok(0); 2]);
+        let replica = configure(&mut life, 2, settings);
+        assert_eq!(append_twice(&replica, delivery(0)), [Ok(0); 2], "{refusal:?}");
+        assert_eq!(append_twice(&replica, delivery(1)), [Err(refusal); 2]);
+    }
 }
