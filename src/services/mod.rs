@@ -21,6 +21,8 @@ pub mod schemas;
 pub mod scrub;
 pub mod share_groups;
 mod steps;
+#[cfg(test)]
+mod testing;
 pub mod tiering;
 pub mod topics;
 pub mod transactions;

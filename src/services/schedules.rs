@@ -2,6 +2,8 @@
 
 mod led_schedule;
 mod problems;
+#[cfg(test)]
+mod tests;
 
 use super::leaders::internal_producer::InternalProducer;
 use super::leaders::leader_tasks::LeaderTasks;
