@@ -238,6 +238,7 @@ impl NodeSecurity {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::services::testing::ScriptedMetadata;
     use config::{HostEnvironment, Layers};
 
     fn settings(pairs: &[(&str, &str)]) -> Overrides {
@@ -301,8 +302,8 @@ mod tests {
         expect(3000, true);
     }
 
-    #[test]
-    fn a_refused_listener_leaves_the_others_unchanged() {
+    /// A node with the TLS listeners FIRST and SECOND. Returns the path of its key store too.
+    fn two_listeners() -> (BrokerConfig, NodeSecurity, String) {
         let certificates = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/certificates");
         let [key, authority] = ["plain.pem", "authority.pem"].map(|file| format!("{certificates}/{file}"));
         let fixed = settings(&[
@@ -317,6 +318,30 @@ mod tests {
         let layers = Layers { fixed, ..Layers::default() };
         let config = BrokerConfig::new(layers, HostEnvironment::default()).unwrap();
         let security = NodeSecurity::new(&config, Dialers::new(&config.security).unwrap()).unwrap();
+        (config, security, key)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rejected_settings_are_applied_once_their_file_appears() {
+        let ((config, security, key), dir) = (two_listeners(), tempfile::tempdir().unwrap());
+        let (mut script, late) = (ScriptedMetadata::start().await, dir.path().join("late.pem"));
+        let setting = "listener.name.second.ssl.keystore.location";
+        script.set(ConfigResource::broker(config.node_id), setting, late.to_str().unwrap());
+        tokio::spawn(security.clone().follow(Arc::new(config), script.metadata.clone()));
+        let present = security.of("SECOND").tls().unwrap();
+        let later = async || {
+            tokio::time::sleep(2 * RETRY_INTERVAL).await;
+            let is_replaced = !Arc::ptr_eq(&present, &security.of("SECOND").tls().unwrap());
+            (security.has_rejected_settings(), is_replaced)
+        };
+        assert_eq!(later().await, (true, false));
+        std::fs::copy(key, late).unwrap();
+        assert_eq!(later().await, (false, true));
+    }
+
+    #[test]
+    fn a_refused_listener_leaves_the_others_unchanged() {
+        let (config, security, key) = two_listeners();
         let first = || security.of("FIRST").tls().unwrap();
         let present = first();
         let reload = |of_second: &str| {

@@ -3,6 +3,7 @@
 mod load;
 mod page;
 mod resolve;
+mod secrets;
 mod table;
 mod topic_policy;
 mod typed;

@@ -188,6 +188,17 @@ fn commands_use_the_ticket_cache_or_a_jaas_file_and_explain_failures() {
     assert!(said.contains("the KDC is not responding"), "{said}");
 }
 
+/// A keytab that is made from a password has whichever version its author has chosen.
+#[test]
+#[ignore = "slow, needs Kerberos"]
+fn the_key_version_in_the_keytab_does_not_matter() {
+    let kdc = Kdc::start(&["alice"]);
+    kdc.administer(&format!("modprinc -kvno 9 {SERVICE}"));
+    let (mut cluster, address) = prepared_node(&kdc, &kdc.jaas(SERVICE));
+    cluster.begin();
+    with_properties(&kdc, &User::of(&address), &kdc.client("SASL_PLAINTEXT", "alice"), "topic list").ok();
+}
+
 #[test]
 #[ignore = "slow, needs Kerberos"]
 fn a_command_waits_for_a_slow_kdc() {

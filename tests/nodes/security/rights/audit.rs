@@ -6,7 +6,7 @@ use crate::fixtures::user::{User, documented, shell};
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::process::require;
-use crate::support::wire::{Wire, text};
+use crate::support::wire::{Wire, batch, text};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use drave::api::{AuditClass, PRIVATE_CALLS, ROUTES};
 use kafka_protocol::messages::*;
@@ -128,6 +128,26 @@ fn each_private_call_that_changes_something_has_an_event_without_secrets() {
 }
 
 #[test]
+fn a_deletion_of_records_has_the_new_start_offsets_of_its_topic() {
+    let (broker, _ports) = start_broker();
+    let mut wire = Wire::log_in(&broker.address(), ADMIN, ADMIN);
+    let ends = [("orders", 1), ("invoices", 2)];
+    let topics = ends.map(|(name, end)| {
+        wire.create_topic(name, 1);
+        (0..end).for_each(|_| _ = wire.produce(name, 0, batch()).unwrap());
+        let to_the_end = delete_records_request::DeleteRecordsPartition::default().with_offset(-1);
+        let topic = delete_records_request::DeleteRecordsTopic::default().with_name(TopicName(text(name)));
+        topic.with_partitions(vec![to_the_end])
+    });
+    wire.call(2, &DeleteRecordsRequest::default().with_topics(topics.into()).with_timeout_ms(60_000));
+    for (name, end) in ends {
+        let deleted =
+            json!({"request": "DeleteRecords", "resource": format!("Topic:{name}"), "outcome": "success"});
+        assert_eq!(await_event(&broker, deleted)["details"]["start_offsets"], json!({"0": end}));
+    }
+}
+
+#[test]
 fn failed_logins_and_denials_name_their_user_and_forge_no_line() {
     let (mut broker, _ports) =
         start_with(&[("connection.failed.authentication.delay.ms", "0")], "warn,drave=info");
@@ -162,7 +182,7 @@ fn use_and_delete_a_topic() -> (Broker, impl Sized) {
     let (broker, ports) = start_with(&settings, "info,openraft=off,audit=debug");
     let mut alice = Wire::log_in(&broker.address(), "alice", "alice");
     alice.create_topic("orders", 1);
-    alice.produce("orders", 0, crate::support::wire::batch()).unwrap();
+    alice.produce("orders", 0, batch()).unwrap();
     drave(&broker, "bob", "consume orders --from start --exit");
     drave(&broker, "alice", "topic delete orders --yes");
     await_event(&broker, json!({"request": "DeleteTopics", "outcome": "success"}));

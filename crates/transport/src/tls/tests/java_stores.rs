@@ -1,6 +1,7 @@
 //! Stores in the JKS format, compared with their conversions by `keytool -importkeystore`.
 
 use super::*;
+use crate::tls::handshake_config::IdentityChange;
 use crate::tls::{export_key, export_trusted};
 
 const RSA_PASSWORD: &str = "gehéim€𝄞";
@@ -66,4 +67,17 @@ fn each_role_gets_the_key_whose_certificate_permits_it() {
             "{file}"
         );
     }
+}
+
+/// `other-client.p12` has the server key of `two-roles.p12`, and a client certificate that expires earlier.
+#[test]
+fn the_expiry_and_the_name_of_the_client_certificate_count_too() {
+    let [old, new] = ["two-roles.p12", "other-client.p12"]
+        .map(|file| ServerTls::new(&settings(stored(file), None)).unwrap());
+    assert!(new.valid_until().unwrap() < old.valid_until().unwrap());
+    let compare = |distinguished_name| {
+        old.compare(&new, NameChanges { distinguished_name, fewer_alternative_names: false })
+    };
+    let changed = IdentityChange::Name { old: "CN=clientAuth".into(), new: "CN=other".into() };
+    assert_eq!([false, true].map(compare), [Err(changed), Ok(())]);
 }
