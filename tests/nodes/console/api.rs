@@ -376,6 +376,17 @@ fn a_plan_warns_of_a_key_without_effect() {
 }
 
 #[test]
+fn the_plan_of_a_tombstone_warns_if_the_topic_is_not_compacted() {
+    let (mut cluster, page) = with_console(1, &[]);
+    cluster.begin();
+    let user = page.with_link(cluster.node(1));
+    user.drave("topic create orders", "", true);
+    user.drave("produce orders --key k", "v\n", true);
+    let plan = user.drave("produce orders --again orders:0:0 --tombstone", "", false);
+    assert!(plan["isPlan"] == true && plan.to_string().contains("orders is not compacted"), "{plan}");
+}
+
+#[test]
 fn changes_happen_once_their_plan_is_confirmed() {
     let (mut cluster, page) = with_console(
         1,

@@ -196,6 +196,20 @@ fn a_group_moves_through_its_epochs() {
     tell(&Broker::start(&[AT_ONCE]).address());
 }
 
+#[test]
+fn a_missing_group_is_told_from_one_of_another_type() {
+    let broker = Broker::start(&[("offsets.topic.num.partitions", "1")]);
+    let mut wire = Wire::connect(&broker.address());
+    wire.create_topic(TOPIC, 1);
+    User::of(&broker.address()).drave("group seek classic --topic orders --to start --yes").ok();
+    let names = ["missing", "classic"].map(|name| GroupId(text(name)));
+    let groups = wire.call(1, &ConsumerGroupDescribeRequest::default().with_group_ids(names.into())).groups;
+    let errors =
+        Vec::from_iter(groups.iter().map(|group| (group.error_code, group.error_message.as_deref())));
+    let messages = ["Group missing was not found.", "Group classic is not a consumer group."];
+    assert_eq!(errors, messages.map(|message| (69, Some(message))), "GROUP_ID_NOT_FOUND");
+}
+
 /// The members keep their partitions and epochs, and the next coordinator continues a revocation that has begun.
 #[test]
 fn members_keep_their_partitions_when_the_coordinator_fails() {

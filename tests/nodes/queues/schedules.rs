@@ -117,6 +117,21 @@ fn a_target_takes_the_right_to_write_to_it() {
 }
 
 #[test]
+fn more_partitions_cause_a_warning_only_while_records_are_pending() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave(&format!("topic create {TOPIC} --config drave.schedule.target={TARGET}")).ok();
+    let warns = |partitions: i32| {
+        let grown = user.drave(&format!("topic set {TOPIC} --partitions {partitions}"));
+        assert!(grown.status.success(), "{grown}");
+        grown.err.contains("can no longer cancel")
+    };
+    assert!(!warns(2));
+    produce(&user, "next-week", WEEK_MS);
+    assert!(warns(3));
+}
+
+#[test]
 fn a_rejected_record_is_set_aside_until_it_is_resent_or_discarded() {
     let broker = Broker::start(&[]);
     let user = User::of(&broker.address());

@@ -177,6 +177,40 @@ fn erased_records_are_not_restored_and_leave_the_store() {
 }
 
 #[test]
+fn the_plans_of_erasing_and_deleting_show_when_a_backup_expires() {
+    let site = Site::start(this_build(), &[]);
+    site.fill("orders");
+    let first = back_up(&site.user);
+    back_up(&site.user);
+    let expiry_of_oldest = |command: &str| {
+        let rows = site.user.drave(&format!("backup {command} --output json")).ok();
+        serde_json::from_str::<serde_json::Value>(rows.lines().last().unwrap()).unwrap()["expires"].take()
+    };
+    let listed = expiry_of_oldest("list --all");
+    assert!(listed.is_string(), "{listed}");
+    for plan in [&format!("delete {first} --dry-run"), "erase --topic orders --dry-run"] {
+        assert_eq!(expiry_of_oldest(plan), listed, "{plan}");
+    }
+}
+
+#[test]
+fn a_restore_sets_a_schedule_target_only_with_and_under_the_permissions_of_its_user() {
+    let site = Site::start(this_build(), &[ACLS[0], ("allow.everyone.if.no.acl.found", "true")]);
+    let user = &site.user;
+    site.fill("orders");
+    back_up(user);
+    let denial = "User:ANONYMOUS --operation write --topic due --deny";
+    let restore = "backup restore --topic orders --as later --config drave.schedule.target=due --yes";
+    shell(user, &format!("drave acl add User:ANONYMOUS --operation all --topic due; drave acl add {denial}"));
+    user.refused(restore, "Write permission on topic due");
+    user.drave(&format!("acl delete {denial}")).ok();
+    user.drave(restore).ok();
+
+    shell(user, &format!("drave acl add {denial}; drave topic create due"));
+    user.await_text("status", "no Write permission on topic due");
+}
+
+#[test]
 fn erasing_and_deleting_require_permissions_on_the_cluster_and_the_topic() {
     let site = Site::start(this_build(), &[ACLS[0], ("allow.everyone.if.no.acl.found", "true")]);
     let acl = |words: &str| site.user.drave(&format!("acl add User:ANONYMOUS {words}")).ok();
