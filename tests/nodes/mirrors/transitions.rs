@@ -83,6 +83,24 @@ fn a_rejoin_refuses_a_source_with_another_history_and_copies_deleted_topics_agai
 }
 
 #[test]
+fn a_failback_applies_neither_a_shorter_retention_nor_a_deletion_to_a_protected_topic() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create ledger -p 1 -c retention.ms=-1").ok();
+    old.write("ledger", 0..2);
+    new.follow(&old);
+    new.await_copy(&old, "ledger");
+    new.drave("mirror failover m --yes").ok();
+    old.drave("topic set ledger drave.deletion.protection=true").ok();
+    let failback = format!("mirror create back --from-bootstrap {} --failback --yes", new.address);
+
+    new.drave("topic set ledger retention.ms=1d --yes").ok();
+    old.refused(&failback, "shorter retention");
+    shell(&new, "drave topic set ledger retention.ms=-1; drave topic empty ledger --yes");
+    old.refused(&failback, "discarding records");
+    assert_eq!(old.values("ledger"), "0 1");
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_failover_lists_the_last_known_differences_also_after_a_restart() {
     let ((mut source, old), (mut destination, new)) = (node(), node());
