@@ -7,6 +7,7 @@ use crate::remote_log::RemoteLog;
 use crate::store::restore_window;
 use crate::upload::{NewObject, ObjectEnd};
 use aws_lc_rs::digest::{SHA256, digest};
+use common::seam;
 use common::seam::bucket::PutCondition;
 use common::types::{LeaderEpoch, Offset};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -16,16 +17,16 @@ use std::sync::Arc;
 use storage::batch::{EndTxn, Outcome, RawBatch};
 use storage::index::AbortedTxn;
 use storage::producers::Producers;
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 const PARALLEL_COPIES: usize = 4;
 /// A log that is backed up often has many segments of one block each.
 const PARALLEL_FOOTERS: usize = 8;
 
 /// The next part of a restored log.
-pub enum RestoredPart<'a> {
+pub enum RestoredPart {
     /// The batches of a block, and their share of the restore's memory.
-    Batches(Vec<RawBatch>, Option<SemaphorePermit<'a>>),
+    Batches(Vec<RawBatch>, Option<OwnedSemaphorePermit>),
     /// The records up to this offset are lost.
     Lost(Offset),
 }
@@ -91,7 +92,7 @@ impl PartitionRestore {
 
     /// The log from the block with this offset on, without the markers. Each block is verified. The partitions of a
     /// restore share its window of requests, which also bounds the memory.
-    pub fn download_from(&self, offset: Offset) -> BoxStream<'_, Result<RestoredPart<'_>, TierError>> {
+    pub fn download_from(&self, offset: Offset) -> BoxStream<'_, Result<RestoredPart, TierError>> {
         let segments = stream::iter(self.head.within(offset..Offset::MAX).to_vec());
         let blocks = segments.map(move |segment| self.blocks_of(segment, offset)).buffered(PARALLEL_FOOTERS);
         let blocks = blocks.map_ok(|blocks| stream::iter(blocks).map(Ok)).try_flatten();
@@ -100,8 +101,12 @@ impl PartitionRestore {
         // Blocks get their memory in the order of the log, so a later one never starves an earlier one.
         let admitted = blocks.and_then(move |(segment, block)| async move {
             let permits = block.map_or(0, |it| it.section.len as usize).div_ceil(BLOCK_BYTES).min(window);
-            let memory = store.restored_blocks.acquire_many(permits as u32).await.ok();
-            Ok(self.load_part(segment, block, memory))
+            let memory = store.restored_blocks.clone().acquire_many_owned(permits as u32).await.ok();
+            let source = self.source.clone();
+            Ok(in_own_task(async move {
+                let Some(block) = block else { return Ok(RestoredPart::Lost(segment.end)) };
+                Ok(RestoredPart::Batches(source.load_block(segment, block).await?, memory))
+            }))
         });
         admitted.try_buffered(window).boxed()
     }
@@ -115,18 +120,9 @@ impl PartitionRestore {
         if self.lost.contains(&segment.id) {
             return Ok(vec![(segment, None)]);
         }
-        let blocks = self.source.load_footer(&segment).await?.blocks.into_iter();
-        Ok(blocks.filter(|block| block.end > from).map(|block| (segment, Some(block))).collect())
-    }
-
-    async fn load_part<'a>(
-        &self,
-        segment: RemoteSegment,
-        block: Option<Block>,
-        memory: Option<SemaphorePermit<'a>>,
-    ) -> Result<RestoredPart<'a>, TierError> {
-        let Some(block) = block else { return Ok(RestoredPart::Lost(segment.end)) };
-        Ok(RestoredPart::Batches(self.source.load_block(segment, block).await?, memory))
+        let source = self.source.clone();
+        let blocks = in_own_task(async move { source.load_footer(&segment).await }).await?.blocks;
+        Ok(blocks.into_iter().filter(|block| block.end > from).map(|block| (segment, Some(block))).collect())
     }
 
     /// The batches of one of its segments, block by block. `None` if the segment is lost.
@@ -223,6 +219,16 @@ impl PartitionRestore {
     }
 }
 
+/// A stream is not polled while its reader writes or waits for memory. A request that paused with it would keep its turn
+/// in the store's queue, and hold up all others.
+fn in_own_task<T: Send + 'static>(
+    request: impl Future<Output = Result<T, TierError>> + Send + 'static,
+) -> impl Future<Output = Result<T, TierError>> {
+    let (sender, response) = oneshot::channel();
+    seam::spawn(async move { _ = sender.send(request.await) });
+    async move { response.await.unwrap_or_else(|_| Err(TierError::Local("the download was cancelled".into()))) }
+}
+
 impl RemoteLog {
     /// The copy must be [sealed](crate::TopicCopy::seal), so that an existing head stems from the same plan.
     pub async fn add_restored_head(&self, mut head: PartitionHead) -> Result<(), TierError> {
@@ -271,7 +277,7 @@ mod tests {
         PartitionRestore::plan(log, &head, &[]).await.unwrap()
     }
 
-    fn offset_of(part: RestoredPart<'_>) -> Offset {
+    fn offset_of(part: RestoredPart) -> Offset {
         match part {
             RestoredPart::Batches(batches, _) => batches[0].header.base_offset,
             RestoredPart::Lost(end) => panic!("lost up to {end}"),
@@ -287,6 +293,16 @@ mod tests {
         assert_eq!(offsets, Vec::from_iter(4..64));
         assert_eq!(bucket.requests_of(BucketRequest::Get) - before, 4 + 60);
         assert_eq!(begun.elapsed(), 3 * MemoryBucket::LATENCY, "the footers, and two windows");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn more_footers_and_blocks_than_the_store_admits_do_not_wait_for_each_other() {
+        let bucket = MemoryBucket::default();
+        let (plan, begun) = (plan(&bucket, 30, 1).await, Instant::now());
+        let partitions = (0..16).map(|_| plan.download_from(0).map_ok(offset_of).try_collect::<Vec<_>>());
+        let all = futures_util::future::try_join_all(partitions).await.unwrap();
+        assert_eq!(all, vec![Vec::from_iter(0..30); 16]);
+        assert!(begun.elapsed() < 200 * MemoryBucket::LATENCY, "no request has timed out");
     }
 
     #[tokio::test(start_paused = true)]

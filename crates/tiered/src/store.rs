@@ -47,7 +47,7 @@ pub struct RemoteStore {
     /// A permit for each scan buffer. A task that needs both takes the upload buffer first.
     pub(crate) scans: Arc<Semaphore>,
     /// A permit for each MiB that a restore has downloaded ahead of its writes.
-    pub(crate) restored_blocks: Semaphore,
+    pub(crate) restored_blocks: Arc<Semaphore>,
     pub(crate) requests: Arc<Requests>,
     lease_requests: Arc<Requests>,
     pub copy_limit: TransferLimit,
@@ -102,7 +102,7 @@ impl RemoteStore {
             cache: DownloadCache::new(half),
             uploads: Semaphore::new(uploads.clamp(1, MAX_PARALLEL_REQUESTS / 2)),
             scans: Arc::new(Semaphore::new(scans)),
-            restored_blocks: Semaphore::new(restore_window(&settings)),
+            restored_blocks: Arc::new(Semaphore::new(restore_window(&settings))),
             requests: Arc::default(),
             lease_requests: Arc::default(),
             copy_limit: TransferLimit::new(settings.copy_bytes_per_second),
