@@ -335,12 +335,15 @@ fn a_restored_dead_letter_is_redriven() {
 }
 
 #[test]
-fn a_queue_that_is_restored_alone_redrives_from_its_remaining_dead_letter_topic() {
-    let store = Store::new();
-    let (_broker, user) = back_up_a_dead_letter(&store);
-    shell(&user, "drave topic delete jobs --yes; drave backup restore --topic jobs --yes");
-    user.drave("group redrive workers").ok();
-    assert_eq!(user.drave("consume jobs --share workers --count 1").ok(), "job\n");
+fn a_replaced_queue_redrives_from_its_remaining_or_restored_dead_letter_topic() {
+    for topics in ["jobs", "dlq.jobs jobs"] {
+        let store = Store::new();
+        let (_broker, user) = back_up_a_dead_letter(&store);
+        user.drave(&format!("topic delete {topics} --yes")).ok();
+        shell(&user, &format!("for topic in {topics}; do drave backup restore --topic $topic --yes; done"));
+        user.drave("group redrive workers").ok();
+        assert_eq!(user.drave("consume jobs --share workers --count 1").ok(), "job\n", "{topics}");
+    }
 }
 
 #[test]
@@ -366,6 +369,11 @@ fn a_corrupt_block_leaves_no_topic_unless_its_loss_is_accepted() {
     user.refused(&format!("{restore} --accept-loss"), "offsets 1 to 1 are lost");
     assert_eq!(user.values("t"), "first third");
     user.refused(&restore, "restored without some backed-up records");
+
+    // The indexes reveal only one of two faults, and the other one moves the start of the log.
+    shell(&user, &format!("rm $(grep -rl first {})", store.0.path().display()));
+    user.refused(&format!("{restore} --as rest --accept-loss"), "offsets 1 to 1 are lost");
+    assert_eq!(user.values("rest"), "third");
 }
 
 #[test]

@@ -182,10 +182,11 @@ impl Restore<'_> {
     /// The dead letters may have been restored too, or have stayed in this cluster.
     fn with_restored_source(&self, range: GivenUpRange) -> GivenUpRange {
         let Some(LetterSpan { at, epoch, last, .. }) = range.letters() else { return range };
-        if self.metadata().image().topics.is_kept(at.topic) {
+        let restored = self.counterpart(at);
+        if restored.is_none() && self.metadata().image().topics.is_kept(at.topic) {
             return range;
         }
-        let letters = self.counterpart(at).filter(|(_, offsets)| last < offsets.end);
+        let letters = restored.filter(|(_, offsets)| last < offsets.end);
         range.with_letters_in(letters.map(|(at, _)| {
             // Batches that return to disk are appended in the epochs of the restored partition.
             let image = self.metadata().image();

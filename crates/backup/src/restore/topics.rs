@@ -91,9 +91,10 @@ impl Restore<'_> {
         if self.options.is_dry_run {
             return Ok(());
         }
-        let is_salvaging = self.created(source).is_some_and(|it| it.load == Some(TopicLoad::Salvaging));
-        let mut is_damaged = false;
-        if self.is_loaded(plan) && !is_salvaging && has_format_7(&self.metadata().image()) {
+        // An interrupted salvage may have skipped records that the store has since regained.
+        let mut is_damaged = self.created(source).is_some_and(|it| it.load == Some(TopicLoad::Salvaging));
+        let is_intact = !is_damaged && plan.losses.is_empty();
+        if is_intact && self.is_loaded(plan) && has_format_7(&self.metadata().image()) {
             match self.load(plan, stage).await {
                 Err(BackupError::Store(error)) if error.is_lost_object() => is_damaged = true,
                 outcome => return outcome,

@@ -34,8 +34,8 @@ pub enum TopicLoad {
     Complete,
     /// The user has accepted the loss of some backed-up records.
     Partial,
-    /// Like `Running`, for a restore that has read all objects beforehand to avoid the corrupt ones. A repetition must do
-    /// the same. Needs `drave.version` 9.
+    /// Like `Running`, for a restore that avoids damaged objects, and may have skipped their records. Needs
+    /// `drave.version` 9.
     Salvaging,
 }
 
