@@ -21,7 +21,7 @@ pub(super) struct Active {
     pub held: Option<HeldDescriptor>,
     /// Timestamp of the first batch, in milliseconds since the epoch. `None` if not known yet.
     first_timestamp: Option<i64>,
-    created: Wall,
+    pub created: Wall,
     /// Log bytes since the last index entry.
     pub bytes_since_index: u64,
     /// The position and the CRC of the last batch that this process has appended.

@@ -15,6 +15,9 @@ use super::error::{AppendError, LogError};
 use super::writer::LogWriter;
 use super::{LogConfig, Offset};
 
+/// The shortest time between two rolls for `max.compaction.lag.ms`, unless that is shorter.
+const MIN_OPEN_MS: i64 = 600_000;
+
 impl LogWriter {
     /// Rolls the active segment if `more`, which starts at offset `base`, does not fit into it.
     pub(super) fn roll_if_needed(
@@ -42,10 +45,12 @@ impl LogWriter {
     }
 
     /// Rolls the active segment if its first batch has exceeded `max.compaction.lag.ms`, so that an idle log is
-    /// compacted too.
+    /// compacted too. Each roll causes a round of compaction, so records that arrive with old timestamps wait a while.
     pub fn seal_older_than(&mut self, max_lag_ms: i64, now: Now) -> Result<(), LogError> {
         self.check_alive()?;
-        let may_be_due = max_lag_ms < i64::MAX && self.active.len() > 0;
+        let open_ms = now.wall.unix_ms().saturating_sub(self.active.created.unix_ms());
+        let may_be_due =
+            max_lag_ms < i64::MAX && self.active.len() > 0 && open_ms >= max_lag_ms.min(MIN_OPEN_MS);
         if may_be_due && self.active.age_ms(now.wall.unix_ms(), now.wall)? > max_lag_ms {
             self.roll(now)?;
         }

@@ -355,7 +355,7 @@ fn a_corrupt_block_leaves_no_topic_unless_its_loss_is_accepted() {
         &user,
         "for value in first second third; do echo $value | drave produce t; drave backup create; done",
     );
-    let object = shell(&user, &format!("grep -rl second {}", store.0.path().display()));
+    let object = shell(&user, &format!("grep -rl second {}/*/topics", store.0.path().display()));
     let mut bytes = std::fs::read(object.trim()).unwrap();
     // In the first record, after the 61 bytes of the batch header.
     bytes[65] ^= 1;
@@ -371,7 +371,7 @@ fn a_corrupt_block_leaves_no_topic_unless_its_loss_is_accepted() {
     user.refused(&restore, "restored without some backed-up records");
 
     // The indexes reveal only one of two faults, and the other one moves the start of the log.
-    shell(&user, &format!("rm $(grep -rl first {})", store.0.path().display()));
+    shell(&user, &format!("rm $(grep -rl first {}/*/topics)", store.0.path().display()));
     user.refused(&format!("{restore} --as rest --accept-loss"), "offsets 1 to 1 are lost");
     assert_eq!(user.values("rest"), "third");
 }

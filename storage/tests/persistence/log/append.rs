@@ -58,6 +58,17 @@ fn reads_respect_offset_and_size_limits() {
 }
 
 #[test]
+fn overdue_records_that_keep_arriving_roll_one_segment_per_compaction_lag() {
+    let fixture = Fixture::new(LogConfig::default());
+    let mut log = fixture.open(CLEAN);
+    for (now, segments) in [(5000, 2), (5001, 2), (5999, 2), (6000, 3)] {
+        append(&mut log, batch(1, 100, 0), 0);
+        log.seal_older_than(1000, at(now)).unwrap();
+        assert_eq!(fixture.logs().len(), segments, "at {now}");
+    }
+}
+
+#[test]
 fn segments_roll_by_size_time_and_index_size() {
     let size = batch(1, 100, 0).size() as u32;
     let base = LogConfig { index_interval_bytes: 0, ..LogConfig::default() };

@@ -348,7 +348,7 @@ async fn with_a_compaction_lag_a_deleted_value_leaves_the_copy_once_no_backup_pr
     for (key, number, is_renewed) in [(0, 2, true), (1, 3, false)] {
         // No later record closes the segment of the tombstone.
         cluster.leader.put((key, None), None);
-        cluster.clean_at(Now { wall: NOW.wall.plus(HOUR), ..NOW });
+        cluster.clean_at(Now { wall: NOW.wall.plus(HOUR * number as u32), ..NOW });
         let manifest = cluster.back_up(number).await;
         assert_eq!(cluster.entries(manifest).await.contains(&(key, Some(1))), !is_renewed);
     }
