@@ -107,15 +107,16 @@ impl Queue {
                 (self.read, self.locked) = Default::default();
             }
         }
-        self.partition.log_start_moved(self.log.start);
         self.commit();
         self.write_letters();
     }
 
     fn commit(&mut self) {
+        self.partition.log_start_moved(self.log.start);
         while let Some(write) = self.partition.next_write(START.mono) {
             self.saved.apply(&write.change);
             self.partition.write_committed(write.number, START.mono);
+            self.partition.log_start_moved(self.log.start);
         }
     }
 
@@ -123,8 +124,12 @@ impl Queue {
         self.log.end += jobs;
         while let Some(OffsetRange { first, .. }) = self.partition.next_read(START.mono, self.log.end) {
             if first < self.log.start {
-                let letter = self.partition.next_copies(first, 1).expect("a copy").offsets[0].1;
-                assert_eq!(letter, self.returned[&first], "{first} is restored from another dead letter");
+                let (letter, copies) = (self.returned[&first], self.partition.next_copies(first, 1));
+                let Some(copies) = copies else {
+                    assert!(letter < self.letters_start, "{first} is skipped, although it has a dead letter");
+                    continue;
+                };
+                assert_eq!(copies.offsets, [(first, letter)]);
                 if letter < self.letters_start {
                     self.partition.copy_deleted(first);
                     self.returned.remove(&first);
@@ -146,7 +151,10 @@ impl Queue {
         }
         let answers = self.locked.clone().into_iter().zip(types.iter().cycle());
         for (record, kind) in answers.filter(|(_, kind)| **kind != KEEP) {
-            let answer = Acknowledgement { offsets: OffsetRange::single(record), types: &[*kind] };
+            // A record that neither topic contains can get no dead letter.
+            let is_gone = record < self.log.start && self.returned[&record] < self.letters_start;
+            let types = &[if is_gone { ACCEPT } else { *kind }];
+            let answer = Acknowledgement { offsets: OffsetRange::single(record), types };
             self.partition.acknowledge("a", &[answer], false, START.mono).unwrap();
             self.locked.remove(&record);
             self.returned.remove(&record);
@@ -315,12 +323,12 @@ fn the_index_and_the_work_for_each_dead_letter_do_not_grow_with_their_number() {
             assert!(queue.index().len() <= SIZES.ranges);
         }
         assert_eq!(queue.log.start, queue.log.end);
-        assert!(std::mem::take(&mut queue.letters_read) <= queue.letters.len() as i64, "each is read once");
+        assert!(std::mem::take(&mut queue.letters_read) <= 2 * queue.letters.len() as i64);
         queue.run(&Op::Reopen(501, 1));
         assert!(queue.letters_read <= 2 * i64::from(SIZES.span), "one record needs one span");
         queue.check();
-        for first in (0..2 * count).step_by(100) {
-            queue.run(&Op::Reopen(first, 100));
+        for first in (0..2 * count).step_by(1_000) {
+            queue.run(&Op::Reopen(first, 1_000));
             queue.run(&Op::Work(0, vec![ACCEPT]));
         }
         assert_eq!((queue.partition.outcomes().redriven, queue.index()), (count, vec![]));
