@@ -20,6 +20,8 @@ pub(super) struct ComparisonScope {
     pub group_names: NameMatcher,
     /// The compared topics, which exist in both clusters, as the source describes them.
     pub topics: SourceTopics,
+    /// The comparison is for the plan of a failback.
+    pub is_failback: bool,
 }
 
 pub(super) struct ClusterState {
@@ -42,7 +44,7 @@ pub(super) struct ClusterComparison {
 impl ComparisonScope {
     pub fn new(options: &MirrorOptions, topics: SourceTopics) -> MirrorResult<ComparisonScope> {
         let group_names = options.groups.matcher()?;
-        Ok(ComparisonScope { options: options.clone(), group_names, topics })
+        Ok(ComparisonScope { options: options.clone(), group_names, topics, is_failback: false })
     }
 }
 

@@ -141,7 +141,8 @@ impl Mirror {
         report: &mut MirrorReport,
     ) -> MirrorResult<ComparisonScope> {
         let shared = forked.iter().filter_map(|it| topics.remove_entry(&it.local.name));
-        let mut scope = ComparisonScope::new(options, shared.into_btree())?;
+        let mut scope =
+            ComparisonScope { is_failback: true, ..ComparisonScope::new(options, shared.into_btree())? };
         report.differences = self.principal_warnings(source, &topics, options).await?;
         if !forked.is_empty() {
             let plan;

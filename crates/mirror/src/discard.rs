@@ -66,8 +66,7 @@ impl Mirror {
             self.compare(source, scope).await?;
         let mut plan =
             self.plan_discards(source, &scope, forked, [&original.logs, &local.logs], findings).await?;
-        let is_failback = forked.iter().any(|it| !it.is_copy);
-        plan.differences.extend(differences.into_iter().map(|it| as_planned(it, is_failback)));
+        plan.differences.extend(differences.into_iter().map(|it| as_planned(it, scope.is_failback)));
         plan.differences.sort();
         Ok((scope, plan))
     }

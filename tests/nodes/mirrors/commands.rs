@@ -50,6 +50,21 @@ fn the_transitions_of_a_drill_print_only_their_released_rows() {
 }
 
 #[test]
+fn the_second_failback_of_a_round_trip_does_not_list_the_pause_of_a_schedule() {
+    let ((_old, old), (_new, new)) = (node(), node());
+    old.drave("topic create due").ok();
+    old.drave("topic create later -c drave.schedule.target=due").ok();
+    new.follow(&old);
+    new.drave("mirror failover m --yes").ok();
+    old.drave(&format!("mirror create back --from-bootstrap {} --failback --yes", new.address)).ok();
+    new.drave("topic set later drave.schedule.paused=true").ok();
+    old.await_success("mirror promote back --yes");
+    old.drave("topic set later drave.schedule.paused=false").ok();
+    let plan = new.drave(&format!("mirror create m --from-bootstrap {} --failback --yes", old.address));
+    assert!(plan.status.success() && !plan.to_string().contains("drave.schedule.paused"), "{plan}");
+}
+
+#[test]
 fn a_new_selection_is_planned_and_confirmed_only_on_a_terminal() {
     let ((_source, old), (_destination, new)) = (node(), node());
     old.drave("topic create orders cards logs").ok();

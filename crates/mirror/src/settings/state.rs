@@ -147,7 +147,7 @@ impl SettingsState {
             let principal_warning = mirror.principal_warning(&values);
             let mut own = Settings { values, last, principal_warning, ..Default::default() };
             if resource.kind == ResourceKind::Topic {
-                own.awaits_failback = awaits_failback(&image, &mirror.name, &resource.name);
+                own.awaits_failback = scope.is_failback;
                 let described = broker.describe_topic(&own.values).into_iter();
                 let essential = described.filter(|it| TopicSettingRule::ESSENTIAL.contains(&&*it.name));
                 own.defaults = essential.filter_map(|it| Some((it.name, it.value?))).into_btree();
