@@ -1,5 +1,5 @@
-//! Stops a build for another operating system. Every other package depends on this one, and a build script runs before
-//! the dependencies are compiled.
+//! Stops a build for another operating system. Every other package depends on this one, and its build script waits
+//! for no dependency.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -13,11 +13,11 @@ pub fn head(_: TokenStream) -> TokenStream {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default();
     let package = Path::new(&package);
     let commit = rev_parse(package, &["--short=10", "HEAD"]).unwrap_or_default();
-    // Git appends to this file whenever HEAD moves, and Cargo watches each included file.
-    let log = rev_parse(package, &["--git-path", "logs/HEAD"]).map(|log| package.join(log));
-    let watch =
-        log.filter(|log| log.is_file()).map(|log| format!("const _: &[u8] = include_bytes!({log:?});"));
-    format!("{{ {} {commit:?} }}", watch.unwrap_or_default()).parse().expect("it is a block")
+    // Git changes one of these files whenever HEAD moves, and Cargo watches each included file.
+    let logs = ["logs/HEAD", "reftable/tables.list"].map(|log| rev_parse(package, &["--git-path", log]));
+    let logs = logs.into_iter().flatten().map(|log| package.join(log)).filter(|log| log.is_file());
+    let watches: String = logs.map(|log| format!("const _: &[u8] = include_bytes!({log:?});")).collect();
+    format!("{{ {watches} {commit:?} }}").parse().expect("it is a block")
 }
 
 fn rev_parse(package: &Path, arguments: &[&str]) -> Option<String> {
