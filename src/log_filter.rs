@@ -33,7 +33,12 @@ const AUDITED: &[(&str, &str)] =
 
 /// The directives with which the process starts.
 pub fn from_env() -> String {
-    let filter = std::env::var(EnvFilter::DEFAULT_ENV).map(|filter| with_audit(&translate(&filter, MOVED)));
+    translate(&requested(), MOVED)
+}
+
+/// Like [`from_env`], without the copies for moved modules.
+pub fn requested() -> String {
+    let filter = std::env::var(EnvFilter::DEFAULT_ENV).map(|filter| with_audit(&filter));
     filter.ok().filter(|filter| EnvFilter::try_new(filter).is_ok()).unwrap_or_else(|| DEFAULT.into())
 }
 

@@ -159,15 +159,14 @@ fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
 }
 
 fn start_log() {
-    let directives = log_filter::from_env();
     let log = tracing_subscriber::fmt()
-        .with_env_filter(&directives)
+        .with_env_filter(log_filter::from_env())
         .with_writer(logging::Events::default())
         .with_ansi(has_colours())
         .fmt_fields(logging::EscapedFields)
         .event_format(systemd::WithJournalLevel(format()))
         .with_filter_reloading();
-    log_filter::allow_changes(directives, log.reload_handle());
+    log_filter::allow_changes(log_filter::requested(), log.reload_handle());
     log.finish().with(systemd::StartStatus).init();
 }
 

@@ -3,6 +3,7 @@
 //! Every logger stands for a prefix of Drave's own modules. A change therefore reaches neither the audit log, nor
 //! libraries, whose debug lines can contain secrets.
 
+use super::{MOVED, translate};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use storage::sync::Mutex;
@@ -15,9 +16,6 @@ const ROOT: &str = "root";
 const ROOT_TARGET: &str = "drave";
 /// The other packages that log.
 const UNPREFIXED: [&str; 5] = ["raft", "schedule", "share", "storage", "tiered"];
-const SERVICES: &str = "drave::services";
-/// The packages that log, and belong to the logger of the services.
-const SERVICE_PACKAGES: [&str; 2] = ["drave_backup", "drave_host"];
 /// The packages with the prefix that log, and the layers of this one.
 const TARGETS: &[&str] = &[
     ROOT_TARGET,
@@ -26,10 +24,12 @@ const TARGETS: &[&str] = &[
     "drave::console",
     "drave::http",
     "drave::monitoring",
-    SERVICES,
+    "drave::services",
+    "drave_backup",
     "drave_common",
     "drave_coordinator",
     "drave_credentials",
+    "drave_host",
     "drave_metadata",
     "drave_net",
     "drave_peer",
@@ -72,7 +72,8 @@ pub(crate) enum LogLevelError {
     Install(#[from] reload::Error),
 }
 
-/// Lets clients change the filter that `handle` refers to, which has the directives `initial`.
+/// Lets clients change the filter that `handle` refers to, which was made from the [requested](super::requested)
+/// directives `initial`.
 pub fn allow_changes<S: 'static>(initial: String, handle: reload::Handle<EnvFilter, S>) {
     let levels = Mutex::new(LogLevels { initial, changed: BTreeMap::new() });
     PROCESS.get_or_init(|| ProcessLog { levels, install: Box::new(move |filter| handle.reload(filter)) });
@@ -114,10 +115,8 @@ impl LogLevels {
     fn directives(&self) -> String {
         let root = self.changed.get(ROOT_TARGET).into_iter();
         let inherited = root.flat_map(|level| UNPREFIXED.map(|target| format!("{target}={level}")));
-        let services = self.changed.get(SERVICES).into_iter();
-        let services = services.flat_map(|level| SERVICE_PACKAGES.map(|target| format!("{target}={level}")));
         let changed = self.changed.iter().map(|(target, level)| format!("{target}={level}"));
-        Vec::from_iter(inherited.chain([self.initial.clone()]).chain(services).chain(changed)).join(",")
+        translate(&Vec::from_iter(inherited.chain([self.initial.clone()]).chain(changed)).join(","), MOVED)
     }
 
     fn describe(&self) -> BTreeMap<String, &'static str> {
@@ -200,9 +199,16 @@ mod tests {
     }
 
     #[test]
-    fn backups_follow_the_logger_of_the_services() {
-        let shown = started("info").with(&[("drave::services", Some("DEBUG"))]).unwrap().describe();
-        assert_eq!([shown["drave_backup"], shown["drave_net"]], ["DEBUG", "INFO"]);
+    fn a_moved_module_follows_the_most_specific_of_its_old_and_new_loggers() {
+        for (initial, logger, expected) in [
+            ("info", "drave::services", "ERROR"),
+            ("info", "drave_backup", "ERROR"),
+            ("warn,drave::services::backup=info", "drave::services::backup", "ERROR"),
+            ("warn,drave::services::backup=info", "drave::services", "INFO"),
+        ] {
+            let shown = started(initial).with(&[(logger, Some("ERROR"))]).unwrap().describe();
+            assert_eq!(shown["drave_backup"], expected, "{initial}: {logger}");
+        }
     }
 
     #[test]
