@@ -44,6 +44,8 @@ pub struct PartitionRequest {
     pub last_fetched_epoch: LeaderEpoch,
     /// The follower's log start offset.
     pub log_start: Offset,
+    /// Has no effect.
+    pub copy: Option<transport::wire::compacted_copy::PartialCopy>,
 }
 
 impl From<PartitionRequest> for replication::partition::replica::ReadPosition {
@@ -440,6 +442,7 @@ mod tests {
             current_leader_epoch: LeaderEpoch::NONE,
             last_fetched_epoch: LeaderEpoch::NONE,
             log_start: -1,
+            copy: None,
         }
     }
 

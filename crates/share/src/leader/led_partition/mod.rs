@@ -89,8 +89,9 @@ pub struct LedPartition {
     clock: Arc<SteadyClock>,
     order: OrderResources,
     /// Wakes the task of the partition.
-    work: Notify,
-    inner: Mutex<Inner>,
+    work: Arc<Notify>,
+    /// Shared, like `work`, with the redrives that still read the log.
+    inner: Arc<Mutex<Inner>>,
 }
 
 struct Inner {
@@ -150,8 +151,8 @@ impl LedPartition {
             epoch: AtomicI32::new(offsets.leader_epoch.0),
             clock,
             order,
-            work: Notify::new(),
-            inner: Mutex::new(Inner {
+            work: Arc::default(),
+            inner: Arc::new(Mutex::new(Inner {
                 state: LoadState::Loading,
                 settings,
                 sessions: 1,
@@ -174,7 +175,7 @@ impl LedPartition {
                 idle: IdleSessions::default(),
                 leases: LeaseUse::default(),
                 unused_end: NO_END,
-            }),
+            })),
         })
     }
 
@@ -354,23 +355,24 @@ impl LedPartition {
     }
 
     /// Returns or discards records that the group has given up.
-    pub fn redrive(self: &Arc<Self>, request: Redrive) -> Result<WriteOutcome, ErrorCode> {
+    pub fn redrive(&self, request: Redrive) -> Result<WriteOutcome, ErrorCode> {
         self.check_leader()?;
         let (outcome, receiver) = oneshot::channel();
         // Takes the place of the session, which ends with the request.
         if !self.join() {
             return Err(self.inner.lock().state.ended().unwrap_or(ErrorCode::NotLeaderOrFollower));
         }
-        let led = self.clone();
+        let (log, epoch, inner, work) =
+            (self.log.clone(), self.epoch(), self.inner.clone(), self.work.clone());
         seam::spawn(async move {
-            let missing = missing::among(&request, &led.log, led.epoch()).await;
-            let mut inner = led.inner.lock();
+            let missing = missing::among(&request, &log, epoch).await;
+            let mut inner = inner.lock();
             inner.sessions -= 1;
             match inner.state.ended() {
                 Some(code) => _ = outcome.send(Err(code)),
                 None => inner.redrives.push((request, missing, outcome)),
             }
-            led.work.notify_one();
+            work.notify_one();
         });
         Ok(receiver)
     }
