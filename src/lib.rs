@@ -10,7 +10,9 @@ pub mod log_filter;
 pub mod monitoring;
 pub mod probe;
 mod released;
+mod released_paths;
 mod services;
 
 pub use console::decode_group_record;
+pub use released_paths::*;
 pub use services::scrub::identity::check_metadata_dir;

@@ -1,8 +1,11 @@
 //! The items of earlier releases that the product no longer uses. Each one forwards to its successor.
 
+use crate::api::fetch::session::{FetchSession, PartitionKey};
+use crate::api::{Context, ServingNode};
 use crate::services::Services;
 use crate::services::access::node_security::NodeSecurity;
-use common::types::Wall;
+use common::types::{Offset, Wall};
+use metadata::change::Operation;
 use transport::wire::backup::BackupOverview;
 
 impl Services {
@@ -26,5 +29,19 @@ impl NodeSecurity {
     #[deprecated = "the node applies changed files by itself"]
     pub fn refresh_trust_stores(&self) {
         self.refresh_files();
+    }
+}
+
+impl<N: ServingNode> Context<N> {
+    #[deprecated = "use `may_on_any_topic`"]
+    pub fn may_write_anywhere(&self) -> bool {
+        self.may_on_any_topic(Operation::Write)
+    }
+}
+
+impl FetchSession {
+    #[deprecated = "use `sent_high_watermark`"]
+    pub fn known_watermark(&self, key: &PartitionKey) -> Option<Offset> {
+        self.sent_high_watermark(key)
     }
 }

@@ -38,6 +38,12 @@ pub use reserve::{MAX_RESERVED_WRITE, Reserve, ReservingDisk};
 pub use space::{MeasuredSpace, Space, Volume};
 pub use write_back::{DiskShare, WRITE_BACK_CHUNK, WriteBack, WriteBackReport, WritePace, WritePriority};
 
+// The names of 0.1.0.
+pub use {
+    DirEntry as Entry, DiskErrorKind as Verdict, classify_error as verdict, has_refused_read as is_refused,
+    without_blocking as without_waiting,
+};
+
 use bytes::Bytes;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};

@@ -15,6 +15,9 @@ use blocks::{BLOCK_ENTRIES, StoredBlocks};
 pub use entry::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
 pub use txn::{Aborted, collect_aborted};
 
+// The name of 0.1.0.
+pub use IndexEntry as Entry;
+
 use std::io::{self, IoSlice};
 
 use thiserror::Error;

@@ -18,6 +18,7 @@ pub mod kafka_uuid;
 pub mod log;
 mod newtype;
 pub mod producers;
+mod released;
 pub mod schema_id;
 mod segment;
 pub mod sync;

@@ -12,6 +12,9 @@ pub(crate) use expiry::{Expired, Expiry, Obsolete, SPARED_WRITERS};
 pub use snapshot::SnapshotError;
 pub use state::{BatchMark, ProducerState};
 
+// The names of 0.1.0.
+pub use {AppendDecision as Verdict, AppendOrigin as Origin};
+
 use std::collections::BTreeMap;
 
 use thiserror::Error;

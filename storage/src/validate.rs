@@ -10,6 +10,9 @@ mod schema_ids;
 
 pub use schema_ids::{SchemaIdCheck, SchemaViolation};
 
+// The names of 0.1.0.
+pub use {InvalidRecords as Invalid, ValidationRules as Rules};
+
 use bytes::Bytes;
 use thiserror::Error;
 

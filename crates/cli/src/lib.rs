@@ -36,3 +36,6 @@ pub use client::{
     HostAnswer, HostBroker, MirroredSettings, NamedPartition as PartitionPlace, OffsetAt, ProgressSample,
     SourceBatches, SourceFetch, SourceGroup, SourceTopic,
 };
+
+// The name of 0.3.0.
+pub use ProgramCommand as Command;

@@ -30,6 +30,7 @@ mod offset_reset;
 mod pattern;
 mod priorities;
 mod read;
+mod released;
 mod rules;
 mod secret_mistakes;
 pub mod security;

@@ -17,6 +17,7 @@ mod login;
 mod produce_window;
 mod reader;
 mod registry;
+mod released;
 mod replies;
 mod send;
 pub mod server;

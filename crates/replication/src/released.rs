@@ -2,13 +2,18 @@
 
 #![allow(deprecated, reason = "released items refer to each other")]
 
+use crate::partition::changes::PartitionOffsets;
 use crate::partition::replica::{
     AcceptedSchemas, Acks, AppendOutcome, AppendRejected, FetchedAt, LeaderOffsets, ProduceRequestId,
     ProducerAppend, QueueBacklog, RefusedBatches, Replica, TierUsage, UnsentAppends, VerificationGuard,
 };
+use crate::partition::state::{Assignment, RoleTransition, State};
+use crate::partition::table::PartitionTable;
+use crate::replica::LeaderReachability;
 use bytes::Bytes;
 use common::timing::TimingMistake;
 use common::types::{ErrorCode, Mono, Now, Offset, TopicPartition, Wall};
+use metadata::image::Brokers;
 use std::ops::Range;
 use std::sync::Arc;
 use storage::schema_id::RecordPart;
@@ -98,6 +103,11 @@ impl Replica {
         self.queue().room_wanted().await;
     }
 
+    #[deprecated = "use `published_offsets`"]
+    pub fn marks(&self) -> PartitionOffsets {
+        self.published_offsets()
+    }
+
     #[deprecated = "use `lower_min_insync`"]
     pub fn relax(&self) {
         self.lower_min_insync();
@@ -126,5 +136,41 @@ impl RefusedBatches {
     #[deprecated = "use `note_refusal`"]
     pub fn note(&self, partition: Option<TopicPartition>, records: &[u8], code: ErrorCode, now: Mono) {
         self.note_refusal(partition, records, ProduceRequestId::default(), code, now);
+    }
+}
+
+impl LeaderReachability {
+    #[deprecated = "use `record_fenced`"]
+    pub fn note_fenced(&self, before: &Brokers, after: &Brokers) {
+        self.record_fenced(before, after);
+    }
+}
+
+impl PartitionTable {
+    #[deprecated = "use `roles_assigned`"]
+    pub async fn roles_taken(&self, index: u64) {
+        self.roles_assigned(index).await;
+    }
+}
+
+impl State {
+    #[deprecated = "use `apply_assignment`"]
+    pub fn assume(&mut self, assignment: Assignment, now: Mono) -> RoleTransition {
+        self.apply_assignment(assignment, now)
+    }
+
+    #[deprecated = "use `has_lagging_follower`"]
+    pub fn is_anyone_behind(&self) -> bool {
+        self.has_lagging_follower()
+    }
+
+    #[deprecated = "use `has_pending_isr_change`"]
+    pub fn is_undecided(&self) -> bool {
+        self.has_pending_isr_change()
+    }
+
+    #[deprecated = "use `apply_leader_high_watermark`"]
+    pub fn leader_said(&mut self, high_watermark: Offset) -> bool {
+        self.apply_leader_high_watermark(high_watermark)
     }
 }

@@ -12,6 +12,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 
+// The names of 0.1.0.
+pub use {
+    FetchSession as Session, FetchSessionCache as Sessions, PartitionRequest as Wanted,
+    RequestedPartition as Asking, SentOffsets as Told, SessionMode as Mode, SessionRequest as Asked,
+};
+
 /// When the cache is full, a new session evicts one that has been unused for this long.
 const MIN_EVICTION_AGE: Duration = Duration::from_secs(120);
 /// A follower's session that has been unused for this long is abandoned: a live follower fetches more often.
