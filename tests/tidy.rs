@@ -6,6 +6,8 @@ mod layers;
 mod manual;
 #[path = "tidy/paths.rs"]
 mod paths;
+#[path = "tidy/released/mod.rs"]
+mod released;
 #[path = "tidy/source.rs"]
 mod source;
 

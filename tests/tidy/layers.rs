@@ -61,8 +61,8 @@ fn product_in(folder: &str) -> impl Iterator<Item = &'static ProductSource> {
 
 #[test]
 fn only_the_console_and_main_import_cli() {
-    let others =
-        product_in("src/").filter(|it| !it.path.starts_with("src/console/") && it.path != "src/main.rs");
+    let users = ["src/console/", "src/main.rs", "src/released_paths.rs"];
+    let others = product_in("src/").filter(|it| !users.iter().any(|user| it.path.starts_with(user)));
     let wrong = others.filter(|source| source.paths().iter().any(|path| path[0] == "cli"));
     report(wrong.map(|source| format!("{} imports cli: use client", source.path)).collect());
 }

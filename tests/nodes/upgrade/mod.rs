@@ -3,6 +3,5 @@
 mod feature_levels;
 mod kafka_4_4;
 mod mirrors;
-mod released_paths;
 mod releases_page;
 mod rolling;
