@@ -12,7 +12,7 @@ use host::LocalBroker;
 use host::private_call::{PrivateCall, WithBatches};
 use host::steps::{FAILOVER_TIME, RETRY_INTERVAL, StepResult, retry_during_failover};
 use metadata::MetadataImage;
-use metadata::features::has_format_7;
+use metadata::change::TopicLoad;
 use peer::LeaderRoute;
 use replication::partition::changes::AwaitedOffset;
 use replication::partition::checkpoint;
@@ -134,10 +134,13 @@ pub(super) struct TopicLoader<'a> {
 }
 
 impl<'a> TopicLoader<'a> {
-    pub fn new(services: BackupServices<'a>, topic: Uuid, plans: &'a [PartitionRestore]) -> TopicLoader<'a> {
-        // A broker of release 0.6.0 may continue this restore, and each marker needs the id of its transaction.
-        let is_upgraded = has_format_7(&services.broker.metadata.image());
-        let first_producer_id = if is_upgraded { FOREIGN_PRODUCER_IDS } else { LONG_LIVED_PRODUCER };
+    pub fn new(
+        services: BackupServices<'a>,
+        topic: Uuid,
+        state: TopicLoad,
+        plans: &'a [PartitionRestore],
+    ) -> TopicLoader<'a> {
+        let first_producer_id = first_producer_id(state);
         let missing = plans.iter().map(|plan| AtomicU64::new(plan.bytes())).collect();
         TopicLoader { services, topic, plans, first_producer_id, sent: AtomicU64::new(0), missing }
     }
@@ -253,6 +256,12 @@ impl<'a> TopicLoader<'a> {
     }
 }
 
+/// Each marker needs the id of its transaction, so a topic keeps the range with which release 0.6.0 may have begun it,
+/// or may continue it.
+fn first_producer_id(state: TopicLoad) -> i64 {
+    if state == TopicLoad::Running { LONG_LIVED_PRODUCER } else { FOREIGN_PRODUCER_IDS }
+}
+
 /// This cluster allocates the original's producer ids again, and would take the first batches of those producers for
 /// duplicates. The shift depends on the topic, because the original may have been restored too.
 fn with_foreign_producer(batch: &RawBatch, topic: Uuid, first_id: i64) -> Result<Prepared, TierError> {
@@ -275,6 +284,15 @@ mod tests {
     use storage::batch::{BatchBuilder, ProducerFields};
     use storage::compress::Compression;
     use storage::producers::Producers;
+
+    #[test]
+    fn a_restore_keeps_its_producer_ids_across_an_upgrade_and_a_salvage() {
+        assert_eq!(first_producer_id(TopicLoad::Running), LONG_LIVED_PRODUCER);
+        assert_eq!(
+            [TopicLoad::Verifying, TopicLoad::Salvaging].map(first_producer_id),
+            [FOREIGN_PRODUCER_IDS; 2]
+        );
+    }
 
     #[test]
     fn restored_producers_expire_like_any_other() {

@@ -91,19 +91,23 @@ impl Restore<'_> {
         if self.options.is_dry_run {
             return Ok(());
         }
-        // An interrupted salvage may have skipped records that the store has since regained.
-        let mut is_damaged = self.created(source).is_some_and(|it| it.load == Some(TopicLoad::Salvaging));
-        let is_intact = !is_damaged && plan.losses.is_empty();
-        if is_intact && self.is_loaded(plan) && has_format_7(&self.metadata().image()) {
+        let (state, mut is_damaged) = (self.load_state(source), false);
+        if state == TopicLoad::Verifying && plan.losses.is_empty() && self.is_loaded(plan) {
             match self.load(plan, stage).await {
                 Err(BackupError::Store(error)) if error.is_lost_object() => is_damaged = true,
                 outcome => return outcome,
             }
         }
         *plan = self.plan(source, saved, stage, true).await?;
-        // Once objects have vanished, the topic may have the last copy of their records.
-        if let Some(begun) = self.created(source).filter(|_| is_damaged && plan.has_all_objects()) {
-            self.submit(LoadTopic::Abandon(begun.id)).await??;
+        if let Some(begun) = self.created(source) {
+            // An interrupted salvage may have skipped records that the store has since regained.
+            let is_repaired = state == TopicLoad::Salvaging
+                && plan.losses.is_empty()
+                && begun.origin.as_ref().is_some_and(|origin| origin.backup_time == self.backup.time);
+            // Once objects have vanished, the topic may have the last copy of their records.
+            if is_repaired || is_damaged && plan.has_all_objects() {
+                self.submit(LoadTopic::Abandon(begun.id)).await??;
+            }
         }
         self.validate(plan).await?;
         if self.is_loaded(plan) {
@@ -113,6 +117,13 @@ impl Restore<'_> {
         self.create(plan.command.clone(), &plan.partitions, losses.as_deref(), stage).await?;
         self.log_restored(plan);
         Ok(())
+    }
+
+    /// The state of the topic that an interrupted run has created, or else the one in which a new topic begins.
+    fn load_state(&self, source: Uuid) -> TopicLoad {
+        let first =
+            if has_format_7(&self.metadata().image()) { TopicLoad::Verifying } else { TopicLoad::Running };
+        self.created(source).and_then(|topic| topic.load).unwrap_or(first)
     }
 
     /// Whether the records return to the disks.
@@ -141,19 +152,22 @@ impl Restore<'_> {
     /// Creates the topic unless an interrupted run has, and writes its records to the disks.
     async fn load(&self, plan: &TopicPlan<'_>, stage: &TopicStage) -> BackupResult<()> {
         let command = CreateFromBackup { validate_only: false, ..plan.command.clone() };
-        let mut topic = command.origin.topic;
+        let (mut topic, state) = (command.origin.topic, self.load_state(command.origin.source));
         if let Some(begun) = self.created(command.origin.source).and_then(|topic| topic.origin.clone()) {
             if *begun != (TopicOrigin { topic: begun.topic, ..command.origin }) {
                 return Err(BackupError::OtherRecordsWritten);
             }
             topic = begun.topic;
-        } else if plan.is_verified && has_format_7(&self.metadata().image()) {
-            self.submit(LoadTopic::Salvage(Box::new(command))).await??;
-        } else {
+        } else if state == TopicLoad::Running {
             self.submit(LoadTopic::Begin(Box::new(command))).await??;
+        } else {
+            self.submit(LoadTopic::BeginVerifying(Box::new(command))).await??;
+        }
+        if plan.is_verified && state == TopicLoad::Verifying {
+            self.submit(LoadTopic::Salvage(topic)).await??;
         }
         self.has_begun_copy.store(true, Ordering::Relaxed);
-        let loader = TopicLoader::new(self.cx.services, topic, &plan.partitions);
+        let loader = TopicLoader::new(self.cx.services, topic, state, &plan.partitions);
         loader.load(stage, &|progress| self.job.set_progress(format!("writing {progress}"))).await?;
         self.submit(LoadTopic::Finish { topic, has_losses: !plan.losses.is_empty() }).await??;
         loader.await_writable().await?;

@@ -29,13 +29,14 @@ pub struct TopicOrigin {
 /// The state of a restore that writes a topic's records to the disks. Needs `drave.version` 8.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicLoad {
-    /// Only the restore may append.
+    /// Only the restore may append. It has read all objects before, and follows the rules of `drave.version` 8.
     Running,
     Complete,
     /// The user has accepted the loss of some backed-up records.
     Partial,
-    /// Like `Running`, for a restore that avoids damaged objects, and may have skipped their records. Needs
-    /// `drave.version` 9.
+    /// Like `Running`, for a restore that verifies the objects as it writes them. Needs `drave.version` 9.
+    Verifying,
+    /// Follows `Verifying` if the restore avoids damaged objects, so it may have skipped their records.
     Salvaging,
 }
 

@@ -160,8 +160,10 @@ pub enum LoadTopic {
         topic: Uuid,
         has_losses: bool,
     },
-    /// Like `Begin`, with [`TopicLoad::Salvaging`]. Needs `drave.version` 9, like `Abandon`.
-    Salvage(Box<CreateFromBackup>),
+    /// Like `Begin`, with [`TopicLoad::Verifying`]. Needs `drave.version` 9, like the following commands.
+    BeginVerifying(Box<CreateFromBackup>),
+    /// Moves on to [`TopicLoad::Salvaging`].
+    Salvage(Uuid),
     /// Deletes the topic for good, unless its restore has finished. No application has written to it, so it needs no
     /// protection.
     Abandon(Uuid),
@@ -182,10 +184,16 @@ impl Command for LoadTopic {
         };
         match *self {
             LoadTopic::Begin(ref create) => begin(create, TopicLoad::Running),
-            LoadTopic::Salvage(_) | LoadTopic::Abandon(_) if !has_format_7(image) => {
+            LoadTopic::BeginVerifying(_) | LoadTopic::Salvage(_) | LoadTopic::Abandon(_)
+                if !has_format_7(image) =>
+            {
                 Err(ErrorCode::UnsupportedVersion)
             }
-            LoadTopic::Salvage(ref create) => begin(create, TopicLoad::Salvaging),
+            LoadTopic::BeginVerifying(ref create) => begin(create, TopicLoad::Verifying),
+            LoadTopic::Salvage(topic) => {
+                let verifying = image.topics.by_id(topic).filter(|it| it.load == Some(TopicLoad::Verifying));
+                Ok((Vec::from_iter(verifying.map(|_| set(topic, TopicLoad::Salvaging))), Ok(())))
+            }
             LoadTopic::Abandon(topic) => {
                 let unfinished = image.topics.by_id(topic).filter(|topic| topic.is_loading());
                 Ok((unfinished.map_or(vec![], |topic| deletion(topic, image)), Ok(())))

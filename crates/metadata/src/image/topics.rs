@@ -113,7 +113,7 @@ impl TopicImage {
 
     /// Whether a restore has yet to write some of its records.
     pub fn is_loading(&self) -> bool {
-        matches!(self.load, Some(TopicLoad::Running | TopicLoad::Salvaging))
+        matches!(self.load, Some(TopicLoad::Running | TopicLoad::Verifying | TopicLoad::Salvaging))
     }
 
     /// The offsets of a partition that a restore has left only in the object store.
