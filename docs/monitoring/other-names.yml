@@ -9,7 +9,7 @@ groups:
   - name: redpanda
     rules:
       - record: redpanda_kafka_consumer_group_lag_sum
-        expr: sum by (redpanda_group) (label_replace(kafka_consumergroup_lag, "redpanda_group", "$1", "consumergroup", "(.*)"))
+        expr: sum by (redpanda_group) (label_replace(kafka_consumergroup_lag_sum, "redpanda_group", "$1", "consumergroup", "(.*)"))
       - record: redpanda_kafka_consumer_group_lag_max
         expr: max by (redpanda_group) (label_replace(kafka_consumergroup_lag, "redpanda_group", "$1", "consumergroup", "(.*)"))
       - record: redpanda_kafka_max_offset

@@ -62,6 +62,8 @@ pub struct AbandonedGroup {
     /// The time since its last commit, or since its last member left.
     pub unused_for: Duration,
     pub offsets: i64,
+    /// Its commits span at least half a day.
+    pub is_long_standing: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -393,7 +395,8 @@ impl ClusterClient {
                 let mut numbers = tagged::decode_numbers(listed.unknown_tagged_fields.get(&tagged::UNUSED)?);
                 let unused_for = Duration::from_millis(numbers.next()?.try_into().ok()?);
                 let group = listed.group_id.to_string();
-                Some(AbandonedGroup { group, coordinator, unused_for, offsets: numbers.next()? })
+                let (offsets, is_long_standing) = (numbers.next()?, numbers.next()? != 0);
+                Some(AbandonedGroup { group, coordinator, unused_for, offsets, is_long_standing })
             }));
         }
         groups.sort_by(|a, b| (a.coordinator, &a.group).cmp(&(b.coordinator, &b.group)));

@@ -139,9 +139,10 @@ fn list_response<T>(
 }
 
 fn unused_group(
-    UnusedGroup { group, unused_for, offsets }: UnusedGroup,
+    UnusedGroup { group, unused_for, offsets, is_long_standing }: UnusedGroup,
 ) -> list_groups_response::ListedGroup {
-    let numbers = tagged::encode_numbers([unused_for.as_millis() as i64, offsets as i64]);
+    let numbers =
+        tagged::encode_numbers([unused_for.as_millis() as i64, offsets as i64, is_long_standing.into()]);
     list_groups_response::ListedGroup::default()
         .with_group_id(GroupId(text(group)))
         .with_unknown_tagged_field(tagged::UNUSED, numbers)

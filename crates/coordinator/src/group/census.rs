@@ -7,7 +7,9 @@
 //! |---|---|---|
 //! | it has members, or keeps committing | always | always |
 //! | its consumers stopped within an hour, or it reads a queue | up to the limit of offsets | always |
-//! | any other, the last used first | up to the same limit | up to the limit of topics |
+//! | any other | up to the same limit | up to the limit of topics |
+//!
+//! Within a row, long-standing groups come first, and then the last used ones.
 
 use super::any::AnyGroup;
 use super::offsets::CommitSpan;
@@ -22,6 +24,8 @@ const MIN_COMMIT_SPAN: Duration = Duration::from_secs(60);
 const MAX_COMMIT_PAUSE: Duration = Duration::from_secs(5 * 60);
 /// The time for which a group keeps its lag metrics after its consumers have stopped, whatever the limit.
 const ALERT_TIME: Duration = Duration::from_hours(1);
+/// Commits over this time show a service or a nightly job with a fixed group id.
+const LONG_STANDING: Duration = Duration::from_hours(12);
 const DAY: Duration = Duration::from_hours(24);
 
 /// The size of a group, and the time of its last use.
@@ -46,6 +50,8 @@ pub struct UnusedGroup {
     pub group: String,
     pub unused_for: Duration,
     pub offsets: usize,
+    /// Its consumers are likely to return.
+    pub is_long_standing: bool,
 }
 
 /// The rows of the module's table.
@@ -60,7 +66,8 @@ enum Standing {
 /// A group that has metrics. The most important one sorts first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChosenGroup {
-    rank: (Standing, Reverse<Wall>),
+    /// With whether it is long-standing, and its last use.
+    rank: (Standing, Reverse<(bool, Wall)>),
     pub group: String,
     pub state: &'static str,
     pub members: usize,
@@ -81,7 +88,7 @@ pub struct GroupCounts {
     pub offsets: usize,
     /// The groups without metrics.
     pub omitted: usize,
-    /// The groups without consumers that can be pruned.
+    /// The groups without consumers that can be pruned, except for long-standing ones.
     pub unused: GroupTally,
     /// The part of them that was used within a day.
     pub unused_within_a_day: GroupTally,
@@ -103,6 +110,10 @@ pub(super) struct GroupCensus {
 }
 
 impl GroupUsage<'_> {
+    fn is_long_standing(&self) -> bool {
+        self.commits.last.since(self.commits.first) >= LONG_STANDING
+    }
+
     fn standing(&self, now: Wall) -> Standing {
         let keeps_committing = self.commits.last.since(self.commits.first) >= MIN_COMMIT_SPAN;
         if !self.group.is_empty() || keeps_committing && now.since(self.commits.last) < MAX_COMMIT_PAUSE {
@@ -119,14 +130,20 @@ impl GroupUsage<'_> {
 
     pub fn unused(&self, now: Wall) -> Option<UnusedGroup> {
         let (unused_for, offsets) = (now.since(self.used_at), self.offsets);
-        self.is_prunable.then(|| UnusedGroup { group: self.name.to_owned(), unused_for, offsets })
+        let is_long_standing = self.is_long_standing();
+        self.is_prunable.then(|| UnusedGroup {
+            group: self.name.to_owned(),
+            unused_for,
+            offsets,
+            is_long_standing,
+        })
     }
 }
 
 impl ChosenGroup {
     /// Changes with each commit, unless the group has members.
     pub fn used_at(&self) -> Wall {
-        self.rank.1.0
+        self.rank.1.0.1
     }
 }
 
@@ -144,7 +161,7 @@ impl GroupCensus {
     pub fn add(&mut self, usage: &GroupUsage<'_>, now: Wall) {
         let standing = usage.standing(now);
         self.count(usage, standing, now);
-        let rank = (standing, Reverse(usage.used_at));
+        let rank = (standing, Reverse((usage.is_long_standing(), usage.used_at)));
         if standing == Standing::Unused && self.candidates.len() >= self.limit {
             if self.candidates.peek().is_none_or(|last| (last.rank, last.group.as_str()) < (rank, usage.name))
             {
@@ -169,7 +186,7 @@ impl GroupCensus {
         self.counts.groups += 1;
         self.counts.offsets += usage.offsets;
         *self.counts.states.entry(usage.group.state()).or_default() += 1;
-        if usage.is_prunable && standing != Standing::Active {
+        if usage.is_prunable && standing != Standing::Active && !usage.is_long_standing() {
             self.counts.unused.add(usage.offsets);
             if now.since(usage.used_at) < DAY {
                 self.counts.unused_within_a_day.add(usage.offsets);

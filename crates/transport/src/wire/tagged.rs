@@ -101,8 +101,9 @@ pub const SQS_SECRET: i32 = 10_017;
 pub const TRANSACTION: i32 = 10_020;
 
 /// A field of ListGroups, without a value, which the response repeats. It then lists only the groups that can be
-/// pruned, each with this field: the milliseconds since its last use, and the number of its offsets. In DeleteGroups,
-/// it has the milliseconds for which the groups must have been unused. The others get NON_EMPTY_GROUP.
+/// pruned, each with this field: the milliseconds since its last use, the number of its offsets, and 1 if it is
+/// long-standing, or else 0. In DeleteGroups, it has the milliseconds for which the groups must have been unused. The
+/// others get NON_EMPTY_GROUP.
 pub const UNUSED: i32 = 10_000;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,

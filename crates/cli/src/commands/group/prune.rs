@@ -22,6 +22,7 @@ pub(super) async fn prune(
     let mut groups = cluster.retry(async |client| client.abandoned_groups().await).await?;
     groups.retain(|it| it.group.starts_with(prefix));
     let recent = groups.extract_if(.., |it| it.unused_for < unused_for).count();
+    let long_standing = groups.extract_if(.., |it| it.is_long_standing && prefix.is_empty()).count();
     let mut table = Table::new(&["group", "unused_for", "offsets"]);
     for it in &groups {
         let time = duration_text(it.unused_for.as_millis() as u64);
@@ -30,6 +31,11 @@ pub(super) async fn prune(
     screen.show(table)?;
     if recent > 0 {
         screen.tell(format!("keeping {} with more recent use", counted(recent, "empty group")))?;
+    }
+    if long_standing > 0 {
+        let groups = counted(long_standing, "long-standing group");
+        screen
+            .tell(format!("keeping {groups}: select such groups with --prefix, or use drave group delete"))?;
     }
     if groups.is_empty() {
         return Ok(screen.tell("there are no groups to delete".into())?);

@@ -135,6 +135,18 @@ fn groups_with_consumers_keep_their_metrics_until_an_hour_after_these_have_stopp
 }
 
 #[test]
+fn a_nightly_job_keeps_its_metrics_before_later_groups_and_does_not_count_as_abandoned() {
+    let mut groups = Groups::new();
+    groups.commit("nightly");
+    groups.pass(Duration::from_hours(24));
+    groups.commit("nightly");
+    groups.pass(Duration::from_hours(2));
+    groups.abandon(200);
+    assert_eq!(groups.detail(100, "nightly"), Some(true));
+    assert_eq!(groups.census(100).0.unused.groups, 200);
+}
+
+#[test]
 fn only_a_group_that_nothing_has_used_or_needs_is_pruned() {
     let mut groups = Groups::new();
     let names = ["abandoned", "running", "just-left", "just-committed", "worker", "for-good", "transaction"];
