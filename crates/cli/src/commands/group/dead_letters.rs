@@ -135,7 +135,9 @@ impl DeadLetterReader {
             return Ok(None);
         }
         let read = cluster.fetch(self.leader, &mut self.position, FETCH_WAIT, true).await?;
-        Ok(Some(read.iter().filter_map(|letter| DeadLetter::of(group, letter)).collect()))
+        self.position.values_mut().for_each(|next| *next = self.end.min(*next));
+        let wanted = read.iter().filter(|letter| letter.offset < self.end);
+        Ok(Some(wanted.filter_map(|letter| DeadLetter::of(group, letter)).collect()))
     }
 }
 

@@ -72,9 +72,6 @@ pub async fn redrive(
         }
         None => {
             let mut remaining = list_given_up(cluster, group, all).await?;
-            if all {
-                return_spans(cluster, group, &mut counts, &remaining).await?;
-            }
             forgotten = return_new(cluster, group, &mut counts, &mut remaining, all).await?;
             if all {
                 return_remaining(cluster, group, &mut counts, remaining).await?;
@@ -260,22 +257,29 @@ async fn return_new(
     group: &str,
     counts: &mut CountsByPartition,
     remaining: &mut GivenUpByPartition,
-    have_spans_returned: bool,
+    with_spans: bool,
 ) -> Result<usize, CommandError> {
     let (state_times, mut forgotten) = (StateTimes::of(cluster, group).await, 0);
     let topic = dead_letter_topic(cluster, group).await?;
     let progress_group = format!("{group}.redrive");
     let committed = inactive_group(cluster, &progress_group).await?.committed;
     let commit_deletes = commit_deletes_copies(cluster, &topic, &progress_group).await?;
+    // The readers end before the dead letters of the records that return now and fail again.
+    let mut readers = vec![];
     for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
         let next = committed.get(&partition.0).copied().unwrap_or_default();
-        let mut letters = DeadLetterReader::open(cluster, partition, |_| next).await?;
+        readers.push(DeadLetterReader::open(cluster, partition, |_| next).await?);
+    }
+    if with_spans {
+        return_spans(cluster, group, counts, remaining).await?;
+    }
+    for mut letters in readers {
         while let Some(read) = letters.next(cluster, group).await? {
             let mut records: BTreeMap<NamedPartition, Vec<DeadLetter>> = BTreeMap::new();
             let is_in_span = |letter: &DeadLetter| {
                 remaining.get(&letter.place).is_some_and(|(_, list)| list.contains(letter.offset).is_none())
             };
-            for letter in read.into_iter().filter(|letter| !(have_spans_returned && is_in_span(letter))) {
+            for letter in read.into_iter().filter(|letter| !(with_spans && is_in_span(letter))) {
                 records.entry(letter.place.clone()).or_default().push(letter);
             }
             for (place, letters) in records {
