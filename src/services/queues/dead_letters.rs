@@ -41,15 +41,22 @@ pub async fn count_dead_letters(services: Arc<Services>) {
 
 /// Lets queues release the records of merged ranges, even without workers. Runs until the broker stops.
 pub async fn recover_merged_ranges(services: Arc<Services>) {
+    let mut tried = BTreeSet::new();
     loop {
         sleep_until(services.broker.clock.next_tick(RECOVERY_INTERVAL)).await;
-        let image = services.broker.metadata.image();
+        let (image, tried_before) = (services.broker.metadata.image(), std::mem::take(&mut tried));
         for queue in services.queues.observe().into_iter().filter(|_| has_format_7(&image)) {
-            if let Some(((_, group), topic)) = queue.retained.zip(image.topics.by_name(&queue.topic))
+            if let Some(((offset, group), topic)) = queue.retained.zip(image.topics.by_name(&queue.topic))
                 && let at = (TopicPartition { topic: topic.id, partition: queue.partition })
                 && let Ok(replica) = services.broker.replicas.get(at)
             {
-                services.share_leader.recover_merged(&group, replica);
+                // An attempt can read all dead letters, so it is not repeated while its outcome would be the same.
+                let attempt =
+                    (at, image.topics.partition(at).map(|it| it.leader_epoch), offset, group.clone());
+                if !tried_before.contains(&attempt) {
+                    services.share_leader.recover_merged(&group, replica);
+                }
+                tried.insert(attempt);
             }
         }
     }

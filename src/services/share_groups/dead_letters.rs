@@ -142,7 +142,7 @@ impl DeadLetterTopics for DeadLetterProducer {
             let Destination { topic, at, batch } = self.destination(&key).await?;
             // If the destination has changed, the dead letters may be in either partition.
             let has_all = at.topic != key.partition.topic && previous.is_none_or(|previous| previous == at);
-            let Some((source, max_bytes)) = batch.copied().filter(|_| has_all) else { return Ok(None) };
+            let Some(source) = batch.copied().filter(|_| has_all) else { return Ok(None) };
             let failure = |code| format!("topic {topic}: {code}");
             let (first, end) = self.leaders.bounds(letters_key(at), None).await.map_err(failure)?;
             let letters = OffsetRange { first, last: end - 1 };
@@ -151,10 +151,11 @@ impl DeadLetterTopics for DeadLetterProducer {
                 LetterCollector::new(&key, LetterOrigin::Topic(source, key.partition.topic), search);
             found.hasher = Some(RandomState::new());
             let found = found.read(&self.leaders).await.map_err(failure)?;
-            let Some(comparison) = LetterComparison::new(found, max_bytes) else { return Ok(None) };
+            let Some(comparison) = LetterComparison::new(found) else { return Ok(None) };
             comparison
                 .run(log, epoch)
                 .await
+                .map(Some)
                 .map_err(|code| format!("the original records cannot be read: {code}"))
         }
         .boxed()

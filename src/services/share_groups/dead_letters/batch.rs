@@ -22,8 +22,6 @@ const MAX_COMPRESSED_LETTER_BYTES: usize = 32 << 20;
 const RECORD_OVERHEAD: usize = 40;
 /// More bytes than a header has beside its name and its value.
 const HEADER_OVERHEAD: usize = 10;
-/// More bytes than a dead letter without a copy has, beside the name of the group.
-const LETTER_OVERHEAD: usize = 1_000;
 
 /// Collects dead letters for one batch.
 pub struct LetterBatch {
@@ -94,11 +92,9 @@ impl LetterBatch {
         }
     }
 
-    /// The name of the original records' topic, and a size up to which their dead letters contain them. `None` if they
-    /// contain none.
-    pub fn copied(&self) -> Option<(String, usize)> {
-        let bytes = self.max_bytes.saturating_sub(LETTER_OVERHEAD + self.key.group.len());
-        self.copies_records.then(|| (self.topic.clone(), bytes))
+    /// The name of the original records' topic, if their dead letters contain them.
+    pub fn copied(&self) -> Option<String> {
+        self.copies_records.then(|| self.topic.clone())
     }
 
     /// Adds a dead letter for each record, as long as there is room. Returns the records that are done. The log may

@@ -16,38 +16,32 @@ use storage::batch::{BatchCursor, CursorEntry, Record};
 
 /// Bytes per read of the log.
 const READ_BYTES: usize = 1 << 20;
-/// More bytes than a dead letter adds to a header of its record.
-const HEADER_OVERHEAD: usize = 30;
 
 /// Compares the records of a merged range with their dead letters.
 pub struct LetterComparison {
     letters: LetterCollector,
-    /// Set if dead letters were deleted: a larger record may have had one without a copy.
-    max_copied_bytes: Option<usize>,
     recovered: RecoveredRecords,
 }
 
 impl LetterComparison {
-    /// `None` if nothing shows that the dead letters of these records went to the partition that was searched.
-    pub fn new(letters: LetterCollector, max_copied_bytes: usize) -> Option<LetterComparison> {
-        let has_deleted = letters.search.letters.first > 0;
+    /// `None` unless the searched partition still has the dead letters from the first record on. Otherwise a record
+    /// without one may have failed too, and the log may have its only copy.
+    pub fn new(letters: LetterCollector) -> Option<LetterComparison> {
         let mut failed = GivenUpIndex::default();
         for record in letters.letters.keys() {
             failed.apply(OffsetRange::single(*record).with_source(Some(RedriveSource::Retained)));
         }
-        (has_deleted || letters.reaches_back).then(|| LetterComparison {
-            max_copied_bytes: has_deleted.then_some(max_copied_bytes),
+        letters.reaches_back.then(|| LetterComparison {
             recovered: RecoveredRecords { failed, last: letters.search.records.last },
             letters,
         })
     }
 
-    /// `None` if the outcome of the first record remains unknown.
     pub async fn run(
         mut self,
         log: Arc<dyn ShareLog>,
         epoch: LeaderEpoch,
-    ) -> Result<Option<RecoveredRecords>, ErrorCode> {
+    ) -> Result<RecoveredRecords, ErrorCode> {
         let (mut first, mut downloads) = (self.letters.search.records.first, log.downloads());
         while first <= self.recovered.last {
             let (last, isolation, log) = (self.recovered.last, Isolation::ReadUncommitted, log.clone());
@@ -65,7 +59,7 @@ impl LetterComparison {
                 }
             }
         }
-        Ok(self.finish())
+        Ok(self.recovered)
     }
 
     /// Adds batches of the log from the offset `from` on, and returns the offset after them.
@@ -84,28 +78,14 @@ impl LetterComparison {
 
     fn compare(&mut self, record: &Record<'_>) {
         let LetterCollector { letters, hasher, search, .. } = &self.letters;
-        if let Some(own) = letters.get(&record.offset) {
-            if hasher.as_ref().is_some_and(|hasher| own.content == Some(record_hash(hasher, record))) {
-                let FoundLetter { record, letter, epoch } = own.found;
-                let source = RedriveSource::Copy { at: search.at, shift: letter - record, epoch };
-                self.recovered.failed.apply(OffsetRange::single(record).with_source(Some(source)));
-            }
-        } else if record.offset >= search.records.first
-            && self.max_copied_bytes.is_some_and(|most| copied_bytes(record) > most)
+        if let Some(own) = letters.get(&record.offset)
+            && hasher.as_ref().is_some_and(|hasher| own.content == Some(record_hash(hasher, record)))
         {
-            self.recovered.last = self.recovered.last.min(record.offset - 1);
+            let FoundLetter { record, letter, epoch } = own.found;
+            let source = RedriveSource::Copy { at: search.at, shift: letter - record, epoch };
+            self.recovered.failed.apply(OffsetRange::single(record).with_source(Some(source)));
         }
     }
-
-    fn finish(self) -> Option<RecoveredRecords> {
-        Some(self.recovered).filter(|recovered| recovered.last >= self.letters.search.records.first)
-    }
-}
-
-fn copied_bytes(record: &Record<'_>) -> usize {
-    let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-    let headers = record.headers.map(|(name, value)| HEADER_OVERHEAD + name.len() + len(value));
-    len(record.key) + len(record.value) + headers.sum::<usize>()
 }
 
 #[cfg(test)]
@@ -126,12 +106,12 @@ mod tests {
         collector.hasher = Some(RandomState::new());
         collector.add(&batch(4, letters), 100).unwrap();
         let mut log = BatchBuilder::new(Compression::NONE);
-        ["a", "b", "c", "large", "e"].iter().for_each(|value| log.push(7, None, Some(value.as_bytes()), &[]));
+        ["a", "b", "c", "d", "e"].iter().for_each(|value| log.push(7, None, Some(value.as_bytes()), &[]));
         let mut log = log.finish().unwrap();
         log.assign(10, LeaderEpoch(0));
-        let mut comparison = LetterComparison::new(collector, 4)?;
+        let mut comparison = LetterComparison::new(collector)?;
         assert_eq!(comparison.add(&log.to_bytes(), 10), Ok(15));
-        let RecoveredRecords { failed, last } = comparison.finish()?;
+        let RecoveredRecords { failed, last } = comparison.recovered;
         Some((failed.within(0, last).map(|range| (range.first, range.is_copied())).collect(), last))
     }
 
@@ -145,6 +125,6 @@ mod tests {
     fn records_without_a_dead_letter_are_released_only_if_that_is_explained() {
         assert_eq!(recovered(0, &["g 1 0 14 e"]), None, "the earlier dead letters went elsewhere");
         assert_eq!(recovered(0, &["g 1 0 9 z", "g 1 0 14 e"]), Some((vec![(14, true)], 14)));
-        assert_eq!(recovered(100, &["g 1 0 14 e"]), Some((vec![], 12)), "a large record had no copy");
+        assert_eq!(recovered(100, &["g 1 0 14 e"]), None, "the earlier dead letters are deleted");
     }
 }
