@@ -31,7 +31,7 @@ impl LetterComparison {
         for record in letters.letters.keys() {
             failed.apply(OffsetRange::single(*record).with_source(Some(RedriveSource::Retained)));
         }
-        letters.reaches_back.then(|| LetterComparison {
+        letters.reaches_back.then_some(LetterComparison {
             recovered: RecoveredRecords { failed, last: letters.search.records.last },
             letters,
         })
