@@ -351,10 +351,10 @@ fn a_corrupt_block_leaves_no_topic_unless_its_loss_is_accepted() {
     let store = Store::new();
     let (_original, user) = store.node(&[]);
     user.drave("topic create t -c drave.deletion.protection=true").ok();
-    shell(
-        &user,
-        "for value in first second third; do echo $value | drave produce t; drave backup create; done",
-    );
+    // An upload would replace an object that is less than twice as long.
+    for values in ["first first first first", "second second", "third"] {
+        shell(&user, &format!("printf '%s\\n' {values} | drave produce t; drave backup create"));
+    }
     let object = shell(&user, &format!("grep -rl second {}/*/topics", store.0.path().display()));
     let mut bytes = std::fs::read(object.trim()).unwrap();
     // In the first record, after the 61 bytes of the batch header.
@@ -364,15 +364,15 @@ fn a_corrupt_block_leaves_no_topic_unless_its_loss_is_accepted() {
     let (_restored, user) = node(&[]);
     let restore = format!("backup restore --topic t --yes --from {}", store.url());
     user.refused(&format!("{restore} --replicas 3"), "--replicas");
-    user.refused(&restore, "offsets 1 to 1 are lost");
+    user.refused(&restore, "offsets 4 to 5 are lost");
     assert_eq!(user.drave("topic list").ok(), "");
-    user.refused(&format!("{restore} --accept-loss"), "offsets 1 to 1 are lost");
-    assert_eq!(user.values("t"), "first third");
+    user.refused(&format!("{restore} --accept-loss"), "offsets 4 to 5 are lost");
+    assert_eq!(user.values("t"), "first first first first third");
     user.refused(&restore, "restored without some backed-up records");
 
     // The indexes reveal only one of two faults, and the other one moves the start of the log.
     shell(&user, &format!("rm $(grep -rl first {}/*/topics)", store.0.path().display()));
-    user.refused(&format!("{restore} --as rest --accept-loss"), "offsets 1 to 1 are lost");
+    user.refused(&format!("{restore} --as rest --accept-loss"), "offsets 4 to 5 are lost");
     assert_eq!(user.values("rest"), "third");
 }
 

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, BrokerId, DeleteRecordsRequest,
     DeleteTopicsRequest, GroupId, JoinGroupRequest, SyncGroupRequest, TopicName,
 };
-use storage::batch::BatchBuilder;
+use storage::batch::{BatchBuilder, ProducerFields};
 use storage::compress::Compression;
 
 /// Metrics that no event of the story changes.
@@ -136,9 +136,10 @@ fn refused_records() -> [Bytes; 4] {
     [old_format, corrupt, [batch(), batch()].concat().into(), batch_of(&[0; 2_000_000])]
 }
 
-fn record_without_key() -> Bytes {
-    let mut batch = BatchBuilder::new(Compression::NONE);
-    batch.push(timestamp(), None, Some(b"value"), &[]);
+fn idempotent_record(key: Option<&[u8]>) -> Bytes {
+    let producer = ProducerFields { id: 7, epoch: 0, base_sequence: 0 };
+    let mut batch = BatchBuilder::new(Compression::NONE).producer(producer);
+    batch.push(timestamp(), key, Some(b"value"), &[]);
     bytes_of(&batch.finish().unwrap())
 }
 
@@ -158,9 +159,10 @@ fn traffic(monitored: &mut Monitored, leader: i32) -> Wire {
     }
     wait_until("a record without a key is refused", || {
         // 87 is INVALID_RECORD.
-        wire.produce("compacted", 0, record_without_key())
+        wire.produce("compacted", 0, idempotent_record(None))
             .is_err_and(|error| error.to_string().ends_with("87"))
     });
+    wire.produce("compacted", 0, idempotent_record(Some(b"key"))).unwrap();
     let id = monitored.cluster.metadata(leader, TOPIC).topics[0].topic_id;
     wire.fetch(id, 0, 0).unwrap();
     assert!(wire.fetch(id, 0, 999).is_err());
