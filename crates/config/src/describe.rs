@@ -7,7 +7,7 @@ use super::key::{Key, Scope, UpdateMode, ValueType};
 use super::layers::{Candidate, Layers, Overrides};
 use super::topic::CLEANUP_POLICY;
 use super::topic_policy::inherited_cleanup;
-use super::{BrokerConfig, keys};
+use super::{BrokerConfig, keys, memory};
 
 /// The source of a value, with its number in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +74,17 @@ impl BrokerConfig {
     pub fn describe(&self) -> Vec<ConfigEntry> {
         let is_shown = |key: &&Key| !key.internal || self.layers.is_set(key.name);
         let known = keys::of(Scope::Broker).filter(is_shown).map(|key| broker_key(&self.layers, key));
-        known.chain(unknown(&self.layers)).collect()
+        known.map(|entry| self.with_fitted_default(entry)).chain(unknown(&self.layers)).collect()
+    }
+
+    /// The defaults of two buffers follow the available memory.
+    fn with_fitted_default(&self, entry: ConfigEntry) -> ConfigEntry {
+        let bytes = match &*entry.name {
+            memory::CLEANER_BUFFER if entry.is_default() => self.cleaner.dedupe_buffer_bytes,
+            memory::REMOTE_BUFFER if entry.is_default() => self.remote_storage.buffer_bytes,
+            _ => return entry,
+        };
+        ConfigEntry { value: Some(bytes.to_string()), ..entry }
     }
 
     /// The dynamic defaults of all brokers. Only keys that are set.

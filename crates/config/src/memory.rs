@@ -9,6 +9,8 @@ use super::check::InvalidSetting;
 use super::read::ConfigReader;
 use super::settings::{CleanerSettings, RemoteStorageSettings};
 
+pub(super) const CLEANER_BUFFER: &str = "log.cleaner.dedupe.buffer.size";
+pub(super) const REMOTE_BUFFER: &str = "drave.remote.storage.buffer.bytes";
 /// The offset map needs half as much again while it grows.
 const CLEANER_DIVISOR: usize = 8;
 const REMOTE_STORAGE_DIVISOR: usize = 4;
@@ -26,7 +28,7 @@ pub fn available_memory() -> usize {
 /// Reads the settings, and fits the default of their buffer into `memory` bytes.
 pub(super) fn cleaner(read: &ConfigReader<'_>, memory: usize) -> Result<CleanerSettings, InvalidSetting> {
     let mut settings = CleanerSettings::read(read)?;
-    if !read.is_set("log.cleaner.dedupe.buffer.size") {
+    if !read.is_set(CLEANER_BUFFER) {
         settings.dedupe_buffer_bytes = settings.dedupe_buffer_bytes.min(memory / CLEANER_DIVISOR);
     }
     Ok(settings)
@@ -38,7 +40,7 @@ pub(super) fn remote_storage(
     memory: usize,
 ) -> Result<RemoteStorageSettings, InvalidSetting> {
     let mut settings = RemoteStorageSettings::read(read)?;
-    if !read.is_set("drave.remote.storage.buffer.bytes") {
+    if !read.is_set(REMOTE_BUFFER) {
         let share = (memory / REMOTE_STORAGE_DIVISOR).max(MIN_REMOTE_BUFFER_BYTES);
         settings.buffer_bytes = settings.buffer_bytes.min(share);
     }

@@ -63,3 +63,12 @@ fn settings_are_loaded_as_in_the_scenarios() {
         }
     }
 }
+
+#[test]
+fn a_default_that_shrank_with_the_memory_is_described_as_it_applies() {
+    let loaded = scenarios(include_str!("load.txt")).into_iter().find_map(|scenario| run(&scenario).ok());
+    let mut config = loaded.unwrap().config;
+    config.cleaner.dedupe_buffer_bytes = 2_000_000;
+    let described = config.describe().into_iter().find(|it| it.name == "log.cleaner.dedupe.buffer.size");
+    assert_eq!(described.unwrap().value.as_deref(), Some("2000000"));
+}
