@@ -30,8 +30,8 @@ fn warning(node: BrokerId, counts: &GroupCounts) -> Option<Problem> {
         "they take memory until offsets.retention.minutes has passed, and the longest unused groups lose their \
          lag metrics",
         format!(
-            "`drave group prune --unused-for {time}` lists and deletes such groups, and --prefix limits it to \
-             one application; give that application a fixed group.id, or stop it from committing offsets"
+            "`drave group prune --unused-for {time}` lists such groups; add --prefix to delete those of one \
+             application, and give that application a fixed group.id, or stop it from committing offsets"
         ),
     );
     Some(problem.warning())

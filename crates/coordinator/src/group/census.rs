@@ -5,8 +5,8 @@
 //!
 //! | group | lag by partition | lag by topic |
 //! |---|---|---|
-//! | it has members, or keeps committing | always | always |
-//! | its consumers stopped within an hour, or it reads a queue | up to the limit of offsets | always |
+//! | it has members, keeps committing, or did so for ten minutes and stopped within an hour | always | always |
+//! | its short-lived consumers stopped within an hour, or it reads a queue | up to the limit of offsets | always |
 //! | any other | up to the same limit | up to the limit of topics |
 //!
 //! Within a row, long-standing groups come first, and then the last used ones.
@@ -24,6 +24,9 @@ const MIN_COMMIT_SPAN: Duration = Duration::from_secs(60);
 const MAX_COMMIT_PAUSE: Duration = Duration::from_secs(5 * 60);
 /// The time for which a group keeps its lag metrics after its consumers have stopped, whatever the limit.
 const ALERT_TIME: Duration = Duration::from_hours(1);
+/// Consumers that ran for this time keep all their series during `ALERT_TIME`. Such groups are at most six times as many
+/// as those that ran at once.
+const SETTLED: Duration = Duration::from_mins(10);
 /// Commits over this time show a service or a nightly job with a fixed group id.
 const LONG_STANDING: Duration = Duration::from_hours(12);
 const DAY: Duration = Duration::from_hours(24);
@@ -88,7 +91,7 @@ pub struct GroupCounts {
     pub offsets: usize,
     /// The groups without metrics.
     pub omitted: usize,
-    /// The groups without consumers that can be pruned, except for long-standing ones.
+    /// The groups without consumers that can be pruned.
     pub unused: GroupTally,
     /// The part of them that was used within a day.
     pub unused_within_a_day: GroupTally,
@@ -115,17 +118,17 @@ impl GroupUsage<'_> {
     }
 
     fn standing(&self, now: Wall) -> Standing {
-        let keeps_committing = self.commits.last.since(self.commits.first) >= MIN_COMMIT_SPAN;
-        if !self.group.is_empty() || keeps_committing && now.since(self.commits.last) < MAX_COMMIT_PAUSE {
+        let span = self.commits.last.since(self.commits.first);
+        let keeps_committing = span >= MIN_COMMIT_SPAN;
+        let is_recent = self.offsets > 0 && now.since(self.used_at) < ALERT_TIME;
+        if !self.group.is_empty()
+            || keeps_committing && now.since(self.commits.last) < MAX_COMMIT_PAUSE
+            || is_recent && span >= SETTLED
+        {
             return Standing::Active;
         }
         let had_consumers = || keeps_committing || !self.group.protocol_type().is_empty();
-        if self.is_queue_group || self.offsets > 0 && now.since(self.used_at) < ALERT_TIME && had_consumers()
-        {
-            Standing::Watched
-        } else {
-            Standing::Unused
-        }
+        if self.is_queue_group || is_recent && had_consumers() { Standing::Watched } else { Standing::Unused }
     }
 
     pub fn unused(&self, now: Wall) -> Option<UnusedGroup> {
@@ -186,7 +189,7 @@ impl GroupCensus {
         self.counts.groups += 1;
         self.counts.offsets += usage.offsets;
         *self.counts.states.entry(usage.group.state()).or_default() += 1;
-        if usage.is_prunable && standing != Standing::Active && !usage.is_long_standing() {
+        if usage.is_prunable && standing != Standing::Active {
             self.counts.unused.add(usage.offsets);
             if now.since(usage.used_at) < DAY {
                 self.counts.unused_within_a_day.add(usage.offsets);

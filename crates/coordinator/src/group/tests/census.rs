@@ -135,15 +135,17 @@ fn groups_with_consumers_keep_their_metrics_until_an_hour_after_these_have_stopp
 }
 
 #[test]
-fn a_nightly_job_keeps_its_metrics_before_later_groups_and_does_not_count_as_abandoned() {
+fn a_nightly_job_keeps_all_its_metrics_for_an_hour_and_then_precedes_later_groups() {
     let mut groups = Groups::new();
     groups.commit("nightly");
     groups.pass(Duration::from_hours(24));
     groups.commit("nightly");
-    groups.pass(Duration::from_hours(2));
+    groups.pass(59 * MINUTE);
+    assert_eq!(groups.detail(0, "nightly"), Some(true));
+    groups.pass(2 * MINUTE);
     groups.abandon(200);
     assert_eq!(groups.detail(100, "nightly"), Some(true));
-    assert_eq!(groups.census(100).0.unused.groups, 200);
+    assert_eq!(groups.detail(0, "nightly"), None);
 }
 
 #[test]
