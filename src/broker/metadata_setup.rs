@@ -25,8 +25,8 @@ use transport::dialer::Dialers;
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const ELECTION_MIN: Duration = Duration::from_millis(500);
 const ELECTION_MAX: Duration = Duration::from_millis(800);
-/// The metadata log stays in memory, where an entry takes several times its size. The entries before the latest snapshot
-/// get this part of the memory, and so do those after it.
+/// The metadata log stays in memory, where an entry takes several times its size. The entries before the latest
+/// snapshot get this part of the memory, and so do those after it.
 const LOG_MEMORY_DIVISOR: usize = 64;
 
 /// New partitions in one request, as in Kafka.

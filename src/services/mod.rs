@@ -123,27 +123,22 @@ impl Services {
             Arc::new(ShareStateClient::new(id, metadata.clone(), brokers.clone(), share_coordinator.clone()));
         let letters = Arc::new(DeadLetterProducer::new(producer(), share_state.clone()));
         let share_leader =
-            ShareLeader::new(clock, share_state.clone(), letters, config.share_groups.clone(), image.clone());
+            ShareLeader::new(clock, share_state.clone(), letters, config.share_groups.clone(), image);
         let turns = ShareTurnsClient { me: id, brokers: connector() };
         let share_leader = Arc::new(share_leader.with_session_memory(session_bytes).with_peers(turns));
-        let transactions =
-            TransactionCoordinator::new(TransactionConfig::from(&*config), clock, Arc::new(image));
-        let transactions = Arc::new(transactions);
-        let peers = leaders(Arc::new(connector()));
-        let transaction_calls =
-            Arc::new(TransactionCalls { broker: broker.clone(), coordinator: transactions.clone(), peers });
-        let local = Box::new(LocalSteps {
-            broker: broker.clone(),
-            groups: groups.clone(),
-            share_coordinator: share_coordinator.clone(),
-            share_leader: share_leader.clone(),
-            transactions: transactions.clone(),
-        });
+        let transaction_calls = transaction_calls(broker.clone(), leaders(Arc::new(connector())));
+        let transactions = transaction_calls.coordinator.clone();
         let steps = Arc::new(Steps {
             broker: broker.clone(),
             leaders: leaders(brokers.clone()),
             share_state: share_state.clone(),
-            local,
+            local: Box::new(LocalSteps {
+                broker: broker.clone(),
+                groups: groups.clone(),
+                share_coordinator: share_coordinator.clone(),
+                share_leader: share_leader.clone(),
+                transactions: transactions.clone(),
+            }),
         });
         let mirrors =
             Arc::new(MirrorServices::new(steps.clone(), transaction_calls.clone(), schemas.clone()));
@@ -205,4 +200,10 @@ fn share_coordinator(broker: LocalBroker, groups: Arc<GroupCoordinator>) -> Loca
         commit_timeout: settings.write_timeout,
     };
     LocalShareCoordinator::new(ShareCoordinator::new(config, broker.clock), groups, broker)
+}
+
+fn transaction_calls(broker: LocalBroker, peers: LeaderClient) -> Arc<TransactionCalls> {
+    let (config, images) = (TransactionConfig::from(&*broker.config), broker.metadata.clone());
+    let coordinator = TransactionCoordinator::new(config, broker.clock, Arc::new(move || images.image()));
+    Arc::new(TransactionCalls { broker, coordinator: Arc::new(coordinator), peers })
 }

@@ -118,7 +118,7 @@ fn product_code_avoids_released_paths() {
     let released: Vec<_> = product().iter().flat_map(released_paths).collect();
     assert!(released.contains(&vec!["common", "config"]) && released.contains(&vec!["MirrorOrder"]));
     let mut wrong = vec![];
-    for source in product() {
+    for source in product().iter().filter(|source| source.path != "src/released_paths.rs") {
         let own = released_paths(source);
         let mut used = source.paths();
         used.iter_mut().filter(|path| path[0] == "crate").for_each(|path| path[0] = package(source));

@@ -219,8 +219,8 @@ impl PartitionRestore {
     }
 }
 
-/// A stream is not polled while its reader writes or waits for memory. A request that paused with it would keep its turn
-/// in the store's queue, and hold up all others.
+/// A stream is not polled while its reader writes or waits for memory. A request that paused with it would keep its
+/// turn in the store's queue, and hold up all others.
 fn in_own_task<T: Send + 'static>(
     request: impl Future<Output = Result<T, TierError>> + Send + 'static,
 ) -> impl Future<Output = Result<T, TierError>> {

@@ -32,11 +32,11 @@ impl Expiry {
     }
 }
 
-/// What is known about the expired producers of the batches that are applied.
+/// The producers of the applied batches that count as expired.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Expired {
     Known(Expiry),
-    /// Those whose last timestamp is at most `timestamp`, except for the `spared` last ones in the log.
+    /// The producers whose last timestamp is at most `timestamp`, except for the `spared` last ones in the log.
     UpTo {
         timestamp: i64,
         spared: usize,

@@ -1,6 +1,6 @@
 //! Copies the objects of a topic and creates it. A copy that fails remains for the next run, until it expires.
 
-use super::progress::{TopicStage, Transfer};
+use super::progress::{TopicStage, TransferProgress};
 use super::{PARALLEL_PARTITIONS, Restore};
 use crate::BackupContext;
 use crate::error::BackupResult;
@@ -61,7 +61,7 @@ impl Restore<'_> {
         stage: &TopicStage,
     ) -> Result<(), TierError> {
         let (total, copied) = (plans.iter().map(PartitionRestore::bytes).sum::<u64>(), AtomicU64::new(0));
-        let transfer = Transfer::begin(stage, total);
+        let transfer = TransferProgress::begin(stage, total);
         let on_copied = &|bytes| {
             let copied = copied.fetch_add(bytes, Ordering::Relaxed) + bytes;
             self.job

@@ -1,7 +1,7 @@
 //! Writes backed-up records to the disks. One broker reads the backup, and the leaders append its batches at their own
 //! offsets, as for a mirror. Only that broker needs the backup's store, and only until the restore has ended.
 
-use super::progress::{TopicStage, Transfer};
+use super::progress::{TopicStage, TransferProgress};
 use crate::error::{BackupError, BackupResult};
 use crate::{BackupServices, PARALLEL_PARTITIONS};
 use bytes::{Bytes, BytesMut};
@@ -147,7 +147,7 @@ impl<'a> TopicLoader<'a> {
 
     /// Continues each partition at the end of its log.
     pub async fn load(&self, stage: &TopicStage, on_progress: &(dyn Fn(String) + Sync)) -> BackupResult<()> {
-        let transfer = Transfer::begin(stage, self.plans.iter().map(PartitionRestore::bytes).sum());
+        let transfer = TransferProgress::begin(stage, self.plans.iter().map(PartitionRestore::bytes).sum());
         let report = async {
             loop {
                 let missing = self.missing.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum();

@@ -27,16 +27,16 @@ pub(super) struct TopicStage {
     pub expiry: Option<Wall>,
 }
 
-/// One run that copies or writes the records of a topic.
-pub(super) struct Transfer<'a> {
+/// The progress of one run that copies or writes the records of a topic.
+pub(super) struct TransferProgress<'a> {
     stage: &'a TopicStage,
     total: u64,
     begun: Instant,
 }
 
-impl<'a> Transfer<'a> {
-    pub fn begin(stage: &'a TopicStage, total: u64) -> Transfer<'a> {
-        Transfer { stage, total, begun: Instant::now() }
+impl<'a> TransferProgress<'a> {
+    pub fn begin(stage: &'a TopicStage, total: u64) -> TransferProgress<'a> {
+        TransferProgress { stage, total, begun: Instant::now() }
     }
 
     /// The topic lacks `missing` bytes, after this run has `moved` so many.
@@ -105,7 +105,7 @@ mod tests {
     async fn the_remaining_time_covers_later_topics_and_ignores_an_earlier_run() {
         let mut stage = TopicStage { label: "t".into(), later_bytes: 500 << 20, expiry: None };
         let describe = async |stage: &TopicStage| {
-            let transfer = Transfer::begin(stage, 1000 << 20);
+            let transfer = TransferProgress::begin(stage, 1000 << 20);
             assert_eq!(transfer.describe(110 << 20, 0), "t: 890 of 1000 MiB");
             tokio::time::advance(Duration::from_secs(10)).await;
             transfer.describe(100 << 20, 10 << 20)

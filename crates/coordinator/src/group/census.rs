@@ -24,8 +24,8 @@ const MIN_COMMIT_SPAN: Duration = Duration::from_secs(60);
 const MAX_COMMIT_PAUSE: Duration = Duration::from_secs(5 * 60);
 /// The time for which a group keeps its lag metrics after its consumers have stopped, whatever the limit.
 const ALERT_TIME: Duration = Duration::from_hours(1);
-/// Consumers that ran for this time keep all their series during `ALERT_TIME`. Such groups are at most six times as many
-/// as those that ran at once.
+/// Consumers that ran for this time keep all their series during `ALERT_TIME`. Such groups are at most six times as
+/// many as those that ran at once.
 const SETTLED: Duration = Duration::from_mins(10);
 /// Commits over this time show a service or a nightly job with a fixed group id.
 const LONG_STANDING: Duration = Duration::from_hours(12);
