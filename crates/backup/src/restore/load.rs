@@ -310,7 +310,8 @@ mod tests {
             producers.apply(&restored.header, None);
         }
         assert_eq!(producers.iter().count(), 3);
-        producers.expire(Wall::from_unix_ms(2000), 1000);
+        // A producer expires at the second check after its last batch.
+        [2000, 3000].into_iter().for_each(|ms| producers.expire(Wall::from_unix_ms(ms), 1000));
         assert_eq!(producers.iter().count(), 0);
     }
 }
