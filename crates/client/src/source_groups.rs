@@ -49,20 +49,36 @@ impl CoordinatedGroup {
 }
 
 impl ClusterClient {
-    /// With `require_stable`, a group with offsets in an open transaction yields an error.
+    /// Holds the offsets of all groups at once.
+    #[deprecated = "use `groups_matching` and `read_groups`"]
     pub async fn source_groups(
         &mut self,
         names: &NameMatcher,
         require_stable: bool,
     ) -> Result<Vec<SourceGroup>, ClientError> {
+        let listed = self.groups_matching(names).await?;
+        self.read_groups(listed, require_stable).await
+    }
+
+    pub async fn groups_matching(
+        &mut self,
+        names: &NameMatcher,
+    ) -> Result<Vec<CoordinatedGroup>, ClientError> {
+        Ok(self.groups().await?.into_iter().filter(|listed| names.matches(&listed.group)).collect())
+    }
+
+    /// With `require_stable`, a group with offsets in an open transaction yields an error.
+    pub async fn read_groups(
+        &mut self,
+        groups: Vec<CoordinatedGroup>,
+        require_stable: bool,
+    ) -> Result<Vec<SourceGroup>, ClientError> {
         let (mut consumers, mut found) = (vec![], vec![]);
-        for listed in self.groups().await? {
-            match (names.matches(&listed.group), listed.is_share()) {
-                (true, true) => {
-                    found.push(SourceGroup { offsets: self.start_offsets(&listed.group).await, listed })
-                }
-                (true, false) => consumers.push(listed),
-                (false, _) => {}
+        for listed in groups {
+            if listed.is_share() {
+                found.push(SourceGroup { offsets: self.start_offsets(&listed.group).await, listed });
+            } else {
+                consumers.push(listed);
             }
         }
         found.extend(self.committed_offsets(consumers, require_stable).await?);

@@ -276,13 +276,27 @@ impl Steps {
         topic: &str,
         step: impl Fn(i32) -> BackupStep + Copy,
     ) -> Vec<StepResult<T>> {
-        let count = self.broker.metadata.image().topics.by_name(topic).map_or(0, |it| it.partition_count());
+        self.ask_coordinators(topic, Vec::from_iter(0..self.partition_count(topic)), step).await
+    }
+
+    /// 0 until a coordinator's topic exists.
+    pub fn partition_count(&self, topic: &str) -> i32 {
+        self.broker.metadata.image().topics.by_name(topic).map_or(0, |it| it.partition_count())
+    }
+
+    /// Like [`Steps::ask_all_coordinators`], for some of the partitions.
+    pub async fn ask_coordinators<T: DeserializeOwned>(
+        &self,
+        topic: &str,
+        partitions: Vec<i32>,
+        step: impl Fn(i32) -> BackupStep + Copy,
+    ) -> Vec<StepResult<T>> {
         let ask = |partition: i32| {
             let leader =
                 move |image: &MetadataImage| image.topics.by_name(topic)?.partition(partition)?.leader;
             retry_during_failover(move || self.send(step(partition), leader))
         };
-        join_all((0..count).map(ask)).await
+        join_all(partitions.into_iter().map(ask)).await
     }
 
     /// Sends one step to each leader. `step` receives that broker's partitions with their leader epochs.

@@ -98,8 +98,8 @@ impl Mirror {
         source: &mut ClusterClient,
         scope: ComparisonScope,
     ) -> MirrorResult<ClusterComparison> {
-        let local = ClusterState {
-            progress: ProgressState::of_local(self, &scope).await?,
+        let mut local = ClusterState {
+            progress: ProgressState::default(),
             logs: LogState::of_local(self, &scope).await,
             settings: SettingsState::of_local(self, &scope).await?,
             access: AccessState::of_local(self, &scope).await?,
@@ -110,7 +110,7 @@ impl Mirror {
             logs: LogState::of_source(self, source, &scope, &local.logs).await?,
             settings: SettingsState::of_source(self, source, &scope).await?,
             access: AccessState::of_source(self, source, &scope).await?,
-            progress: ProgressState::of_source(self, source, &scope).await?,
+            progress: ProgressState::of_source(self, source, &scope, &mut local.progress).await?,
             schemas: SchemaState::of_source(self, source, &scope).await?,
             quotas: QuotaState::of_source(source).await?,
         };

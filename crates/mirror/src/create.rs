@@ -5,6 +5,7 @@ use super::compare::ComparisonScope;
 use super::discard::ForkedTopic;
 use super::error::MAX_NAME_BYTES;
 use super::failback::{SourceCopies, read_copies};
+use super::groups::GROUPS_PER_SLICE;
 use super::selection::note_unmatched;
 use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, read_settings};
@@ -181,12 +182,14 @@ async fn survey(
         findings.topic_failed(name, source_error(ErrorCode::TopicAuthorizationFailed, "Read").to_string());
     }
     read_settings(source, topics, findings).await?;
-    let groups = source.source_groups(&options.groups.matcher()?, false).await?;
-    for group in &groups {
-        match &group.offsets {
-            Ok(offsets) if !offsets.keys().any(|(name, _)| topics.contains_key(name)) => {}
-            Ok(_) => findings.note("the offsets of these groups follow".into(), &group.listed.group),
-            Err(error) => findings.group_failed(&group.listed.group, item_error(error, "Describe")),
+    let groups = source.groups_matching(&options.groups.matcher()?).await?;
+    for some in groups.chunks(GROUPS_PER_SLICE) {
+        for group in source.read_groups(some.to_vec(), false).await? {
+            match &group.offsets {
+                Ok(offsets) if !offsets.keys().any(|(name, _)| topics.contains_key(name)) => {}
+                Ok(_) => findings.note("the offsets of these groups follow".into(), &group.listed.group),
+                Err(error) => findings.group_failed(&group.listed.group, item_error(error, "Describe")),
+            }
         }
     }
     if groups.is_empty() {

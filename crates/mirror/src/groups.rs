@@ -4,22 +4,25 @@
 //!   read the offsets ─► read the source's ends ─► wait for these records ─► merge with the local offsets ─► write
 //! ```
 //! An offset vouches for the output of the records before it, in any topic. So it never arrives before that output.
+//! A pass takes these steps for one slice of the groups after another.
 
 mod arrival;
 mod compare;
 mod failures;
 mod plan;
+mod slice;
 mod state;
 mod store;
 
+pub(super) use slice::GROUPS_PER_SLICE;
 pub(super) use state::ProgressState;
 
 use super::report::gather;
 use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorError, MirrorResult, Patterns, item_error};
-use arrival::Checkpoint;
-use client::{ClusterClient, SourceGroup};
+use arrival::WaitingCheckpoints;
+use client::{ClusterClient, CoordinatedGroup, SourceGroup};
 use common::btree::{IntoBTree, btree_set};
 use common::mirror::{MirrorState, MirroredTopic};
 use common::types::{Offset, TopicPartition, Uuid};
@@ -33,6 +36,7 @@ use plan::{
     GroupPosition, LocalPositions, LogRanges, Plan, PositionChange, PositionChanges, PositionKey,
     SafeOffsets, SourceProgress,
 };
+use slice::GroupSlice;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -44,8 +48,17 @@ type Copies = BTreeMap<String, MirroredTopic>;
 pub(super) struct ProgressMemory {
     /// Below `drave.version` 7, the coordinators do not store them.
     last_copies: BTreeMap<PositionKey, LastCopy>,
-    /// The oldest offsets whose records have yet to arrive.
-    waiting: Option<Checkpoint>,
+    waiting: WaitingCheckpoints,
+}
+
+/// The part of a pass that copies one slice of the groups.
+struct SlicePass<'a> {
+    slice: GroupSlice,
+    /// The source's topics whose settings have just followed.
+    all: &'a SourceTopics,
+    state: MirrorState,
+    copies: &'a Copies,
+    logs: &'a LogRanges,
 }
 
 impl Mirror {
@@ -58,57 +71,74 @@ impl Mirror {
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
         self.store_last_copies().await;
-        let names = self.definition()?.options.groups.matcher()?;
-        let mut groups = source.source_groups(&names, state == MirrorState::Promoting).await?;
+        let listed = source.groups_matching(&self.definition()?.options.groups.matcher()?).await?;
         let copies = self.copies().await;
         let logs = followed_logs(&copies, all, state);
-        let local = match self.local_positions(&topics_of(&logs)).await {
-            Err(_) if groups.is_empty() => return Ok(()),
-            local => local?,
+        let slices = match self.slices(&topics_of(&logs), listed.len()).await {
+            Err(_) if listed.is_empty() => return Ok(()),
+            slices => self.progress.lock().await.waiting.keep_division(slices?),
         };
+        for slice in slices {
+            let pass = SlicePass { slice, all, state, copies: &copies, logs: &logs };
+            match self.follow_slice(source, slice.select(&listed), &pass, findings).await {
+                Err(MirrorError::Local(_)) if listed.is_empty() => break,
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn follow_slice(
+        &self,
+        source: &mut ClusterClient,
+        listed: Vec<CoordinatedGroup>,
+        pass: &SlicePass<'_>,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        let SlicePass { slice, all, state, copies, logs } = *pass;
+        let names = self.definition()?.options.groups.matcher()?;
+        let mut groups = source.read_groups(listed, state == MirrorState::Promoting).await?;
+        let local = self.local_positions(&topics_of(logs), slice).await?;
         // A listing omits the groups of an offline coordinator, and those that the user may not describe.
-        for (group, is_share) in
-            unlisted(&groups, &local, &logs).into_iter().filter(|it| names.matches(&it.0))
+        for (group, is_share) in unlisted(&groups, &local, logs).into_iter().filter(|it| names.matches(&it.0))
         {
             groups.push(source.unlisted_group(&group, is_share).await);
         }
-        let progress = self.source_progress(groups, &copies, &logs, findings)?;
-        arrival::note_stopped(&copies, &progress, findings);
-        let failures = failures::read(source, &progress, &copies, state, &self.image(), findings).await?;
-        let Plan { changes, kept } = Plan::new(&progress, &progress.positions, &local, &logs);
-        let is_current = changes.is_empty();
-        // Both can have an entry for every offset, and `merge_progress` computes them again.
-        drop((local, changes));
-        if is_current {
-            self.progress.lock().await.waiting = None;
+        let progress = self.source_progress(groups, copies, logs, findings)?;
+        arrival::note_stopped(copies, &progress, findings);
+        let failures = failures::read(source, &progress, copies, state, &self.image(), findings).await?;
+        let Plan { changes, kept } = Plan::new(&progress, &progress.positions, &local, logs);
+        drop(local);
+        if changes.is_empty() {
+            self.progress.lock().await.waiting.forget(slice);
             note_kept(kept, findings);
-            return self.follow_failures(&failures, all, state).await;
+            return self.follow_failures(&failures, all, pass).await;
         }
         // A topic can be new since `all`, or deleted with its offsets.
         let listed = source.source_topics(None).await?;
         let checkpoint = self.checkpoint(source, &listed, progress.positions.clone()).await?;
         let safe = match state {
             MirrorState::Promoting => self.final_offsets(checkpoint, all, findings).await,
-            _ => self.safe_offsets(checkpoint, all, findings).await,
+            _ => self.safe_offsets(checkpoint, &changes, pass, findings).await,
         };
-        self.merge_progress(&progress, &safe, &listed, state, findings).await?;
-        self.follow_failures(&failures, &listed, state).await
+        self.merge_progress(&progress, &safe, &listed, pass, findings).await?;
+        self.follow_failures(&failures, &listed, pass).await
     }
 
     async fn follow_failures(
         &self,
         found: &FailuresByGroup,
         topics: &SourceTopics,
-        state: MirrorState,
+        pass: &SlicePass<'_>,
     ) -> MirrorResult<()> {
         if found.is_empty() {
             return Ok(());
         }
         // As in `merge_progress`, the states are read under the lock.
         let memory = self.progress.lock().await;
-        let logs = followed_logs(&self.copies().await, topics, state);
-        failures::store(self, found, &memory.complete(self.stored_positions(&topics_of(&logs)).await?), &logs)
-            .await
+        let logs = followed_logs(&self.copies().await, topics, pass.state);
+        let local = memory.complete(self.stored_positions(&topics_of(&logs), pass.slice).await?);
+        failures::store(self, found, &local, &logs).await
     }
 
     async fn copies(&self) -> Copies {
@@ -161,13 +191,13 @@ impl Mirror {
         progress: &SourceProgress,
         safe: &SafeOffsets,
         topics: &SourceTopics,
-        state: MirrorState,
+        &SlicePass { slice, state, .. }: &SlicePass<'_>,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
         let mut memory = self.progress.lock().await;
         // The states are read under the lock, so that an older pass cannot undo that of a promotion.
         let logs = followed_logs(&self.copies().await, topics, state);
-        let local = memory.complete(self.stored_positions(&topics_of(&logs)).await?);
+        let local = memory.complete(self.stored_positions(&topics_of(&logs), slice).await?);
         let Plan { mut changes, mut kept } = Plan::new(progress, safe, &local, &logs);
         self.check_removals(&mut changes)?;
         for (group, error) in self.write_changes(&changes, &mut memory).await {
@@ -213,11 +243,13 @@ impl Mirror {
         resets_shares: bool,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let mut memory = self.progress.lock().await;
-        let stored = self.stored_positions(&topics_of(ranges)).await?;
-        let changes = plan::clamped(memory.complete(stored), ranges, resets_shares);
-        for (group, error) in self.write_changes(&changes, &mut memory).await {
-            findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));
+        let (mut memory, topics) = (self.progress.lock().await, topics_of(ranges));
+        for slice in self.slices(&topics, 0).await? {
+            let stored = self.stored_positions(&topics, slice).await?;
+            let changes = plan::clamped(memory.complete(stored), ranges, resets_shares);
+            for (group, error) in self.write_changes(&changes, &mut memory).await {
+                findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));
+            }
         }
         Ok(())
     }
@@ -233,18 +265,19 @@ impl Mirror {
     pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
         let mut memory = self.progress.lock().await;
         let (image, names) = (self.image(), self.definition()?.options.groups.matcher()?);
-        let mut changes = PositionChanges::new();
-        for (key, local) in memory.complete(self.stored_positions(topics).await?) {
-            if topics.contains(&key.at.topic) && names.matches(&key.group) {
-                let last_copy = local.superseded(self.promoted_at(&image, key.at));
-                changes.insert(key, PositionChange::Remember(Some(last_copy)));
+        memory.waiting = WaitingCheckpoints::default();
+        let mut failed = BTreeMap::new();
+        for slice in self.slices(topics, 0).await? {
+            let mut changes = PositionChanges::new();
+            for (key, local) in memory.complete(self.stored_positions(topics, slice).await?) {
+                if topics.contains(&key.at.topic) && names.matches(&key.group) {
+                    let last_copy = local.superseded(self.promoted_at(&image, key.at));
+                    changes.insert(key, PositionChange::Remember(Some(last_copy)));
+                }
             }
+            failed.extend(self.write_changes(&changes, &mut memory).await);
         }
-        memory.waiting = None;
-        match self.write_changes(&changes, &mut memory).await.pop_first() {
-            Some((group, cause)) => Err(MirrorError::OffsetsKept { group, cause }),
-            None => Ok(()),
-        }
+        failed.pop_first().map_or(Ok(()), |(group, cause)| Err(MirrorError::OffsetsKept { group, cause }))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The progress of groups.
 
 use super::node;
+use crate::fixtures::admin::commit_offsets;
 use crate::fixtures::balancer::fill;
 use crate::fixtures::releases::releases;
 use crate::fixtures::share::{Member, REJECT};
@@ -8,7 +9,8 @@ use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::process::wait_until;
-use crate::support::wire::Wire;
+use crate::support::wire::{Wire, text};
+use kafka_protocol::messages::OffsetFetchRequest;
 
 fn await_offset(user: &User, group: &str, topic: &str, offset: i64) {
     user.await_text(&format!("group show {group}"), &format!("{topic}\t0\t{offset}\t"));
@@ -56,6 +58,33 @@ fn resets_and_deletions_follow_after_a_restart_unless_the_group_has_moved() {
     new.drave("mirror promote m --yes").ok();
     assert_eq!(new.values("t --group moved"), "2 3");
     assert_eq!(new.drave("consume t --share workers --exit").ok(), "3\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn more_groups_than_one_slice_has_follow_and_are_promoted() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create t -p 1").ok();
+    old.write("t", 0..4);
+    old.values("t --group deleted");
+    let (mut wire, groups) =
+        (Wire::connect(&old.address), Vec::from_iter((0..300).map(|it| format!("web-{it}"))));
+    groups.iter().for_each(|group| commit_offsets(&mut wire, group, ("t", 1), 2));
+    new.follow(&old);
+    ["deleted", "web-0", "web-1"]
+        .into_iter()
+        .zip([4, 2, 2])
+        .for_each(|(it, offset)| await_offset(&new, it, "t", offset));
+    old.drave("group delete deleted --yes").ok();
+    groups.iter().for_each(|group| commit_offsets(&mut wire, group, ("t", 1), 3));
+    new.drave("mirror promote m --yes").ok();
+    let mut wire = Wire::connect(&new.address);
+    let mut offset = |group: &str| {
+        let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
+        wire.call(7, &request).topics.first().map(|topic| topic.partitions[0].committed_offset)
+    };
+    assert_eq!(offset("deleted"), None);
+    groups.iter().for_each(|group| assert_eq!(offset(group), Some(3), "{group}"));
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Holds offsets back until the records that preceded them at the source are committed here.
 //!
-//! One checkpoint waits at a time, and its ends never grow. So a mirror with a constant lag keeps advancing its
-//! offsets, which are then up to twice as old as its records.
+//! One checkpoint waits at a time for each slice of the groups, and its ends never grow. So a mirror with a constant
+//! lag keeps advancing its offsets, which are then up to twice as old as its records.
 
-use super::Copies;
-use super::plan::{SafeOffsets, SourceProgress};
+use super::plan::{PositionChanges, SafeOffsets, SourceProgress};
+use super::slice::GroupSlice;
+use super::{Copies, SlicePass};
 use crate::status::GRACE_TIME;
 use crate::supervisor::SyncFindings;
 use crate::topics::SourceTopics;
@@ -18,6 +19,8 @@ use tokio::time::{Instant, sleep};
 
 /// A mirror that keeps up has the newest records after these pauses, so its offsets need no further pass.
 const PAUSES_MS: [u64; 5] = [0, 20, 80, 200, 500];
+/// An offset or an end takes up to 200 bytes, so the waiting checkpoints take about 3 % of the available memory.
+const MEMORY_PER_ENTRY: usize = 32 * 200;
 
 /// The source's offsets, and its end offsets from just after them.
 pub(super) struct Checkpoint {
@@ -25,6 +28,48 @@ pub(super) struct Checkpoint {
     /// `None` if the partition was unavailable.
     ends: BTreeMap<NamedPartition, Option<Offset>>,
     read_at: Instant,
+}
+
+/// The oldest offsets whose records have yet to arrive.
+#[derive(Default)]
+pub(super) struct WaitingCheckpoints(BTreeMap<GroupSlice, Checkpoint>);
+
+impl WaitingCheckpoints {
+    /// Another division discards the checkpoints, so only a finer one than theirs is used.
+    pub fn keep_division(&mut self, slices: Vec<GroupSlice>) -> Vec<GroupSlice> {
+        let waiting = self.0.keys().next().map(|slice| slice.all());
+        let slices = waiting.filter(|waiting| waiting.len() > slices.len()).unwrap_or(slices);
+        self.0.retain(|slice, _| slice.is_of_same_division(slices[0]));
+        slices
+    }
+
+    pub fn forget(&mut self, slice: GroupSlice) {
+        self.0.remove(&slice);
+    }
+
+    /// Lets the `changed` offsets of `newest` wait, unless the slice's checkpoint still does. From `budget` entries on,
+    /// a slice whose records have arrived leaves its place to the next one.
+    fn advance(
+        &mut self,
+        slice: GroupSlice,
+        (mut newest, changed): (Checkpoint, &PositionChanges),
+        budget: usize,
+        mut has_arrived: impl FnMut(&Checkpoint) -> bool,
+    ) -> SafeOffsets {
+        let entries: usize = self.0.values().map(|it| it.offsets.len() + it.ends.len()).sum();
+        if let Some(oldest) = self.0.get_mut(&slice) {
+            oldest.limit_to(&newest);
+            if !has_arrived(oldest) {
+                return SafeOffsets::new();
+            }
+        }
+        let arrived = self.0.remove(&slice);
+        if entries < budget {
+            newest.offsets.retain(|key, _| changed.contains_key(key));
+            self.0.insert(slice, newest);
+        }
+        arrived.map(|it| it.offsets).unwrap_or_default()
+    }
 }
 
 impl Checkpoint {
@@ -108,39 +153,34 @@ impl Mirror {
         Ok(Checkpoint { offsets, ends, read_at: Instant::now() })
     }
 
-    /// The newest offsets whose records have arrived, if any.
+    /// The newest offsets whose records have arrived, if any. The local offsets differ only in those of `changed`.
     pub(super) async fn safe_offsets(
         &self,
         newest: Checkpoint,
-        known: &SourceTopics,
+        changed: &PositionChanges,
+        &SlicePass { slice, all: known, state, .. }: &SlicePass<'_>,
         findings: &mut SyncFindings,
     ) -> SafeOffsets {
-        let (memory, state) = (&self.progress, MirrorState::Following);
+        // Once an earlier slice has waited in vain, the mirror is known to lag.
+        let is_lagging = self.progress.lock().await.waiting.0.range(..slice).next().is_some();
         let mut copies = Copies::new();
-        for pause in PAUSES_MS {
-            sleep(Duration::from_millis(pause)).await;
+        for pause in if is_lagging { &PAUSES_MS[..1] } else { &PAUSES_MS[..] } {
+            sleep(Duration::from_millis(*pause)).await;
             copies = self.copies().await;
             if newest.awaited(&copies, known, state).is_empty() {
-                memory.lock().await.waiting = None;
+                self.progress.lock().await.waiting.forget(slice);
                 return newest.offsets;
             }
         }
-        let waiting = &mut memory.lock().await.waiting;
-        let Some(oldest) = waiting.as_mut() else {
-            *waiting = Some(newest);
-            return SafeOffsets::new();
-        };
-        oldest.limit_to(&newest);
-        let awaited = oldest.awaited(&copies, known, state);
-        if awaited.is_empty() {
-            return std::mem::replace(oldest, newest).offsets;
-        }
-        if oldest.read_at.elapsed() >= GRACE_TIME {
-            let text =
-                "the offsets of groups wait for these partitions; after a failover, consumers repeat records";
-            awaited.iter().for_each(|label| findings.note(text.into(), label));
-        }
-        SafeOffsets::new()
+        let budget = config::available_memory() / MEMORY_PER_ENTRY;
+        self.progress.lock().await.waiting.advance(slice, (newest, changed), budget, |oldest| {
+            let awaited = oldest.awaited(&copies, known, state);
+            if oldest.read_at.elapsed() >= GRACE_TIME {
+                let text = "the offsets of groups wait for these partitions; after a failover, consumers repeat records";
+                awaited.iter().for_each(|label| findings.note(text.into(), label));
+            }
+            awaited.is_empty()
+        })
     }
 
     /// Nothing is appended during a promotion, so waiting would not help.
@@ -151,10 +191,11 @@ impl Mirror {
         findings: &mut SyncFindings,
     ) -> SafeOffsets {
         let awaited = newest.awaited(&self.copies().await, known, MirrorState::Promoting);
-        for label in &awaited {
-            let why =
-                "records have yet to arrive or to be committed, so the final offsets of groups cannot follow";
-            findings.topic_failed(label, why.into());
+        let why =
+            "records have yet to arrive or to be committed, so the final offsets of groups cannot follow";
+        // The slices wait for the same partitions.
+        if !findings.topics.contains_key(why) {
+            awaited.iter().for_each(|label| findings.topic_failed(label, why.into()));
         }
         if awaited.is_empty() { newest.offsets } else { SafeOffsets::new() }
     }
@@ -162,7 +203,44 @@ impl Mirror {
 
 #[cfg(test)]
 mod tests {
+    use super::super::plan::{GroupPosition, PositionChange, PositionKey};
     use super::*;
+    use common::types::TopicPartition;
+
+    /// The checkpoint of a group in ten partitions, and its changes in the first `changed`.
+    fn progress(changed: usize) -> (Checkpoint, PositionChanges) {
+        let at = |partition| TopicPartition { topic: Default::default(), partition };
+        let keys =
+            (0..10).map(|partition| PositionKey { group: "g".into(), is_share: false, at: at(partition) });
+        let offsets = keys.clone().map(|key| (key, GroupPosition { offset: 7, metadata: String::new() }));
+        let checkpoint =
+            Checkpoint { offsets: offsets.collect(), ends: BTreeMap::new(), read_at: Instant::now() };
+        (checkpoint, keys.take(changed).map(|key| (key, PositionChange::Remove)).collect())
+    }
+
+    #[test]
+    fn slices_take_turns_once_their_checkpoints_fill_the_budget() {
+        for (changed, least) in [(1, 9), (10, 3)] {
+            let (mut waiting, mut advances) = (WaitingCheckpoints::default(), [0; 4]);
+            for _pass in 0..10 {
+                for (slice, advances) in GroupSlice::divide(50, 800, 0).into_iter().zip(&mut advances) {
+                    let (newest, changes) = progress(changed);
+                    *advances += waiting.advance(slice, (newest, &changes), 20, |_| true).len() / changed;
+                    assert!(waiting.0.values().map(|it| it.offsets.len()).sum::<usize>() <= 20);
+                }
+            }
+            assert!(advances.iter().all(|count| *count >= least), "{advances:?}");
+        }
+    }
+
+    #[test]
+    fn a_checkpoint_keeps_waiting_when_groups_disappear() {
+        let (mut waiting, [few, many]) =
+            (WaitingCheckpoints::default(), [200, 201].map(|it| GroupSlice::divide(50, it, 0)));
+        let (newest, changes) = progress(1);
+        waiting.advance(many[1], (newest, &changes), 20, |_| false);
+        assert_eq!((waiting.keep_division(few), waiting.0.len()), (many, 1));
+    }
 
     #[test]
     fn records_have_arrived_once_their_transactions_have_ended() {

@@ -6,7 +6,7 @@ use super::within;
 use crate::compare::{ComparisonScope, Differences};
 use crate::merge::MergeStep;
 use client::{NamedPartition, ShareBacklog};
-use common::btree::btree_set;
+use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::{self, ChangesBehaviour, RepeatsRecords, SkipsRecords, Warning};
 use common::mirror::{DifferenceKind, MirrorDifference};
 use common::problems::abridged;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// A way in which a group's position in a partition differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Deviation {
+pub(super) enum Deviation {
     /// The mirror wrote the offset, and the source was reset since.
     CopyAhead,
     CopyBehind,
@@ -26,8 +26,8 @@ enum Deviation {
     OnlyHere,
 }
 
-/// The groups and partitions with each deviation.
-type Deviations<'a> = BTreeMap<(Deviation, &'a GroupKey), Vec<&'a NamedPartition>>;
+/// The groups with each deviation, and an abridged list of their partitions if the difference names them.
+pub(super) type Deviations = BTreeMap<(Deviation, GroupKey), Option<String>>;
 
 impl Deviation {
     /// `finished` counts the records that a share group has finished beyond the source's offset.
@@ -83,6 +83,8 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
     // The members, transactions and permissions matter only to `active_groups`.
     let ProgressState {
         groups: _,
+        digests: _,
+        deviations,
         backlogs,
         logs: _,
         redriven: _,
@@ -95,12 +97,11 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         incomplete,
     } = source;
     let (mut found, mut shared) = (vec![], BTreeMap::<_, Vec<String>>::new());
-    for ((deviation, (group, is_share)), places) in deviations(source, local) {
+    for ((deviation, (group, is_share)), places) in deviations {
         let (effect, is_lag, text) = deviation.describe();
         let kind = if *is_share { DifferenceKind::ShareState } else { DifferenceKind::Offset };
-        if matches!(deviation, Deviation::CopyAhead | Deviation::OwnAhead | Deviation::OwnBehind) {
-            let labels = Vec::from_iter(places.iter().map(|(topic, index)| format!("{topic}-{index}")));
-            let detail = format!("{text} in {}; compare them with drave group show", abridged(&labels));
+        if let Some(places) = places {
+            let detail = format!("{text} in {places}; compare them with drave group show");
             found.push(MirrorDifference::new(effect, kind, group, detail).lag_if(is_lag));
         } else {
             shared.entry((effect, kind, is_lag, text.to_owned())).or_default().push(group.clone());
@@ -138,11 +139,11 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
     found
 }
 
-fn deviations<'a>(source: &'a ProgressState, local: &'a ProgressState) -> Deviations<'a> {
-    let mut found = Deviations::new();
+pub(super) fn deviations(source: &ProgressState, local: &ProgressState) -> Deviations {
     if local.incomplete.is_some() {
-        return found;
+        return Deviations::new();
     }
+    let mut found = BTreeMap::<_, Vec<_>>::new();
     let both = source.groups.iter().chain(&local.groups);
     let places = btree_set(both.flat_map(|(key, all)| all.keys().map(move |place| (key, place))));
     for (key, place) in places {
@@ -157,7 +158,12 @@ fn deviations<'a>(source: &'a ProgressState, local: &'a ProgressState) -> Deviat
             found.entry((deviation, key)).or_default().push(place);
         }
     }
-    found
+    let summary = |((deviation, key), places): ((Deviation, &GroupKey), Vec<&NamedPartition>)| {
+        let is_named = matches!(deviation, Deviation::CopyAhead | Deviation::OwnAhead | Deviation::OwnBehind);
+        let labels = places.iter().map(|(topic, index)| format!("{topic}-{index}"));
+        ((deviation, key.clone()), is_named.then(|| abridged(&Vec::from_iter(labels))))
+    };
+    found.into_iter().map(summary).into_btree()
 }
 
 /// Only the start offset of a share partition is mirrored, and the failures below it. `copied` counts these.
@@ -227,8 +233,9 @@ mod tests {
         ProgressState { groups, logs: [(place(), 2..100)].into(), ..ProgressState::default() }
     }
 
-    fn effects(source: &ProgressState, local: &ProgressState) -> Vec<(DifferenceEffect, bool)> {
-        differences(source, local).iter().map(|it| (it.effect, it.is_lag)).collect()
+    fn effects(mut source: ProgressState, mut local: ProgressState) -> Vec<(DifferenceEffect, bool)> {
+        source.end_slice(&mut local);
+        differences(&source, &local).iter().map(|it| (it.effect, it.is_lag)).collect()
     }
 
     #[test]
@@ -245,7 +252,7 @@ mod tests {
             ("only here", None, Some(5), None, Some((Warning, false))),
         ] {
             assert_eq!(
-                effects(&state(source, None), &state(local, last_copy)),
+                effects(state(source, None), state(local, last_copy)),
                 Vec::from_iter(expected),
                 "{story}"
             );
@@ -255,9 +262,9 @@ mod tests {
     #[test]
     fn unknown_offsets_are_neither_equal_nor_removed() {
         let hidden = ProgressState { unknown: [("g".into(), "denied".into())].into(), ..state(None, None) };
-        let offline = ProgressState { incomplete: Some("offline".into()), ..state(None, None) };
-        let known = state(Some(5), Some(5));
-        for (source, local) in [(&hidden, &known), (&offline, &known), (&known, &offline)] {
+        let offline = || ProgressState { incomplete: Some("offline".into()), ..state(None, None) };
+        let known = || state(Some(5), Some(5));
+        for (source, local) in [(hidden, known()), (offline(), known()), (known(), offline())] {
             assert_eq!(effects(source, local), [(Warning, false)]);
         }
     }
@@ -278,12 +285,16 @@ mod tests {
     #[test]
     fn a_failback_lists_the_redriven_records_of_this_cluster() {
         let local = ProgressState { redriven: [("workers".into(), 5)].into(), ..ProgressState::default() };
-        assert_eq!(effects(&ProgressState::default(), &local), [(SkipsRecords, false)]);
+        assert_eq!(effects(ProgressState::default(), local), [(SkipsRecords, false)]);
     }
 
     #[test]
     fn a_group_is_active_while_it_commits_without_members() {
-        let active = |now: ProgressState| now.active_groups(&state(Some(5), None)).pop().map(|(_, why)| why);
+        let read = |mut source: ProgressState| {
+            source.end_slice(&mut ProgressState::default());
+            source
+        };
+        let active = |now| read(now).active_groups(&read(state(Some(5), None))).pop().map(|(_, why)| why);
         assert_eq!(active(state(Some(5), None)), None);
         assert!(active(state(Some(6), None)).unwrap().contains("still move"));
         let in_transaction = ["g".to_owned()].into();

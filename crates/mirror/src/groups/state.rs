@@ -1,13 +1,16 @@
 //! The progress of a cluster's groups in the compared topics.
 
+use super::compare::Deviations;
 use super::plan::{LocalPosition, PositionKey};
-use crate::compare::ComparisonScope;
+use super::slice::GroupSlice;
+use crate::compare::{ComparisonScope, unless_outage};
 use crate::report::positions;
 use crate::{Mirror, MirrorResult, item_error};
-use client::{ClientError, ClusterClient, NamedPartition, ShareBacklog, SourceGroup};
-use common::types::{ErrorCode, Offset, TopicPartition};
+use client::{ClientError, ClusterClient, CoordinatedGroup, NamedPartition, ShareBacklog, SourceGroup};
+use common::types::{ErrorCode, Offset, TopicPartition, Uuid};
 use metadata::controller::OFFSETS_TOPIC;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
 /// A group's name, and whether it is a share group.
@@ -15,8 +18,12 @@ pub(super) type GroupKey = (String, bool);
 
 #[derive(Default)]
 pub(crate) struct ProgressState {
-    /// The source's positions have no last copy.
+    /// Only of the slice that is being read. The source's positions have no last copy.
     pub(super) groups: BTreeMap<GroupKey, BTreeMap<NamedPartition, LocalPosition>>,
+    /// Only of the source: a hash of each group's offsets.
+    pub(super) digests: BTreeMap<GroupKey, u64>,
+    /// Only of the source: the differences from this cluster's positions.
+    pub(super) deviations: Deviations,
     /// Only of the source, by share group.
     pub(super) backlogs: BTreeMap<String, BTreeMap<NamedPartition, ShareBacklog>>,
     /// Only of this cluster.
@@ -38,30 +45,70 @@ pub(crate) struct ProgressState {
 }
 
 impl ProgressState {
+    /// Also fills `local`, one slice of the groups at a time, and this cluster first.
     pub(crate) async fn of_source(
-        _mirror: &Mirror,
+        mirror: &Mirror,
         source: &mut ClusterClient,
         scope: &ComparisonScope,
+        local: &mut ProgressState,
     ) -> MirrorResult<ProgressState> {
-        let mut state = ProgressState::default();
-        match state.read_source(source, scope).await {
-            Err(error) if error.is_outage() => return Err(error.into()),
-            Err(error) => state.incomplete = Some(item_error(&error, "Describe")),
-            Ok(()) => {}
+        let (image, mut state) = (mirror.image(), ProgressState::default());
+        let ids =
+            BTreeSet::from_iter(scope.topics.keys().filter_map(|name| Some(image.topics.by_name(name)?.id)));
+        let listed = state.list_source(source, scope).await;
+        let listed = state.unless_incomplete(listed)?.unwrap_or_default();
+        let slices = mirror.slices(&ids, listed.len()).await.unwrap_or_else(|error| {
+            local.incomplete = Some(error.to_string());
+            GroupSlice::divide(0, listed.len(), 0)
+        });
+        for slice in slices {
+            // An unavailable coordinator would delay each further slice.
+            if local.incomplete.is_none() {
+                local.read_local(mirror, scope, &ids, slice).await;
+            }
+            let read = state.read_source(source, scope, slice.select(&listed)).await;
+            state.unless_incomplete(read)?;
+            state.end_slice(local);
         }
         Ok(state)
+    }
+
+    /// Keeps only the outcome of comparing the positions of both states.
+    pub(super) fn end_slice(&mut self, local: &mut ProgressState) {
+        let found = super::compare::deviations(self, local);
+        self.deviations.extend(found);
+        local.groups.clear();
+        for (key, positions) in std::mem::take(&mut self.groups) {
+            let mut hasher = DefaultHasher::new();
+            positions.iter().for_each(|(place, position)| (place, position.offset).hash(&mut hasher));
+            self.digests.insert(key, hasher.finish());
+        }
+    }
+
+    fn unless_incomplete<T>(&mut self, read: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+        let read = unless_outage(read)?;
+        Ok(read.inspect_err(|error| self.incomplete = Some(item_error(error, "Describe"))).ok())
+    }
+
+    async fn list_source(
+        &mut self,
+        source: &mut ClusterClient,
+        scope: &ComparisonScope,
+    ) -> Result<Vec<CoordinatedGroup>, ClientError> {
+        let internal = source.source_topics(Some(vec![OFFSETS_TOPIC.into()])).await?;
+        if internal.values().any(|topic| topic.leaders.contains(&None)) {
+            self.incomplete = Some(format!("a partition of {OFFSETS_TOPIC} is offline"));
+        }
+        source.groups_matching(&scope.group_names).await
     }
 
     async fn read_source(
         &mut self,
         source: &mut ClusterClient,
         scope: &ComparisonScope,
+        listed: Vec<CoordinatedGroup>,
     ) -> Result<(), ClientError> {
-        let internal = source.source_topics(Some(vec![OFFSETS_TOPIC.into()])).await?;
-        if internal.values().any(|topic| topic.leaders.contains(&None)) {
-            self.incomplete = Some(format!("a partition of {OFFSETS_TOPIC} is offline"));
-        }
-        let groups = source.source_groups(&scope.group_names, false).await?;
+        let groups = source.read_groups(listed, false).await?;
         for group in &groups {
             match self.read_group(source, group, scope).await {
                 Err(error) if error.is_outage() => return Err(error),
@@ -126,19 +173,23 @@ impl ProgressState {
         Ok(())
     }
 
-    pub(crate) async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> MirrorResult<ProgressState> {
-        let (image, mut state) = (mirror.image(), ProgressState::default());
-        let ids =
-            BTreeSet::from_iter(scope.topics.keys().filter_map(|name| Some(image.topics.by_name(name)?.id)));
+    async fn read_local(
+        &mut self,
+        mirror: &Mirror,
+        scope: &ComparisonScope,
+        ids: &BTreeSet<Uuid>,
+        slice: GroupSlice,
+    ) {
+        let image = mirror.image();
         let place = |at: TopicPartition| {
             let topic = image.topics.by_id(at.topic).filter(|_| ids.contains(&at.topic))?;
             Some((topic.name.clone(), at.partition))
         };
-        for (at, log) in positions(&mirror.services, &ids).await {
-            state.logs.extend(place(at).map(|place| (place, log.start..log.end)));
+        for (at, log) in positions(&mirror.services, ids).await {
+            self.logs.extend(place(at).map(|place| (place, log.start..log.end)));
         }
-        let local = mirror.local_positions(&ids).await.unwrap_or_else(|error| {
-            state.incomplete = Some(error.to_string());
+        let local = mirror.local_positions(ids, slice).await.unwrap_or_else(|error| {
+            self.incomplete = Some(error.to_string());
             BTreeMap::new()
         });
         let mut shared = BTreeMap::<String, Vec<_>>::new();
@@ -147,22 +198,21 @@ impl ProgressState {
             // A writable topic is compared for the plan of a failback or a rejoin.
             if image.topics.by_id(at.topic).is_some_and(|topic| !topic.is_read_only()) {
                 position.last_copy = Some(position.superseded(mirror.promoted_at(&image, at)));
-                if is_share && state.logs.get(&place).is_some_and(|log| position.offset < log.start) {
+                if is_share && self.logs.get(&place).is_some_and(|log| position.offset < log.start) {
                     let found = mirror.services.steps.share_counts(&group, vec![at]).await;
-                    *state.redriven.entry(group.clone()).or_default() +=
+                    *self.redriven.entry(group.clone()).or_default() +=
                         found.get(&at).map_or(0, |it| it.redriven);
                 }
             }
             if is_share {
                 shared.entry(group.clone()).or_default().push(at);
             }
-            state.groups.entry((group, is_share)).or_default().insert(place, position);
+            self.groups.entry((group, is_share)).or_default().insert(place, position);
         }
         for (group, partitions) in shared {
             let counts = mirror.services.steps.share_counts(&group, partitions).await;
-            state.given_up.insert(group, counts.values().map(|it| it.given_up).sum());
+            self.given_up.insert(group, counts.values().map(|it| it.given_up).sum());
         }
-        Ok(state)
     }
 
     fn note_unknown(&mut self, group: &str, error: &ClientError) {
@@ -179,14 +229,9 @@ impl ProgressState {
                 .iter()
                 .all(|state| state.incomplete.is_none() && !state.unknown.contains_key(group))
         };
-        let offsets = |state: &ProgressState, key: &GroupKey| {
-            let positions = state.groups.get(key).into_iter().flatten();
-            Vec::from_iter(positions.map(|(place, position)| (place.clone(), position.offset)))
-        };
+        let has_moved = |(key, digest): &(&GroupKey, &u64)| earlier.digests.get(*key) != Some(*digest);
         let mut active = BTreeMap::new();
-        for key in
-            self.groups.keys().filter(|key| is_known(&key.0) && offsets(self, key) != offsets(earlier, key))
-        {
+        for (key, _) in self.digests.iter().filter(has_moved).filter(|(key, _)| is_known(&key.0)) {
             active
                 .insert(&key.0, "its offsets still move at the source; stop the consumers that commit them");
         }

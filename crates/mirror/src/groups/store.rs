@@ -4,6 +4,7 @@ use super::ProgressMemory;
 use super::plan::{
     GroupPosition, LocalPosition, LocalPositions, PositionChange, PositionChanges, PositionKey,
 };
+use super::slice::GroupSlice;
 use crate::Mirror;
 use common::btree::IntoBTree;
 use common::types::{LoadedShareState, SharePartitionKey, TopicPartition, Uuid};
@@ -14,7 +15,7 @@ use host::steps::{BackupStep, MirrorStep, StepError, StepResult, retry_during_fa
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use metadata::features::has_format_5;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::{BTreeMap, BTreeSet};
 
 const PARALLEL_GROUPS: usize = 16;
@@ -68,21 +69,46 @@ impl Mirror {
         }
     }
 
-    pub(super) async fn local_positions(&self, topics: &BTreeSet<Uuid>) -> StepResult<LocalPositions> {
-        let stored = self.stored_positions(topics).await?;
+    /// Slices for the offsets in these topics, and for so many `groups` of the source. Groups spread evenly over the
+    /// partitions of `__consumer_offsets`, so the first partition stands for all.
+    pub(super) async fn slices(&self, topics: &BTreeSet<Uuid>, groups: usize) -> StepResult<Vec<GroupSlice>> {
+        let (partitions, mut sample) = (self.services.steps.partition_count(OFFSETS_TOPIC), 0);
+        if partitions > 0 && has_format_5(&self.image()) {
+            let step = |partition| read_offsets(partition, topics);
+            sample = self.read_partitions::<IgnoredAny>(OFFSETS_TOPIC, vec![0], step).await?.concat().len();
+        }
+        Ok(GroupSlice::divide(partitions, groups, sample * partitions as usize))
+    }
+
+    pub(super) async fn local_positions(
+        &self,
+        topics: &BTreeSet<Uuid>,
+        slice: GroupSlice,
+    ) -> StepResult<LocalPositions> {
+        let stored = self.stored_positions(topics, slice).await?;
         Ok(self.progress.lock().await.complete(stored))
     }
 
-    /// Has at least the positions in these topics.
-    pub(super) async fn stored_positions(&self, topics: &BTreeSet<Uuid>) -> StepResult<LocalPositions> {
+    /// Has the positions of the slice's groups, at least in these topics.
+    pub(super) async fn stored_positions(
+        &self,
+        topics: &BTreeSet<Uuid>,
+        slice: GroupSlice,
+    ) -> StepResult<LocalPositions> {
+        let steps = &self.services.steps;
+        let of_offsets = slice.offsets_partitions(steps.partition_count(OFFSETS_TOPIC));
+        let of_shares = Vec::from_iter(
+            (0..steps.partition_count(SHARE_STATE_TOPIC)).filter(|_| slice.has_share_groups()),
+        );
         let (offsets, starts) = if has_format_5(&self.image()) {
-            let offsets = |partition| {
-                BackupStep::Mirror(MirrorStep::ReadOffsets { partition, topics: Some(topics.clone()) })
-            };
+            let offsets = |partition| read_offsets(partition, topics);
             let starts = |partition| BackupStep::Mirror(MirrorStep::ReadShareStarts { partition });
-            (self.read_all(OFFSETS_TOPIC, offsets).await?, self.read_all(SHARE_STATE_TOPIC, starts).await?)
+            (
+                self.read_partitions(OFFSETS_TOPIC, of_offsets, offsets).await?,
+                self.read_partitions(SHARE_STATE_TOPIC, of_shares, starts).await?,
+            )
         } else {
-            let (offsets, starts) = self.positions_without_copies().await?;
+            let (offsets, starts) = self.positions_without_copies(of_offsets, of_shares).await?;
             (vec![offsets], vec![starts])
         };
         let keyed = |is_share| {
@@ -95,11 +121,16 @@ impl Mirror {
         };
         // Each coordinator's list is freed as the map grows.
         let offsets = offsets.into_iter().flatten().map(keyed(false));
-        Ok(offsets.chain(starts.into_iter().flatten().map(keyed(true))).into_btree())
+        let all = offsets.chain(starts.into_iter().flatten().map(keyed(true)));
+        Ok(all.filter(|(key, _)| slice.contains(&key.group, key.is_share)).into_btree())
     }
 
     /// The committed offsets and the start offsets, by the steps that release 0.4.0 knows.
-    async fn positions_without_copies(&self) -> StepResult<(Vec<StoredPosition>, Vec<StoredPosition>)> {
+    async fn positions_without_copies(
+        &self,
+        of_offsets: Vec<i32>,
+        of_shares: Vec<i32>,
+    ) -> StepResult<(Vec<StoredPosition>, Vec<StoredPosition>)> {
         let (mut offsets, mut starts) = (vec![], vec![]);
         let position = |group, at, offset, metadata| StoredPosition {
             group,
@@ -109,14 +140,17 @@ impl Mirror {
             last_copy: None,
             changed_at: 0,
         };
-        let committed = self.read_all::<(String, Vec<SavedOffset>)>(OFFSETS_TOPIC, |partition| {
-            BackupStep::ReadOffsets { partition }
-        });
+        let committed =
+            self.read_partitions::<(String, Vec<SavedOffset>)>(OFFSETS_TOPIC, of_offsets, |partition| {
+                BackupStep::ReadOffsets { partition }
+            });
         for (group, saved) in committed.await?.into_iter().flatten() {
             offsets
                 .extend(saved.into_iter().map(|it| position(group.clone(), it.at, it.offset, it.metadata)));
         }
-        let shared = self.read_all(SHARE_STATE_TOPIC, |partition| BackupStep::ReadShareStates { partition });
+        let shared = self.read_partitions(SHARE_STATE_TOPIC, of_shares, |partition| {
+            BackupStep::ReadShareStates { partition }
+        });
         for (SharePartitionKey { group, partition }, LoadedShareState { state, .. }) in
             shared.await?.into_iter().flatten()
         {
@@ -125,12 +159,13 @@ impl Mirror {
         Ok((offsets, starts))
     }
 
-    async fn read_all<T: DeserializeOwned>(
+    async fn read_partitions<T: DeserializeOwned>(
         &self,
         topic: &str,
+        partitions: Vec<i32>,
         step: impl Fn(i32) -> BackupStep + Copy,
     ) -> StepResult<Vec<Vec<T>>> {
-        self.services.steps.ask_all_coordinators(topic, step).await.into_iter().collect()
+        self.services.steps.ask_coordinators(topic, partitions, step).await.into_iter().collect()
     }
 
     /// Returns the errors by group.
@@ -201,6 +236,10 @@ impl Mirror {
         let step = MirrorStep::RememberShareStart { key: key.clone(), last_copy };
         retry_during_failover(|| self.services.steps.ask_share_coordinator(&key, step.clone())).await
     }
+}
+
+fn read_offsets(partition: i32, topics: &BTreeSet<Uuid>) -> BackupStep {
+    BackupStep::Mirror(MirrorStep::ReadOffsets { partition, topics: Some(topics.clone()) })
 }
 
 /// A share partition without a start offset applies `share.auto.offset.reset`, like one without a state.

@@ -1,6 +1,7 @@
 //! Lets the settings of groups follow the source. Those of share groups decide what happens to records.
 
 use super::source::ReportedSettings;
+use crate::groups::GROUPS_PER_SLICE;
 use crate::merge::{MergeStep, merge};
 use crate::supervisor::SyncFindings;
 use crate::topics::is_following;
@@ -68,17 +69,19 @@ impl Mirror {
         // Most sources have only consumer groups without settings, whose offsets need not be read twice.
         let needs_topics =
             !found.optional.is_empty() || source.groups().await?.iter().any(|it| !it.is_of_consumers());
-        let groups = if needs_topics { source.source_groups(names, false).await? } else { vec![] };
-        for SourceGroup { listed, offsets, .. } in groups {
-            let Ok(offsets) = offsets else {
-                found.optional.remove(&listed.group);
-                continue;
-            };
-            let read = btree_set(offsets.into_keys().map(|(topic, _)| topic));
-            if read.iter().any(|topic| topics.contains_key(topic)) {
-                found.required.extend((!listed.is_of_consumers()).then_some(listed.group));
-            } else if !read.is_empty() {
-                found.others.entry(listed.group).or_default().extend(read);
+        let groups = if needs_topics { source.groups_matching(names).await? } else { vec![] };
+        for some in groups.chunks(GROUPS_PER_SLICE) {
+            for SourceGroup { listed, offsets } in source.read_groups(some.to_vec(), false).await? {
+                let Ok(offsets) = offsets else {
+                    found.optional.remove(&listed.group);
+                    continue;
+                };
+                let read = btree_set(offsets.into_keys().map(|(topic, _)| topic));
+                if read.iter().any(|topic| topics.contains_key(topic)) {
+                    found.required.extend((!listed.is_of_consumers()).then_some(listed.group));
+                } else if !read.is_empty() {
+                    found.others.entry(listed.group).or_default().extend(read);
+                }
             }
         }
         found.required.retain(|name| names.matches(name));
