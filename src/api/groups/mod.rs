@@ -11,6 +11,7 @@ mod history;
 mod leadership;
 mod membership;
 mod offset_topic_ids;
+mod offset_turns;
 mod offsets;
 mod queue_commits;
 mod queue_offsets;

@@ -37,8 +37,12 @@ impl RequestedIds {
     }
 
     /// Adds the ids to the response. Without one, a topic cannot be part of it: it was deleted.
-    pub fn add_to(self, mut response: OffsetFetchResponse, image: &MetadataImage) -> OffsetFetchResponse {
-        let RequestedIds { known, mut unknown } = self;
+    pub fn add_to(
+        &mut self,
+        mut response: OffsetFetchResponse,
+        image: &MetadataImage,
+    ) -> OffsetFetchResponse {
+        let RequestedIds { known, unknown } = self;
         let id = |name: &TopicName| {
             let newest = || Some(image.topics.by_name(name)?.id);
             known.get(name).copied().or_else(newest)
@@ -105,7 +109,7 @@ mod tests {
         let asked =
             |id| OffsetFetchRequestTopics::default().with_topic_id(id).with_partition_indexes(vec![0]);
         let mut groups = [group(Some(vec![asked(ABSENT), asked(ORDERS)]))];
-        let ids = RequestedIds::take(&mut groups, &image());
+        let mut ids = RequestedIds::take(&mut groups, &image());
         let names: Vec<_> = groups[0].topics.iter().flatten().map(|topic| topic.name.to_string()).collect();
         assert_eq!(names, ["orders"]);
         // The topic was deleted meanwhile.
@@ -116,7 +120,7 @@ mod tests {
 
     #[test]
     fn all_offsets_of_a_group_lack_those_of_deleted_topics() {
-        let ids = RequestedIds::take(&mut [group(None)], &image());
+        let mut ids = RequestedIds::take(&mut [group(None)], &image());
         let response = ids.add_to(found(&["deleted", "orders"]), &image());
         assert_eq!(topics(&response), [(ORDERS, None)]);
     }

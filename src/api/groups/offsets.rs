@@ -5,6 +5,7 @@ use super::find_coordinator::loaded_if_elected;
 use super::history::{read_history, with_history};
 use super::leadership::read_as_coordinator;
 use super::offset_topic_ids::RequestedIds;
+use super::offset_turns::{GROUPS_PER_TURN, respond_in_turns};
 use super::queue_commits::reset_invalid_offsets;
 use super::queue_offsets::within_queues;
 use super::{authorize, call, code, code_of, in_order, name_of, string, text};
@@ -227,21 +228,24 @@ impl Api for OffsetFetchRequest {
         let require_stable = self.require_stable;
         if version >= FETCH_BATCH_SINCE {
             let mut groups = first_of_each(self.groups, |group| group.group_id.clone());
-            let ids = (version >= TOPIC_IDS_SINCE).then(|| RequestedIds::take(&mut groups, &cx.image()));
+            let mut ids = (version >= TOPIC_IDS_SINCE).then(|| RequestedIds::take(&mut groups, &cx.image()));
             let names = groups.iter().map(|group| group.group_id.to_string()).collect();
             let (right, _, denied) = cx.authorize_groups(Operation::Describe, names);
             let denied: HashSet<String> = denied.into_iter().collect();
             let fetches = groups.into_iter().map(|group| fetch_command(group, require_stable));
-            let (refused, fetches): (Vec<_>, Vec<_>) =
+            let (mut refused, fetches): (Vec<_>, Vec<_>) =
                 fetches.partition(|fetch| denied.contains(&fetch.group));
             let client = cx.clone();
             let response = move |replies| {
-                let response = batch_response(&client, replies, refused);
-                match ids {
+                let response = batch_response(&client, replies, std::mem::take(&mut refused));
+                match &mut ids {
                     Some(ids) => ids.add_to(response, &client.image()),
                     None => response,
                 }
             };
+            if fetches.len() > GROUPS_PER_TURN {
+                return Ok(ApiReply::Encoded(respond_in_turns(&cx, right, fetches, response).await));
+            }
             return Ok(call(&cx, right, |_| fetch_all(node, fetches), response).await);
         }
         let named = |topic: OffsetFetchRequestTopic| (topic.name, topic.partition_indexes);
@@ -351,7 +355,7 @@ fn is_for_other_topic(image: &MetadataImage, name: &str, offset: &FetchedOffset)
     }
 }
 
-async fn fetch_all(
+pub(super) async fn fetch_all(
     node: Arc<BrokerContext>,
     fetches: Vec<FetchOffsets>,
 ) -> Vec<(FetchOffsets, FetchOffsetsReply)> {

@@ -1,17 +1,14 @@
 //! Groups that clients leave behind: their metrics, the warning, and `drave group prune`.
 
+use crate::fixtures::admin::commit_offsets;
 use crate::fixtures::http::get;
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch_at, text, timestamp};
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{
-    DeleteGroupsRequest, FindCoordinatorRequest, GroupId, OffsetCommitRequest, TopicName,
-};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{DeleteGroupsRequest, FindCoordinatorRequest, GroupId, OffsetFetchRequest};
 use std::ops::Range;
 use transport::wire::tagged;
 
@@ -44,13 +41,7 @@ impl Scraped {
     }
 
     fn commit(&mut self, group: &str) {
-        let partition = |index| OffsetCommitRequestPartition::default().with_partition_index(index);
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(TopicName(text(TOPIC)))
-            .with_partitions((0..self.partitions).map(partition).collect());
-        let request =
-            OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic]);
-        wait_until("a commit", || self.wire.call(8, &request).topics[0].partitions[0].error_code == 0);
+        commit_offsets(&mut self.wire, group, (TOPIC, self.partitions), 0);
     }
 
     fn abandon(&mut self, numbers: Range<usize>) {
@@ -118,4 +109,25 @@ fn a_page_of_several_chunks_has_each_series_once() {
         assert_eq!(series(&page, start).len(), 200 * 50);
     }
     assert_eq!(series(&page, "# HELP kafka_consumergroup_lag ").len(), 1);
+}
+
+#[test]
+fn one_request_fetches_the_offsets_of_many_groups_as_several_requests_do() {
+    let mut node = Scraped::start("10", 3);
+    node.abandon(0..450);
+    let group = |number| {
+        OffsetFetchRequestGroup::default()
+            .with_group_id(GroupId(text(format!("web-{number}"))))
+            .with_topics(None)
+    };
+    let mut fetch = |version, numbers: Range<usize>| {
+        node.wire
+            .call(version, &OffsetFetchRequest::default().with_groups(numbers.map(group).collect()))
+            .groups
+    };
+    for version in [8, 9] {
+        let all = fetch(version, 0..460);
+        assert_eq!(all[449].topics[0].partitions.len(), 3);
+        assert!(all == [0..200, 200..400, 400..460].map(|numbers| fetch(version, numbers)).concat());
+    }
 }
