@@ -88,7 +88,7 @@ HEAVY = [
         f"{CARGO} build --workspace --bins --tests; "
         f'DRAVE_KAFKA_HOME= PATH="$PATH:$DRAVE_S3_SERVERS" {BINARY}-bench --quick --drave {BINARY}',
     ),
-    Check(NIGHTLY, "ageing", (), f"PYTHONPATH=tests python3 -m ageing {BINARY} --rounds 18"),
+    Check(NIGHTLY, "ageing", (), f"PYTHONPATH=tests python3 -m ageing {BINARY}"),
     Check(NIGHTLY, "fresh-properties", (), f"PROPTEST_RNG_SEED={NIGHTLY_SEED} {CARGO} test --workspace --no-fail-fast"),
     fresh_seeds("swarm", 900),
     fresh_seeds("trouble", 600),
