@@ -94,6 +94,7 @@ enum Choice {
     Drave,
     Earlier,
     Kafka,
+    TunedKafka,
     Also,
 }
 

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+/// The name under which [`Machine::versions`] has the JVM of Kafka and its clients.
+pub const JAVA: &str = "Java";
+
 /// A complete run.
 #[derive(Serialize, Deserialize)]
 pub struct Record {
@@ -78,12 +81,19 @@ impl Found {
 
     /// Adds the latencies of `histogram`, which are in nanoseconds.
     pub fn with_latency(mut self, histogram: &Histogram<u64>) -> Found {
-        let micros = |percentile| histogram.value_at_percentile(percentile) as f64 / 1e3;
-        for (name, percentile) in [("p50 µs", 50.0), ("p99 µs", 99.0), ("p99.9 µs", 99.9)] {
-            self.figures.insert(name.into(), micros(percentile));
-        }
         const DRAWN: [f64; 12] = [1.0, 10.0, 25.0, 50.0, 75.0, 90.0, 95.0, 99.0, 99.5, 99.9, 99.95, 99.99];
-        self.latency = DRAWN.iter().map(|percentile| (*percentile, micros(*percentile))).collect();
-        self
+        self.latency = DRAWN.iter().map(|percentile| (*percentile, micros(histogram, *percentile))).collect();
+        self.with_percentiles("", histogram)
     }
+
+    /// Adds figures such as `commit p99 µs`, without a plot.
+    pub fn with_percentiles(self, prefix: &str, histogram: &Histogram<u64>) -> Found {
+        [50.0, 99.0, 99.9].into_iter().fold(self, |found, percentile| {
+            found.with(&format!("{prefix}p{percentile} µs"), micros(histogram, percentile))
+        })
+    }
+}
+
+fn micros(histogram: &Histogram<u64>, percentile: f64) -> f64 {
+    histogram.value_at_percentile(percentile) as f64 / 1e3
 }

@@ -1,8 +1,10 @@
 //! A run: all work in turn. Progress is printed, and the raw figures are saved after each piece of work.
 
-use crate::record::{Found, Machine, Record, Round};
+use crate::record::{Found, JAVA, Machine, Record, Round};
 use crate::report;
-use crate::system::{Build, Kind, Programs, Setup, System, Zones, isolate_ports, kafka_home, on_path};
+use crate::system::{
+    Build, Kind, Programs, Setup, System, Zones, isolate_ports, java_version, kafka_home, on_path,
+};
 use crate::work::{BEDS, Bed, DRAVE, JIT_SHARE, Run, Scale, Work, published, warm_round};
 use crate::{Choice, Options};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -163,13 +165,14 @@ impl Session {
             Kind::Drave(build) if *build == self.programs.drave => Choice::Drave,
             Kind::Drave(_) => Choice::Earlier,
             Kind::Kafka => Choice::Kafka,
+            Kind::TunedKafka(_) => Choice::TunedKafka,
             Kind::Other { .. } => Choice::Also,
         };
         self.chosen.is_empty() || self.chosen.contains(&choice)
     }
 
     fn taking_part(&self, bed: &Bed) -> Vec<Kind> {
-        let (taking_part, left_out): (Vec<Kind>, Vec<Kind>) = kinds(&self.programs)
+        let (taking_part, left_out): (Vec<Kind>, Vec<Kind>) = kinds(&self.programs, bed)
             .into_iter()
             .filter(|kind| self.is_chosen(kind))
             .partition(|kind| bed.takes(kind));
@@ -213,10 +216,10 @@ fn noted(work: &Work, kind: &Kind, round: usize, found: Result<Found>) -> Round 
     }
 }
 
-fn kinds(programs: &Programs) -> Vec<Kind> {
+fn kinds(programs: &Programs, bed: &Bed) -> Vec<Kind> {
     let other =
         |(name, address): &(String, String)| Kind::Other { name: name.clone(), address: address.clone() };
-    let kafka = programs.kafka.is_some().then_some(Kind::Kafka);
+    let kafka = programs.kafka.iter().flat_map(|_| [Kind::Kafka, Kind::TunedKafka(bed.tuning)]);
     let builds = [&programs.drave].into_iter().chain(&programs.earlier).cloned().map(Kind::Drave);
     [Kind::Floor].into_iter().chain(builds).chain(kafka).chain(programs.others.iter().map(other)).collect()
 }
@@ -292,9 +295,10 @@ fn versions(programs: &Programs) -> std::collections::BTreeMap<String, String> {
     let drave = output(Command::new(&programs.drave.program).arg("--version"));
     let kafka = programs.kafka.as_deref().and_then(kafka_version);
     let kafka = kafka.map(|version| (Kind::Kafka.name().to_owned(), version));
+    let java = programs.kafka.as_deref().and_then(java_version).map(|version| (JAVA.to_owned(), version));
     let librdkafka = programs.kcat.as_deref().and_then(librdkafka_version);
     let librdkafka = librdkafka.map(|version| ("librdkafka".to_owned(), version));
-    [(DRAVE.to_owned(), drave)].into_iter().chain(kafka).chain(librdkafka).collect()
+    [(DRAVE.to_owned(), drave)].into_iter().chain(kafka).chain(java).chain(librdkafka).collect()
 }
 
 /// The version of librdkafka that kcat reports.

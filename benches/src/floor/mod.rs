@@ -1,10 +1,11 @@
 //! The floor: a minimal program that moves the same bytes through the same system calls as a broker, on the
 //! same kind of event loop.
 //!
-//! It receives a batch, checks its CRC, appends it to a file and responds; it sends the bytes of a file with
-//! sendfile, or encrypts them. With followers it forwards each file, and responds once all of them have appended the
-//! batch. It parses only what this needs. A broker's cost above the floor is the cost of being a broker.
+//! It receives a batch, checks its CRC, decompresses it, appends it to a file and responds; it sends the bytes of a
+//! file with sendfile, or encrypts them. With followers it forwards each file, and responds once all of them have
+//! appended the batch. It parses only what this needs. A broker's cost above the floor is the cost of being a broker.
 
+mod decompress;
 mod log;
 mod replicate;
 mod serve;

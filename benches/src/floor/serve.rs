@@ -3,7 +3,7 @@
 
 use super::log::{Log, Logs, has_sound_crc};
 use super::replicate::{FOLLOW, FORGET, follow, send};
-use super::spread;
+use super::{decompress, spread};
 use anyhow::{Context, Result, ensure};
 use common::types::Uuid;
 use rustix::net::SendFlags;
@@ -135,6 +135,7 @@ pub fn produce(frame: &[u8], logs: &Logs) -> Result<(Vec<u8>, Arc<Log>, u64)> {
     // The request ends with three empty lists of tagged fields.
     let batch = &frame[records..frame.len() - 3];
     ensure!(has_sound_crc(batch), "the batch is damaged");
+    decompress::records_of(batch)?;
     let key = &frame[NAME + 1..partition.end];
     let log = match logs.get(key) {
         Some(log) => log,

@@ -22,7 +22,7 @@ const TRAILER: usize = 1 + TAG;
 const TAG: usize = 16;
 const APPLICATION_DATA: u8 = 23;
 
-/// With the cipher suite that Drave prefers.
+/// With the cipher suite of the brokers.
 pub fn config(key_store: &Path) -> Result<Arc<ServerConfig>> {
     let mut provider = default_provider();
     provider.cipher_suites = vec![cipher_suite::TLS13_AES_128_GCM_SHA256];

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use storage::batch::BatchBuilder;
-use storage::compress::Compression;
+use storage::compress::{Codec, Compression};
 
 /// Version of Produce: the last that names its topics.
 pub const PRODUCE_VERSION: i16 = 9;
@@ -13,6 +13,8 @@ pub const PRODUCE_VERSION: i16 = 9;
 pub const FIRST_RECORD: usize = 61;
 /// Approximate size of a record with a key, bytes.
 pub const KEYED_RECORD: usize = 1 << 10;
+/// Size of an [`event`], bytes.
+pub const EVENT_BYTES: usize = 1000;
 /// Approximate overhead of a record, bytes.
 const RECORD_OVERHEAD: usize = 12;
 
@@ -40,6 +42,25 @@ pub fn with_keys(keys: impl Iterator<Item = u64>) -> Bytes {
         batch.push(1_700_000_000_000, Some(&key.to_be_bytes()), Some(&value), &[]);
     }
     batch.finish().expect("the batch is small enough").to_bytes()
+}
+
+/// A batch of so many different events.
+pub fn of_events(count: usize, codec: Codec) -> Bytes {
+    let mut batch = BatchBuilder::new(codec.into());
+    (0..count).for_each(|nth| batch.push(1_700_000_000_000, None, Some(event(nth).as_bytes()), &[]));
+    batch.finish().expect("the batch is small enough").to_bytes()
+}
+
+/// An order in JSON, with recurring names and products, and with numbers that do not recur.
+pub fn event(nth: usize) -> String {
+    let random = |field: usize| crc32c::crc32c(&(nth * 64 + field).wrapping_pow(3).to_be_bytes());
+    let item = |nth| {
+        let (sku, count, cents) = (random(nth) % 500 * 524_287, random(nth) >> 29, random(nth + 20) % 10_000);
+        format!(r#"{{"sku": "{sku:07x}", "count": {count}, "price": {}.{:02}}}"#, cents / 100, cents % 100)
+    };
+    let items = (0..18).map(item).collect::<Vec<_>>().join(", ");
+    let id: String = (40..44).map(|field| format!("{:08x}", random(field))).collect();
+    format!("{:EVENT_BYTES$}", format!(r#"{{"id": "{id}", "user": {}, "items": [{items}]}}"#, random(50)))
 }
 
 /// A Produce request with one batch.
@@ -84,6 +105,13 @@ mod tests {
             let size = of(bytes).len();
             assert!(size.abs_diff(bytes) <= bytes / 10, "{size} for {bytes}");
         }
+    }
+
+    #[test]
+    fn events_have_one_size_and_compress_like_real_ones() {
+        assert!((0..4096).all(|nth| event(nth).len() == EVENT_BYTES));
+        let ratio = 128 * EVENT_BYTES / of_events(128, Codec::Lz4).len();
+        assert!((2..6).contains(&ratio), "{ratio}");
     }
 
     #[test]

@@ -9,6 +9,8 @@ use std::sync::{Arc, LazyLock};
 
 /// The prefix of addresses at which clients use TLS.
 pub const SCHEME: &str = "tls://";
+/// The only cipher suite of the brokers. Left to themselves, Drave would choose AES-128 and Kafka AES-256.
+pub const CIPHER_SUITE: &str = "TLS_AES_128_GCM_SHA256";
 
 struct Identity {
     /// The private key and the certificate of the brokers.

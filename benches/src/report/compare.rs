@@ -2,6 +2,12 @@
 
 use crate::record::{Record, Round};
 use crate::work::{Bound, DRAVE, Goal};
+use std::cmp::Ordering;
+
+/// Figures that state the load of a round.
+const RATES: [&str; 3] = ["requests/s", "transactions/s", "MB/s"];
+/// Rates count as equal within this share.
+const RATE_TOLERANCE: f64 = 0.05;
 
 /// Median, minimum and maximum.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -75,6 +81,23 @@ impl<'a> Rounds<'a> {
         };
         Spread::of(self.by(system).filter_map(within))
     }
+
+    /// The rate that `other` served, compared with Drave's. A closed loop loads the faster system more heavily, so its
+    /// latencies are not comparable. Workloads without one of the [`RATES`] offer all systems the same load.
+    pub fn load_of(&self, other: &str) -> Ordering {
+        match RATES.iter().find_map(|rate| self.ratio(rate, other, DRAVE)) {
+            Some(ratio) if (ratio.median - 1.0).abs() > RATE_TOLERANCE => ratio.median.total_cmp(&1.0),
+            _ => Ordering::Equal,
+        }
+    }
+
+    pub fn has_equal_loads(&self) -> bool {
+        self.systems().iter().all(|system| self.load_of(system).is_eq())
+    }
+}
+
+pub fn is_latency(column: &str) -> bool {
+    column.split(' ').any(|word| matches!(word, "p50" | "p99" | "p99.9" | "mean"))
 }
 
 /// Drave's value for a goal: the ratio to the other system, or the figure itself.

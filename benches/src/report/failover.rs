@@ -21,12 +21,14 @@ const FAULTS: &[(&str, &str)] = &[
     ("each restarted in turn (SIGTERM)", "rolling restart"),
 ];
 
+const IN_SYNC: &str = "in sync";
+
 /// The published figures, likewise. Lower is better.
 const COLUMNS: &[(&str, &str)] = &[
     ("led", "gap, ms"),
     ("elsewhere", "gap of other partitions, ms"),
     ("new client", "new client, ms"),
-    ("in sync", "all in sync after, s"),
+    (IN_SYNC, "all in sync after, s"),
     ("lost", "lost"),
     ("doubled", "duplicated"),
     ("out of order", "reordered"),
@@ -82,8 +84,11 @@ impl Trace {
         FAULTS.iter().filter_map(item).collect()
     }
 
+    /// An ISR that was complete at the end of the fault says nothing about catching up: no replica had left it,
+    /// however long writes were waiting for one.
     fn figure(&self, system: &str, fault: &str, column: &str) -> Option<f64> {
-        *self.figures.get(system)?.get(fault)?.get(column)?
+        let figure = *self.figures.get(system)?.get(fault)?.get(column)?;
+        figure.filter(|figure| column != IN_SYNC || *figure > 0.0)
     }
 
     pub fn plot(&self) -> Plot {
@@ -116,6 +121,18 @@ impl Trace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_isr_that_never_shrank_is_no_lead_in_catching_up() {
+        let leads = |kafka: f64| {
+            let in_sync = |seconds| serde_json::json!({"a leader killed": {IN_SYNC: seconds}});
+            let figures = serde_json::json!({DRAVE: in_sync(0.6), KAFKA: in_sync(kafka)});
+            Trace { figures: serde_json::from_value(figures).unwrap(), ..Trace::default() }
+                .kafka_leads("page.md")
+        };
+        assert_eq!(leads(0.0), "");
+        assert_eq!(leads(0.1), "- [failover, a leader is killed](page.md): all in sync after, s\n");
+    }
 
     #[test]
     fn a_burst_after_the_gap_does_not_scale_the_axis() {

@@ -1,8 +1,8 @@
 //! The results in which Apache Kafka is better than Drave.
 
-use super::compare::Rounds;
+use super::compare::{Rounds, is_latency};
 use crate::record::Record;
-use crate::work::{Bed, DRAVE, KAFKA, Work};
+use crate::work::{Bed, DRAVE, KAFKA, TUNED_KAFKA, Work};
 
 /// Columns that describe the conditions of a round, and have no better or worse.
 const CONDITIONS: &[&str] = &["round trip ms", "status names disk", "controller killed"];
@@ -11,19 +11,24 @@ const CONDITIONS: &[&str] = &["round trip ms", "status names disk", "controller 
 pub fn list(record: &Record, beds: &[Bed], page: &str) -> String {
     let item = |work: &Work| {
         let rounds = Rounds::of(record, work.id);
-        let columns: Vec<&str> =
-            work.columns.iter().copied().filter(|column| kafka_leads(&rounds, column)).collect();
+        let named = |column: &&str| match [KAFKA, TUNED_KAFKA].map(|kafka| leads(&rounds, kafka, column)) {
+            [true, _] => Some((*column).to_owned()),
+            [false, true] => Some(format!("{column} (when tuned)")),
+            [false, false] => None,
+        };
+        let columns: Vec<String> = work.columns.iter().filter_map(named).collect();
         let link = format!("[{}]({page}#{})", work.title, anchor(work.title));
         (!columns.is_empty()).then(|| format!("- {link}: {}\n", columns.join(", ")))
     };
     beds.iter().flat_map(|bed| bed.works).filter_map(item).collect()
 }
 
-fn kafka_leads(rounds: &Rounds<'_>, column: &str) -> bool {
-    if CONDITIONS.contains(&column) {
+/// A lower latency is no lead if Kafka served a lower rate.
+fn leads(rounds: &Rounds<'_>, kafka: &str, column: &str) -> bool {
+    if CONDITIONS.contains(&column) || is_latency(column) && rounds.load_of(kafka).is_lt() {
         return false;
     }
-    let Some(kafka) = rounds.figure(KAFKA, column) else { return false };
+    let Some(kafka) = rounds.figure(kafka, column) else { return false };
     let Some(drave) = rounds.figure(DRAVE, column) else { return rounds.failed(DRAVE).is_some() };
     if higher_is_better(column) { kafka.median > drave.median } else { kafka.median < drave.median }
 }

@@ -131,6 +131,7 @@ fn color(name: &str) -> RGBColor {
         "Floor" => RGBColor(110, 110, 110),
         "Drave" => RGBColor(0, 114, 178),
         "Apache Kafka" => RGBColor(213, 94, 0),
+        "Tuned Kafka" => RGBColor(170, 85, 135),
         _ => RGBColor(0, 130, 95),
     }
 }

@@ -54,7 +54,7 @@ fn image(kind: &str, work: Option<&Work>, plot: Option<Plot>) -> Result<Option<I
 }
 
 fn latency(work: &Work, record: &Record) -> Option<Plot> {
-    let rounds = Rounds::of(record, work.id);
+    let rounds = Some(Rounds::of(record, work.id)).filter(Rounds::has_equal_loads)?;
     let line = |system: &str| Line { name: system.into(), points: middle_latencies(&rounds, system) };
     let lines = with_points(rounds.systems().into_iter().map(line))?;
     let subject = LATENCY_SUBJECTS.iter().find(|(id, _)| *id == work.id).map_or(work.title, |it| it.1);

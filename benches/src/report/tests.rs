@@ -57,30 +57,51 @@ const WORKS: &[Work] = &[
     },
 ];
 
+const TIMED_WORKS: &[Work] = &[
+    Work { id: "closed", row: 4, title: "closed loop", columns: &["MB/s", "p99 µs"], goals: &[], run: RUN },
+    Work {
+        id: "open",
+        row: 4,
+        title: "open loop",
+        columns: &["p99 µs"],
+        goals: &[Goal { figure: "p99 µs", bound: Bound::AtMost(0.5), of: Some("Tuned Kafka") }],
+        run: RUN,
+    },
+];
+
 const BED: Bed = Bed { works: WORKS, ..Bed::ONE_NODE };
+const TUNED_BED: Bed =
+    Bed { title: "Latency", tuning: &[("a.bytes", "-1"), ("b.ms", "1")], works: TIMED_WORKS, ..BED };
 
 fn round(work: &str, system: &str, round: usize, figures: [f64; 3]) -> Round {
     let names = ["MB/s", "CPU s/GB", "requests/s"];
-    let latency =
-        if work == "produce-16k" { vec![(50.0, 80.0), (99.0, 900.0), (99.9, 2500.0)] } else { vec![] };
     Round {
         work: work.into(),
         system: system.into(),
         round,
         figures: names.map(str::to_owned).into_iter().zip(figures).collect(),
-        latency,
+        latency: vec![],
         memory: vec![],
         failed: None,
     }
 }
 
+fn timed(work: &str, system: &str, megabytes: f64, p99: f64) -> Round {
+    let mut round = round(work, system, 0, [megabytes, 1.0, 1e3 * megabytes]);
+    round.figures.insert("p99 µs".into(), p99);
+    if system.contains("Kafka") {
+        round.figures.insert("JIT %".into(), p99 / 100.0);
+    }
+    Round { latency: vec![(50.0, 80.0), (99.0, p99), (99.9, 2500.0)], ..round }
+}
+
 fn failed(work: &str, system: &str, number: usize) -> Round {
     let why = Some("the broker does not answer: timed out\nand more".into());
-    Round { figures: BTreeMap::new(), latency: vec![], failed: why, ..round(work, system, number, [0.0; 3]) }
+    Round { figures: BTreeMap::new(), failed: why, ..round(work, system, number, [0.0; 3]) }
 }
 
 fn record() -> Record {
-    let versions = [("Drave", "drave 0.1.0"), ("Apache Kafka", "4.3.1")];
+    let versions = [("Drave", "drave 0.1.0"), ("Apache Kafka", "4.3.1"), ("Java", "17.0.15")];
     Record {
         machine: Machine {
             cpu: "Some CPU".into(),
@@ -111,6 +132,12 @@ fn record() -> Record {
             failed("failing", "Apache Kafka", 1),
             round("failing-once", "Drave", 0, [1500.0, 0.6, 5300.0]),
             failed("failing-once", "Drave", 1),
+            timed("closed", "Drave", 100.0, 400.0),
+            timed("closed", "Apache Kafka", 10.0, 200.0),
+            timed("closed", "Tuned Kafka", 98.0, 500.0),
+            timed("open", "Drave", 2.0, 300.0),
+            timed("open", "Apache Kafka", 2.0, 900.0),
+            timed("open", "Tuned Kafka", 2.0, 400.0),
         ],
     }
 }
@@ -123,8 +150,8 @@ fn trace() -> Trace {
 #[test]
 fn a_record_is_written_as_a_page() {
     let record = record();
-    let images = plots::all(&record, &[BED], Some(&trace())).unwrap();
-    let page = replace_figures(None, &with_goals(&record, &[BED], &images)).unwrap();
+    let images = plots::all(&record, &[BED, TUNED_BED], Some(&trace())).unwrap();
+    let page = replace_figures(None, &with_goals(&record, &[BED, TUNED_BED], &images)).unwrap();
     let expected = concat!(env!("CARGO_MANIFEST_DIR"), "/src/report/tests/benchmarks.md");
     if std::env::var_os("DRAVE_BLESS").is_some() {
         std::fs::write(expected, &page).unwrap();
@@ -136,14 +163,14 @@ fn a_record_is_written_as_a_page() {
 fn plots_are_made_for_existing_figures() {
     let mut record = record();
     record.rounds[7].memory = vec![(0.0, 20.0), (1.0, 21.5)];
-    record.rounds.iter_mut().filter(|round| round.system == "Floor").for_each(|round| round.latency.clear());
-    let images = plots::all(&record, &[BED], None).unwrap();
+    record.rounds.push(round("open", "Floor", 0, [2.0, 1.0, 2000.0]));
+    let images = plots::all(&record, &[BED, TUNED_BED], None).unwrap();
     let named: Vec<&str> = images.iter().map(|image| image.file.as_str()).collect();
-    assert_eq!(named, ["latency-produce-16k.svg", "memory-produce-16k.svg", "produce-throughput.svg"]);
+    assert_eq!(named, ["memory-produce-16k.svg", "latency-open.svg", "produce-throughput.svg"]);
     let cases = [
         (
-            0,
-            vec!["Latency: produce 16 KiB batches", "99.9 %", "1 ms", "Drave", "Apache Kafka"],
+            1,
+            vec!["Latency: open loop", "99.9 %", "1 ms", "Drave", "Apache Kafka", "Tuned Kafka"],
             vec!["Floor"],
         ),
         (2, vec!["16 KiB", "256 KiB", "1,500", "throughput, MB/s"], vec![]),
@@ -172,6 +199,34 @@ fn kafka_leads_with_a_higher_rate_or_a_lower_cost() {
         let expected = if columns.is_empty() { "" } else { item.as_str() };
         assert_eq!(kafka_leads::list(&record, &[BED], "page.md"), expected);
     }
+}
+
+#[test]
+fn a_lower_latency_is_a_lead_unless_the_rate_was_lower_too() {
+    let cases = [
+        ("Apache Kafka", 50.0, ""),
+        ("Apache Kafka", 98.0, "p99 µs"),
+        ("Apache Kafka", 200.0, "MB/s, p99 µs"),
+        ("Tuned Kafka", 50.0, ""),
+        ("Tuned Kafka", 200.0, "MB/s (when tuned), p99 µs (when tuned)"),
+    ];
+    for (kafka, megabytes, columns) in cases {
+        let rounds = vec![timed("closed", "Drave", 100.0, 400.0), timed("closed", kafka, megabytes, 300.0)];
+        let list = kafka_leads::list(&Record { rounds, ..record() }, &[TUNED_BED], "page.md");
+        assert_eq!(list.trim().trim_start_matches("- [closed loop](page.md#closed-loop): "), columns);
+    }
+}
+
+#[test]
+fn a_page_without_the_tuned_kafka_says_that_defaults_limit_kafka() {
+    let mut record = record();
+    record.rounds.retain(|round| round.system != "Tuned Kafka");
+    assert!(
+        text::all(&record, &[TUNED_BED], &[])
+            .contains("did not include a Kafka with `a.bytes=-1`, `b.ms=1`.")
+    );
+    record.rounds.retain(|round| round.system != "Apache Kafka");
+    assert!(!text::all(&record, &[TUNED_BED], &[]).contains("a.bytes"));
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! A record as Markdown.
 
-use super::compare::Rounds;
+use super::compare::{Rounds, is_latency};
 use super::plots::Image;
 use super::table::{Table, number, spread};
 use crate::record::Record;
-use crate::work::{Bed, DRAVE, JIT_SHARE, KAFKA, Work};
+use crate::work::{Bed, DRAVE, JIT_SHARE, KAFKA, TUNED_KAFKA, Work};
 use std::fmt::Write;
 
 /// The whole text: the machine, each piece of work, and the plots of several works.
@@ -47,10 +47,10 @@ fn of_bed(record: &Record, bed: &Bed, images: &[Image]) -> String {
             continue;
         }
         if text.is_empty() {
-            let _ = writeln!(text, "\n### {}", bed.title);
+            let _ = write!(text, "\n### {}\n{}", bed.title, tuning(record, bed));
         }
         let _ = write!(text, "\n#### {}\n\n{}{}", work.title, figures(work, &rounds), failures(&rounds));
-        let _ = writeln!(text, "\n{}", conditions(&rounds));
+        let _ = writeln!(text, "\n{}", conditions(work, &rounds));
         for image in images.iter().filter(|image| image.work == Some(work.id)) {
             let _ = write!(text, "\n{}", shown(image));
         }
@@ -58,12 +58,37 @@ fn of_bed(record: &Record, bed: &Bed, images: &[Image]) -> String {
     text
 }
 
-/// The number of rounds, and how warm Kafka was.
-fn conditions(rounds: &Rounds<'_>) -> String {
+/// A paragraph on the settings of the tuned Kafka, or on its absence.
+fn tuning(record: &Record, bed: &Bed) -> String {
+    let took_part =
+        |system| bed.works.iter().any(|work| Rounds::of(record, work.id).systems().contains(&system));
+    let settings: Vec<String> = bed.tuning.iter().map(|(key, value)| format!("`{key}={value}`")).collect();
+    let settings = settings.join(", ");
+    if took_part(TUNED_KAFKA) {
+        format!("\n{TUNED_KAFKA} has {settings}.\n")
+    } else if took_part(KAFKA) && !settings.is_empty() {
+        format!("\nKafka's defaults limit it here. This run did not include a Kafka with {settings}.\n")
+    } else {
+        String::new()
+    }
+}
+
+/// The number of rounds, how warm Kafka was, and whether the loads differed.
+fn conditions(work: &Work, rounds: &Rounds<'_>) -> String {
     let count = rounds.systems().iter().map(|system| rounds.by(system).count()).max().unwrap_or(0);
     let mut text = if count == 1 { "One round.".into() } else { format!("{count} rounds.") };
-    if let Some(share) = rounds.figure(KAFKA, JIT_SHARE) {
-        let _ = write!(text, " JIT compilation: {} % of Kafka's CPU time.", spread(Some(share)));
+    let share = |system| rounds.figure(system, JIT_SHARE).map(|share| spread(Some(share)));
+    let _ = match (share(KAFKA), share(TUNED_KAFKA)) {
+        (Some(share), Some(tuned)) => {
+            write!(text, " JIT compilation: {share} % of Kafka's CPU time, and {tuned} % when tuned.")
+        }
+        (Some(share), None) | (None, Some(share)) => {
+            write!(text, " JIT compilation: {share} % of Kafka's CPU time.")
+        }
+        (None, None) => Ok(()),
+    };
+    if work.columns.iter().copied().any(is_latency) && !rounds.has_equal_loads() {
+        text += " Latencies at different rates are not compared.";
     }
     text
 }
@@ -87,7 +112,9 @@ fn figures(work: &Work, rounds: &Rounds<'_>) -> Table {
     }
     if systems.contains(&DRAVE) {
         for other in systems.iter().filter(|system| **system != DRAVE) {
-            line(format!("{DRAVE} ÷ {other}"), &|column| spread(rounds.ratio(column, DRAVE, other)));
+            let is_comparable = |column: &str| !is_latency(column) || rounds.load_of(other).is_eq();
+            let ratio = |column: &str| rounds.ratio(column, DRAVE, other).filter(|_| is_comparable(column));
+            line(format!("{DRAVE} ÷ {other}"), &|column| spread(ratio(column)));
         }
     }
     table

@@ -1,12 +1,13 @@
 //! Apache Kafka, from an unpacked release.
 
 use super::process::{Process, said_by};
-use super::{Setup, properties_of, write_properties};
+use super::{Setup, Tuning, properties_of, write_properties};
 use anyhow::Result;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const PORT: u16 = 29700;
+const TUNED_PORT: u16 = 29100;
 /// Default of Kafka's start script.
 const HEAP: &str = "-Xmx1g -Xms1g";
 
@@ -15,8 +16,30 @@ pub fn home() -> Option<PathBuf> {
     std::env::var_os("DRAVE_KAFKA_HOME").filter(|home| !home.is_empty()).map(PathBuf::from)
 }
 
+/// The version of the Java that Kafka's scripts choose.
+pub fn java_version(home: &Path) -> Option<String> {
+    let said =
+        said_by(Command::new(home.join("bin/kafka-run-class.sh")).arg("-version"), Stdio::null()).ok()?;
+    Some(said.split_once(" version \"")?.1.split_once('"')?.0.to_owned())
+}
+
 pub fn start(home: &Path, dir: &Path, setup: &Setup) -> Result<(Vec<String>, Vec<Process>)> {
-    let addresses = write_properties(dir, setup, PORT)?;
+    start_at(PORT, home, dir, setup)
+}
+
+pub fn start_tuned(
+    home: &Path,
+    dir: &Path,
+    setup: &Setup,
+    tuning: Tuning,
+) -> Result<(Vec<String>, Vec<Process>)> {
+    let mut setup = setup.clone();
+    setup.overrides.extend(tuning.iter().map(|&(key, value)| (key.into(), value.into())));
+    start_at(TUNED_PORT, home, dir, &setup)
+}
+
+fn start_at(port: u16, home: &Path, dir: &Path, setup: &Setup) -> Result<(Vec<String>, Vec<Process>)> {
+    let addresses = write_properties(dir, setup, port)?;
     let storage = home.join("bin/kafka-storage.sh");
     let cluster = "MkU3OEVBNTcwNTJENDM2Qg";
     for node in 1..=setup.nodes {

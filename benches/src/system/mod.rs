@@ -12,7 +12,7 @@ mod volume;
 
 pub use confined::Confined;
 pub use drave::Build;
-pub use kafka::home as kafka_home;
+pub use kafka::{home as kafka_home, java_version};
 pub use network::{Zones, isolate_ports};
 pub use object_store::{Minio, StoreProxy, read_http_body};
 pub use process::{Process, on_path, said_by};
@@ -21,11 +21,13 @@ pub use volume::Volume;
 use crate::load::wire::Wire;
 use crate::load::{sasl, tls, topics};
 use crate::measure;
+use crate::work::{KAFKA, TUNED_KAFKA};
 use anyhow::{Context, Result};
 use common::types::Uuid;
 use sampler::Sampler;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::Instant;
 use tempfile::TempDir;
 
@@ -62,7 +64,9 @@ impl Programs {
     pub fn size_of(&self, kind: &Kind) -> Result<Option<u64>> {
         match kind {
             Kind::Drave(build) => Ok(Some(build.program.metadata()?.len())),
-            Kind::Kafka => self.kafka.as_ref().map(|home| size_in(&home.join("libs"))).transpose(),
+            Kind::Kafka | Kind::TunedKafka(_) => {
+                self.kafka.as_ref().map(|home| size_in(&home.join("libs"))).transpose()
+            }
             Kind::Floor | Kind::Other { .. } => Ok(None),
         }
     }
@@ -73,11 +77,15 @@ fn size_in(dir: &Path) -> Result<u64> {
     std::fs::read_dir(dir)?.map(|file| Ok(file?.metadata()?.len())).sum()
 }
 
+/// Broker settings that replace defaults of Kafka.
+pub type Tuning = &'static [(&'static str, &'static str)];
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     Floor,
     Drave(Build),
     Kafka,
+    TunedKafka(Tuning),
     /// A running broker at an address. Only client-side figures are measured.
     Other {
         name: String,
@@ -90,7 +98,8 @@ impl Kind {
         match self {
             Kind::Floor => "Floor",
             Kind::Drave(build) => &build.name,
-            Kind::Kafka => "Apache Kafka",
+            Kind::Kafka => KAFKA,
+            Kind::TunedKafka(_) => TUNED_KAFKA,
             Kind::Other { name, .. } => name,
         }
     }
@@ -120,7 +129,8 @@ pub struct Setup {
 /// A running system.
 pub struct System {
     pub kind: Kind,
-    pub started: Instant,
+    /// The start of the warm-up. A system may have waited for that of another one since its own start.
+    pub first_round: OnceLock<Instant>,
     addresses: Vec<String>,
     processes: Vec<Process>,
     volumes: Vec<Volume>,
@@ -136,7 +146,7 @@ impl System {
         let dir = tempfile::Builder::new().prefix("drave-bench-").tempdir_in(&programs.scratch)?;
         let mut system = System {
             kind: kind.clone(),
-            started: Instant::now(),
+            first_round: OnceLock::new(),
             addresses: vec![],
             processes: vec![],
             volumes: vec![],
@@ -163,9 +173,8 @@ impl System {
         (self.addresses, self.processes) = match &self.kind {
             Kind::Floor => floor::start(&dir, &self.setup)?,
             Kind::Drave(build) => build.start(&dir, &self.setup)?,
-            Kind::Kafka => {
-                kafka::start(self.programs.kafka.as_deref().context("no Apache Kafka")?, &dir, &self.setup)?
-            }
+            Kind::Kafka => kafka::start(self.kafka_home()?, &dir, &self.setup)?,
+            Kind::TunedKafka(tuning) => kafka::start_tuned(self.kafka_home()?, &dir, &self.setup, tuning)?,
             Kind::Other { address, .. } => (vec![address.clone()], vec![]),
         };
         self.sampler = Some(Sampler::start(self.pids()));
@@ -210,7 +219,7 @@ impl System {
     pub fn isr_shrinks(&self) -> Result<u32> {
         let of_node = |node| match &self.kind {
             Kind::Drave(build) => build.metric(node, "kafka_server_replicamanager_isrshrinks_total"),
-            Kind::Kafka => kafka::isr_shrinks(self.dir(), node),
+            Kind::Kafka | Kind::TunedKafka(_) => kafka::isr_shrinks(self.dir(), node),
             Kind::Floor | Kind::Other { .. } => anyhow::bail!("only started brokers count ISR shrinks"),
         };
         (1..=self.setup.nodes).map(of_node).sum()
@@ -254,10 +263,13 @@ impl System {
         self.pids().into_iter().map(measure::resident).sum()
     }
 
+    fn kafka_home(&self) -> Result<&Path> {
+        self.programs.kafka.as_deref().context("no Apache Kafka")
+    }
+
     /// One of Apache Kafka's scripts.
     pub fn kafka_tool(&self, script: &str) -> Result<Command> {
-        let home = self.programs.kafka.as_ref().context("no Apache Kafka")?;
-        Ok(Command::new(home.join("bin").join(script)))
+        Ok(Command::new(self.kafka_home()?.join("bin").join(script)))
     }
 
     pub fn kcat(&self) -> Result<Command> {
@@ -269,7 +281,7 @@ impl System {
         match self.kind {
             // The floor creates files on the first append, and one node leads all of them.
             Kind::Floor => Ok(vec![self.addresses[0].clone(); partitions as usize]),
-            Kind::Drave(_) | Kind::Kafka | Kind::Other { .. } => {
+            Kind::Drave(_) | Kind::Kafka | Kind::TunedKafka(_) | Kind::Other { .. } => {
                 topics::create(self.address(), topic, partitions, self.nodes().min(3) as i16, configs)
             }
         }
@@ -279,7 +291,7 @@ impl System {
     pub fn topic_id(&self, topic: &str) -> Result<Uuid> {
         match self.kind {
             Kind::Floor => Ok(crate::floor::topic_id(topic)),
-            Kind::Drave(_) | Kind::Kafka | Kind::Other { .. } => {
+            Kind::Drave(_) | Kind::Kafka | Kind::TunedKafka(_) | Kind::Other { .. } => {
                 topics::id(&mut Wire::connect(self.address())?, topic)
             }
         }
@@ -292,7 +304,7 @@ impl System {
                 topics::delete(self.address(), topic)?;
                 drave::await_removal(self.dir(), self.setup.nodes, topic)
             }
-            Kind::Kafka | Kind::Other { .. } => topics::delete(self.address(), topic),
+            Kind::Kafka | Kind::TunedKafka(_) | Kind::Other { .. } => topics::delete(self.address(), topic),
         }
     }
 
@@ -308,7 +320,9 @@ impl System {
     }
 
     fn keep_logs(&self) -> Result<()> {
-        let (Some(logs), Kind::Drave(_) | Kind::Kafka) = (&self.programs.logs, &self.kind) else {
+        let (Some(logs), Kind::Drave(_) | Kind::Kafka | Kind::TunedKafka(_)) =
+            (&self.programs.logs, &self.kind)
+        else {
             return Ok(());
         };
         let kept = logs.join(self.dir().file_name().context("no directory name")?);
@@ -346,8 +360,8 @@ impl System {
         let nodes = 1..=self.setup.nodes;
         self.processes = match &self.kind {
             Kind::Drave(build) => nodes.map(|node| build.spawn(&dir, node)).collect::<Result<_>>()?,
-            Kind::Kafka => {
-                let home = self.programs.kafka.as_deref().context("no Apache Kafka")?;
+            Kind::Kafka | Kind::TunedKafka(_) => {
+                let home = self.kafka_home()?;
                 nodes.map(|node| kafka::spawn(home, &dir, node)).collect::<Result<_>>()?
             }
             Kind::Floor | Kind::Other { .. } => anyhow::bail!("only brokers are started again"),
@@ -408,6 +422,7 @@ fn properties(dir: &Path, setup: &Setup, node: usize, port: u16) -> String {
         lines[3] += &listener;
         lines[4] += &listener;
         lines[6] += &format!(",{name}:{protocol}");
+        lines.push(format!("ssl.cipher.suites={}", tls::CIPHER_SUITE));
         lines.push("ssl.keystore.type=PEM".into());
         lines.push(format!("ssl.keystore.location={}", key_store(dir).display()));
     }

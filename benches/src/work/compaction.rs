@@ -8,6 +8,9 @@ use crate::measure::{Spent, spent};
 use crate::record::Found;
 use crate::system::{Kind, Programs, Setup, System};
 use anyhow::{Result, ensure};
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -50,7 +53,7 @@ fn compaction(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> 
 
 fn alone(system: &System, topic: &str, scale: &Scale) -> Result<Spent> {
     fill(system, topic, scale)?;
-    let (_, spent) = spent(&system.pids(), || compact(system, topic))?;
+    let (_, spent) = spent(&system.pids(), || compact(system, topic, scale))?;
     // The topic stays: its deletion would occupy the disk during the next measurement.
     Ok(spent)
 }
@@ -71,7 +74,7 @@ fn beside_producers(system: &System, scale: &Scale) -> Result<(f64, f64)> {
     let is_compacted = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let compacting = scope.spawn(|| {
-            let compacted = BESIDE.iter().try_for_each(|topic| compact(system, topic));
+            let compacted = BESIDE.iter().try_for_each(|topic| compact(system, topic, scale));
             is_compacted.store(true, Ordering::SeqCst);
             compacted
         });
@@ -81,12 +84,15 @@ fn beside_producers(system: &System, scale: &Scale) -> Result<(f64, f64)> {
     })
 }
 
+fn batches_per_copy(scale: &Scale) -> usize {
+    (scale.bytes / COPIES / BATCH_BYTES).max(1)
+}
+
 /// Writes every key [`COPIES`] times to a topic that is not compacted yet.
 fn fill(system: &System, topic: &str, scale: &Scale) -> Result<()> {
     let leaders = system.create(topic, 1, &[("min.cleanable.dirty.ratio", "0.01")])?;
-    let batches = (scale.bytes / COPIES / BATCH_BYTES).max(1);
     let frame = |nth| batch::produce(topic, 0, 1, &batch::keyed(BATCH_BYTES, nth));
-    let frames: Vec<Vec<u8>> = (0..batches).map(frame).collect();
+    let frames: Vec<Vec<u8>> = (0..batches_per_copy(scale)).map(frame).collect();
     for _ in 0..COPIES {
         for frame in &frames {
             closed::pipelined(&leaders[0], frame, 1, 1, |answer| accepted(batch::code(answer), "a batch"))?;
@@ -96,17 +102,50 @@ fn fill(system: &System, topic: &str, scale: &Scale) -> Result<()> {
     Ok(())
 }
 
-/// Makes the topic a compacted one, and waits for the end of the first round, which covers all closed segments.
-fn compact(system: &System, topic: &str) -> Result<()> {
+/// Makes the topic a compacted one, and waits until its closed segments have shrunk to one copy of each key. The
+/// cleaner's checkpoint would not mark that moment, because Drave writes it up to a second later.
+fn compact(system: &System, topic: &str, scale: &Scale) -> Result<()> {
+    let dir = system.log_dir(system.address())?.join(format!("{topic}-0"));
+    // Half a batch allows for the headers of batches that remain without records.
+    let one_copy = (2 * batches_per_copy(scale) + 1) * batch::keyed(BATCH_BYTES, 0).len() / 2;
     topics::configure(system.address(), topic, "cleanup.policy", "compact")?;
-    let checkpoint = system.dir().join("node1/data/cleaner-offset-checkpoint");
-    let entry = format!("{topic} 0 ");
     let begun = Instant::now();
-    while !std::fs::read_to_string(&checkpoint)
-        .is_ok_and(|text| text.lines().any(|line| line.starts_with(&entry)))
-    {
+    while closed_bytes(&dir)?.is_none_or(|bytes| bytes > one_copy as u64) {
         ensure!(begun.elapsed() < TIMEOUT, "{topic} is not compacted after {TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(2));
     }
     Ok(())
+}
+
+/// The size of a partition's segments without the active one. `None` while a segment is being replaced.
+fn closed_bytes(dir: &Path) -> Result<Option<u64>> {
+    let mut sizes = BTreeMap::new();
+    for entry in std::fs::read_dir(dir)? {
+        let path = entry?.path();
+        match (path.extension().and_then(OsStr::to_str), path.metadata()) {
+            (Some("cleaned" | "swap"), _) | (Some("log"), Err(_)) => return Ok(None),
+            (Some("log"), Ok(file)) => sizes.insert(path, file.len()),
+            _ => None,
+        };
+    }
+    Ok(Some(sizes.values().rev().skip(1).sum()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closed_segments_are_measured_between_replacements() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, len| std::fs::write(dir.path().join(name), vec![0; len]).unwrap();
+        for (name, len) in
+            [("00.log", 1), ("10.log", 2), ("10.index", 4), ("15.log.deleted", 8), ("20.log", 16)]
+        {
+            write(name, len);
+        }
+        assert_eq!(closed_bytes(dir.path()).unwrap(), Some(3));
+        write("00.log.cleaned", 0);
+        assert_eq!(closed_bytes(dir.path()).unwrap(), None);
+    }
 }

@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 const SMALL: usize = 100;
 const KIB: usize = 1 << 10;
 
-fn is_accepted(answer: &[u8]) -> Result<()> {
+pub fn is_accepted(answer: &[u8]) -> Result<()> {
     accepted(batch::code(answer), "a batch")
 }
 

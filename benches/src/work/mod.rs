@@ -2,6 +2,7 @@
 
 mod cold;
 mod compaction;
+mod end_to_end;
 mod flush;
 mod groups;
 mod latency;
@@ -34,7 +35,7 @@ mod zones;
 use crate::load::topics;
 use crate::measure::Spent;
 use crate::record::Found;
-use crate::system::{Confined, Kind, Programs, Setup, System, Volume, Zones};
+use crate::system::{Confined, Kind, Programs, Setup, System, Tuning, Volume, Zones};
 use anyhow::Result;
 use std::time::{Duration, Instant};
 pub use warm_up::{JIT_SHARE, warm_round};
@@ -173,6 +174,7 @@ const fn absolute(figure: &'static str, bound: f64) -> Goal {
 pub const DRAVE: &str = "Drave";
 const FLOOR: &str = "Floor";
 pub const KAFKA: &str = "Apache Kafka";
+pub const TUNED_KAFKA: &str = "Tuned Kafka";
 
 /// Systems that run at the same time, and the work that they do in turn.
 pub struct Bed {
@@ -190,6 +192,8 @@ pub struct Bed {
     pub floor: bool,
     /// Whether Apache Kafka takes part.
     pub kafka: bool,
+    /// If a default limits Kafka in this work, a second Kafka with these settings takes part too.
+    pub tuning: Tuning,
     /// Whether running brokers take part. Then the work must not depend on the configuration, the processes
     /// or the disks.
     pub others: bool,
@@ -207,6 +211,7 @@ impl Bed {
         has_share_groups: false,
         floor: true,
         kafka: true,
+        tuning: &[],
         others: true,
         works: ONE_NODE,
     };
@@ -246,6 +251,7 @@ impl Bed {
             Kind::Floor => self.floor,
             Kind::Other { .. } => self.others,
             Kind::Kafka => self.kafka,
+            Kind::TunedKafka(_) => !self.tuning.is_empty(),
             Kind::Drave(_) => true,
         }
     }
@@ -254,6 +260,7 @@ impl Bed {
 pub const BEDS: &[Bed] = &[
     Bed::ONE_NODE,
     Bed { title: "Three nodes, acks=all", nodes: 3, others: false, works: THREE_NODES, ..Bed::ONE_NODE },
+    end_to_end::BED,
     Bed {
         title: "Many partitions on three nodes",
         nodes: 3,
@@ -284,6 +291,7 @@ pub const BEDS: &[Bed] = &[
         title: "Transactions on one node",
         floor: false,
         others: false,
+        tuning: transactions::TUNING,
         works: transactions::ONE_NODE,
         ..Bed::ONE_NODE
     },
@@ -292,6 +300,7 @@ pub const BEDS: &[Bed] = &[
         nodes: 3,
         floor: false,
         others: false,
+        tuning: transactions::TUNING,
         works: transactions::THREE_NODES,
         ..Bed::ONE_NODE
     },
@@ -300,6 +309,7 @@ pub const BEDS: &[Bed] = &[
         has_share_groups: true,
         floor: false,
         others: false,
+        tuning: queue::TUNING,
         works: queue::WORKS,
         ..Bed::ONE_NODE
     },
@@ -328,6 +338,7 @@ pub const BEDS: &[Bed] = &[
         has_zones: true,
         floor: false,
         others: false,
+        tuning: zones::TUNING,
         works: zones::WORKS,
         ..Bed::ONE_NODE
     },

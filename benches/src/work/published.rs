@@ -2,6 +2,8 @@
 
 /// Rounds of the workloads from which readers draw their conclusions.
 const HEADLINE: usize = 3;
+/// Rounds of a workload whose tail latency depends on whether the disk happens to stall.
+const DISK_STALLS: usize = 5;
 
 /// Workloads in which Kafka has been ahead stay in this list.
 const ROUNDS: &[(&str, usize)] = &[
@@ -10,11 +12,19 @@ const ROUNDS: &[(&str, usize)] = &[
     ("open-loop", HEADLINE),
     ("metadata", 1),
     ("flush-16", 1),
+    ("flush-open-loop", DISK_STALLS),
     ("replicated-16k", HEADLINE),
     ("replicated-256k", HEADLINE),
+    ("replicated-open-loop", HEADLINE),
+    ("end-to-end-1p", HEADLINE),
+    ("end-to-end-16p", HEADLINE),
+    ("end-to-end-100p", HEADLINE),
     ("replicated-tools-producer-perf", 1),
     ("tls-produce-16k", HEADLINE),
     ("tls-fetch", HEADLINE),
+    ("tls-lz4", HEADLINE),
+    ("tls-zstd", HEADLINE),
+    ("tls-gzip", 1),
     ("sasl-ssl-kcat-none", HEADLINE),
     ("sasl-ssl-kcat-lz4", 1),
     ("sasl-ssl-kcat-zstd", 1),
@@ -24,7 +34,9 @@ const ROUNDS: &[(&str, usize)] = &[
     ("replicated-sasl-ssl-kcat-lz4", 1),
     ("replicated-sasl-ssl-java-zstd", 1),
     ("transactions-10", 1),
+    ("transactions-paced", HEADLINE),
     ("replicated-transactions-10", 1),
+    ("replicated-transactions-paced", HEADLINE),
     ("compaction", 1),
     ("queue-8-batches", HEADLINE),
     ("ordered-uniform", 1),
@@ -36,6 +48,7 @@ const ROUNDS: &[(&str, usize)] = &[
     ("sqs-delivery", 1),
     ("sqs-idle", 1),
     ("sqs-batches-1k", 1),
+    ("zones-many-producers", 1),
     ("zones-16k", HEADLINE),
     ("zones-256k", 1),
     ("saturated-disk", 1),

@@ -1,22 +1,28 @@
 //! A topic as a queue: the members of a share group accept its records.
 
-use super::{Goal, KAFKA, Run, Scale, Work, at_least, at_most, with_topic};
+use super::{Goal, KAFKA, Run, Scale, TUNED_KAFKA, Work, at_least, at_most, with_topic};
 use crate::load::closed::{self, Produce};
 use crate::load::share::{Acknowledgements, ShareGroup, Team};
 use crate::load::wire::{Wire, accepted};
 use crate::load::{batch, topics};
 use crate::measure::spent;
 use crate::record::Found;
-use crate::system::System;
+use crate::system::{System, Tuning};
 use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
 use std::time::{Duration, Instant};
+
+/// By default, Kafka visits up to 55 MiB of batches for each ShareFetch, however few records the member asks for.
+pub const TUNING: Tuning = &[("fetch.max.bytes", "1048576")];
 
 const COLUMNS: &[&str] = &["records/s", "CPU µs/record", "p50 µs", "p99 µs"];
 const GOALS: &[Goal] = &[
     at_least("records/s", 2.0, KAFKA),
     at_most("CPU µs/record", 0.25, KAFKA),
     at_most("p99 µs", 0.5, KAFKA),
+    at_least("records/s", 2.0, TUNED_KAFKA),
+    at_most("CPU µs/record", 0.25, TUNED_KAFKA),
+    at_most("p99 µs", 0.5, TUNED_KAFKA),
 ];
 /// The records in the queue are this fraction of the bytes of a round.
 const FRACTION: usize = 4;

@@ -4,6 +4,7 @@
 use super::produce::prepare_free_pages;
 use super::tools::{has_all, throughput};
 use super::{Bed, Client, Goal, KAFKA, Run, Scale, Work, absolute, at_most, with_topic};
+use crate::load::batch::{EVENT_BYTES, event};
 use crate::load::sasl;
 use crate::measure::spent;
 use crate::record::Found;
@@ -13,8 +14,6 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The size of each record, in bytes.
-const RECORD: usize = 1000;
 /// These clients take time to start, however much they do, so they get a fraction of the bytes.
 const FRACTION: usize = 4;
 /// The records that differ from each other. They fill many batches.
@@ -32,6 +31,14 @@ pub const ONE_NODE: Bed = Bed {
 pub const THREE_NODES: Bed =
     Bed { title: "Real clients with SASL_SSL on three nodes", nodes: 3, works: REPLICATED_WORKS, ..ONE_NODE };
 
+/// A new JVM compresses and encrypts more slowly than either broker serves it, so its throughput is not theirs.
+const fn columns(client: Client) -> &'static [&'static str] {
+    match client {
+        Client::Kcat => &["MB/s", "broker CPU s/GB"],
+        Client::KafkaTools => &["broker CPU s/GB"],
+    }
+}
+
 /// Defines each workload for one node and for three.
 macro_rules! works {
     ($($id:literal, $title:literal, $client:ident, $run:ident($codec:literal);)*) => {
@@ -44,7 +51,7 @@ macro_rules! works {
             id: concat!($prefix, $id),
             row: 29,
             title: concat!($title, " over SASL_SSL", $suffix),
-            columns: &["MB/s", "broker CPU s/GB"],
+            columns: columns(Client::$client),
             goals: GOALS,
             run: Run::Client(Client::$client, |system, scale, round| {
                 $run(system, scale, &format!("{}-{round}", $id), Client::$client, $codec)
@@ -74,7 +81,7 @@ const NAGLE: Work = Work {
 };
 
 fn produce(system: &System, scale: &Scale, topic: &str, client: Client, codec: &str) -> Result<Found> {
-    let records = scale.bytes / FRACTION / RECORD;
+    let records = scale.bytes / FRACTION / EVENT_BYTES;
     with_topic(system, topic, 1, |leaders| {
         let mut producer = producer(system, client, topic, codec, records)?;
         prepare_free_pages(system, scale.bytes)?;
@@ -84,7 +91,7 @@ fn produce(system: &System, scale: &Scale, topic: &str, client: Client, codec: &
 }
 
 fn consume(system: &System, scale: &Scale, topic: &str, client: Client, codec: &str) -> Result<Found> {
-    let records = scale.bytes / FRACTION / RECORD;
+    let records = scale.bytes / FRACTION / EVENT_BYTES;
     with_topic(system, topic, 1, |_| {
         said_by(&mut producer(system, client, topic, codec, records)?, Stdio::null())?;
         let count = records.to_string();
@@ -121,7 +128,7 @@ fn nagle(system: &System, _: &Scale, round: usize) -> Result<Found> {
 /// Returns the client's output too. The throughput includes its start.
 fn measure(system: &System, client: &mut Command, records: usize) -> Result<(String, Found)> {
     let (said, spent) = spent(&system.pids(), || said_by(client, Stdio::null()))?;
-    let bytes = records * RECORD;
+    let bytes = records * EVENT_BYTES;
     Ok((said, throughput(&spent, bytes, bytes as f64 / spent.wall.as_secs_f64())))
 }
 
@@ -176,31 +183,4 @@ fn write_events(dir: &Path, count: usize) -> Result<PathBuf> {
         file.into_inner()?.sync_all()?;
     }
     Ok(path)
-}
-
-/// An order in JSON, with recurring names and products, and with numbers that do not recur.
-fn event(nth: usize) -> String {
-    let random = |field: usize| crc32c::crc32c(&(nth * 64 + field).wrapping_pow(3).to_be_bytes());
-    let item = |nth| {
-        let (sku, count, cents) = (random(nth) % 500 * 524_287, random(nth) >> 29, random(nth + 20) % 10_000);
-        format!(r#"{{"sku": "{sku:07x}", "count": {count}, "price": {}.{:02}}}"#, cents / 100, cents % 100)
-    };
-    let items = (0..18).map(item).collect::<Vec<_>>().join(", ");
-    let id: String = (40..44).map(|field| format!("{:08x}", random(field))).collect();
-    format!("{:RECORD$}", format!(r#"{{"id": "{id}", "user": {}, "items": [{items}]}}"#, random(50)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use storage::compress::{Codec, compress};
-
-    #[test]
-    fn events_have_one_size_and_compress_like_real_ones() {
-        let events: Vec<String> = (0..DISTINCT).map(event).collect();
-        assert!(events.iter().all(|event| event.len() == RECORD));
-        let batch = events[..128].concat();
-        let ratio = batch.len() / compress(Codec::Lz4.into(), batch.into()).unwrap().len();
-        assert!((2..6).contains(&ratio), "{ratio}");
-    }
 }

@@ -66,7 +66,7 @@ fn measure(programs: &Programs, kind: &Kind, nodes: usize, round_trip: RoundTrip
             let cluster = build.dev(nodes, &programs.scratch)?;
             run(begun, &cluster.address)
         }
-        Kind::Kafka => {
+        Kind::Kafka | Kind::TunedKafka(_) => {
             // As in `drave dev`. No system of this program has an initial rebalance delay.
             let overrides = vec![("offsets.topic.num.partitions".into(), "1".into())];
             let system = System::start(kind, programs, &Setup { nodes, overrides, ..Setup::default() })?;

@@ -1,17 +1,23 @@
 //! Produce and fetch over TLS 1.3, beside the same without TLS.
 
 use super::produce::prepare_free_pages;
-use super::{FLOOR, KAFKA, Run, Scale, Work, at_most, costs, with_topic};
+use super::{FLOOR, Goal, KAFKA, Run, Scale, Work, at_most, costs, with_topic};
 use crate::load::closed::{self, Produce};
 use crate::load::{batch, consume};
 use crate::measure::spent;
 use crate::record::Found;
 use crate::system::System;
 use anyhow::Result;
+use bytes::Bytes;
+use storage::compress::Codec;
 
 const BATCH: usize = 16 << 10;
+/// The records in a compressed batch.
+const EVENTS: usize = 128;
 const DEPTH: usize = 5;
 const COLUMNS: &[&str] = &["MB/s", "CPU s/GB", "plaintext CPU s/GB"];
+const COMPRESSED_GOALS: &[Goal] =
+    &[at_most("CPU s/GB", 1.25, FLOOR), at_most("plaintext CPU s/GB", 1.25, FLOOR)];
 
 pub const WORKS: &[Work] = &[
     Work {
@@ -20,7 +26,7 @@ pub const WORKS: &[Work] = &[
         title: "produce 16 KiB batches over TLS 1.3, acks=1, 5 in flight",
         columns: COLUMNS,
         goals: &[at_most("CPU s/GB", 1.0 / 3.0, KAFKA), at_most("CPU s/GB", 1.25, FLOOR)],
-        run: Run::Shared(produce),
+        run: Run::Shared(produce_uncompressed),
     },
     Work {
         id: "tls-fetch",
@@ -30,24 +36,55 @@ pub const WORKS: &[Work] = &[
         goals: &[at_most("CPU s/GB", 0.5, KAFKA), at_most("CPU s/GB", 1.25, FLOOR)],
         run: Run::Shared(fetch),
     },
+    compressed(
+        "tls-lz4",
+        "produce lz4 batches of 128 KB over TLS 1.3, acks=1, 5 in flight",
+        |system, scale, round| produce_events(system, scale, round, Codec::Lz4),
+    ),
+    compressed(
+        "tls-zstd",
+        "produce zstd batches of 128 KB over TLS 1.3, acks=1, 5 in flight",
+        |system, scale, round| produce_events(system, scale, round, Codec::Zstd),
+    ),
+    compressed(
+        "tls-gzip",
+        "produce gzip batches of 128 KB over TLS 1.3, acks=1, 5 in flight",
+        |system, scale, round| produce_events(system, scale, round, Codec::Gzip),
+    ),
 ];
 
-fn produce(system: &System, scale: &Scale, round: usize) -> Result<Found> {
-    let plain = produce_to(system, scale, system.address(), &format!("plain-produce-{round}"))?;
-    let found =
-        produce_to(system, scale, &system.client_address(system.address()), &format!("tls-produce-{round}"))?;
-    Ok(beside(found, &plain))
+const fn compressed(
+    id: &'static str,
+    title: &'static str,
+    run: fn(&System, &Scale, usize) -> Result<Found>,
+) -> Work {
+    Work { id, row: 17, title, columns: COLUMNS, goals: COMPRESSED_GOALS, run: Run::Shared(run) }
 }
 
-fn produce_to(system: &System, scale: &Scale, address: &str, topic: &str) -> Result<Found> {
+fn produce_uncompressed(system: &System, scale: &Scale, round: usize) -> Result<Found> {
     let batch = batch::of(BATCH);
-    let requests = scale.bytes / batch.len();
-    with_topic(system, topic, 1, |_| {
-        let work = Produce { topic, partition: 0, acks: 1, batch: &batch, requests, depth: DEPTH };
-        prepare_free_pages(system, scale.bytes)?;
-        let (_, spent) = spent(&system.pids(), || closed::produce(address, &work))?;
-        Ok(costs(&spent, requests * batch.len(), requests))
-    })
+    produce(system, scale, &format!("produce-{round}"), &batch, batch.len())
+}
+
+/// Throughput and CPU time refer to the bytes before compression.
+fn produce_events(system: &System, scale: &Scale, round: usize, codec: Codec) -> Result<Found> {
+    let name = format!("{}-{round}", codec.name());
+    produce(system, scale, &name, &batch::of_events(EVENTS, codec), EVENTS * batch::EVENT_BYTES)
+}
+
+/// Each batch counts as so many `bytes`.
+fn produce(system: &System, scale: &Scale, name: &str, batch: &Bytes, bytes: usize) -> Result<Found> {
+    let requests = scale.bytes / bytes;
+    let run = |address: &str, topic: &str| {
+        with_topic(system, topic, 1, |_| {
+            let work = Produce { topic, partition: 0, acks: 1, batch, requests, depth: DEPTH };
+            prepare_free_pages(system, requests * batch.len())?;
+            let (_, spent) = spent(&system.pids(), || closed::produce(address, &work))?;
+            Ok(costs(&spent, requests * bytes, requests))
+        })
+    };
+    let plain = run(system.address(), &format!("plain-{name}"))?;
+    Ok(beside(run(&system.client_address(system.address()), &format!("tls-{name}"))?, &plain))
 }
 
 fn fetch(system: &System, scale: &Scale, round: usize) -> Result<Found> {

@@ -1,12 +1,12 @@
 //! Transactions of a few records: their cost, and the time until a commit is decided.
 
-use super::{KAFKA, Run, Scale, Work, at_most, with_topic};
+use super::{Goal, KAFKA, Run, Scale, TUNED_KAFKA, Work, at_most, with_topic};
 use crate::load::closed::histogram;
 use crate::load::topics;
 use crate::load::wire::{Wire, accepted, name};
-use crate::measure::{Spent, spent};
+use crate::measure::spent;
 use crate::record::Found;
-use crate::system::System;
+use crate::system::{System, Tuning};
 use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -14,11 +14,15 @@ use kafka_protocol::messages::{
     EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest, ProducerId, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use storage::batch::{BatchBuilder, ProducerFields};
 use storage::compress::Compression;
 
+/// By default, a Produce waits for 20 ms if the markers of its producer's last transaction are still being written.
+pub const TUNING: Tuning = &[("add.partitions.to.txn.retry.backoff.ms", "1")];
+
 const COLUMNS: &[&str] = &["transactions/s", "CPU µs/transaction", "commit p50 µs", "commit p99 µs"];
+const PACED_COLUMNS: &[&str] = &["CPU µs/transaction", "commit p50 µs", "commit p99 µs", "p50 µs", "p99 µs"];
 const PRODUCERS: i32 = 8;
 const RECORD_BYTES: usize = 1 << 10;
 /// Versions of a client that uses the next epoch after each transaction (KIP-890).
@@ -30,15 +34,14 @@ const FIND_COORDINATOR: i16 = 3;
 const fn work(
     id: &'static str,
     title: &'static str,
-    goals: &'static [super::Goal],
+    goals: &'static [Goal],
     run: fn(&System, &Scale, usize) -> Result<Found>,
 ) -> Work {
     Work { id, row: 16, title, columns: COLUMNS, goals, run: Run::Shared(run) }
 }
 
-const CPU: &[super::Goal] = &[at_most("CPU µs/transaction", 0.25, KAFKA)];
-const CPU_AND_LATENCY: &[super::Goal] =
-    &[at_most("CPU µs/transaction", 0.25, KAFKA), at_most("commit p50 µs", 0.5, KAFKA)];
+const CPU: &[Goal] =
+    &[at_most("CPU µs/transaction", 0.25, KAFKA), at_most("CPU µs/transaction", 0.25, TUNED_KAFKA)];
 
 pub const ONE_NODE: &[Work] = &[
     work("transactions-1", "1 record per transaction, 8 producers", CPU, |system, scale, round| {
@@ -50,56 +53,111 @@ pub const ONE_NODE: &[Work] = &[
     work("transactions-100", "100 records per transaction, 8 producers", CPU, |system, scale, round| {
         transactions(system, scale, round, 100)
     }),
+    Work {
+        id: "transactions-paced",
+        row: 16,
+        title: "400 transactions/s of 10 records, 8 producers",
+        columns: PACED_COLUMNS,
+        goals: &[],
+        run: Run::Shared(|system, scale, round| paced(system, scale, round, 400)),
+    },
 ];
 
 pub const THREE_NODES: &[Work] = &[
     work(
         "replicated-transactions-1",
         "1 record per transaction, 3 replicas, 8 producers",
-        CPU_AND_LATENCY,
+        CPU,
         |system, scale, round| transactions(system, scale, round, 1),
     ),
     work(
         "replicated-transactions-10",
         "10 records per transaction, 3 replicas, 8 producers",
-        CPU_AND_LATENCY,
+        CPU,
         |system, scale, round| transactions(system, scale, round, 10),
     ),
     work(
         "replicated-transactions-100",
         "100 records per transaction, 3 replicas, 8 producers",
-        CPU_AND_LATENCY,
+        CPU,
         |system, scale, round| transactions(system, scale, round, 100),
     ),
+    Work {
+        id: "replicated-transactions-paced",
+        row: 16,
+        title: "100 transactions/s of 10 records, 3 replicas, 8 producers",
+        columns: PACED_COLUMNS,
+        goals: &[at_most("commit p50 µs", 0.5, KAFKA), at_most("commit p50 µs", 0.5, TUNED_KAFKA)],
+        run: Run::Shared(|system, scale, round| paced(system, scale, round, 100)),
+    },
 ];
 
+/// Each producer begins a transaction as soon as it has committed the last one.
 fn transactions(system: &System, scale: &Scale, round: usize, records: usize) -> Result<Found> {
-    let topic = format!("transactions-{records}-{round}");
-    with_topic(system, &topic, PRODUCERS, |leaders| {
+    let at_once = |_, begun: Instant| Some(Instant::now()).filter(|now| *now < begun + scale.duration);
+    Ok(measure(system, &format!("transactions-{records}-{round}"), records, at_once)?.0)
+}
+
+/// The producers begin their transactions in turn, at a fixed total rate.
+fn paced(system: &System, scale: &Scale, round: usize, per_second: u32) -> Result<Found> {
+    let on_time = |number: u32, begun: Instant| {
+        let delay = Duration::from_secs(number.into()) / per_second;
+        (delay < scale.duration).then(|| begun + delay)
+    };
+    let (found, latencies) = measure(system, &format!("transactions-paced-{round}"), 10, on_time)?;
+    Ok(found.with_latency(&latencies))
+}
+
+/// `due` gets the number of a transaction among those of all producers, and the start of the measurement. It returns
+/// the time at which that transaction begins, or `None` at the end. The latencies are those of whole transactions.
+fn measure(
+    system: &System,
+    topic: &str,
+    records: usize,
+    due: impl Fn(u32, Instant) -> Option<Instant> + Sync,
+) -> Result<(Found, Histogram<u64>)> {
+    with_topic(system, topic, PRODUCERS, |leaders| {
         let producers = leaders
             .iter()
             .zip(0..)
-            .map(|(leader, partition)| Producer::start(system.address(), leader, &topic, partition));
+            .map(|(leader, partition)| Producer::start(system.address(), leader, topic, partition));
         let producers = producers.collect::<Result<Vec<_>>>()?;
-        let end = Instant::now() + scale.duration;
-        let (latencies, spent) = spent(&system.pids(), || run_all(producers, records, end))?;
-        let Spent { wall, cpu, .. } = spent;
-        let count = latencies.len() as f64;
-        Ok(Found::default()
-            .with("transactions/s", count / wall.as_secs_f64())
-            .with("CPU µs/transaction", cpu.as_secs_f64() * 1e6 / count)
-            .with("commit p50 µs", latencies.value_at_percentile(50.0) as f64 / 1e3)
-            .with("commit p99 µs", latencies.value_at_percentile(99.0) as f64 / 1e3))
+        let begun = Instant::now();
+        let run = || run_all(producers, records, &|number| due(number, begun));
+        let (Latencies { commits, transactions }, spent) = spent(&system.pids(), run)?;
+        let count = commits.len() as f64;
+        let found = Found::default()
+            .with("transactions/s", count / spent.wall.as_secs_f64())
+            .with("CPU µs/transaction", spent.cpu.as_secs_f64() * 1e6 / count)
+            .with_percentiles("commit ", &commits);
+        Ok((found, transactions))
     })
 }
 
-fn run_all(producers: Vec<Producer>, records: usize, end: Instant) -> Result<Histogram<u64>> {
+type Schedule<'a> = &'a (dyn Fn(u32) -> Option<Instant> + Sync);
+
+struct Latencies {
+    commits: Histogram<u64>,
+    /// From the time at which a transaction was due. Kafka finishes a commit after its response, and the next Produce
+    /// waits for that.
+    transactions: Histogram<u64>,
+}
+
+impl Latencies {
+    fn new() -> Latencies {
+        Latencies { commits: histogram(), transactions: histogram() }
+    }
+}
+
+fn run_all(producers: Vec<Producer>, records: usize, due: Schedule<'_>) -> Result<Latencies> {
     std::thread::scope(|scope| {
-        let start = |producer: Producer| scope.spawn(move || producer.run(records, end));
+        let start = |producer: Producer| scope.spawn(move || producer.run(records, due));
         let threads: Vec<_> = producers.into_iter().map(start).collect();
-        let mut all = histogram();
+        let mut all = Latencies::new();
         for thread in threads {
-            all.add(thread.join().expect("a producer does not panic")?)?;
+            let own = thread.join().expect("a producer does not panic")?;
+            all.commits.add(own.commits)?;
+            all.transactions.add(own.transactions)?;
         }
         Ok(all)
     })
@@ -140,14 +198,15 @@ impl Producer {
         Ok(producer)
     }
 
-    /// Commits transactions until `end`. Returns the latencies of the commits.
-    fn run(mut self, records: usize, end: Instant) -> Result<Histogram<u64>> {
-        let mut latencies = histogram();
-        while Instant::now() < end {
+    fn run(mut self, records: usize, due: Schedule<'_>) -> Result<Latencies> {
+        let mut latencies = Latencies::new();
+        for due in (self.partition as u32..).step_by(PRODUCERS as usize).map_while(due) {
+            std::thread::sleep(due.saturating_duration_since(Instant::now()));
             self.produce(records)?;
             let begun = Instant::now();
             self.commit()?;
-            latencies.saturating_record(begun.elapsed().as_nanos() as u64);
+            latencies.commits.saturating_record(begun.elapsed().as_nanos() as u64);
+            latencies.transactions.saturating_record(due.elapsed().as_nanos() as u64);
         }
         Ok(latencies)
     }

@@ -20,11 +20,12 @@ pub fn warm_round(
     round: usize,
     run: impl Fn(usize) -> Result<Found>,
 ) -> Result<Found> {
-    if system.kind != Kind::Kafka {
+    if !matches!(system.kind, Kind::Kafka | Kind::TunedKafka(_)) {
         return run(round);
     }
     // A new cluster takes longer: each node compiles the code that all workloads use, on the same cores.
-    let first_deadline = system.started + scale.max_warm_up * (1 + system.nodes() as u32);
+    let first_deadline =
+        *system.first_round.get_or_init(Instant::now) + scale.max_warm_up * (1 + system.nodes() as u32);
     let (pids, deadline) = (system.pids(), first_deadline.max(Instant::now() + scale.max_warm_up));
     let mut number = round;
     loop {

@@ -5,7 +5,7 @@ use crate::load::open::{self, Rate};
 use crate::load::{batch, closed, topics};
 use crate::measure::spent;
 use crate::record::Found;
-use crate::system::{System, Zones};
+use crate::system::{System, Tuning, Zones};
 use anyhow::Result;
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
@@ -14,6 +14,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 pub const ROW: u8 = 27;
+/// By default, Kafka replicates about one small socket buffer per round trip. These values let the kernel size the
+/// buffers, as Drave does.
+pub const TUNING: Tuning = &[
+    ("socket.send.buffer.bytes", "-1"),
+    ("socket.receive.buffer.bytes", "-1"),
+    ("replica.socket.receive.buffer.bytes", "-1"),
+];
 const PARTITIONS: usize = 8;
 const DEPTH: usize = 5;
 /// An open loop ends early once this many requests are unanswered. A longer backlog could take minutes to drain.
