@@ -156,6 +156,11 @@ def sqs_suite(variable: str) -> None:
     debian("iproute2", "ip")
 
 
+def opentofu() -> None:
+    conda_directory("DRAVE_OPENTOFU", "opentofu", "opentofu terraform-provider-aws=6")
+    debian("iproute2", "ip")
+
+
 def docker() -> None:
     if shell("docker info && { docker compose version || docker-compose version; }").status:
         raise Missing("there is no Docker engine with Compose", IS_CI)
@@ -204,6 +209,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "Karapace": partial(installed, "DRAVE_KARAPACE"),
     "Kerberos": kerberos,
     "Kubernetes": partial(conda_directory, "DRAVE_KUBERNETES", "kubernetes", KUBERNETES),
+    "OpenTofu": opentofu,
     "Protobuf files": protobuf_files,
     "Python clients": python_clients,
     "Python linters": python_linters,
@@ -236,6 +242,7 @@ WEIGHTS = {
     "Kafka cluster": 4,
     "Kafka tools": 2,
     "Karapace": 2,
+    "OpenTofu": 2,
     "Python clients": 1,
     "S3 servers": 2,
     # `cargo install` from a clone compiles on all cores.

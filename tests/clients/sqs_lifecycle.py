@@ -1,4 +1,4 @@
-"""Uses every supported action and the features of queues, with each request on another node.
+"""Uses the actions of workers and the features of queues, with each request on another node.
 
 usage: sqs_lifecycle.py URLS
 """

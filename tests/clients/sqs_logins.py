@@ -11,9 +11,11 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from sqs_support import (
+    COUNTS,
     URLS,
     Queue,
     RoundRobin,
+    arn_of,
     bodies,
     catch_up,
     create,
@@ -22,7 +24,9 @@ from sqs_support import (
     error_of,
     exchange,
     headers_for,
+    last_move,
     receipts,
+    redrive_policy,
     refused,
     set_password,
     until,
@@ -84,9 +88,37 @@ def permissions(alice: RoundRobin) -> None:
         refused("AccessDenied", queue.send_message, MessageBody=BODY, DelaySeconds=1)
         refused("AccessDenied", queue.set_queue_attributes, Attributes={"DelaySeconds": "1"})
         refused("AccessDenied", queue.attributes, "VisibilityTimeout")
+        refused("AccessDenied", queue.list_queue_tags)
+        refused("AccessDenied", queue.tag_queue, Tags={"a": "b"})
         refused("AccessDenied", queue.purge_queue)
         refused("AccessDenied", queue.delete_queue)
         queue.delete(*queue.take(1))
+
+
+def redrives(carol: RoundRobin) -> None:
+    for name in ("jobs", "failed"):
+        drave(f"queue create {name} --group {name}")
+        drave(f"acl add User:carol --operation read --topic {name}")
+        drave(f"acl add User:carol --operation read,alter-configs --group {name}")
+    drave("produce jobs", b"job\n")
+    catch_up(carol)
+    jobs, policy = Queue(carol, "jobs"), {"RedrivePolicy": redrive_policy("failed", 1)}
+    assert "Write" in refused("AccessDenied", jobs.set_queue_attributes, Attributes=policy)
+
+    drave("acl add User:carol --operation write --topic failed")
+    catch_up(carol)
+    jobs.set_queue_attributes(Attributes=policy)
+    catch_up(carol)
+    jobs.hide(*jobs.take(1), 0)
+    until("the dead letter", lambda: Queue(carol, "failed").attributes(COUNTS[0]) == {COUNTS[0]: "1"})
+    for destination in ({}, {"DestinationArn": arn_of("jobs")}):
+        error = refused("AccessDenied", carol.start_message_move_task, SourceArn=arn_of("failed"), **destination)
+        assert "Write" in error
+
+    drave("acl add User:carol --operation write --topic jobs")
+    carol.start_message_move_task(SourceArn=arn_of("failed"))
+    last_move(carol, "failed", "COMPLETED")
+    assert bodies(jobs.take(1)) == ["job"]
 
 
 def receipt_of_another_user(alice: RoundRobin, bob: RoundRobin) -> None:
@@ -125,6 +157,7 @@ def main() -> None:
     for url in URLS:
         signatures(url, secrets["alice"])
     permissions(alice)
+    redrives(RoundRobin("carol", set_password("carol", "first-password")))
     receipt_of_another_user(alice, bob)
     quota(alice, bob)
 

@@ -29,17 +29,7 @@ from sqs_support import (
     values_in,
 )
 
-UNSUPPORTED = [
-    "AddPermission",
-    "CancelMessageMoveTask",
-    "ListDeadLetterSourceQueues",
-    "ListMessageMoveTasks",
-    "ListQueueTags",
-    "RemovePermission",
-    "StartMessageMoveTask",
-    "TagQueue",
-    "UntagQueue",
-]
+UNSUPPORTED = ["AddPermission", "RemovePermission"]
 JOB = b'{"QueueUrl": "jobs", "MessageBody": "job"}'
 SEND = headers_for("SendMessage")
 
@@ -71,11 +61,12 @@ def unsupported(queue: Queue) -> None:
         assert action in refused_http("UnsupportedOperation", headers_for(action), JOB)
     for name in ("RedrivePolicy", "Policy", "FifoQueue", "KmsMasterKeyId", "MaximumMessageSize", "Unknown"):
         attributes = {"DelaySeconds": "5", name: "1"}
-        assert name in refused("InvalidAttributeName", queue.set_queue_attributes, Attributes=attributes)
-        assert name in refused("InvalidAttributeName", create, sqs, "new", **attributes)
+        code = "InvalidAttributeName" if name == "Unknown" else "InvalidAttributeValue"
+        assert name in refused(code, queue.set_queue_attributes, Attributes=attributes)
+        assert name in refused(code, create, sqs, "new", **attributes)
     assert "Unknown" in refused("InvalidAttributeName", queue.attributes, "Unknown")
     assert ".fifo" in refused("InvalidParameterValue", create, sqs, "new.fifo")
-    assert "tags" in refused("UnsupportedOperation", sqs.create_queue, QueueName="new", tags={"a": "b"})
+    assert "tag" in refused("InvalidParameterValue", sqs.create_queue, QueueName="new", tags={"": "b"})
     error = refused("InvalidParameterValue", queue.send_message, MessageBody="job", MessageDeduplicationId="1")
     assert "MessageDeduplicationId" in error
     refused("QueueNameExists", create, sqs, "jobs", DelaySeconds="5")

@@ -6,6 +6,7 @@ authority of HTTPS endpoints, and DRAVE_MONITORING_URLS the listeners for health
 
 import base64
 import itertools
+import json
 import os
 import struct
 import subprocess
@@ -117,6 +118,25 @@ def receipt_of(message: Message) -> Receipt:
 
 def create(sqs: Any, name: str, **attributes: str) -> Queue:
     return Queue(sqs, sqs.create_queue(QueueName=name, Attributes=attributes)["QueueUrl"])
+
+
+def arn_of(name: str) -> str:
+    return f"arn:aws:sqs:us-east-1:123456789012:{name}"
+
+
+def redrive_policy(name: str, receives: int) -> str:
+    return json.dumps({"deadLetterTargetArn": arn_of(name), "maxReceiveCount": receives}, separators=(",", ":"))
+
+
+def last_move(sqs: Any, source: str, *statuses: str) -> dict[str, Any]:
+    """Waits until the newest move task of a queue has one of these statuses."""
+
+    def probe() -> dict[str, Any] | None:
+        [task] = sqs.list_message_move_tasks(SourceArn=arn_of(source))["Results"]
+        assert task["Status"] in ("RUNNING", "CANCELLING", *statuses), task
+        return task if task["Status"] in statuses else None
+
+    return until(f"a move task that is {statuses}", probe)
 
 
 def bodies(messages: list[Message]) -> list[str]:

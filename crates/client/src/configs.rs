@@ -3,6 +3,7 @@
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use clap::ValueEnum;
+use config::ListChange;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsSynonym,
@@ -16,6 +17,8 @@ use transport::wire::text;
 
 const SET: i8 = 0;
 const RESET: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
 
 /// A kind of resource with settings, and its number in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -171,6 +174,24 @@ impl ClusterClient {
         reset: &[String],
     ) -> Result<(), ClientError> {
         self.alter_configs(owner, name, alterations(values, reset), false).await
+    }
+
+    /// Adds items to a list, or removes them. Concurrent changes of other items are kept.
+    pub async fn change_list(
+        &mut self,
+        owner: ConfigOwner,
+        name: &str,
+        (key, change): (&str, ListChange),
+        items: &[String],
+    ) -> Result<(), ClientError> {
+        if items.is_empty() {
+            return Ok(());
+        }
+        let change = AlterableConfig::default()
+            .with_name(text(key))
+            .with_config_operation(if change == ListChange::Append { APPEND } else { SUBTRACT })
+            .with_value(Some(text(items.join(","))));
+        self.alter_configs(owner, name, vec![change], false).await
     }
 
     /// Fails if [`ClusterClient::set_configs`] would fail.

@@ -1,5 +1,5 @@
 //! A client for the commands, the console, the SQS listener and mirrors. It works with any Kafka cluster, by public
-//! APIs alone. Only `queue_plan`, `reopen` and `private_calls` need Drave.
+//! APIs alone. Only `queue_*`, `reopen` and `private_calls` need Drave.
 //!
 //! ```text
 //!   commands ─┬─► ClusterClient ──► ClientConnection ─┬─► Dialer: over the network
@@ -17,6 +17,7 @@ mod features;
 mod group_samples;
 mod groups;
 mod idempotence;
+pub mod letter_headers;
 mod link;
 mod membership;
 mod moves;
@@ -24,6 +25,7 @@ mod offsets;
 mod outcomes;
 mod planned_resource;
 mod private_calls;
+mod queue_parts;
 mod queue_plan;
 mod quorum;
 mod quotas;
@@ -59,7 +61,10 @@ pub use moves::{DescribedLogDir, ElectionKind, LogDirReplica, OngoingMove, Parti
 pub use offsets::OffsetAt;
 pub use outcomes::ItemOutcomes;
 pub use planned_resource::PlannedResource;
-pub use queue_plan::{FOREVER, QueuePlan, QueuePlanError, QueueSpec, sqs_schedule_name};
+pub use queue_parts::{QueueInventory, QueuePart, QueueRemoval};
+pub use queue_plan::{
+    FOREVER, QueuePlan, QueuePlanError, QueueSpec, sqs_dead_letter_name, sqs_schedule_name,
+};
 pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};

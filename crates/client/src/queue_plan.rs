@@ -4,7 +4,8 @@ use crate::{ClientError, ClusterClient, ConfigOwner, Destination, PlannedResourc
 use common::problems::{abridged, shell_word};
 use common::types::{ErrorCode, counted};
 use config::{
-    DEAD_LETTER_TOPIC, QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy,
+    DEAD_LETTER_TOPIC, MAX_RECEIVES, QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY,
+    TopicPolicy,
 };
 use std::time::Duration;
 use tokio::time::timeout;
@@ -34,6 +35,11 @@ pub const FOREVER: Duration = Duration::MAX;
 /// The schedule topic for the messages that SQS clients send to a queue with a delay.
 pub fn sqs_schedule_name(queue: &str) -> String {
     format!("delay.sqs.{queue}")
+}
+
+/// The dead-letter topic of a queue from CreateQueue, unless its redrive policy names another queue.
+pub fn sqs_dead_letter_name(queue: &str) -> String {
+    format!("dlq.sqs.{queue}")
 }
 
 /// The wanted queue. `None` keeps the value of an existing queue, and gives a new one the default.
@@ -98,6 +104,7 @@ impl QueuePlan {
                 "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
             )));
         }
+        refuse_override_of_policy(&group, options)?;
         // Every earlier run of this command has set a dead-letter topic.
         let is_new = group.own(DEAD_LETTER_TOPIC).is_none() && !has_started(cluster, &options.group).await;
         plan_group(&mut group, options, &name, level);
@@ -106,12 +113,15 @@ impl QueuePlan {
 
         let mut warnings = adopt_layout(cluster, &mut queue).await?;
         let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
-        plan_dead_letters(&mut dead_letters, &queue);
-        dead_letters.check(cluster).await?;
         warnings.extend(queue_warnings(&queue, &options.group));
         warnings.extend(group_warnings(&group, is_new, level));
-        warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
-        warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
+        // The dead-letter queue of a redrive policy is a queue of its own.
+        if group.own(MAX_RECEIVES).and(dead_letters.own(QUEUE_GROUPS)).is_none() {
+            plan_dead_letters(&mut dead_letters, &queue);
+            dead_letters.check(cluster).await?;
+            warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
+            warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
+        }
         let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
         Ok(QueuePlan {
             is_started_by_broker: level >= LONG_TIMES_SINCE,
@@ -127,6 +137,19 @@ impl QueuePlan {
     /// The queue comes last, so that an interruption leaves no queue that drops failed jobs.
     pub fn steps(&self) -> [&PlannedResource; 3] {
         [&self.dead_letters, &self.group, &self.queue]
+    }
+
+    /// Plans only a dead-letter topic, for a queue that exists.
+    pub async fn dead_letter_topic(
+        cluster: &mut ClusterClient,
+        queue: &str,
+        name: &str,
+    ) -> Result<PlannedResource, QueuePlanError> {
+        let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, queue).await?;
+        adopt_layout(cluster, &mut queue).await?;
+        let mut topic = PlannedResource::read(cluster, ConfigOwner::Topic, name).await?;
+        plan_dead_letters(&mut topic, &queue);
+        Ok(topic)
     }
 
     /// Has the coordinator start a group in its queue. Fails with UNKNOWN_TOPIC_OR_PARTITION until it knows the queue.
@@ -169,6 +192,21 @@ async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Resul
         )));
     }
     Ok(())
+}
+
+/// The redrive policy would take precedence over these options, or be left half changed.
+fn refuse_override_of_policy(group: &PlannedResource, options: &QueueSpec) -> Result<(), QueuePlanError> {
+    let named = options.dead_letter_topic.as_deref();
+    let changes_topic = named.is_some() && named != group.own(DEAD_LETTER_TOPIC);
+    let changes_retries = options.attempts.is_some() || options.retry_for.is_some();
+    if group.own(MAX_RECEIVES).is_none() || !(changes_topic || changes_retries) {
+        return Ok(());
+    }
+    Err(QueuePlanError::Refused(format!(
+        "the RedrivePolicy of group {} sets its attempts and its dead-letter queue: change or remove it with \
+         SetQueueAttributes",
+        group.name
+    )))
 }
 
 /// In doubt it has, so that the group keeps its behaviour.

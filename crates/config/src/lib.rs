@@ -30,6 +30,7 @@ mod offset_reset;
 mod pattern;
 mod priorities;
 mod read;
+mod redrive_policy;
 mod released;
 mod rules;
 mod secret_mistakes;
@@ -65,6 +66,7 @@ pub use offset_reset::AutoOffsetReset;
 pub use pattern::{configured_pattern, whole_match, without_quotes};
 pub use priorities::TopicPriorities;
 pub use read::QuorumVoter;
+pub use redrive_policy::{MAX_RECEIVES, RedrivePolicy};
 pub use secret_mistakes::{BACKUP_KEY, SecretMistake};
 pub use security::{Secret, SecurityConfig};
 pub use settings::{

@@ -4,104 +4,177 @@ use crate::call::{SqsCall, SqsReply, reply};
 use crate::caller::{check_partition, offline};
 use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::message::{MAX_BYTES, MAX_DELAY_SECONDS};
-use crate::queue::{ACCOUNT, DELAY, SqsQueue, VISIBILITY_TIMEOUT, WAIT, by_leader};
+use crate::queue::{DELAY, MAX_SIZE, SqsQueue, VISIBILITY_TIMEOUT, WAIT, arn_of, by_leader};
+use crate::redrive;
 use crate::request::{SqsRequest, names, pairs};
 use client::{ClientError, ClusterClient, ConfigOwner, PlannedResource};
+use config::{MAX_RECEIVES, RedrivePolicy};
 use metadata::change::Operation;
 use metadata::image::TopicImage;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use transport::wire::leases::{LeaseAction, LeaseRequest, MAX_DURATION_MS, MAX_WAIT_MS};
 
 const TTL: &str = "drave.share.ttl.ms";
-/// Each attribute with its group setting, and its values in seconds.
-const SETTINGS: [(&str, &str, RangeInclusive<u32>); 4] = [
-    ("DelaySeconds", DELAY, 0..=MAX_DELAY_SECONDS),
-    ("MessageRetentionPeriod", TTL, 60..=14 * 24 * 60 * 60),
-    ("ReceiveMessageWaitTimeSeconds", WAIT, 0..=MAX_WAIT_MS / 1000),
-    ("VisibilityTimeout", VISIBILITY_TIMEOUT, 0..=MAX_DURATION_MS / 1000),
+const SIZE: &str = "MaximumMessageSize";
+/// Each numeric attribute with its group setting, its values, and the setting's value for an attribute of 1.
+const SETTINGS: [(&str, &str, RangeInclusive<u32>, usize); 5] = [
+    ("DelaySeconds", DELAY, 0..=MAX_DELAY_SECONDS, 1000),
+    (SIZE, MAX_SIZE, 1024..=MAX_BYTES as u32, 1),
+    ("MessageRetentionPeriod", TTL, 60..=14 * 24 * 60 * 60, 1000),
+    ("ReceiveMessageWaitTimeSeconds", WAIT, 0..=MAX_WAIT_MS / 1000, 1000),
+    ("VisibilityTimeout", VISIBILITY_TIMEOUT, 0..=MAX_DURATION_MS / 1000, 1000),
 ];
+const REDRIVE_POLICY: &str = "RedrivePolicy";
 const VISIBLE: &str = "ApproximateNumberOfMessages";
 const HIDDEN: &str = "ApproximateNumberOfMessagesNotVisible";
 const DELAYED: &str = "ApproximateNumberOfMessagesDelayed";
-const MAX_SIZE: &str = "MaximumMessageSize";
 const ARN: &str = "QueueArn";
-/// The other attributes that AWS defines, with the way to get their effect. Reading an unsupported one returns nothing.
-const UNSETTABLE: [(&[&str], &str); 6] = [
-    (&[VISIBLE, HIDDEN, DELAYED, ARN, "CreatedTimestamp", "LastModifiedTimestamp"], "it is read-only"),
-    (&[MAX_SIZE], "set max.message.bytes on the queue's topics instead"),
-    (&["Policy"], "use drave acl add instead"),
+const READ_ONLY: [&str; 6] = [VISIBLE, HIDDEN, DELAYED, ARN, "CreatedTimestamp", "LastModifiedTimestamp"];
+/// The other attributes that AWS defines. Each has the value that asks for nothing, as an empty one does, and the way
+/// to get the effect of the other values. They are not stored, and reading one returns nothing.
+const NEUTRAL: [(&str, &str, &str); 9] = [
+    ("ContentBasedDeduplication", "false", NO_FIFO),
+    ("DeduplicationScope", "", NO_FIFO),
+    ("FifoQueue", "false", NO_FIFO),
+    ("FifoThroughputLimit", "", NO_FIFO),
+    ("KmsDataKeyReusePeriodSeconds", "300", NO_ENCRYPTION),
+    ("KmsMasterKeyId", "", NO_ENCRYPTION),
+    ("Policy", "{}", "use drave acl add instead"),
     (
-        &["RedrivePolicy", "RedriveAllowPolicy"],
-        "limit the attempts with drave queue create --attempts instead",
+        "RedriveAllowPolicy",
+        r#"{"redrivePermission":"allowAll"}"#,
+        "limit Write on the queue with drave acl add instead",
     ),
-    (&["FifoQueue", "ContentBasedDeduplication", "DeduplicationScope", "FifoThroughputLimit"], NO_FIFO),
-    (
-        &["KmsMasterKeyId", "KmsDataKeyReusePeriodSeconds", "SqsManagedSseEnabled"],
-        "encrypt the brokers' disks instead",
-    ),
+    ("SqsManagedSseEnabled", "false", NO_ENCRYPTION),
 ];
+const NO_ENCRYPTION: &str = "encrypt the brokers' disks instead";
 pub const NO_FIFO: &str =
     "Drave has no FIFO queues, but drave queue create --order key orders by MessageGroupId";
 /// The bytes that a batch, a key and the headers of this package can add to a message without attributes.
 const RECORD_OVERHEAD: usize = 512;
 
-/// A valid attribute of a request.
-pub struct QueueAttribute {
-    pub name: &'static str,
-    pub key: &'static str,
-    pub ms: u32,
+/// The valid attributes of a request, without the neutral ones.
+#[derive(Clone, Default)]
+pub struct QueueAttributes {
+    /// Each name with its group setting and the value of that.
+    numbers: Vec<(&'static str, &'static str, usize)>,
+    /// `Some(None)` asks for no policy.
+    pub redrive: Option<Option<RedrivePolicy>>,
 }
 
-pub fn to_set(request: &SqsRequest) -> SqsResult<Vec<QueueAttribute>> {
-    let valid = |(name, value): &(String, String)| {
-        let Some((name, key, range)) = SETTINGS.into_iter().find(|(known, ..)| known == name) else {
-            return Err(SqsCode::InvalidAttributeName
-                .because(format!("cannot set the attribute {name}: {}", advice_for(name)?)));
-        };
-        let (least, most) = (range.start(), range.end());
-        let invalid = || {
-            SqsCode::InvalidAttributeValue
-                .because(format!("{name} must be from {least} to {most}, but is {value}"))
-        };
-        let seconds: u32 =
-            value.parse().ok().filter(|seconds| range.contains(seconds)).ok_or_else(invalid)?;
-        Ok(QueueAttribute { name, key, ms: seconds * 1000 })
-    };
-    pairs("Attributes", &request.attributes, 32)?.iter().map(valid).collect()
+pub fn to_set(request: &SqsRequest) -> SqsResult<QueueAttributes> {
+    let mut attributes = QueueAttributes::default();
+    for (name, value) in pairs("Attributes", &request.attributes, 32)? {
+        if let Some((name, key, range, unit)) = SETTINGS.into_iter().find(|(known, ..)| known == name) {
+            let (least, most) = (range.start(), range.end());
+            let invalid = || {
+                SqsCode::InvalidAttributeValue
+                    .because(format!("{name} must be from {least} to {most}, but is {value}"))
+            };
+            let number: u32 = value.parse().ok().filter(|it| range.contains(it)).ok_or_else(invalid)?;
+            attributes.numbers.push((name, key, number as usize * unit));
+        } else if name == REDRIVE_POLICY {
+            attributes.redrive = Some(redrive::parse(value)?);
+        } else {
+            require_neutral(name, value)?;
+        }
+    }
+    Ok(attributes)
 }
 
-fn advice_for(name: &str) -> SqsResult<&'static str> {
-    let found = UNSETTABLE.into_iter().find(|(names, _)| names.contains(&name)).map(|(_, advice)| advice);
-    found.ok_or_else(|| SqsCode::InvalidAttributeName.because(format!("queues have no attribute {name:?}")))
+fn require_neutral(name: &str, value: &str) -> SqsResult<()> {
+    if READ_ONLY.contains(&name) {
+        return Err(SqsCode::InvalidAttributeName.because(format!("the attribute {name} is read-only")));
+    }
+    let (_, neutral, advice) =
+        NEUTRAL.into_iter().find(|(known, ..)| *known == name).ok_or_else(|| unknown(name))?;
+    // All neutral values are JSON, whose spacing varies. Python spells its flags with a capital.
+    let meaning = |text: &str| text.to_ascii_lowercase().parse::<Value>().ok();
+    if value.is_empty() || meaning(value).is_some_and(|it| Some(it) == meaning(neutral)) {
+        return Ok(());
+    }
+    Err(SqsCode::InvalidAttributeValue
+        .because(format!("cannot set the attribute {name} to this value: {advice}")))
+}
+
+fn unknown(name: &str) -> SqsError {
+    SqsCode::InvalidAttributeName.because(format!("queues have no attribute {name:?}"))
+}
+
+impl QueueAttributes {
+    /// The group settings for a queue whose size limit is `present_size`. An unchanged limit is left out, so that it
+    /// needs no feature level.
+    pub fn settings(&self, present_size: usize) -> Vec<(&'static str, String)> {
+        let numbers =
+            self.numbers.iter().filter(|(_, key, value)| (*key, *value) != (MAX_SIZE, present_size));
+        let policy = self.redrive.iter().flatten().flat_map(redrive::settings);
+        numbers.map(|(_, key, value)| (*key, value.to_string())).chain(policy).collect()
+    }
+
+    /// The name of an attribute for which the queue has another value.
+    pub fn difference(&self, queue: &SqsQueue) -> Option<&'static str> {
+        let number = self.numbers.iter().find(|(_, key, value)| queue.number(key) != *value);
+        let has_other_policy = self.redrive.as_ref().is_some_and(|policy| *policy != queue.redrive_policy());
+        number.map(|(name, ..)| *name).or(has_other_policy.then_some(REDRIVE_POLICY))
+    }
+
+    fn size(&self) -> Option<usize> {
+        self.numbers.iter().find(|(name, ..)| *name == SIZE).map(|(.., bytes)| *bytes)
+    }
 }
 
 pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsResult<()> {
-    let values = Vec::from_iter(to_set(request)?.iter().map(|it| (it.key.to_owned(), it.ms.to_string())));
-    if values.is_empty() {
+    let wanted = to_set(request)?;
+    if request.attributes.as_ref().is_none_or(|attributes| attributes.0.is_empty()) {
         return Err(SqsCode::MissingParameter.because("Attributes is required, and cannot be empty"));
     }
+    call.require_on_group(Operation::AlterConfigs, &queue.group)?;
+    call.catch_up().await?;
+    let queue = queue.renewed(&call.image())?;
+    if let Some(Some(policy)) = &wanted.redrive {
+        redrive::check(call, queue.name(), &queue.group, policy).await?;
+    }
     call.administer(async move |cluster| {
-        Ok(cluster.set_configs(ConfigOwner::Group, &queue.group, &values, &[]).await?)
+        if let Some(size) = wanted.size()
+            && size > max_size_in(cluster, queue.name()).await?
+        {
+            return Err(SqsCode::InvalidAttributeValue.because(format!(
+                "{SIZE} needs a max.message.bytes of {} on the topics of queue {}: raise it with drave topic set",
+                size + RECORD_OVERHEAD,
+                queue.name()
+            )));
+        }
+        let (mut values, mut reset) = (wanted.settings(queue.number(MAX_SIZE)), vec![]);
+        if wanted.redrive == Some(None) && queue.redrive_policy().is_some() {
+            values.push(redrive::own_dead_letter_topic(cluster, queue.name()).await?);
+            reset.push(MAX_RECEIVES.to_owned());
+        }
+        let values = Vec::from_iter(values.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        Ok(cluster.set_configs(ConfigOwner::Group, &queue.group, &values, &reset).await?)
     })
     .await
 }
 
 pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsReply {
     let wanted = names("AttributeNames", &request.attribute_names)?;
-    let is_setting = |name: &str| SETTINGS.iter().any(|(known, ..)| *known == name);
-    wanted
-        .iter()
-        .filter(|name| *name != "All" && !is_setting(name))
-        .try_for_each(|name| advice_for(name).map(drop))?;
+    let stored = || SETTINGS.iter().map(|(name, ..)| *name).chain([REDRIVE_POLICY]);
+    let known = || stored().chain(READ_ONLY).chain(NEUTRAL.map(|(name, ..)| name)).chain(["All"]);
+    if let Some(name) = wanted.iter().find(|name| known().all(|known| known != *name)) {
+        return Err(unknown(name));
+    }
     let is_wanted = |name: &str| wanted.iter().any(|it| it == name || it == "All");
-    let mut values = BTreeMap::from([(ARN, format!("arn:aws:sqs:us-east-1:{ACCOUNT}:{}", queue.name()))]);
-    if SETTINGS.iter().any(|(name, ..)| is_wanted(name)) {
+    let mut values = BTreeMap::from([(ARN, arn_of(queue.name()))]);
+    // Senders may read these two without a permission on the group, as long as the queue has no redrive policy.
+    let needs_group =
+        |name: &&str| *name != SIZE && (*name != REDRIVE_POLICY || queue.redrive_policy().is_some());
+    if stored().filter(needs_group).any(is_wanted) {
         call.require_on_group(Operation::DescribeConfigs, &queue.group)?;
         // Without a TTL, a queue has no retention period.
-        let present = SETTINGS.iter().filter(|(_, key, _)| *key != TTL || !queue.setting(TTL).is_zero());
-        values.extend(present.map(|(name, key, _)| (*name, queue.setting(key).as_secs().to_string())));
+        let present = SETTINGS.iter().filter(|(_, key, ..)| *key != TTL || !queue.setting(TTL).is_zero());
+        values.extend(present.map(|(name, key, _, unit)| (*name, (queue.number(key) / unit).to_string())));
+        values.extend(queue.redrive_policy().map(|policy| (REDRIVE_POLICY, redrive::text(&policy))));
     }
     if is_wanted(VISIBLE) || is_wanted(HIDDEN) {
         let (visible, hidden) = count(call, &queue, LeaseAction::Count).await?;
@@ -111,13 +184,18 @@ pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
     if is_wanted(DELAYED) && !queue.schedule(&call.image()).is_some_and(|topic| topic.is_read_only()) {
         values.insert(DELAYED, count(call, &queue, LeaseAction::CountScheduled).await?.0.to_string());
     }
-    if is_wanted(MAX_SIZE) {
-        let bytes =
-            call.administer(async move |cluster| max_batch_bytes(cluster, queue.name()).await).await?;
-        values.insert(MAX_SIZE, bytes.saturating_sub(RECORD_OVERHEAD).min(MAX_BYTES).to_string());
+    if is_wanted(SIZE) {
+        let limit = queue.number(MAX_SIZE);
+        let room = call.administer(async move |cluster| max_size_in(cluster, queue.name()).await).await?;
+        values.insert(SIZE, room.min(limit).to_string());
     }
     values.retain(|name, _| is_wanted(name));
     reply(&if values.is_empty() { json!({}) } else { json!({ "Attributes": values }) })
+}
+
+/// The size of the largest message that fits into a topic.
+async fn max_size_in(cluster: &mut ClusterClient, topic: &str) -> SqsResult<usize> {
+    Ok(max_batch_bytes(cluster, topic).await?.saturating_sub(RECORD_OVERHEAD))
 }
 
 /// `max.message.bytes` of a topic.
@@ -128,7 +206,7 @@ pub async fn max_batch_bytes(cluster: &mut ClusterClient, topic: &str) -> Result
 }
 
 /// The waiting and the locked records of all partitions.
-async fn count(call: &SqsCall<'_>, queue: &SqsQueue, action: LeaseAction) -> SqsResult<(i64, i64)> {
+pub async fn count(call: &SqsCall<'_>, queue: &SqsQueue, action: LeaseAction) -> SqsResult<(i64, i64)> {
     loop {
         let topic = match action {
             LeaseAction::CountScheduled => queue.schedule(&call.image()),

@@ -30,6 +30,7 @@ pub enum SqsCode {
     ReceiptHandleIsInvalid,
     RequestExpired,
     RequestThrottled,
+    ResourceNotFoundException,
     SerializationException,
     ServiceUnavailable,
     SignatureDoesNotMatch,
@@ -53,7 +54,7 @@ impl SqsCode {
     pub fn status(self) -> u16 {
         match self {
             Self::AccessDenied | Self::MissingAuthenticationToken | Self::SignatureDoesNotMatch => 403,
-            Self::ReceiptHandleIsInvalid => 404,
+            Self::ReceiptHandleIsInvalid | Self::ResourceNotFoundException => 404,
             Self::ServiceUnavailable => 503,
             _ => 400,
         }

@@ -4,7 +4,8 @@
 //!   server ──► signature ──► request ──┬─► send ─────────────┐
 //!                                      ├─► receive ─► watch ─┼─► caller ──► the leaders: Produce, leases
 //!                                      ├─► acknowledge ──────┘
-//!                                      └─► manage, attributes ──► ClusterClient
+//!                                      ├─► moves ──► receive, send, acknowledge
+//!                                      └─► manage, attributes, redrive, tags ──► ClusterClient
 //! ```
 //! The handlers of those requests apply ACLs, quotas and validation, and write the audit log. This package keeps only
 //! connections, so any broker can answer any request.
@@ -16,19 +17,23 @@ mod attributes;
 mod batch;
 mod call;
 mod caller;
+mod dead_letters;
 mod error;
 mod host;
 mod manage;
 mod message;
 pub mod metrics;
+mod moves;
 mod queue;
 mod receipt;
 mod receive;
 mod recent;
+mod redrive;
 mod request;
 mod send;
 mod server;
 mod signature;
+mod tags;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

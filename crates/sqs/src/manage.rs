@@ -1,26 +1,37 @@
-//! CreateQueue, ListQueues, PurgeQueue and DeleteQueue.
+//! CreateQueue, ListQueues, ListDeadLetterSourceQueues, PurgeQueue and DeleteQueue.
 
-use crate::attributes::{self, NO_FIFO, QueueAttribute, max_batch_bytes};
+use crate::attributes::{self, NO_FIFO, max_batch_bytes};
 use crate::call::{RETRY_INTERVAL, SqsCall, SqsReply, reply};
 use crate::error::{SqsCode, SqsResult};
 use crate::message::MAX_BYTES;
 use crate::queue::{SqsQueue, listed_groups, other_queue_of};
+use crate::redrive;
 use crate::request::{SqsRequest, is_plain_name, within};
-use client::{ClusterClient, ConfigOwner, FOREVER, NamedPartition, OffsetAt, QueuePlan, QueueSpec, topics};
+use crate::tags::{self, TAGS};
+use client::{
+    ClientError, ClusterClient, FOREVER, NamedPartition, OffsetAt, QueueInventory, QueuePlan, QueueRemoval,
+    QueueSpec, sqs_dead_letter_name, topics,
+};
 use common::types::ErrorCode;
 use config::{DEAD_LETTER_TOPIC, QUEUE_GROUPS, SCHEDULE_TARGET};
+use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, TopicImage};
-use serde_json::json;
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// AWS's default for `MessageRetentionPeriod`.
 const RETENTION: Duration = Duration::from_hours(4 * 24);
 /// For the keys and headers of a full batch.
 const BATCH_OVERHEAD: usize = 64 << 10;
 const MAX_LISTED: u32 = 1_000;
+/// For the proof that a dead-letter topic is empty and unread. Without it, DeleteQueue keeps the topic.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(10);
+
+type GroupSetting = (&'static str, String);
 
 /// Can be repeated, and completes an interrupted creation.
 pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
@@ -28,28 +39,33 @@ pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
     if name.ends_with(".fifo") {
         return Err(SqsCode::InvalidParameterValue.because(format!("cannot create a .fifo queue: {NO_FIFO}")));
     }
-    if request.tags.as_ref().is_some_and(|tags| !tags.0.is_empty()) {
-        return Err(SqsCode::UnsupportedOperation.because("Drave does not support tags"));
-    }
-    let wanted = attributes::to_set(request)?;
+    let (wanted, tags) = (attributes::to_set(request)?, tags::of_request(request)?);
     let queue = match call.queue_named(name).await {
         Err(error) if error.code == SqsCode::QueueDoesNotExist => {
-            create_missing(call, name, attributes::to_set(request)?).await?;
+            if let Some(Some(policy)) = &wanted.redrive {
+                redrive::check(call, name, name, policy).await?;
+            }
+            let mut settings = wanted.settings(MAX_BYTES);
+            settings.extend((!tags.is_empty()).then(|| (TAGS, tags::items(&tags).join(","))));
+            create_missing(call, name, settings).await?;
             call.queue_named(name).await?
         }
         found => found?,
     };
-    if let Some(other) = wanted.iter().find(|it| queue.setting(it.key).as_millis() != u128::from(it.ms)) {
-        return Err(SqsCode::QueueNameExists.because(format!(
-            "queue {name} exists with another {}: change it with SetQueueAttributes",
-            other.name
-        )));
+    let differs =
+        |what: &str| Err(SqsCode::QueueNameExists.because(format!("queue {name} exists with {what}")));
+    if let Some(attribute) = wanted.difference(&queue) {
+        return differs(&format!("another {attribute}: change it with SetQueueAttributes"));
+    }
+    let present = tags::parse(queue.text(TAGS));
+    if tags.iter().any(|(key, value)| present.get(key) != Some(value)) {
+        return differs("other tags: change them with TagQueue");
     }
     schedule_of(call, &queue).await?;
     reply(&json!({ "QueueUrl": call.url_of(name) }))
 }
 
-async fn create_missing(call: &SqsCall<'_>, name: &str, attributes: Vec<QueueAttribute>) -> SqsResult<()> {
+async fn create_missing(call: &SqsCall<'_>, name: &str, settings: Vec<GroupSetting>) -> SqsResult<()> {
     if !is_plain_name(name) {
         return Err(SqsCode::InvalidParameterValue
             .because("QueueName must have 1 to 80 letters, digits, hyphens and underscores"));
@@ -62,12 +78,12 @@ async fn create_missing(call: &SqsCall<'_>, name: &str, attributes: Vec<QueueAtt
         // Workers count attempts themselves, and Celery's waiting tasks return at every visibility timeout.
         retry_for: Some(FOREVER),
         max_message_bytes: Some((MAX_BYTES + BATCH_OVERHEAD) as i32),
-        dead_letter_topic: Some(format!("dlq.sqs.{name}")),
+        dead_letter_topic: Some(sqs_dead_letter_name(name)),
         ..QueueSpec::default()
     };
     call.administer(async move |cluster| {
         // Several workers often create their queue at the same time.
-        while !try_create(cluster, &spec, &attributes, is_listed_elsewhere).await? {
+        while !try_create(cluster, &spec, &settings, is_listed_elsewhere).await? {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
         Ok(cluster
@@ -81,7 +97,7 @@ async fn create_missing(call: &SqsCall<'_>, name: &str, attributes: Vec<QueueAtt
 async fn try_create(
     cluster: &mut ClusterClient,
     spec: &QueueSpec,
-    attributes: &[QueueAttribute],
+    settings: &[GroupSetting],
     is_listed_elsewhere: bool,
 ) -> SqsResult<bool> {
     let (mut plan, name) = (QueuePlan::prepare(cluster, spec).await?, &spec.topic);
@@ -101,13 +117,17 @@ async fn try_create(
             taken(&format!("queue {name} exists, and has no share group"))
         };
     }
-    let has_other_settings = plan.group.has_own_settings()
-        && plan.group.own(DEAD_LETTER_TOPIC) != spec.dead_letter_topic.as_deref();
+    let dead_letter_queue = settings.iter().find(|(key, _)| *key == DEAD_LETTER_TOPIC).map(|(_, name)| name);
+    let dead_letters = dead_letter_queue.or(spec.dead_letter_topic.as_ref()).map(String::as_str);
+    let has_other_settings =
+        plan.group.has_own_settings() && plan.group.own(DEAD_LETTER_TOPIC) != dead_letters;
     if is_listed_elsewhere || has_other_settings || reads_other_topics(cluster, name, name).await? {
         return taken(&format!("group {name} has another purpose, and the queue would change its settings"));
     }
-    attributes.iter().for_each(|it| plan.group.set(it.key, it.ms.to_string()));
-    for resource in plan.steps() {
+    settings.iter().for_each(|(key, value)| plan.group.set(key, value.clone()));
+    plan.group.check(cluster).await?;
+    // A dead-letter queue replaces the dead-letter topic, which is the first step.
+    for resource in plan.steps().into_iter().skip(dead_letter_queue.is_some().into()) {
         if !resource.apply(cluster).await? {
             return Ok(false);
         }
@@ -151,23 +171,40 @@ pub async fn schedule_of(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Arc<
     })
 }
 
-/// `NextToken` is the name of the last listed queue.
 pub async fn list(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
-    let limit = within("MaxResults", request.max_results, 1..=MAX_LISTED)?.unwrap_or(MAX_LISTED) as usize;
     // Workers must find their queues even without a controller.
     let _ = call.catch_up().await;
     let (image, prefix) = (call.image(), request.queue_name_prefix.as_deref().unwrap_or_default());
-    let is_listed = |name: &&str| {
-        name.starts_with(prefix)
-            && Some(*name) > request.next_token.as_deref()
-            && call.user().may_see(name)
-            && SqsQueue::find(&image, name).is_ok()
-    };
-    let mut names = Vec::from_iter(image.queues().map(|(topic, _)| topic.name.as_str()).filter(is_listed));
+    let names = image.queues().map(|(topic, _)| topic.name.as_str());
+    let names = names.filter(|name| name.starts_with(prefix) && SqsQueue::find(&image, name).is_ok());
+    page(call, request, json!({}), "QueueUrls", names.collect())
+}
+
+pub async fn list_sources(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsReply {
+    let _ = call.catch_up().await;
+    let image = call.image();
+    page(
+        call,
+        request,
+        json!({ "queueUrls": [] }),
+        "queueUrls",
+        redrive::sources(&image, queue.name()).collect(),
+    )
+}
+
+/// Adds the URLs of the queues that the user may see to `body`. `NextToken` is the name of the last listed queue.
+fn page(
+    call: &SqsCall<'_>,
+    request: &SqsRequest,
+    mut body: Value,
+    field: &str,
+    mut names: Vec<&str>,
+) -> SqsReply {
+    let limit = within("MaxResults", request.max_results, 1..=MAX_LISTED)?.unwrap_or(MAX_LISTED) as usize;
+    names.retain(|name| Some(*name) > request.next_token.as_deref() && call.user().may_see(name));
     names.sort_unstable();
-    let mut body = json!({});
     if !names.is_empty() {
-        body["QueueUrls"] = names.iter().take(limit).map(|name| call.url_of(name)).collect();
+        body[field] = names.iter().take(limit).map(|name| call.url_of(name)).collect();
     }
     if names.len() > limit {
         body["NextToken"] = names[limit - 1].into();
@@ -234,34 +271,61 @@ async fn cancel_redrives(
 /// The dead letters stay, and so does a group that reads other topics.
 pub async fn delete(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
     let (names, image) = (own_topics(call, &queue).await?, call.image());
-    let is_listed_elsewhere = other_queue_of(&image, &queue.group, queue.name()).is_some();
-    if !is_listed_elsewhere {
+    if redrive::sources(&image, queue.name()).next().is_some() {
+        return Err(SqsCode::UnsupportedOperation.because(format!(
+            "the RedrivePolicy of another queue names queue {}: first delete the queues that \
+             ListDeadLetterSourceQueues returns, or remove their policies",
+            queue.name()
+        )));
+    }
+    if other_queue_of(&image, &queue.group, queue.name()).is_none() {
         // Once the topic is deleted, the request cannot be repeated.
         call.require_on_group(Operation::Delete, &queue.group)?;
         call.require_on_group(Operation::AlterConfigs, &queue.group)?;
     }
-    let settings = image.configs.of(&ConfigResource::group(&queue.group));
-    let keys = Vec::from_iter(settings.iter().flat_map(|own| own.keys().cloned()));
     call.administer(async move |cluster| {
-        let group = &queue.group;
-        let is_share_group = cluster.share_group(group).await?.is_some();
-        let keeps_group = is_listed_elsewhere
-            || !is_share_group
-            || reads_other_topics(cluster, group, queue.name()).await?;
+        let inventory = inventory_of(&image);
+        let mut removal = QueueRemoval::prepare(cluster, &inventory, queue.name(), &queue.group).await?;
         topics::delete(cluster, &names, false).await?;
-        if keeps_group {
-            return Ok(());
-        }
-        cluster.set_configs(ConfigOwner::Group, group, &[], &keys).await?;
-        match cluster.delete_group(group).await {
+        // A user without permissions on the dead-letter topic can still delete the queue.
+        let _ = timeout(PROOF_TIMEOUT, delete_empty_dead_letters(cluster, &inventory, &mut removal)).await;
+        match removal.delete_group(cluster).await {
             // Share consumers are still running. The group loses its offsets with the topic.
-            Err(error)
-                if matches!(error.code(), Some(ErrorCode::NonEmptyGroup | ErrorCode::GroupIdNotFound)) =>
-            {
-                Ok(())
-            }
+            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => Ok(()),
             deleted => Ok(deleted?),
         }
     })
     .await
+}
+
+fn inventory_of(image: &MetadataImage) -> QueueInventory {
+    let own = |resource| image.configs.of(&resource).cloned().unwrap_or_default();
+    let topics =
+        image.topics.iter().map(|topic| (topic.name.clone(), own(ConfigResource::topic(&topic.name))));
+    let groups =
+        image.configs.groups().map(|(group, _)| (group.to_owned(), own(ConfigResource::group(group))));
+    QueueInventory { topics: topics.collect(), groups: groups.collect(), gap: None }
+}
+
+/// The queue is deleted already, so it adds no dead letter after the check.
+async fn delete_empty_dead_letters(
+    cluster: &mut ClusterClient,
+    inventory: &QueueInventory,
+    removal: &mut QueueRemoval,
+) -> Result<(), ClientError> {
+    if removal.unused_dead_letters().is_empty() {
+        return Ok(());
+    }
+    // Asking the groups of all other queues would make each deletion as slow as there are queues.
+    let of_queues = BTreeSet::from_iter(inventory.topics.keys().flat_map(|topic| inventory.groups_of(topic)));
+    removal.keep_read_topics(cluster, |group| of_queues.contains(group)).await?;
+    for topic in cluster.topics(&removal.unused_dead_letters()).await? {
+        let leaders = topic.leaders()?;
+        if cluster.offsets(&leaders, OffsetAt::Start).await?
+            == cluster.offsets(&leaders, OffsetAt::End).await?
+        {
+            topics::delete(cluster, &[topic.name], false).await?;
+        }
+    }
+    Ok(())
 }

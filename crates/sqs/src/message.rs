@@ -1,8 +1,10 @@
 //! Messages as records: the body is the value, `MessageGroupId` the key, and each attribute a header.
 
 use crate::error::{SqsCode, SqsResult};
+use crate::queue::arn_of;
 use crate::request::{ShortMap, SqsParameters, SqsRequest, names, pairs, required, within};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use client::letter_headers;
 use common::types::{TopicPartition, Uuid, Wall};
 use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
@@ -17,15 +19,17 @@ pub const MAX_DELAY_SECONDS: u32 = 900;
 const MAX_ATTRIBUTES: usize = 10;
 
 /// Headers with this prefix are no attributes.
-const OWN_HEADERS: &str = "drave.sqs.";
-const ID: &str = "drave.sqs.id";
+pub const OWN_HEADERS: &str = "drave.sqs.";
+pub const ID: &str = "drave.sqs.id";
 /// A JSON object with the types of the attributes that are not `String`.
-const TYPES: &str = "drave.sqs.types";
-const TRACE: &str = "drave.sqs.trace";
+pub const TYPES: &str = "drave.sqs.types";
+pub const TRACE: &str = "drave.sqs.trace";
 /// The time of sending, because a schedule topic gives a record a new timestamp.
-const SENT: &str = "drave.sqs.sent";
+pub const SENT: &str = "drave.sqs.sent";
 /// The attribute of a message whose record has no text as its value.
-const ENCODING: &str = "drave.sqs.encoding";
+pub const ENCODING: &str = "drave.sqs.encoding";
+/// The queue in which a received message has failed. It is not stored.
+pub const SOURCE: &str = "drave.sqs.source";
 const TRACE_ATTRIBUTE: &str = "AWSTraceHeader";
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -96,6 +100,18 @@ impl<'a> OutgoingMessage<'a> {
             attributes: typed_values("MessageAttributes", &request.message_attributes)?,
             system_attributes,
         })
+    }
+
+    /// Refuses a message above the queue's `MaximumMessageSize`.
+    pub fn within(self, limit: usize) -> SqsResult<Self> {
+        // A larger message fails the whole request.
+        if !(limit + 1..=MAX_BYTES).contains(&self.size()) {
+            return Ok(self);
+        }
+        Err(SqsCode::InvalidParameterValue.because(format!(
+            "the queue's MaximumMessageSize is {limit} bytes, but this message has {} with its attributes",
+            self.size()
+        )))
     }
 
     /// The size that counts towards [`MAX_BYTES`].
@@ -264,10 +280,7 @@ impl WantedAttributes<'_> {
                 MessageAttribute { data_type: (*kind).to_owned(), string_value, binary_value },
             )
         });
-        let by_position = || {
-            let position = format!("{} {} {} {}", at.topic, at.partition, record.offset, record.timestamp);
-            Uuid::from_bytes(Md5::digest(position).into()).to_string().into()
-        };
+        let by_position = || id_by_position(at, record.offset, record.timestamp).into();
         ReceivedMessage {
             message_id: own_header(record, ID).map_or_else(by_position, Cow::from),
             receipt_handle,
@@ -280,13 +293,14 @@ impl WantedAttributes<'_> {
     }
 
     fn system_attributes(&self, record: &Record<'_>, nth: i16, now: Wall) -> BTreeMap<&'static str, String> {
-        let all: [(_, &dyn Fn() -> Option<String>); 5] = [
+        let all: [(_, &dyn Fn() -> Option<String>); 6] = [
             ("ApproximateReceiveCount", &|| Some(nth.to_string())),
             ("ApproximateFirstReceiveTimestamp", &|| (nth == 1).then(|| now.unix_ms().to_string())),
             ("SentTimestamp", &|| {
                 Some(own_header(record, SENT).map_or_else(|| record.timestamp.to_string(), str::to_owned))
             }),
             ("MessageGroupId", &|| record.key.and_then(as_text).map(str::to_owned)),
+            ("DeadLetterQueueSourceArn", &|| own_header(record, SOURCE).map(arn_of)),
             (TRACE_ATTRIBUTE, &|| own_header(record, TRACE).map(str::to_owned)),
         ];
         let is_wanted =
@@ -303,9 +317,13 @@ impl WantedAttributes<'_> {
         record: &Record<'a>,
         types: &'a BTreeMap<String, String>,
     ) -> TypedValues<'a> {
+        let is_dead_letter = own_header(record, SOURCE).is_some();
         let matches = |name: &str, wanted: &str| {
             let prefix = wanted.strip_suffix(".*").or(wanted.strip_suffix('*'));
-            wanted == name || wanted == "All" || prefix.is_some_and(|prefix| name.starts_with(prefix))
+            // The reasons for a dead letter are no attributes of its message, so a worker has to name them.
+            let is_hidden =
+                is_dead_letter && name.starts_with(letter_headers::OWN) && !wanted.starts_with("__dlq");
+            !is_hidden && (wanted == name || wanted == "All" || prefix.is_some_and(|it| name.starts_with(it)))
         };
         let is_wanted = |name: &&str| {
             *name == ENCODING
@@ -321,6 +339,12 @@ impl WantedAttributes<'_> {
     }
 }
 
-fn own_header<'a>(record: &Record<'a>, name: &str) -> Option<&'a str> {
+/// The id of a message that a Kafka producer has written.
+pub fn id_by_position(at: TopicPartition, offset: i64, timestamp: i64) -> String {
+    let position = format!("{} {} {offset} {timestamp}", at.topic, at.partition);
+    Uuid::from_bytes(Md5::digest(position).into()).to_string()
+}
+
+pub fn own_header<'a>(record: &Record<'a>, name: &str) -> Option<&'a str> {
     as_text(record.headers.filter(|(found, _)| *found == name.as_bytes()).last()?.1?)
 }

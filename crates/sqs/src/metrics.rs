@@ -1,7 +1,11 @@
 //! The counters of this process.
 
 use crate::request::{ACTIONS, SqsAction};
+use common::types::Uuid;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use storage::sync::Mutex;
 
 const OUTCOMES: [&str; 3] = ["success", "refused", "unavailable"];
 
@@ -9,6 +13,10 @@ const OUTCOMES: [&str; 3] = ["success", "refused", "unavailable"];
 static REQUESTS: [[AtomicU64; OUTCOMES.len()]; ACTIONS.len() + 1] =
     [const { [const { AtomicU64::new(0) }; _] }; _];
 static WAITING_POLLS: AtomicUsize = AtomicUsize::new(0);
+/// The open connections that have polled each topic.
+static WORKERS: LazyLock<Mutex<BTreeMap<Uuid, usize>>> = LazyLock::new(Mutex::default);
+/// A connection counts as a worker of at most so many queues.
+const MAX_POLLED: usize = 1_000;
 
 pub(crate) fn count(action: Option<SqsAction>, status: u16) {
     let outcome = usize::from(status >= 400) + usize::from(status >= 500);
@@ -26,6 +34,34 @@ pub fn requests() -> impl Iterator<Item = ([&'static str; 2], u64)> {
 
 pub fn waiting_polls() -> usize {
     WAITING_POLLS.load(Relaxed)
+}
+
+/// The number of SQS workers by the id of their topic. A worker is an open connection that has polled the queue.
+pub fn workers() -> BTreeMap<Uuid, usize> {
+    WORKERS.lock().clone()
+}
+
+/// Counts a connection as a worker of the queues that it has polled, until it is dropped.
+#[derive(Default)]
+pub(crate) struct PolledQueues(BTreeSet<Uuid>);
+
+impl PolledQueues {
+    pub fn add(&mut self, topic: Uuid) {
+        if self.0.len() < MAX_POLLED && self.0.insert(topic) {
+            *WORKERS.lock().entry(topic).or_default() += 1;
+        }
+    }
+}
+
+impl Drop for PolledQueues {
+    fn drop(&mut self) {
+        for topic in &self.0 {
+            let mut workers = WORKERS.lock();
+            if let Some(count @ 2..) = workers.remove(topic) {
+                workers.insert(*topic, count - 1);
+            }
+        }
+    }
 }
 
 /// Counts a poll until it is dropped.

@@ -1,7 +1,7 @@
 //! A queue in the metadata: its topic, its share group and its schedule topic.
 
 use crate::error::{SqsCode, SqsResult};
-use config::{Overrides, QUEUE_GROUPS, group_duration, has_share_settings, schedule_target};
+use config::{Overrides, QUEUE_GROUPS, RedrivePolicy, group_duration, has_share_settings, schedule_target};
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, TopicImage};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::time::Duration;
 /// URLs and ARNs need one. That of a request is ignored.
 pub const ACCOUNT: &str = "123456789012";
 pub const DELAY: &str = "drave.sqs.delay.ms";
+pub const MAX_SIZE: &str = "drave.sqs.max.message.bytes";
 pub const VISIBILITY_TIMEOUT: &str = "drave.sqs.visibility.timeout.ms";
 pub const WAIT: &str = "drave.sqs.wait.ms";
 
@@ -63,6 +64,20 @@ impl SqsQueue {
         group_duration(Some(&self.group_settings), key).unwrap_or_default()
     }
 
+    /// A setting that is no time.
+    pub fn number(&self, key: &str) -> usize {
+        self.setting(key).as_millis() as usize
+    }
+
+    /// The group's own value, or else an empty text.
+    pub fn text(&self, key: &str) -> &str {
+        self.group_settings.get(key).map_or("", |value| value.trim())
+    }
+
+    pub fn redrive_policy(&self) -> Option<RedrivePolicy> {
+        RedrivePolicy::of(&self.group_settings)
+    }
+
     pub fn schedule_name(&self) -> String {
         client::sqs_schedule_name(self.name())
     }
@@ -72,6 +87,18 @@ impl SqsQueue {
         let topic = image.topics.by_name(&self.schedule_name())?;
         let target = schedule_target(image.configs.of(&ConfigResource::topic(&topic.name))?)?;
         (target == self.name()).then(|| topic.clone())
+    }
+}
+
+pub fn arn_of(queue: &str) -> String {
+    format!("arn:aws:sqs:us-east-1:{ACCOUNT}:{queue}")
+}
+
+/// The name of the queue in an ARN of any region and account.
+pub fn name_in(arn: &str) -> Option<&str> {
+    match Vec::from_iter(arn.splitn(7, ':'))[..] {
+        ["arn", _, "sqs", _, _, name] if !name.is_empty() => Some(name),
+        _ => None,
     }
 }
 

@@ -2,7 +2,8 @@
 
 use crate::call::{SqsCall, SqsReply, can_pass, reply};
 use crate::caller::{check_partition, offline};
-use crate::error::{SqsCode, SqsResult};
+use crate::dead_letters::as_messages;
+use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::message::WantedAttributes;
 use crate::metrics::WaitingPoll;
 use crate::queue::{SqsQueue, VISIBILITY_TIMEOUT, WAIT, by_leader};
@@ -16,7 +17,7 @@ use common::types::{TopicPartition, Uuid};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
-use storage::batch::{MAX_DECOMPRESSED_BYTES, Record, batches, records};
+use storage::batch::{MAX_DECOMPRESSED_BYTES, Record, Records, batches, records};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use transport::wire::leases::{
@@ -78,8 +79,24 @@ pub async fn receive(
         acquired = poll.wait(watch, async { drop(timeout_at(deadline, stopping).await) }).await?;
     }
     let Some(acquired) = acquired else { return Ok(b"{}".into()) };
-    let unreadable = || Err(SqsCode::ServiceUnavailable.because("the leader has sent unreadable records"));
-    acquired.respond(&poll.queue, &wanted).unwrap_or_else(unreadable)
+    acquired.respond(&poll.queue, &wanted).ok_or_else(unreadable)?
+}
+
+/// Hides messages for a move task, without waiting for any.
+pub async fn take(
+    call: &SqsCall<'_>,
+    queue: SqsQueue,
+    max_records: usize,
+    duration_ms: u32,
+) -> SqsResult<Option<(Vec<LeaseReceipt>, Records)>> {
+    let mut poll = Poll { call, queue, holder: Uuid::new_v4().as_u64_pair().1, max_records, duration_ms };
+    let Some(acquired) = poll.try_all_leaders().await? else { return Ok(None) };
+    let receipts = acquired.deliveries.iter().map(|(receipt, _)| *receipt).collect();
+    Ok(Some((receipts, acquired.messages().ok_or_else(unreadable)?)))
+}
+
+fn unreadable() -> SqsError {
+    SqsCode::ServiceUnavailable.because("the leader has sent unreadable records")
 }
 
 impl Poll<'_> {
@@ -173,8 +190,12 @@ impl Poll<'_> {
 }
 
 impl Acquired {
+    fn messages(&self) -> Option<Records> {
+        as_messages(records(&batches(&self.batch).next()?.ok()?, MAX_DECOMPRESSED_BYTES).ok()?)
+    }
+
     fn respond(&self, queue: &SqsQueue, wanted: &WantedAttributes<'_>) -> Option<SqsReply> {
-        let records = records(&batches(&self.batch).next()?.ok()?, MAX_DECOMPRESSED_BYTES).ok()?;
+        let records = self.messages()?;
         let (mut messages, now) = (vec![], Clock::wall());
         for (record, (receipt, nth)) in records.iter().zip(&self.deliveries) {
             let at = TopicPartition { topic: queue.topic.id, partition: receipt.partition };

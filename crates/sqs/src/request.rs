@@ -21,6 +21,7 @@ macro_rules! actions {
 }
 
 actions!(
+    CancelMessageMoveTask,
     ChangeMessageVisibility,
     ChangeMessageVisibilityBatch,
     CreateQueue,
@@ -29,12 +30,18 @@ actions!(
     DeleteQueue,
     GetQueueAttributes,
     GetQueueUrl,
+    ListDeadLetterSourceQueues,
+    ListMessageMoveTasks,
+    ListQueueTags,
     ListQueues,
     PurgeQueue,
     ReceiveMessage,
     SendMessage,
     SendMessageBatch,
-    SetQueueAttributes
+    SetQueueAttributes,
+    StartMessageMoveTask,
+    TagQueue,
+    UntagQueue
 );
 
 impl SqsAction {
@@ -66,8 +73,14 @@ pub struct SqsParameters<E> {
     pub max_results: Option<i64>,
     pub next_token: Option<String>,
     pub attributes: Option<ShortMap<String>>,
-    #[serde(rename = "tags")]
-    pub tags: Option<ShortMap<IgnoredAny>>,
+    /// CreateQueue spells it in lower case.
+    #[serde(alias = "tags")]
+    pub tags: Option<ShortMap<String>>,
+    pub tag_keys: Option<ShortList<String>>,
+    pub source_arn: Option<String>,
+    pub destination_arn: Option<String>,
+    pub max_number_of_messages_per_second: Option<i64>,
+    pub task_handle: Option<String>,
     pub attribute_names: Option<ShortList<String>>,
     pub message_system_attribute_names: Option<ShortList<String>>,
     pub message_attribute_names: Option<ShortList<String>>,

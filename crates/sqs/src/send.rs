@@ -5,7 +5,7 @@ use crate::caller::offline;
 use crate::error::{SqsCode, SqsResult};
 use crate::manage::schedule_of;
 use crate::message::{MAX_BYTES, OutgoingMessage, SentMessage};
-use crate::queue::{DELAY, SqsQueue, by_leader, grouped, leader_of};
+use crate::queue::{DELAY, MAX_SIZE, SqsQueue, by_leader, grouped, leader_of};
 use crate::request::SqsParameters;
 use bytes::Bytes;
 use client::{ClientError, partition_of};
@@ -32,10 +32,12 @@ pub async fn send<E: Sync>(
 ) -> SqsResult<Vec<SqsResult<SentMessage>>> {
     // One random number serves the whole batch.
     let (random, delay) = (Uuid::new_v4().as_u128(), queue.setting(DELAY));
+    let limit = queue.number(MAX_SIZE);
     let numbered = (0..).zip(entries);
-    let mut messages = Vec::from_iter(
-        numbered.map(|(nth, entry)| OutgoingMessage::of(entry, Uuid::from_u128(random ^ nth), delay)),
-    );
+    let mut messages =
+        Vec::from_iter(numbered.map(|(nth, entry)| {
+            OutgoingMessage::of(entry, Uuid::from_u128(random ^ nth), delay)?.within(limit)
+        }));
     let size: usize = messages.iter().flatten().map(OutgoingMessage::size).sum();
     if size > MAX_BYTES {
         return Err(too_large.because(format!(
@@ -58,6 +60,17 @@ pub async fn send<E: Sync>(
         }
     }
     Ok(messages.into_iter().map(|message| message.map(OutgoingMessage::sent)).collect())
+}
+
+/// Appends a batch with one message that a move task has taken from another queue.
+pub async fn forward(
+    call: &SqsCall<'_>,
+    queue: &SqsQueue,
+    key: Option<&[u8]>,
+    batch: Bytes,
+) -> SqsResult<()> {
+    let partition = key.map(|key| partition_of(key, queue.topic.partition_count() as usize) as i32);
+    append(call, queue, Route { is_delayed: false, partition }, batch, Uuid::new_v4().as_u64_pair().1).await
 }
 
 /// The positions of the valid messages, by route.

@@ -5,11 +5,12 @@ use crate::call::{RETRY_INTERVAL, SqsCall, SqsReply, reply, timed_out};
 use crate::caller::SqsCaller;
 use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::host::SqsBroker;
+use crate::metrics::PolledQueues;
 use crate::recent::RecentValues;
 use crate::request::{self, SqsAction, SqsRequest, required};
 use crate::signature::{RequestSignature, header};
 use crate::watch::QueueWatch;
-use crate::{attributes, batch, manage, message, metrics, receive, send};
+use crate::{attributes, batch, manage, message, metrics, moves, receive, send, tags};
 use bytes::Bytes;
 use common::seam::Clock;
 use common::types::Uuid;
@@ -87,6 +88,7 @@ struct Connection<'a> {
     socket: &'a ForeignConnection,
     /// The user of the last request. Only a new one is a login in the audit log.
     last_user: Mutex<String>,
+    polled: Mutex<PolledQueues>,
 }
 
 impl SqsServer {
@@ -138,7 +140,8 @@ impl ForeignProtocol for SqsServer {
 
     fn serve<'a>(&'a self, stream: Stream, socket: &'a ForeignConnection) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let connection = Connection { server: self, socket, last_user: Mutex::default() };
+            let connection =
+                Connection { server: self, socket, last_user: Mutex::default(), polled: Mutex::default() };
             let service = service_fn(|request| connection.respond(request));
             let http = http1::Builder::new()
                 .max_buf_size(MAX_HEAD_BYTES)
@@ -245,6 +248,7 @@ impl Connection<'_> {
         match action {
             SqsAction::ReceiveMessage => {
                 let queue = queue().await?;
+                self.polled.lock().add(queue.topic.id);
                 let key = (user.map(str::to_owned), queue.topic.id, queue.group.clone());
                 let watch = self.server.watches.get_or(key, Default::default);
                 receive::receive(call, queue, request, &watch, self.socket.stopping()).await
@@ -274,6 +278,18 @@ impl Connection<'_> {
                 let queue = call.queue_named(required("QueueName", &request.queue_name)?).await?;
                 reply(&json!({ "QueueUrl": call.url_of(queue.name()) }))
             }
+            SqsAction::StartMessageMoveTask => {
+                Box::pin(async { moves::start(call, self.server.serving_broker().await, request).await })
+                    .await
+            }
+            SqsAction::ListMessageMoveTasks => Box::pin(moves::list(call, request)).await,
+            SqsAction::CancelMessageMoveTask => Box::pin(moves::cancel(call, request)).await,
+            SqsAction::ListDeadLetterSourceQueues => {
+                Box::pin(manage::list_sources(call, queue().await?, request)).await
+            }
+            SqsAction::ListQueueTags => Box::pin(tags::list(call, queue().await?)).await,
+            SqsAction::TagQueue => Box::pin(tags::add(call, queue().await?, request)).await.map(done),
+            SqsAction::UntagQueue => Box::pin(tags::remove(call, queue().await?, request)).await.map(done),
             SqsAction::CreateQueue => Box::pin(manage::create(call, request)).await,
             SqsAction::ListQueues => manage::list(call, request).await,
             SqsAction::PurgeQueue => Box::pin(manage::purge(call, queue().await?)).await.map(done),

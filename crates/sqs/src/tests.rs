@@ -1,3 +1,6 @@
+mod dead_letters;
+mod declarations;
+
 use crate::error::SqsCode::{self, *};
 use crate::message::OutgoingMessage;
 use crate::recent::RecentValues;
@@ -140,7 +143,12 @@ fn invalid_parameters_are_refused_by_name() {
         ),
         (&MESSAGE.replace(r#""7""#, r#""seven""#), InvalidParameterValue, "attribute n"),
         (&MESSAGE.replace(r#""s""#, r#""drave.sqs.id""#), InvalidParameterValue, "reserved"),
-        (r#"{"Attributes":{"RedrivePolicy":"{}"}}"#, InvalidAttributeName, "RedrivePolicy"),
+        (r#"{"Attributes":{"RedrivePolicy":"[]"}}"#, InvalidAttributeValue, "RedrivePolicy"),
+        (r#"{"Attributes":{"MaximumMessageSize":"1023"}}"#, InvalidAttributeValue, "MaximumMessageSize"),
+        (r#"{"Attributes":{"SqsManagedSseEnabled":"true"}}"#, InvalidAttributeValue, "encrypt"),
+        (r#"{"Attributes":{"KmsMasterKeyId":"alias/aws/sqs"}}"#, InvalidAttributeValue, "encrypt"),
+        (r#"{"Attributes":{"Policy":"{\"Statement\":[]}"}}"#, InvalidAttributeValue, "acl"),
+        (r#"{"Attributes":{"QueueArn":""}}"#, InvalidAttributeName, "read-only"),
         (r#"{"Attributes":{"VisibilityTimeout":"-1"}}"#, InvalidAttributeValue, "VisibilityTimeout"),
         (r#"{"Entries":[]}"#, EmptyBatchRequest, "entry"),
         (r#"{"Entries":[{"Id":"a b"}]}"#, InvalidBatchEntryId, "Id"),

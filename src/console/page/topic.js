@@ -72,24 +72,18 @@ async function partitions(view, topic, may, isReadOnly) {
   }
 }
 
-function deletion(view, name) {
+function deletion(view, name, isQueue) {
   const subject = async () => (await activity("topics", { topics: [name] })).topics[0]?.id;
-  const options = { isDangerous: true, name, subject };
-  const done = () => link("", "topics").click();
-  view.append(
-    section(
-      "Empty the topic",
-      note(
-        "The topic and its settings remain. All records that exist when you confirm are deleted, and cannot be restored.",
-      ),
-      changeButton("Delete all records", command(["topic", "empty"], [], name), options),
-    ),
-    section(
-      "Remove the topic",
-      note("Producers and consumers can no longer use it."),
-      changeButton("Delete the topic", command(["topic", "delete"], [], name), { ...options, done }),
-    ),
-  );
+  const leave = () => link("", "topics").click();
+  const offer = (label, words, effect, done) => {
+    const how = { isDangerous: true, name, subject, done };
+    view.append(section(label, note(effect), changeButton(label, command(words, [], name), how)));
+  };
+  if (isQueue) {
+    offer("Delete the queue", ["queue", "delete"], "Its group, delayed jobs and dead letters go with it.", leave);
+  }
+  offer("Delete all records", ["topic", "empty"], "The topic and its settings remain. This cannot be undone.");
+  offer("Delete the topic", ["topic", "delete"], "Producers and consumers can no longer use it.", leave);
 }
 
 export async function topic(view, name, chosen) {
@@ -118,6 +112,8 @@ export async function topic(view, name, chosen) {
     return topics.length === 0 ? [missing] : omissions;
   });
   const isReadOnly = found.kinds.includes("read-only mirror");
+  const isQueue = found.kinds.includes("queue");
+  const shown = command(["queue", "show"], [], name);
   const source = {
     name,
     isSchedule: found.kinds.includes("schedule"),
@@ -128,6 +124,7 @@ export async function topic(view, name, chosen) {
   return tabs(view, ["topics", name], chosen, [
     may.topic("Read") && ["records", "Records", (part) => recordSearch(part, source)],
     source.mayWrite && ["produce", "Produce", (part) => recordEditor(part, source)],
+    isQueue && ["queue", "Queue", (part) => part.append(commandTable(shown, { interval: 30_000 }))],
     ["consumers", "Consumers", (part) => part.append(groupTable(scope, empty))],
     ["traffic", "Traffic", (part) => part.append(charts([CHARTS.bytes, CHARTS.records, CHARTS.lag], () => scope))],
     ["partitions", "Partitions", (part) => partitions(part, name, may, isReadOnly)],
@@ -136,6 +133,6 @@ export async function topic(view, name, chosen) {
       "Settings",
       (part) => settings(part, "topic", name, may.topic("AlterConfigs")),
     ],
-    may.topic("Delete") && !isInternal(found) && ["change", "Delete", (part) => deletion(part, name)],
+    may.topic("Delete") && !isInternal(found) && ["change", "Delete", (part) => deletion(part, name, isQueue)],
   ]);
 }

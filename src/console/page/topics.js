@@ -61,12 +61,14 @@ export const TOPIC_COLUMNS = {
   bytesOut: number("Bytes out", (row) => row.rates.bytesOut, byteRate, RATE),
 };
 
+const amount = (title, name, more) => field(title, name, { type: "number", min: 1, placeholder: "default", ...more });
+
 function creation() {
   const placeholder = "retention.ms=7d\ncleanup.policy=compact,delete";
   const fields = [
     field("Name", "name", { required: true }),
-    field("Partitions", "partitions", { type: "number", min: 1, placeholder: "default" }),
-    field("Replication factor", "replicas", { type: "number", min: 1, placeholder: "default" }),
+    amount("Partitions", "partitions"),
+    amount("Replication factor", "replicas"),
     field("Settings, one per line", "settings", { placeholder, rows: 3 }, "textarea"),
   ];
   const build = ({ name, settings, ...counts }) => {
@@ -85,12 +87,12 @@ export function queueCreation() {
   const fields = [
     field("Name", "name", { required: true }),
     field("Share group of the workers", "group", { required: true }),
-    field("Partitions", "partitions", { type: "number", min: 1, placeholder: "default" }),
+    amount("Partitions", "partitions"),
     field("Retry a failing job for", "retry-for", { defaultValue: "6h", placeholder: "about 15s" }),
-    field("Or a number of delivery attempts", "attempts", { type: "number", min: 2, placeholder: "default" }),
+    amount("Or a number of delivery attempts", "attempts", { min: 2 }),
     field("Time that a worker has for one poll", "lock", { placeholder: "30m" }),
     field("Time to live, such as 1h", "ttl", { placeholder: "no limit" }),
-    field("Maximum jobs per partition", "max-records", { type: "number", min: 1, placeholder: "no limit" }),
+    amount("Maximum jobs per partition", "max-records", { placeholder: "no limit" }),
     choice("Order", "order", { "": "default", key: "by key" }),
   ];
   const build = ({ name, ...options }) => ({

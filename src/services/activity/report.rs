@@ -74,6 +74,9 @@ pub struct TopicActivity {
     rates: TrafficRates,
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<ScheduleActivity>,
+    /// The SQS workers of a queue that are connected to this broker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sqs_workers: Option<usize>,
     /// A mirror cannot copy one of its partitions.
     #[serde(rename = "isMirrorStopped", skip_serializing_if = "std::ops::Not::not")]
     is_mirror_stopped: bool,
@@ -282,6 +285,12 @@ impl ActivityReport {
         {
             self.topics.entry(copied.topic.to_string()).or_default().is_mirror_stopped = true;
         }
+        let image = services.broker.metadata.image();
+        for (id, count) in sqs::metrics::workers() {
+            if let Some(topic) = image.topics.by_id(id) {
+                self.topics.entry(topic.name.clone()).or_default().sqs_workers = Some(count);
+            }
+        }
         let history = services.activity.lock();
         let (time, traffic) = history.traffic.last_minute();
         for (name, counts) in traffic {
@@ -377,6 +386,7 @@ impl ActivityReport {
             topic.records += other.records;
             topic.rates.add(other.rates);
             topic.is_mirror_stopped |= other.is_mirror_stopped;
+            combine(&mut topic.sqs_workers, other.sqs_workers, |a, b| a + b);
             combine(&mut topic.schedule, other.schedule, ScheduleActivity::plus);
         }
         self.groups.extend(other.groups);

@@ -112,9 +112,12 @@ pub async fn letters_start(services: &Services, at: TopicPartition) -> Offset {
 }
 
 /// The name of the share partition's topic, if it is a queue of the group. The source of a mirror reports its own.
+/// A dead-letter queue has workers and a lag of its own.
 fn reported_queue<'a>(image: &'a MetadataImage, key: &SharePartitionKey) -> Option<&'a str> {
     let topic = image.topics.by_id(key.partition.topic).filter(|topic| !topic.is_read_only())?;
-    image.configs.is_queue_of(&topic.name, &key.group).then_some(&*topic.name)
+    let configs = &image.configs;
+    (configs.is_queue_of(&topic.name, &key.group) && !configs.has_dead_letter_queue(&key.group))
+        .then_some(&*topic.name)
 }
 
 /// One warning for each group and queue.

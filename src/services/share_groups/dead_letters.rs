@@ -223,7 +223,8 @@ impl DeadLetterProducer {
             image.configs.dead_letters(&key.group).ok_or("the group no longer has a dead-letter topic")?;
         let config = configs::effective(&broker.config, &image);
         let prefix = config.dead_letter_topics.name_prefix.as_deref().unwrap_or_default();
-        if !topic.starts_with(prefix) {
+        let is_for_sqs = image.configs.has_dead_letter_queue(&key.group);
+        if !is_for_sqs && !topic.starts_with(prefix) {
             return Err(format!("topic {topic}: its name does not begin with {prefix}"));
         }
         let source =
@@ -238,7 +239,7 @@ impl DeadLetterProducer {
         }
         let found = image.topics.by_name(&topic).ok_or_else(|| format!("topic {topic} does not exist"))?;
         let settings = configs::of_topic(&config, &image, &topic);
-        if !settings.takes_dead_letters {
+        if !is_for_sqs && !settings.takes_dead_letters {
             return Err(format!("topic {topic} does not have errors.deadletterqueue.group.enable=true"));
         }
         if image.configs.is_queue_of(&source.name, &key.group) && settings.cleanup.compact {

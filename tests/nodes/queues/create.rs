@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 const CREATE: &str = "queue create jobs --group workers";
 const RELEASE: i8 = 2;
 
-fn start(overrides: &[(&str, &str)]) -> (Cluster, User) {
+pub(super) fn start(overrides: &[(&str, &str)]) -> (Cluster, User) {
     let cluster = Cluster::start(1, overrides);
     let user = User::of(&cluster.bootstrap());
     (cluster, user)
@@ -20,7 +20,7 @@ fn start(overrides: &[(&str, &str)]) -> (Cluster, User) {
 
 /// Runs a command that must succeed and print these texts.
 #[track_caller]
-fn prints(user: &User, command: &str, texts: &[&str]) -> Output {
+pub(super) fn prints(user: &User, command: &str, texts: &[&str]) -> Output {
     let output = user.drave(command);
     let has = |text: &&str| output.out.replace('\t', " ").contains(text) || output.err.contains(text);
     assert!(output.status.success() && texts.iter().all(has), "expected {texts:?}: {output}");
@@ -28,7 +28,7 @@ fn prints(user: &User, command: &str, texts: &[&str]) -> Output {
 }
 
 /// A member that has not joined the group, so that the test chooses each acknowledgement.
-fn member(cluster: &Cluster, user: &User) -> Member {
+pub(super) fn member(cluster: &Cluster, user: &User) -> Member {
     Member::connect(&user.address, "member", cluster.metadata(1, "jobs").topics[0].topic_id)
 }
 

@@ -2,6 +2,7 @@
 
 mod account;
 mod create;
+mod delete;
 mod full_queue;
 mod listed_groups;
 mod ordered;

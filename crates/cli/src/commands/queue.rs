@@ -1,7 +1,10 @@
 //! `drave queue`
 
+mod activity;
+mod delete;
 mod list;
 mod retries;
+mod show;
 
 use crate::operations::completion::topic_names;
 use crate::operations::target::ClusterArgs;
@@ -35,10 +38,28 @@ pub struct QueueArgs {
 enum QueueAction {
     /// Lists the queue topics with their groups, workers and lag
     List,
+    /// Describes a queue: its topic, groups, workers, delayed jobs and dead letters
+    #[command(alias = "describe")]
+    Show {
+        /// The name of the queue's topic
+        #[arg(add = ArgValueCompleter::new(topic_names))]
+        topic: String,
+    },
     /// Creates a queue topic and a dead-letter topic, and configures a share group with retries
     ///
     /// The command can be repeated. It keeps existing settings, except those that an option specifies.
     Create(Box<QueueOptions>),
+    /// Deletes a queue with its jobs, its group, its schedules and its dead letters
+    ///
+    /// It keeps a group or a dead-letter topic that something else uses, and refuses a queue that something else uses.
+    Delete {
+        /// The name of the queue's topic
+        #[arg(add = ArgValueCompleter::new(topic_names))]
+        topic: String,
+        /// Skips the confirmation prompt
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 #[derive(Clone, Debug, Args)]
@@ -92,31 +113,41 @@ impl QueueArgs {
     }
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
-        let QueueAction::Create(mut options) = self.action else {
-            return Ok(screen.show(list::list(cluster).await?)?);
-        };
-        let mut may_offer = !options.yes;
-        for _ in 0..MAX_PLANS {
-            let plan = QueuePlan::prepare(cluster, &options.spec()).await?;
-            let retries = QueueRetries::of(&plan.group, plan.can_retry_long);
-            if let Some(question) = retries.offer().filter(|_| std::mem::take(&mut may_offer))
-                && screen.offer(&question)?
-            {
-                options.retry_for = Some(retries::RECOMMENDED);
-                continue;
-            }
-            review(&plan, &retries, screen, &options)?;
-            screen.on_interrupt(RESUME);
-            let applied = apply(&plan, cluster, screen).await;
-            if applied.map_err(|error| error.with_advice(RESUME.into()))? {
-                create_group(cluster, screen, &options, plan.is_started_by_broker).await?;
-                screen.show(table(&plan))?;
-                return Ok(screen.tell(retries.summary())?);
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+        match self.action {
+            QueueAction::List => Ok(screen.show(list::list(cluster).await?)?),
+            QueueAction::Show { topic } => show::show(cluster, screen, &topic).await,
+            QueueAction::Create(options) => create(cluster, screen, options).await,
+            QueueAction::Delete { topic, yes } => delete::delete(cluster, screen, &topic, yes).await,
         }
-        Err(CommandError::Refused(format!("the brokers disagree on whether a topic exists; {RESUME}")))
     }
+}
+
+async fn create(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    mut options: Box<QueueOptions>,
+) -> Result<(), CommandError> {
+    let mut may_offer = !options.yes;
+    for _ in 0..MAX_PLANS {
+        let plan = QueuePlan::prepare(cluster, &options.spec()).await?;
+        let retries = QueueRetries::of(&plan.group, plan.can_retry_long);
+        if let Some(question) = retries.offer().filter(|_| std::mem::take(&mut may_offer))
+            && screen.offer(&question)?
+        {
+            options.retry_for = Some(retries::RECOMMENDED);
+            continue;
+        }
+        review(&plan, &retries, screen, &options)?;
+        screen.on_interrupt(RESUME);
+        let applied = apply(&plan, cluster, screen).await;
+        if applied.map_err(|error| error.with_advice(RESUME.into()))? {
+            create_group(cluster, screen, &options, plan.is_started_by_broker).await?;
+            screen.show(table(&plan))?;
+            return Ok(screen.tell(retries.summary())?);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    Err(CommandError::Refused(format!("the brokers disagree on whether a topic exists; {RESUME}")))
 }
 
 impl QueueOptions {

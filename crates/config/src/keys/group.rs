@@ -67,6 +67,23 @@ pub(super) const KEYS: &[Key] = &[
         .default("0")
         .between(0, 900_000)
         .doc("The delay of messages that SQS clients send without DelaySeconds."),
+    int("drave.sqs.max.message.bytes")
+        .default("1048576")
+        .between(1_024, 1_048_576)
+        .doc("The maximum size of a message that an SQS client sends, including its attributes."),
+    int("drave.sqs.max.receive.count").between(1, 1_000).doc(
+        "How many times a record can be delivered in a queue with an SQS redrive policy. It takes precedence over \
+         the other limits of attempts, and lets the group name any queue topic as its dead-letter topic.",
+    ),
+    text("drave.sqs.move.cancelled")
+        .default("")
+        .doc("The last message move task that an SQS client has cancelled. The SQS listener sets it."),
+    text("drave.sqs.move.tasks")
+        .default("")
+        .doc("The progress of the queue's recent message move tasks. The SQS listener sets it."),
+    list("drave.sqs.tags")
+        .default("")
+        .doc("The tags of an SQS queue, such as team=shop,stage=test. Keys and values are percent-encoded."),
     int("drave.sqs.visibility.timeout.ms")
         .default("30000")
         .between(0, 43_200_000)

@@ -4,6 +4,7 @@ use super::groups::{cluster_number, group_number, group_time};
 use super::settings;
 use crate::check::check;
 use crate::key::{Key, Scope, flag, int, short, text};
+use crate::redrive_policy::{MAX_RECEIVES, max_receives};
 use crate::{AutoOffsetReset, Overrides, ReplicationFactor, ShareFilter, TopicPriorities, keys};
 use std::sync::Arc;
 use std::time::Duration;
@@ -191,6 +192,7 @@ impl RetryPolicy {
         let backoff = group_duration(group, "drave.share.backoff.ms").unwrap_or_default();
         let max_backoff = group_duration(group, "drave.share.backoff.max.ms").unwrap_or_default();
         if !applies(group, SHARE_RETRY) {
+            let attempts = group.and_then(max_receives).unwrap_or(attempts);
             return RetryPolicy { attempts, backoff, max_backoff };
         }
         let backoff = if backoff.is_zero() { FIRST_BACKOFF } else { backoff };
@@ -327,9 +329,11 @@ fn filter(group: Option<&Overrides>) -> Option<Arc<ShareFilter>> {
     filter.filter(|filter| !filter.is_empty()).map(Arc::new)
 }
 
-/// Whether the group sets [`SHARE_LOCK`] or [`SHARE_RETRY`], and not the key that takes precedence.
+/// Whether the group sets [`SHARE_LOCK`] or [`SHARE_RETRY`], and no key that takes precedence.
 fn applies(group: Option<&Overrides>, (name, preceding): (&str, &str)) -> bool {
-    group.is_some_and(|own| own.contains_key(name) && !own.contains_key(preceding))
+    let has = |key| group.is_some_and(|own| own.contains_key(key));
+    let is_overridden = has(preceding) || name == SHARE_RETRY.0 && has(MAX_RECEIVES);
+    has(name) && !is_overridden
 }
 
 /// Whether a group's own values show it to be a share group. `drave.queue.groups` does not state the type of a group.

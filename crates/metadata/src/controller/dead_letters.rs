@@ -4,7 +4,7 @@ use super::topic_check::check_role;
 use super::{ApiError, ItemResult};
 use crate::image::{ConfigResource, MetadataImage};
 use common::types::ErrorCode;
-use config::{BrokerConfig, GroupDeadLetters, Overrides, TopicFeature, TopicPolicy};
+use config::{BrokerConfig, GroupDeadLetters, Overrides, RedrivePolicy, TopicFeature, TopicPolicy};
 
 /// Refuses a topic that could never be written. Nothing would be delivered to the group after its first dead letter.
 pub(super) fn check_group(
@@ -13,15 +13,17 @@ pub(super) fn check_group(
     present: &Overrides,
     requested: &Overrides,
 ) -> ItemResult<()> {
-    let topic = |values| GroupDeadLetters::of(Some(values)).map(|letters| letters.topic);
-    let Some(topic) = topic(requested).filter(|new| topic(present).as_ref() != Some(new)) else {
+    let target =
+        |values| Some((GroupDeadLetters::of(Some(values))?.topic, RedrivePolicy::of(values).is_some()));
+    let Some((topic, has_policy)) = target(requested).filter(|new| target(present).as_ref() != Some(new))
+    else {
         return Ok(());
     };
     check_role(&topic, TopicFeature::DeadLetters, image)?;
     let key = "errors.deadletterqueue.topic.name.prefix";
     let of_all = image.configs.get(&ConfigResource::all_brokers(), key).map(str::trim);
     let prefix = of_all.or(config.dead_letter_topics.name_prefix.as_deref()).unwrap_or_default();
-    if topic.starts_with(prefix) {
+    if has_policy || topic.starts_with(prefix) {
         Ok(())
     } else {
         let message = format!("The name of topic '{topic}' must begin with '{prefix}', the value of {key}.");

@@ -4,8 +4,8 @@ use super::changed_keys::ChangedKeys;
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use crate::principals::copy_target;
 use config::{
-    GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, ShareGroupDefaults, ShareGroupSettings,
-    StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue,
+    GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, RedrivePolicy, ShareGroupDefaults,
+    ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue,
 };
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +66,12 @@ impl ConfigsImage {
     /// The dead letters of a share group. `None` if it has no topic for them.
     pub fn dead_letters(&self, group: &str) -> Option<GroupDeadLetters> {
         GroupDeadLetters::of(self.of(&ConfigResource::group(group)).map(|own| &**own))
+    }
+
+    /// Whether the dead letters of a share group are the messages of another queue.
+    pub fn has_dead_letter_queue(&self, group: &str) -> bool {
+        let policy = self.of(&ConfigResource::group(group)).and_then(|own| RedrivePolicy::of(own));
+        policy.is_some_and(|policy| self.queues.contains(&ConfigResource::topic(&policy.queue)))
     }
 
     /// Whether `drave.queue.groups` of the topic names the group.

@@ -1,9 +1,9 @@
 //! Runs arbitrary bytes through every parser, for the fuzz target and for properties.
 
 use crate::message::{OutgoingMessage, WantedAttributes};
-use crate::request::{self, SqsParameters};
+use crate::request::{self, SqsParameters, SqsRequest};
 use crate::signature::RequestSignature;
-use crate::{acknowledge, attributes, batch, receipt, server};
+use crate::{acknowledge, attributes, batch, dead_letters, moves, queue, receipt, redrive, server, tags};
 use common::types::{TopicPartition, Uuid, Wall};
 use hyper::Request;
 use serde_json::Value;
@@ -30,10 +30,32 @@ pub fn parse_all(input: &[u8]) {
     if let Ok(receipt) = receipt::decode(Uuid::nil(), "g", &handle) {
         assert_eq!(receipt::encode(Uuid::nil(), "g", receipt), handle);
     }
+    check_stored(body);
     let Ok(request) = request::parse(body) else { return };
+    check_settings(&request);
     let _ = (attributes::to_set(&request), acknowledge::visibility(&request), WantedAttributes::of(&request));
     check_round_trip(&request);
     batch::entries(&request).unwrap_or_default().iter().for_each(check_round_trip);
+}
+
+/// Valid tags and policies are read as they were set.
+fn check_settings(request: &SqsRequest) {
+    if let Ok(tags) = tags::of_request(request) {
+        assert_eq!(tags::parse(&tags::items(&tags).join(",")), tags);
+    }
+    if let Some(policy) = attributes::to_set(request).ok().and_then(|wanted| wanted.redrive.flatten()) {
+        assert_eq!(redrive::parse(&redrive::text(&policy)), Ok(Some(policy)));
+    }
+    let _ = request.source_arn.as_deref().map(queue::name_in);
+}
+
+/// Takes the bytes for a group setting, and their lines of the form `name=value` for the headers of a record.
+fn check_stored(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let _ = (tags::parse(&text), moves::parse(&text), redrive::parse(&text));
+    let pairs = text.lines().filter_map(|line| line.split_once('='));
+    let headers = Vec::from_iter(pairs.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))));
+    assert_eq!(received(|batch| batch.push(0, None, Some(b"body"), &headers))["Body"], "body");
 }
 
 /// A valid message is received as it was sent.
@@ -54,6 +76,7 @@ pub fn received(fill: impl FnOnce(&mut BatchBuilder)) -> Value {
     fill(&mut batch);
     let bytes = batch.finish().unwrap().to_bytes();
     let records = records(&batches(&bytes).next().unwrap().unwrap(), usize::MAX).unwrap();
+    let records = dead_letters::as_messages(records).unwrap();
     let all = request::parse(br#"{"AttributeNames":["All"],"MessageAttributeNames":["All"]}"#).unwrap();
     let (at, record) =
         (TopicPartition { topic: Uuid::nil(), partition: 0 }, records.iter().next().unwrap().unwrap());

@@ -1,7 +1,7 @@
 //! The batches in which dead letters are written.
 
-use super::copy::{COPY, OWN, TIMESTAMP, escaped};
 use bytes::Bytes;
+use client::letter_headers::{COPY, OWN, TIMESTAMP, escaped};
 use common::types::{
     ErrorCode, GivenUpRange, LeaderEpoch, Offset, RedriveSource, SharePartitionKey, TopicPartition, Wall,
 };

@@ -1,30 +1,16 @@
 //! The copy of a record in its dead letter, from which a redrive restores it.
-//!
-//! The headers of the record follow those of the dead letter. Names that have a meaning in the dead-letter topic get a
-//! prefix, so that a producer cannot set them.
 
 use bytes::Bytes;
+use client::letter_headers::{copied_fields, own_text};
 use common::btree::IntoBTree;
 use common::types::{LeaderEpoch, Offset, SharePartitionKey};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, Header, Record};
+use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, Record};
 use storage::compress::Compression;
 
-/// The prefix of the headers that the broker writes.
-pub const OWN: &str = "__dlq.errors.";
-/// The name of the header of a dead letter that contains its record.
-pub const COPY: &str = "copy";
-pub const TIMESTAMP: &str = "timestamp";
-const ESCAPE: &[u8] = b"__dlq.original.";
 /// The most restored bytes, beside the last record. The dead letters may be compressed.
 const RESTORED_BYTES: usize = 1 << 20;
-
-/// The name in a dead letter for a header of its record.
-pub fn escaped(name: &[u8]) -> Vec<u8> {
-    let is_reserved = name.starts_with(b"__dlq.") || name.starts_with(b"drave.");
-    if is_reserved { [ESCAPE, name].concat() } else { name.to_vec() }
-}
 
 /// A batch for each wanted record, by its offset and that of its dead letter, up to the first one that `letters` lack.
 /// `None` if they are damaged.
@@ -67,8 +53,7 @@ pub fn restore(
 
 /// The text of a header that the broker writes.
 pub fn own_header<'a>(letter: &Record<'a>, wanted: &str) -> Option<&'a str> {
-    let is_wanted = |name: &[u8]| name.strip_prefix(OWN.as_bytes()) == Some(wanted.as_bytes());
-    std::str::from_utf8(letter.headers.into_iter().find(|(name, _)| is_wanted(name))?.1?).ok()
+    own_text(letter.headers, wanted)
 }
 
 /// The offset of the record that a dead letter names. `None` if it is of another group or partition index.
@@ -85,22 +70,14 @@ pub fn record_hash(hasher: &RandomState, record: &Record<'_>) -> u64 {
 
 /// The [`record_hash`] of the record in a dead letter. `None` if it contains none.
 pub fn content_hash(hasher: &RandomState, letter: &Record<'_>) -> Option<u64> {
-    let (timestamp, headers) = copied_fields(letter)?;
+    let (timestamp, headers) = copied_fields(letter.headers)?;
     Some(hasher.hash_one((timestamp, letter.key, letter.value, headers)))
-}
-
-/// The timestamp and the headers of the record in a dead letter.
-fn copied_fields<'a>(letter: &Record<'a>) -> Option<(i64, Vec<Header<'a>>)> {
-    own_header(letter, COPY)?;
-    let headers = letter.headers.filter(|(name, _)| !name.starts_with(OWN.as_bytes()));
-    let headers = headers.map(|(name, value)| (name.strip_prefix(ESCAPE).unwrap_or(name), value));
-    Some((own_header(letter, TIMESTAMP)?.parse().ok()?, headers.collect()))
 }
 
 /// `None` if the dead letter does not contain this record.
 fn original(key: &SharePartitionKey, offset: Offset, letter: &Record<'_>) -> Option<Bytes> {
     named_record(key, letter).filter(|named| *named == offset)?;
-    let (timestamp, headers) = copied_fields(letter)?;
+    let (timestamp, headers) = copied_fields(letter.headers)?;
     let mut batch = BatchBuilder::new(Compression::NONE);
     batch.push(timestamp, letter.key, letter.value, &headers);
     let mut batch = batch.finish().ok()?;

@@ -156,8 +156,8 @@ pub async fn count_span(
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::copy::OWN;
     use super::*;
+    use client::letter_headers::OWN;
     use storage::batch::BatchBuilder;
     use storage::compress::Compression;
 

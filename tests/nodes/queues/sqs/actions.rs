@@ -11,6 +11,12 @@ fn any_node_serves_any_step_in_the_life_of_a_queue() {
 
 #[test]
 #[ignore = "needs Python clients"]
+fn a_queue_has_its_declared_size_tags_and_dead_letter_queue() {
+    SqsCluster::start(Cluster::prepared(&STEADY, &[])).run("sqs_declarations.py");
+}
+
+#[test]
+#[ignore = "needs Python clients"]
 fn wrong_requests_are_refused_and_change_nothing() {
     SqsCluster::start(Cluster::prepared(&[BOTH], &[])).run("sqs_refusals.py");
 }

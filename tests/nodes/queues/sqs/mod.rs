@@ -6,3 +6,4 @@ mod frameworks;
 mod logins;
 mod page;
 mod suites;
+mod terraform;

@@ -6,7 +6,7 @@ use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::{Running, require, run, wait_until};
 use crate::support::python::python;
 
-const PAGE: &str = include_str!("../../../../docs/use/sqs.md");
+pub(super) const PAGE: &str = include_str!("../../../../docs/use/sqs.md");
 
 #[test]
 #[ignore = "needs curl, jq, Python clients"]

@@ -11,13 +11,13 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
+use client::letter_headers::OWN as HEADERS;
 use client::{ClientError, ClusterClient, ConsumedRecord, NamedPartition, OffsetAt};
 use common::types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use storage::kafka_uuid;
 
-const HEADERS: &str = "__dlq.errors.";
 const COLUMNS: &[&str] =
     &["topic", "partition", "offset", "deliveries", "reason", "key", "value", "time", "state"];
 const FETCH_WAIT: Duration = Duration::from_millis(500);

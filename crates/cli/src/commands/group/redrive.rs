@@ -20,7 +20,7 @@ use client::{
 use common::btree::btree_set;
 use common::problems::shell_word;
 use common::types::{ErrorCode, Uuid, counted};
-use config::QUEUE_GROUPS;
+use config::{MAX_RECEIVES, QUEUE_GROUPS};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::RangeInclusive;
@@ -57,7 +57,7 @@ pub async fn redrive(
              ones may already have been processed"
         ))?;
     }
-    warn_of_ttl(cluster, screen, group).await?;
+    warn_of_settings(cluster, screen, group).await?;
     screen.announce(&format!("Redrive dead-lettered records to share group {group}?"))?;
     screen.on_interrupt("some records may have been redriven: run the command again for the rest");
     let mut counts = CountsByPartition::new();
@@ -123,17 +123,24 @@ fn report_left(screen: &mut Screen, group: &str, left: i64, forgotten: usize) ->
     Ok(())
 }
 
-/// Redriven records keep their timestamps.
-async fn warn_of_ttl(
+async fn warn_of_settings(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     group: &str,
 ) -> Result<(), CommandError> {
     // A user who may redrive need not be allowed to read the settings.
     let described = cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await.unwrap_or_default();
-    let ttl = described.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == TTL);
-    let ttl = ttl.and_then(|config| config.value?.trim().parse::<u64>().ok());
-    if let Some(ms) = ttl {
+    let configs = Vec::from_iter(described.into_iter().flat_map(|(_, configs)| configs));
+    let number =
+        |key: &str| configs.iter().find(|it| it.name == key)?.value.as_ref()?.trim().parse::<u64>().ok();
+    if number(MAX_RECEIVES).is_some() {
+        screen.warn(format!(
+            "warning: group {group} has a RedrivePolicy, and its dead-letter queue keeps the redriven messages too. \
+             To move them instead, call StartMessageMoveTask"
+        ))?;
+    }
+    // Redriven records keep their timestamps.
+    if let Some(ms) = number(TTL) {
         screen.warn(format!(
             "warning: redriven records that are older than {} expire again instead of being delivered. To deliver \
              them, run `drave config set group {} --reset {TTL}`, and redrive them then",

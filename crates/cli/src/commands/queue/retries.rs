@@ -3,7 +3,7 @@
 use crate::terminal::duration::duration_text;
 use client::PlannedResource;
 use common::types::counted;
-use config::{ORDER_BY_KEY, RetryPolicy, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY};
+use config::{MAX_RECEIVES, ORDER_BY_KEY, RetryPolicy, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY};
 use std::time::Duration;
 
 /// Outlasts most outages, and a part of the night.
@@ -15,6 +15,8 @@ pub struct QueueRetries {
     lock_ms: u64,
     /// The group is ordered by key, and nobody has chosen its retries.
     risks_order: bool,
+    /// The attempts are those of an SQS redrive policy, and are as far apart as the visibility timeout.
+    counts_receives: bool,
     /// The cluster supports `--retry-for`.
     can_retry_long: bool,
 }
@@ -27,13 +29,14 @@ impl QueueRetries {
         let attempts = effective(SHARE_RETRY.1).and_then(|count| count.try_into().ok()).unwrap_or(5);
         let policy = RetryPolicy::of(Some(&own), attempts);
         let long_lock = effective(SHARE_LOCK.0).filter(|_| !own.contains_key(SHARE_LOCK.1));
-        let is_chosen = own.contains_key(SHARE_RETRY.0) || own.contains_key(SHARE_RETRY.1);
+        let is_chosen = [SHARE_RETRY.0, SHARE_RETRY.1, MAX_RECEIVES].iter().any(|key| own.contains_key(*key));
         let is_ordered = own.get(SHARE_ORDER).is_some_and(|order| order.trim() == ORDER_BY_KEY);
         QueueRetries {
             group: group.name.clone(),
             policy,
             lock_ms: long_lock.or(effective(SHARE_LOCK.1)).unwrap_or_default(),
             risks_order: is_ordered && !is_chosen && policy.duration() < Duration::from_hours(1),
+            counts_receives: own.contains_key(MAX_RECEIVES),
             can_retry_long,
         }
     }
@@ -41,6 +44,9 @@ impl QueueRetries {
     pub fn summary(&self) -> String {
         let retries = match self.policy.attempts {
             RetryPolicy::UNLIMITED => "without a limit (see --retry-for)".to_owned(),
+            attempts if self.counts_receives => {
+                format!("for {} (see its RedrivePolicy)", counted(attempts, "attempt"))
+            }
             attempts => {
                 format!("for {} ({}; see --retry-for)", self.duration(), counted(attempts, "attempt"))
             }
@@ -50,6 +56,14 @@ impl QueueRetries {
             self.group,
             duration_text(self.lock_ms)
         )
+    }
+
+    pub fn brief(&self) -> String {
+        match self.policy.attempts {
+            RetryPolicy::UNLIMITED => "unlimited attempts".to_owned(),
+            attempts if self.counts_receives => counted(attempts, "attempt"),
+            attempts => format!("{} in {}", counted(attempts, "attempt"), self.duration()),
+        }
     }
 
     pub fn warning(&self) -> Option<String> {

@@ -5,7 +5,7 @@ use crate::operations::groups::given_up::DEAD_LETTER_TOPIC;
 use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use client::{ClusterClient, ConfigOwner, Destination};
-use config::{ORDER_BY_KEY, QUEUE_GROUPS, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, keys};
+use config::{MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, keys};
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -27,6 +27,9 @@ impl SettingChanges<'_> {
         warnings.extend(self.capped_backoff(cluster).await);
         warnings.extend(self.overridden(cluster, SHARE_LOCK).await);
         warnings.extend(self.overridden(cluster, SHARE_RETRY).await);
+        for key in [SHARE_RETRY.0, SHARE_RETRY.1] {
+            warnings.extend(self.overridden(cluster, (key, MAX_RECEIVES)).await);
+        }
         warnings.extend(self.order_with_gaps(cluster).await);
         warnings.extend(self.without_effect(cluster).await);
         if self.value("drave.balancer.enable") == Some("false") {

@@ -1,0 +1,150 @@
+//! `drave queue show`
+
+use super::activity::{GroupInQueue, QueueActivity};
+use super::retries::QueueRetries;
+use crate::operations::groups::given_up::awaiting_redrive;
+use crate::operations::topics::records_before;
+use crate::terminal::duration::duration_text;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use client::{ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
+use common::types::counted;
+use config::{ORDER_BY_KEY, SHARE_ORDER};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PartKind {
+    Topic,
+    Group,
+    Schedule,
+    DeadLetters,
+}
+
+/// A topic or a group of a queue.
+pub(super) struct PartRow {
+    pub kind: PartKind,
+    pub name: String,
+    /// The stored records, the lag or the pending records. `None` if the number is unknown.
+    pub jobs: Option<i64>,
+    pub details: Vec<String>,
+}
+
+impl PartKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            PartKind::Topic => "topic",
+            PartKind::Group => "group",
+            PartKind::Schedule => "schedule",
+            PartKind::DeadLetters => "dead letters",
+        }
+    }
+}
+
+pub(super) async fn show(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    queue: &str,
+) -> Result<(), CommandError> {
+    let inventory = inventory_with(cluster, queue).await?;
+    let mut table = Table::new(&["part", "name", "jobs", "details"]);
+    for PartRow { kind, name, jobs, details } in rows(cluster, &inventory, queue).await? {
+        table.push([kind.name().into(), name.into(), jobs.into(), details.join(", ").into()]);
+    }
+    screen.show(table)?;
+    if inventory.gap.is_some() {
+        screen.tell("Topics and groups whose settings you may not describe are omitted.".into())?;
+    }
+    Ok(())
+}
+
+/// Fails unless the topic is a queue.
+pub(super) async fn inventory_with(
+    cluster: &mut ClusterClient,
+    queue: &str,
+) -> Result<QueueInventory, CommandError> {
+    // This request has the error for a topic that is missing or forbidden.
+    cluster.configs(ConfigOwner::Topic, &[queue.to_owned()]).await?;
+    let inventory = QueueInventory::read(cluster).await?;
+    if inventory.groups_of(queue).is_empty() {
+        return Err(CommandError::NotFound(format!(
+            "topic {queue} is no queue: drave queue list shows the queues"
+        )));
+    }
+    Ok(inventory)
+}
+
+pub(super) async fn rows(
+    cluster: &mut ClusterClient,
+    inventory: &QueueInventory,
+    queue: &str,
+) -> Result<Vec<PartRow>, CommandError> {
+    let activity = QueueActivity::read(cluster).await;
+    let (partitions, jobs) = size_of(cluster, queue).await?;
+    let sources = inventory.redrive_sources(queue).into_iter().map(|it| format!("dead-letter queue of {it}"));
+    let details = [counted(partitions, "partition")].into_iter().chain(sources).collect();
+    let mut rows = vec![PartRow { kind: PartKind::Topic, name: queue.to_owned(), jobs, details }];
+    for group in inventory.groups_of(queue) {
+        rows.push(group_row(cluster, &activity, queue, group).await?);
+    }
+    for name in inventory.schedules_of(queue) {
+        let jobs = activity.pending.get(name).map(|pending| *pending as i64);
+        rows.push(PartRow {
+            kind: PartKind::Schedule,
+            name: name.to_owned(),
+            jobs,
+            details: vec!["delayed jobs".into()],
+        });
+    }
+    for name in inventory.dead_letter_topics_of(queue) {
+        let detail = if inventory.redrive_sources(name).contains(&queue) {
+            "the queue that the RedrivePolicy names".to_owned()
+        } else {
+            let mut awaiting = 0;
+            for group in inventory.writers_of(name) {
+                awaiting += awaiting_redrive(cluster, group).await;
+            }
+            format!("{awaiting} not yet redriven")
+        };
+        let jobs = size_of(cluster, name).await?.1;
+        rows.push(PartRow {
+            kind: PartKind::DeadLetters,
+            name: name.to_owned(),
+            jobs,
+            details: vec![detail],
+        });
+    }
+    Ok(rows)
+}
+
+/// The numbers of partitions and of records. The second is unknown while a partition is offline.
+async fn size_of(cluster: &mut ClusterClient, topic: &str) -> Result<(usize, Option<i64>), CommandError> {
+    let Some(topic) = cluster.topics(&[topic.to_owned()]).await?.pop() else { return Ok((0, None)) };
+    let records = async { records_before(cluster, &topic.leaders()?, OffsetAt::End).await };
+    Ok((topic.partitions.len(), records.await.ok()))
+}
+
+async fn group_row(
+    cluster: &mut ClusterClient,
+    activity: &QueueActivity,
+    queue: &str,
+    group: &str,
+) -> Result<PartRow, CommandError> {
+    let mut row = PartRow { kind: PartKind::Group, name: group.to_owned(), jobs: None, details: vec![] };
+    let Some(state) = GroupInQueue::read(cluster, activity, queue, group).await? else {
+        row.details.push("see drave group show".into());
+        return Ok(row);
+    };
+    row.jobs = state.lag;
+    let through_sqs =
+        if state.sqs_workers > 0 { format!(" ({} through SQS)", state.sqs_workers) } else { String::new() };
+    row.details.push(counted(state.members + state.sqs_workers, "worker") + &through_sqs);
+    // A user who may describe a group need not be allowed to read its settings.
+    if let Ok(settings) = PlannedResource::read(cluster, ConfigOwner::Group, group).await {
+        let ttl = settings.own("drave.share.ttl.ms").and_then(|ms| ms.parse().ok());
+        row.details.push(QueueRetries::of(&settings, true).brief());
+        row.details.extend(ttl.map(|ms| format!("TTL {}", duration_text(ms))));
+        row.details
+            .extend((settings.own(SHARE_ORDER) == Some(ORDER_BY_KEY)).then(|| "ordered by key".into()));
+    }
+    Ok(row)
+}

@@ -1,0 +1,302 @@
+//! The topics and groups that belong to a queue, and those of them that its deletion must keep.
+
+use crate::{ClientError, ClusterClient, ConfigOwner, sqs_dead_letter_name};
+use common::types::ErrorCode;
+use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, schedule_target};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+type OwnSettings = BTreeMap<String, Arc<Overrides>>;
+
+/// The own settings of all topics, and of the groups that have any.
+#[derive(Default)]
+pub struct QueueInventory {
+    pub topics: OwnSettings,
+    pub groups: OwnSettings,
+    /// The first error that has left the inventory incomplete.
+    pub gap: Option<ClientError>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueuePart {
+    pub name: String,
+    /// The reason for which the part outlives its queue.
+    pub other_use: Option<String>,
+}
+
+/// The group and the dead-letter topics of a queue that is about to be deleted.
+#[derive(PartialEq, Eq)]
+pub struct QueueRemoval {
+    pub group: QueuePart,
+    pub dead_letters: Vec<QueuePart>,
+    group_keys: Vec<String>,
+}
+
+impl QueueInventory {
+    /// Reads as much as the user may describe.
+    pub async fn read(cluster: &mut ClusterClient) -> Result<QueueInventory, ClientError> {
+        let mut inventory = QueueInventory::default();
+        let topics = match cluster.configured(ConfigOwner::Topic).await {
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                inventory.gap = Some(error);
+                cluster.all_topics().await?.into_iter().map(|topic| topic.name).collect()
+            }
+            names => names?,
+        };
+        inventory.topics = inventory.own_settings(cluster, ConfigOwner::Topic, &topics).await?;
+        let groups = if inventory.gap.is_some() {
+            let listed = topics.iter().flat_map(|topic| inventory.groups_of(topic));
+            Vec::from_iter(BTreeSet::from_iter(listed).into_iter().map(str::to_owned))
+        } else {
+            cluster.configured(ConfigOwner::Group).await?
+        };
+        inventory.groups = inventory.own_settings(cluster, ConfigOwner::Group, &groups).await?;
+        Ok(inventory)
+    }
+
+    async fn own_settings(
+        &mut self,
+        cluster: &mut ClusterClient,
+        owner: ConfigOwner,
+        names: &[String],
+    ) -> Result<OwnSettings, ClientError> {
+        let mut found = OwnSettings::new();
+        for (name, configs) in cluster.each_config(owner, names).await? {
+            match configs {
+                Ok(configs) => {
+                    let own = configs.into_iter().filter(|config| config.source.is_own(owner, false));
+                    found.insert(name, Arc::new(own.filter_map(|it| Some((it.name, it.value?))).collect()));
+                }
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                Err(error) => _ = self.gap.get_or_insert(error),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Empty unless the topic is a queue.
+    pub fn groups_of(&self, topic: &str) -> Vec<&str> {
+        let listed = self.topics.get(topic).and_then(|own| own.get(QUEUE_GROUPS)).map_or("", String::as_str);
+        listed.split(',').map(str::trim).filter(|group| !group.is_empty()).collect()
+    }
+
+    /// The topics that deliver delayed records to this one.
+    pub fn schedules_of(&self, topic: &str) -> Vec<&str> {
+        let schedules = self.topics.iter().filter(|(_, own)| schedule_target(own) == Some(topic));
+        schedules.map(|(name, _)| name.as_str()).collect()
+    }
+
+    pub fn dead_letter_topic(&self, group: &str) -> Option<&str> {
+        Some(self.groups.get(group)?.get(DEAD_LETTER_TOPIC)?.trim()).filter(|topic| !topic.is_empty())
+    }
+
+    /// Includes the topic that an SQS queue had before its redrive policy.
+    pub fn dead_letter_topics_of(&self, queue: &str) -> Vec<&str> {
+        let former = sqs_dead_letter_name(queue);
+        let named = self.groups_of(queue).into_iter().filter_map(|group| self.dead_letter_topic(group));
+        let names = BTreeSet::from_iter(named.chain([former.as_str()]).filter(|name| *name != queue));
+        names.into_iter().filter_map(|name| Some(self.topics.get_key_value(name)?.0.as_str())).collect()
+    }
+
+    /// The queues whose redrive policy names this one.
+    pub fn redrive_sources(&self, queue: &str) -> Vec<&str> {
+        let policy = |group: &str| RedrivePolicy::of(self.groups.get(group)?);
+        let names_it = |source: &&str| {
+            *source != queue
+                && self.groups_of(source).into_iter().filter_map(policy).any(|it| it.queue == queue)
+        };
+        self.topics.keys().map(String::as_str).filter(names_it).collect()
+    }
+
+    /// The groups whose dead letters go to this topic.
+    pub fn writers_of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a str> {
+        self.groups
+            .keys()
+            .map(String::as_str)
+            .filter(move |group| self.dead_letter_topic(group) == Some(topic))
+    }
+
+    pub fn is_protected(&self, topic: &str) -> bool {
+        let flag = self.topics.get(topic).and_then(|own| own.get("drave.deletion.protection"));
+        flag.is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
+    }
+
+    fn other_use_of_group(&self, queue: &str, group: &str) -> Option<String> {
+        let other =
+            self.topics.keys().find(|topic| *topic != queue && self.groups_of(topic).contains(&group))?;
+        Some(format!("queue {other} lists it too"))
+    }
+
+    fn other_use_of_dead_letters(&self, topic: &str, group: &QueuePart) -> Option<String> {
+        if !self.groups_of(topic).is_empty() {
+            return Some("it is a queue of its own".into());
+        }
+        if self.is_protected(topic) {
+            return Some("it has drave.deletion.protection=true".into());
+        }
+        let writer = self.writers_of(topic).find(|writer| *writer != group.name || group.other_use.is_some());
+        let writer = writer.map(|writer| format!("group {writer} still writes to it"));
+        writer.or_else(|| Some(format!("schedule {} delivers to it", self.schedules_of(topic).first()?)))
+    }
+}
+
+impl QueueRemoval {
+    /// Does not look for readers of the dead letters: see [`QueueRemoval::keep_read_topics`].
+    pub async fn prepare(
+        cluster: &mut ClusterClient,
+        inventory: &QueueInventory,
+        queue: &str,
+        group: &str,
+    ) -> Result<QueueRemoval, ClientError> {
+        let other_use = match inventory.other_use_of_group(queue, group) {
+            None => use_beyond(cluster, group, queue).await?,
+            listed => listed,
+        };
+        let group_keys =
+            inventory.groups.get(group).into_iter().flat_map(|own| own.keys().cloned()).collect();
+        let group = QueuePart { name: group.to_owned(), other_use };
+        let dead_letters = inventory.dead_letter_topics_of(queue).into_iter().map(|topic| QueuePart {
+            name: topic.to_owned(),
+            other_use: inventory.other_use_of_dead_letters(topic, &group),
+        });
+        Ok(QueueRemoval { dead_letters: dead_letters.collect(), group, group_keys })
+    }
+
+    /// Keeps the dead-letter topics that other groups read. Returns such a group for every topic that has one.
+    pub async fn keep_read_topics(
+        &mut self,
+        cluster: &mut ClusterClient,
+        is_ignored: impl Fn(&str) -> bool,
+    ) -> Result<BTreeMap<String, String>, ClientError> {
+        // The second group has the position of `drave group redrive`.
+        let own = [self.group.name.clone(), format!("{}.redrive", self.group.name)];
+        let mut readers = BTreeMap::new();
+        for listed in cluster.groups().await? {
+            if !own.contains(&listed.group) && !is_ignored(&listed.group) {
+                let topics = topics_read_by(cluster, &listed.group, listed.is_share()).await?;
+                readers.extend(topics.into_iter().flatten().map(|topic| (topic, listed.group.clone())));
+            }
+        }
+        for part in self.dead_letters.iter_mut().filter(|part| part.other_use.is_none()) {
+            part.other_use = readers.get(&part.name).map(|group| format!("group {group} reads it"));
+        }
+        Ok(readers)
+    }
+
+    pub fn unused_dead_letters(&self) -> Vec<String> {
+        self.dead_letters
+            .iter()
+            .filter(|part| part.other_use.is_none())
+            .map(|part| part.name.clone())
+            .collect()
+    }
+
+    /// Deletes the group with its settings, unless it has another use. With members, it fails after the settings.
+    pub async fn delete_group(&self, cluster: &mut ClusterClient) -> Result<(), ClientError> {
+        if self.group.other_use.is_some() {
+            return Ok(());
+        }
+        cluster.set_configs(ConfigOwner::Group, &self.group.name, &[], &self.group_keys).await?;
+        match cluster.delete_group(&self.group.name).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
+            deleted => deleted,
+        }
+    }
+}
+
+/// The use of a group that only this queue lists.
+async fn use_beyond(
+    cluster: &mut ClusterClient,
+    group: &str,
+    queue: &str,
+) -> Result<Option<String>, ClientError> {
+    let is_share_group = cluster.share_group(group).await?.is_some();
+    Ok(match topics_read_by(cluster, group, is_share_group).await? {
+        Some(_) if !is_share_group => Some("it is no share group".into()),
+        topics => topics.into_iter().flatten().find(|it| it != queue).map(|it| format!("it also reads {it}")),
+    })
+}
+
+/// The topics in which a group has offsets or assignments. `None` if it does not exist.
+async fn topics_read_by(
+    cluster: &mut ClusterClient,
+    group: &str,
+    is_share_group: bool,
+) -> Result<Option<BTreeSet<String>>, ClientError> {
+    let partitions = if is_share_group {
+        cluster.shared_offsets(group).await.map(|offsets| Vec::from_iter(offsets.into_keys()))
+    } else {
+        cluster.group(group).await.map(|found| {
+            let assigned = found.members.into_iter().flat_map(|member| member.partitions);
+            found.committed.into_keys().chain(assigned).collect()
+        })
+    };
+    match partitions {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
+        partitions => Ok(Some(partitions?.into_iter().map(|(topic, _)| topic).collect())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each line has a name and its settings.
+    fn settings(lines: &[&str]) -> OwnSettings {
+        let resource = |line: &&str| {
+            let pairs = line.split(' ').filter_map(|pair| pair.split_once('='));
+            let own = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            (line.split(' ').next().unwrap().to_owned(), Arc::new(own))
+        };
+        lines.iter().map(resource).collect()
+    }
+
+    fn inventory() -> QueueInventory {
+        let topics = settings(&[
+            "jobs drave.queue.groups=jobs",
+            "failed drave.queue.groups=failed",
+            "mails drave.queue.groups=mailers",
+            "letters drave.queue.groups=mailers",
+            "later drave.schedule.target=jobs",
+            "dlq.sqs.jobs",
+            "dlq.mails",
+        ]);
+        let groups = settings(&[
+            "jobs errors.deadletterqueue.topic.name=failed drave.sqs.max.receive.count=3",
+            "stale errors.deadletterqueue.topic.name=mails drave.sqs.max.receive.count=3",
+            "mailers errors.deadletterqueue.topic.name=dlq.mails",
+        ]);
+        QueueInventory { topics, groups, gap: None }
+    }
+
+    #[test]
+    fn a_queue_has_its_schedules_its_dead_letters_and_its_sources() {
+        let inventory = inventory();
+        assert_eq!(inventory.schedules_of("jobs"), ["later"]);
+        assert_eq!(inventory.dead_letter_topics_of("jobs"), ["dlq.sqs.jobs", "failed"]);
+        assert_eq!(inventory.redrive_sources("failed"), ["jobs"]);
+        assert!(inventory.redrive_sources("mails").is_empty(), "the policy of a deleted queue names nothing");
+    }
+
+    #[test]
+    fn a_part_outlives_its_queue_if_something_else_uses_it() {
+        let inventory = inventory();
+        let group = |queue, name: &str| QueuePart {
+            name: name.into(),
+            other_use: inventory.other_use_of_group(queue, name),
+        };
+        let (jobs, mailers) = (group("jobs", "jobs"), group("mails", "mailers"));
+        assert_eq!(
+            (&jobs.other_use, mailers.other_use.as_deref()),
+            (&None, Some("queue letters lists it too"))
+        );
+        for (topic, group, expected) in [
+            ("dlq.sqs.jobs", &jobs, None),
+            ("failed", &jobs, Some("it is a queue of its own")),
+            ("dlq.mails", &jobs, Some("group mailers still writes to it")),
+            ("dlq.mails", &mailers, Some("group mailers still writes to it")),
+        ] {
+            assert_eq!(inventory.other_use_of_dead_letters(topic, group).as_deref(), expected, "{topic}");
+        }
+    }
+}

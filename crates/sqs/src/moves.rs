@@ -1,0 +1,226 @@
+//! StartMessageMoveTask, ListMessageMoveTasks and CancelMessageMoveTask.
+//!
+//! The broker that accepts a task runs it as a worker of the calling user. The tasks are a setting of the source
+//! queue's group, so that every broker can list them. A cancellation has its own setting, which no progress overwrites.
+
+mod runner;
+
+use crate::attributes::count;
+use crate::call::{SqsCall, SqsReply, reply};
+use crate::error::{SqsCode, SqsResult};
+use crate::host::SqsBroker;
+use crate::queue::{SqsQueue, arn_of, name_in};
+use crate::redrive;
+use crate::request::{SqsRequest, required, within};
+use client::ConfigOwner;
+use common::seam::Clock;
+use common::types::{BrokerId, Uuid};
+use metadata::MetadataImage;
+use metadata::change::Operation;
+use runner::MoveRunner;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use transport::wire::leases::LeaseAction;
+
+const TASKS: &str = "drave.sqs.move.tasks";
+const CANCELLED: &str = "drave.sqs.move.cancelled";
+/// AWS's limits for the listed tasks, and for the messages per second.
+const MAX_TASKS: u32 = 10;
+const MAX_RATE: u32 = 500;
+
+/// The names are those of the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "UPPERCASE")]
+enum MoveStatus {
+    Running,
+    Cancelling,
+    Cancelled,
+    Completed,
+    Failed,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct MoveTask {
+    id: String,
+    source: String,
+    /// `None` returns each message to the queue in which it has failed.
+    destination: Option<String>,
+    /// Messages per second.
+    rate: Option<u32>,
+    /// The id and the epoch of the broker that runs the task.
+    broker: (i32, i64),
+    started_ms: i64,
+    /// The messages that were visible at the start. Those that fail again must not keep the task running.
+    total: i64,
+    moved: i64,
+    status: MoveStatus,
+    failure: Option<String>,
+}
+
+/// The tasks in a value of [`TASKS`], the newest first.
+pub fn parse(setting: &str) -> Vec<MoveTask> {
+    serde_json::from_str(setting).unwrap_or_default()
+}
+
+/// The epoch of a broker that serves clients.
+fn epoch_of(image: &MetadataImage, broker: i32) -> Option<i64> {
+    Some(image.brokers.get(BrokerId(broker)).filter(|it| !it.fenced)?.epoch.0)
+}
+
+/// The tasks of the queue's group, with the changes of their status that no runner has stored.
+fn tasks_of(image: &MetadataImage, queue: &SqsQueue) -> Vec<MoveTask> {
+    let mut tasks = parse(queue.text(TASKS));
+    for task in tasks.iter_mut().filter(|task| task.is_active()) {
+        let (broker, epoch) = task.broker;
+        if epoch_of(image, broker) != Some(epoch) {
+            task.status = MoveStatus::Failed;
+            task.failure =
+                Some(format!("broker {broker} has stopped: start another task for the remaining messages"));
+        } else if queue.text(CANCELLED) == task.id {
+            task.status = MoveStatus::Cancelling;
+        }
+    }
+    tasks
+}
+
+async fn store(call: &SqsCall<'_>, queue: &SqsQueue, key: &str, value: String) -> SqsResult<()> {
+    let (group, values) = (queue.group.clone(), [(key.to_owned(), value)]);
+    call.administer(async move |cluster| {
+        Ok(cluster.set_configs(ConfigOwner::Group, &group, &values, &[]).await?)
+    })
+    .await
+}
+
+/// Makes `task` the newest one of the group.
+async fn store_task(call: &SqsCall<'_>, queue: &SqsQueue, task: &MoveTask) -> SqsResult<()> {
+    let earlier = tasks_of(&call.image(), queue).into_iter().filter(|earlier| earlier.id != task.id);
+    let tasks = Vec::from_iter([task.clone()].into_iter().chain(earlier).take(MAX_TASKS as usize));
+    store(call, queue, TASKS, json!(tasks).to_string()).await
+}
+
+impl MoveTask {
+    fn is_active(&self) -> bool {
+        matches!(self.status, MoveStatus::Running | MoveStatus::Cancelling)
+    }
+
+    /// No name of a queue has a colon.
+    fn handle(&self) -> String {
+        format!("{}:{}", self.source, self.id)
+    }
+
+    fn entry(&self) -> Value {
+        let fields = [
+            ("ApproximateNumberOfMessagesMoved", json!(self.moved)),
+            ("ApproximateNumberOfMessagesToMove", json!(self.total)),
+            ("DestinationArn", json!(self.destination.as_deref().map(arn_of))),
+            ("FailureReason", json!(self.failure)),
+            ("MaxNumberOfMessagesPerSecond", json!(self.rate)),
+            ("SourceArn", json!(arn_of(&self.source))),
+            ("StartedTimestamp", json!(self.started_ms)),
+            ("Status", json!(self.status)),
+            ("TaskHandle", json!(self.is_active().then(|| self.handle()))),
+        ];
+        fields.into_iter().filter(|(_, value)| !value.is_null()).collect()
+    }
+}
+
+/// These actions have another error for a missing queue.
+async fn queue_named(call: &SqsCall<'_>, name: &str) -> SqsResult<SqsQueue> {
+    call.queue_named(name).await.map_err(|error| match error.code {
+        SqsCode::QueueDoesNotExist => SqsCode::ResourceNotFoundException.because(error.message),
+        _ => error,
+    })
+}
+
+async fn queue_in(call: &SqsCall<'_>, parameter: &str, arn: &Option<String>) -> SqsResult<SqsQueue> {
+    let invalid =
+        || SqsCode::InvalidParameterValue.because(format!("{parameter} must be the QueueArn of a queue"));
+    queue_named(call, name_in(required(parameter, arn)?).ok_or_else(invalid)?).await
+}
+
+/// The task outlives the request, and so needs its own `broker`.
+pub async fn start(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, request: &SqsRequest) -> SqsReply {
+    let rate =
+        within("MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, 1..=MAX_RATE)?;
+    call.catch_up().await?;
+    let source = queue_in(call, "SourceArn", &request.source_arn).await?;
+    let destination = match request.destination_arn.as_deref() {
+        None | Some("") => None,
+        Some(_) => Some(queue_in(call, "DestinationArn", &request.destination_arn).await?.name().to_owned()),
+    };
+    admit(call, &source, destination.as_deref())?;
+    let (image, id) = (call.image(), call.user().id());
+    if tasks_of(&image, &source).iter().any(MoveTask::is_active) {
+        return Err(SqsCode::UnsupportedOperation
+            .because(format!("queue {} already has a move task: wait for it, or cancel it", source.name())));
+    }
+    let fenced = || SqsCode::ServiceUnavailable.because("this broker is stopping: use another one");
+    let task = MoveTask {
+        id: Uuid::new_v4().simple().to_string(),
+        source: source.name().to_owned(),
+        destination,
+        rate,
+        broker: (id, epoch_of(&image, id).ok_or_else(fenced)?),
+        started_ms: Clock::wall().unix_ms(),
+        total: count(call, &source, LeaseAction::Count).await?.0,
+        moved: 0,
+        status: MoveStatus::Running,
+        failure: None,
+    };
+    let handle = task.handle();
+    MoveRunner::new(call, broker, source).start(task).await?;
+    reply(&json!({ "TaskHandle": handle }))
+}
+
+/// The leaders check the permissions again for each message.
+fn admit(call: &SqsCall<'_>, source: &SqsQueue, destination: Option<&str>) -> SqsResult<()> {
+    let invalid = |why: String| Err(SqsCode::InvalidParameterValue.because(why));
+    call.require_on_topic(Operation::Read, source.name())?;
+    call.require_on_group(Operation::Read, &source.group)?;
+    call.require_on_group(Operation::AlterConfigs, &source.group)?;
+    let image = call.image();
+    let origins = Vec::from_iter(redrive::sources(&image, source.name()));
+    match destination {
+        Some(name) if name == source.name() => invalid("DestinationArn must differ from SourceArn".into()),
+        Some(name) => call.require_on_topic(Operation::Write, name),
+        None if origins.is_empty() => {
+            invalid(format!("no RedrivePolicy names queue {}: specify a DestinationArn", source.name()))
+        }
+        // The user may not be allowed to learn their names.
+        None if !origins.iter().all(|name| call.user().permits_on_topic(Operation::Write, name)) => {
+            Err(SqsCode::AccessDenied.because(format!(
+                "this action requires the Write permission on each queue whose RedrivePolicy names queue {}",
+                source.name()
+            )))
+        }
+        None => Ok(()),
+    }
+}
+
+pub async fn list(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
+    let limit = within("MaxResults", request.max_results, 1..=MAX_TASKS)?.unwrap_or(1) as usize;
+    // Without a controller, the last known progress is still of use.
+    let _ = call.catch_up().await;
+    let queue = queue_in(call, "SourceArn", &request.source_arn).await?;
+    call.require_on_group(Operation::DescribeConfigs, &queue.group)?;
+    let tasks = tasks_of(&call.image(), &queue);
+    let own = tasks.iter().filter(|task| task.source == queue.name());
+    reply(&json!({ "Results": Vec::from_iter(own.take(limit).map(MoveTask::entry)) }))
+}
+
+pub async fn cancel(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
+    let handle = required("TaskHandle", &request.task_handle)?;
+    let missing = || SqsCode::ResourceNotFoundException.because("no running move task has this TaskHandle");
+    call.catch_up().await?;
+    let queue = queue_named(call, handle.split_once(':').ok_or_else(missing)?.0).await?;
+    call.require_on_group(Operation::AlterConfigs, &queue.group)?;
+    let task = tasks_of(&call.image(), &queue).into_iter().find(|it| it.is_active() && it.handle() == handle);
+    let task = task.ok_or_else(missing)?;
+    if task.status == MoveStatus::Running {
+        store(call, &queue, CANCELLED, task.id.clone()).await?;
+    } else {
+        // The runner cannot store its end if its user has lost the permission.
+        store_task(call, &queue, &MoveTask { status: MoveStatus::Cancelled, ..task.clone() }).await?;
+    }
+    reply(&json!({ "ApproximateNumberOfMessagesMoved": task.moved }))
+}

@@ -1,0 +1,95 @@
+//! The attribute `RedrivePolicy`, which makes another queue the dead-letter topic of a queue's group.
+
+use crate::call::{RETRY_INTERVAL, SqsCall};
+use crate::error::{SqsCode, SqsResult};
+use crate::queue::{SqsQueue, arn_of, name_in};
+use client::{ClusterClient, QueuePlan, sqs_dead_letter_name};
+use config::{DEAD_LETTER_TOPIC, MAX_RECEIVES, RedrivePolicy};
+use metadata::MetadataImage;
+use metadata::change::Operation;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
+
+const TARGET: &str = "deadLetterTargetArn";
+const COUNT: &str = "maxReceiveCount";
+/// AWS's default and limit for `maxReceiveCount`.
+const DEFAULT_COUNT: i16 = 10;
+const MAX_COUNT: i16 = 1_000;
+
+/// `None` for an empty policy.
+pub fn parse(text: &str) -> SqsResult<Option<RedrivePolicy>> {
+    let invalid = |why: String| SqsCode::InvalidAttributeValue.because(format!("RedrivePolicy {why}"));
+    let fields: Map<String, Value> = serde_json::from_str(if text.is_empty() { "{}" } else { text })
+        .map_err(|error| invalid(format!("must be a JSON object: {error}")))?;
+    if fields.is_empty() {
+        return Ok(None);
+    }
+    if let Some(name) = fields.keys().find(|name| ![TARGET, COUNT].contains(&name.as_str())) {
+        return Err(invalid(format!("has no parameter {name:?}")));
+    }
+    let queue = fields.get(TARGET).and_then(|arn| name_in(arn.as_str()?));
+    let queue = queue.ok_or_else(|| invalid(format!("needs the QueueArn of a queue as its {TARGET}")))?;
+    let count = match fields.get(COUNT) {
+        None => Some(DEFAULT_COUNT),
+        Some(Value::String(digits)) => digits.parse().ok(),
+        Some(number) => number.as_i64().and_then(|count| count.try_into().ok()),
+    };
+    let count = count.filter(|count| (1..=MAX_COUNT).contains(count));
+    let max_receives = count.ok_or_else(|| invalid(format!("needs a {COUNT} from 1 to {MAX_COUNT}")))?;
+    Ok(Some(RedrivePolicy { queue: queue.to_owned(), max_receives }))
+}
+
+pub fn text(policy: &RedrivePolicy) -> String {
+    json!({ TARGET: arn_of(&policy.queue), COUNT: policy.max_receives }).to_string()
+}
+
+/// Setting the dead-letter topic makes the caller the user on whose behalf the broker writes to it.
+pub fn settings(policy: &RedrivePolicy) -> [(&'static str, String); 3] {
+    [
+        (DEAD_LETTER_TOPIC, policy.queue.clone()),
+        (MAX_RECEIVES, policy.max_receives.to_string()),
+        ("errors.deadletterqueue.copy.record.enable", "true".into()),
+    ]
+}
+
+/// Refuses a policy with which the first failed message would stop the queue `source`, or would circulate for ever.
+pub async fn check(call: &SqsCall<'_>, source: &str, group: &str, policy: &RedrivePolicy) -> SqsResult<()> {
+    let invalid =
+        |why: &str| SqsCode::InvalidAttributeValue.because(format!("RedrivePolicy is invalid: {why}"));
+    call.require_on_topic(Operation::Read, source)?;
+    call.require_on_topic(Operation::Write, &policy.queue)?;
+    let mut next = match call.queue_named(&policy.queue).await {
+        Err(error) if error.code == SqsCode::QueueDoesNotExist => return Err(invalid(&error.message)),
+        target => Some(target?),
+    };
+    let mut groups = BTreeSet::from([group.to_owned()]);
+    while let Some(queue) = next {
+        if !groups.insert(queue.group.clone()) {
+            return Err(invalid(&format!(
+                "the dead letters of queue {} would go round in a circle",
+                policy.queue
+            )));
+        }
+        next = queue.redrive_policy().and_then(|policy| SqsQueue::find(&call.image(), &policy.queue).ok());
+    }
+    Ok(())
+}
+
+/// Provides the topic for the dead letters of a queue that loses its policy, and returns the group setting for it.
+pub async fn own_dead_letter_topic(
+    cluster: &mut ClusterClient,
+    queue: &str,
+) -> SqsResult<(&'static str, String)> {
+    let name = sqs_dead_letter_name(queue);
+    while !QueuePlan::dead_letter_topic(cluster, queue, &name).await?.apply(cluster).await? {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    Ok((DEAD_LETTER_TOPIC, name))
+}
+
+/// The queues whose policy names this one.
+pub fn sources<'a>(image: &'a MetadataImage, target: &'a str) -> impl Iterator<Item = &'a str> {
+    let policy = move |name| SqsQueue::find(image, name).ok()?.redrive_policy();
+    let names = image.queues().map(|(topic, _)| topic.name.as_str());
+    names.filter(move |name| *name != target && policy(*name).is_some_and(|policy| policy.queue == target))
+}
