@@ -1,4 +1,4 @@
-//! Memory that all ordered share partitions of a broker draw on.
+//! Memory that all share partitions of a broker draw on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

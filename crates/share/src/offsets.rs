@@ -16,6 +16,8 @@ impl From<GivenUpRange> for OffsetRange {
 }
 
 impl OffsetRange {
+    pub(crate) const ALL: OffsetRange = OffsetRange { first: 0, last: Offset::MAX };
+
     pub fn single(offset: Offset) -> OffsetRange {
         OffsetRange { first: offset, last: offset }
     }
@@ -43,4 +45,10 @@ impl OffsetRange {
     pub fn limited_to(self, count: i64) -> OffsetRange {
         OffsetRange { last: self.last.min(self.first.saturating_add(count - 1)), ..self }
     }
+}
+
+/// The parts of some ranges that are in a batch. The ranges are in ascending order.
+pub fn overlaps(ranges: &[OffsetRange], batch: OffsetRange) -> impl Iterator<Item = OffsetRange> {
+    let behind = ranges.partition_point(|range| range.last < batch.first);
+    ranges[behind..].iter().map_while(move |range| range.overlap(batch))
 }

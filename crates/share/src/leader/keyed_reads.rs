@@ -1,7 +1,7 @@
 //! The two reads of an ordered group: the keys of the next records, and the records that are heads. Both block.
 
 use super::log::ShareLog;
-use super::rebuilt::{BatchCache, DecodedBatch, has_holes, offsets_of};
+use super::rebuilt::{BatchCache, DecodedBatch, append, has_holes, offsets_of};
 use crate::OffsetRange;
 use crate::budget::OrderBudget;
 use crate::key_index::HashedKey;
@@ -10,7 +10,7 @@ use common::types::{ErrorCode, Offset};
 use replication::partition::replica::{BatchSelection, Isolation};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use storage::batch::{CursorEntry, RawBatch, batches};
+use storage::batch::{CursorEntry, Prepared, RawBatch, Record, batches};
 use storage::log::ReadBatch;
 
 /// The memory of all indexes, and that of all cached batches. They are apart, so that caches cannot stop a scanner.
@@ -23,7 +23,7 @@ const MAX_DECODED_BYTES: usize = 32 << 20;
 /// Heads that are at most so many offsets apart share a read.
 const MAX_DISTANCE: Offset = 16;
 
-/// The means that the ordered groups of a broker share.
+/// The means that the share groups of a broker have in common.
 #[derive(Clone)]
 pub struct OrderResources {
     pub(super) indexes: Arc<OrderBudget>,
@@ -55,13 +55,7 @@ impl ScannedKeys {
         let checked = batch.check_crc().map_err(|error| error.to_string());
         let visited = checked.and_then(|()| match CursorEntry::of(batch) {
             CursorEntry::Records(batch) | CursorEntry::Aborted(batch) => {
-                let visited = batch.visit_outlines(|record| {
-                    if (offsets.first..=offsets.last).contains(&record.offset) {
-                        let key =
-                            record.key.map_or(HashedKey::NULL, |key| HashedKey::new(hasher.hash_one(key)));
-                        self.keys.push((record.offset, key));
-                    }
-                });
+                let visited = batch.visit_outlines(|record| self.push(record, offsets, hasher));
                 visited.map_err(|error| error.to_string())
             }
             // No worker sees them.
@@ -70,6 +64,33 @@ impl ScannedKeys {
         if let Err(error) = visited {
             self.keys.truncate(known);
             self.add_unreadable(offsets, error);
+        }
+    }
+
+    /// Like [`ScannedKeys::add`], and caches the batch for its deliveries.
+    fn add_cached(
+        &mut self,
+        batch: RawBatch,
+        wanted: OffsetRange,
+        hasher: &RandomState,
+        cache: &mut BatchCache,
+    ) {
+        let known = self.keys.len();
+        let decoded = (!batch.header.attributes.is_control())
+            .then(|| DecodedBatch::visiting(&batch, |record| self.push(record, wanted, hasher)));
+        match decoded.filter(DecodedBatch::is_readable) {
+            Some(decoded) => cache.insert(decoded),
+            None => {
+                self.keys.truncate(known);
+                self.add(batch, wanted, hasher);
+            }
+        }
+    }
+
+    fn push(&mut self, record: &Record<'_>, wanted: OffsetRange, hasher: &RandomState) {
+        if (wanted.first..=wanted.last).contains(&record.offset) {
+            let key = record.key.map_or(HashedKey::NULL, |key| HashedKey::new(hasher.hash_one(key)));
+            self.keys.push((record.offset, key));
         }
     }
 
@@ -84,6 +105,7 @@ pub fn read_keys(
     log: &dyn ShareLog,
     wanted: &BatchSelection,
     hasher: &RandomState,
+    mut cache: Option<&mut BatchCache>,
 ) -> Result<Option<(OffsetRange, Bytes, ScannedKeys)>, ErrorCode> {
     let (bytes, found) = read(log, wanted)?;
     let (Some((first, _)), Some((last, _))) = (found.first(), found.last()) else { return Ok(None) };
@@ -91,8 +113,10 @@ pub fn read_keys(
     let covered = OffsetRange { first: wanted.first, last: last.last.min(wanted.last).max(first.first - 1) };
     let mut scanned = ScannedKeys::default();
     for (listed, batch) in found {
-        if !(listed.is_aborted && wanted.isolation == Isolation::ReadCommitted) {
-            scanned.add(batch, covered, hasher);
+        match &mut cache {
+            _ if listed.is_aborted && wanted.isolation == Isolation::ReadCommitted => {}
+            Some(cache) => scanned.add_cached(batch, covered, hasher, cache),
+            None => scanned.add(batch, covered, hasher),
         }
     }
     Ok(Some((covered, bytes, scanned)))
@@ -155,7 +179,7 @@ impl HeadBatches {
         }
         let inside = within(&heads[self.heads..], offsets);
         if inside.len() as i64 == offsets.count() && !has_holes(batch) {
-            self.add(&batch.bytes, inside, wanted);
+            self.add(&Prepared::from_raw(batch), inside, wanted);
         } else if !inside.is_empty() {
             let decoded = DecodedBatch::new(batch);
             self.add_decoded(&decoded, inside, wanted);
@@ -167,18 +191,24 @@ impl HeadBatches {
 
     /// A removed head must not be acquired: its key would wait for an acknowledgement that librdkafka may not send.
     fn add_decoded(&mut self, batch: &DecodedBatch, heads: &[Offset], wanted: &BatchSelection) {
-        self.missing.extend(batch.removed(heads).into_iter().map(OffsetRange::single));
-        self.add(&batch.with_only(|offset| heads.binary_search(&offset).is_ok()), heads, wanted);
+        let removed = heads.iter().copied().filter(|head| batch.lacks(*head));
+        self.missing.extend(removed.map(OffsetRange::single));
+        self.add(&batch.with_only(runs(heads)), heads, wanted);
     }
 
     /// The first batch is taken whatever its size (KIP-74).
-    fn add(&mut self, batch: &[u8], heads: &[Offset], wanted: &BatchSelection) {
-        self.is_full = !self.bytes.is_empty() && self.bytes.len() + batch.len() > wanted.max_bytes;
+    fn add(&mut self, batch: &Prepared, heads: &[Offset], wanted: &BatchSelection) {
+        self.is_full = !self.bytes.is_empty() && self.bytes.len() + batch.size() > wanted.max_bytes;
         if !self.is_full {
-            self.bytes.extend_from_slice(batch);
+            append(&mut self.bytes, batch);
             self.heads += heads.len();
         }
     }
+}
+
+/// The ranges of consecutive heads.
+fn runs(heads: &[Offset]) -> impl Iterator<Item = OffsetRange> {
+    heads.chunk_by(|a, b| a + 1 == *b).map(|run| OffsetRange { first: run[0], last: run[run.len() - 1] })
 }
 
 /// The first heads, up to the end of a batch.

@@ -2,7 +2,7 @@
 
 use super::SharePartition;
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
-use crate::offsets::OffsetRange;
+use crate::offsets::{OffsetRange, overlaps};
 use crate::ranges::DeliveryRange;
 use common::types::{Mono, Offset};
 use std::time::Duration;
@@ -112,6 +112,17 @@ impl SharePartition {
             self.sweep.delivered(&selection.ranges, &self.ranges);
         }
         selection.ranges
+    }
+
+    /// The first `count` records among `offsets` that no member has, and that wait for nothing but their keys.
+    pub(crate) fn next_acquirable(&self, offsets: OffsetRange, mut count: i64) -> Vec<OffsetRange> {
+        let ranges = self.acquirable(offsets.first.max(self.ranges.start()), offsets.last.saturating_add(1));
+        let taken = ranges.filter_map(|range| range.offsets.overlap(offsets)).map_while(|offsets| {
+            let part = (count > 0).then(|| offsets.limited_to(count))?;
+            count -= part.count();
+            Some(part)
+        });
+        taken.collect()
     }
 
     /// The acquisition, with no more records than the partition allows.
@@ -269,12 +280,6 @@ impl SharePartition {
             rest = offsets.starting_at(available.last + 1);
         }
     }
-}
-
-/// The parts of some ranges that are in a batch. The ranges are in ascending order.
-fn overlaps(ranges: &[OffsetRange], batch: OffsetRange) -> impl Iterator<Item = OffsetRange> {
-    let behind = ranges.partition_point(|range| range.last < batch.first);
-    ranges[behind..].iter().map_while(move |range| range.overlap(batch))
 }
 
 impl Selection {

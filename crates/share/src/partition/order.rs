@@ -104,7 +104,8 @@ impl SharePartition {
         let room = max_records.min(self.free_locks());
         let is_fragmented = self.is_fragmented();
         let considered = if is_fragmented { HEADS_AT_MAX_RANGES } else { self.limits.record_locks as usize };
-        let count = |head: &Offset| self.ranges.get(*head).delivery.count;
+        let has_retries = index.has_retries();
+        let count = |head: &Offset| if has_retries { self.ranges.get(*head).delivery.count } else { 0 };
         let (from, with_retries) = self.heads_in_turn(index);
         let mut heads = index
             .heads_from(from, with_retries)

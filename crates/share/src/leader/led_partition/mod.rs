@@ -122,7 +122,7 @@ struct Inner {
     next_look: Mono,
     /// Only one ShareFetch at a time reads the log. Others would find the same records.
     is_reading: bool,
-    /// For order by key. The ShareFetch that reads takes it meanwhile.
+    /// The ShareFetch that reads takes it meanwhile.
     cache: Option<BatchCache>,
     waiting: WaitingFetches,
     idle: IdleSessions,

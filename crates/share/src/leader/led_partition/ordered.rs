@@ -3,21 +3,18 @@
 use super::read::{MAX_COPIES, PartitionReading};
 use super::{DeliveredBatches, DeliveredRecords, FetchOutcome, FetchRoom, LedPartition};
 use crate::leader::keyed_reads::{READ_BYTES, ScannedKeys, read_heads, read_keys};
-use crate::leader::rebuilt::BatchCache;
 use crate::leader::session::ShareSession;
 use crate::leader::withheld::WithheldRecords;
 use crate::{Acquisition, OffsetRange, SharePartition};
 use bytes::Bytes;
-use common::seam;
 use common::types::{ErrorCode, Offset};
 use replication::partition::replica::BatchSelection;
 use storage::batch::RawBatch;
 
 /// The scans after which a ShareFetch without a head turns to its other partitions.
 const MAX_SCANS: usize = 16;
-/// So few heads in such small cached batches are copied faster than a thread for blocking work wakes up.
-const QUICK_HEADS: usize = 16;
-const QUICK_BYTES: usize = 64 << 10;
+/// A scan caches its batches if it is at most so many offsets ahead of the deliveries.
+const CACHED_AHEAD: Offset = 2_000;
 
 impl LedPartition {
     /// Fails with the errors of the log.
@@ -80,8 +77,9 @@ impl LedPartition {
         let OffsetRange { first, last } = offsets;
         let wanted = BatchSelection { first, last, max_bytes: READ_BYTES, ..reading.wanted };
         let (log, hasher, checks) = (self.log.clone(), self.order.hasher.clone(), reading.checks.clone());
-        let found = seam::run_blocking(move || {
-            let found = read_keys(&*log, &wanted, &hasher)?;
+        let is_near = self.with_state(|state| first - state.ranges.end() <= CACHED_AHEAD) == Some(true);
+        let found = self.with_cache(self.take_cache(), false, move |cache| {
+            let found = read_keys(&*log, &wanted, &hasher, is_near.then_some(cache))?;
             Ok::<_, ErrorCode>(found.map(|(covered, bytes, keys)| (covered, keys, checks.of_bytes(&bytes))))
         });
         let Some((covered, scanned, withheld)) = found.await? else {
@@ -134,26 +132,21 @@ impl LedPartition {
         reading: &PartitionReading<'_>,
         heads: Vec<Offset>,
     ) -> Result<FetchOutcome, ErrorCode> {
-        let cache = self.inner.lock().cache.take();
-        let mut cache = cache.unwrap_or_else(|| BatchCache::new(&self.order.caches));
         let (log, wanted, checks) = (self.log.clone(), reading.wanted, reading.checks.clone());
-        let is_quick = |head: &Offset| cache.get(*head).is_some_and(|batch| batch.size() <= QUICK_BYTES);
-        let is_quick = heads.len() <= QUICK_HEADS && !checks.are_needed() && heads.iter().all(is_quick);
-        let read = move || {
-            let found = read_heads(&*log, &wanted, &heads, &mut cache).map(|found| {
+        let cache = self.take_cache();
+        let is_quick = cache.is_quick(heads.iter().copied().map(OffsetRange::single));
+        let found = self.with_cache(cache, is_quick, move |cache| {
+            read_heads(&*log, &wanted, &heads, cache).map(|found| {
                 let bytes = Bytes::from(found.bytes);
                 // A record can expire while it waits for its predecessors.
                 let mut withheld = checks.of_bytes(&bytes);
                 withheld.unwanted.extend(found.missing);
                 withheld.unwanted.sort_by_key(|range| range.last);
                 (heads[..found.heads].to_vec(), bytes, withheld)
-            });
-            (cache, found)
-        };
-        let (cache, found) = if is_quick { read() } else { seam::run_blocking(read).await };
+            })
+        });
+        let (heads, bytes, withheld) = found.await?;
         let inner = &mut *self.inner.lock();
-        inner.cache = Some(cache);
-        let (heads, bytes, withheld) = found?;
         // Under the lock, because the end of a session releases its records under it.
         session.check()?;
         if heads.is_empty() {

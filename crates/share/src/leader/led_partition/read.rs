@@ -3,14 +3,16 @@
 use super::lifecycle::LoadState;
 use super::{Inner, LedPartition};
 use crate::leader::expiry::RecordExpiry;
-use crate::leader::rebuilt::with_only_acquired;
+use crate::leader::rebuilt::BatchCache;
 use crate::leader::session::ShareSession;
 use crate::leader::withheld::{RecordChecks, WithheldRecords};
+use crate::offsets::overlaps;
 use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange, SharePartition};
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, Offset};
 use replication::partition::replica::{BatchSelection, Downloads};
+use std::convert::identity;
 use std::sync::Arc;
 use storage::disk::FileSlice;
 use storage::log::{BatchRead, ReadBatch};
@@ -18,8 +20,9 @@ use storage::sync::MutexGuard;
 
 /// The most records that one ShareFetch takes from dead letters.
 pub(super) const MAX_COPIES: usize = 500;
-/// Fewer bytes cost less to send than to rebuild.
+/// Batches below both sizes cost less to send and to decode than to rebuild.
 const MIN_REBUILT_BYTES: usize = 16 << 10;
+const MIN_REBUILT_RECORDS: i64 = 128;
 /// The factor by which a read grows at a time while the filter passes few records.
 const MAX_WIDENING: i64 = 8;
 
@@ -82,6 +85,8 @@ pub(super) struct PartitionReading<'a> {
     /// The end of the readable records.
     pub end: Offset,
     pub checks: RecordChecks,
+    /// The only records that may be acquired, because the checks have left out the others.
+    checked: OffsetRange,
     /// The circuit breaker is open.
     pub is_probe: bool,
     is_ordered: bool,
@@ -153,6 +158,23 @@ impl LedPartition {
         }
     }
 
+    pub(super) fn take_cache(&self) -> BatchCache {
+        self.inner.lock().cache.take().unwrap_or_else(|| BatchCache::new(&self.order.caches))
+    }
+
+    /// Runs `work` on a thread for blocking work, unless it is quick, and puts the cache back.
+    pub(super) async fn with_cache<T: Send + 'static>(
+        &self,
+        mut cache: BatchCache,
+        is_quick: bool,
+        work: impl FnOnce(&mut BatchCache) -> T + Send + 'static,
+    ) -> T {
+        let work = move || (work(&mut cache), cache);
+        let (outcome, cache) = if is_quick { work() } else { seam::run_blocking(work).await };
+        self.inner.lock().cache = Some(cache);
+        outcome
+    }
+
     fn end_read(&self) {
         let mut inner = self.inner.lock();
         inner.is_reading = false;
@@ -178,7 +200,9 @@ impl LedPartition {
         let must_wait = state.is_paused(&session.member, now) || inner.is_reading;
         let next = if must_wait { None } else { inner.next_read(&offsets, now) };
         if let Inner { cache: Some(cache), state: LoadState::Loaded(state), .. } = &mut *inner {
-            cache.remove_below(state.ranges.start());
+            // A batch that is kept only for retries makes room for those of other partitions.
+            let next = cache.is_budget_short().then(|| state.next_acquirable(OffsetRange::ALL, 1).pop());
+            cache.remove_below(next.flatten().map_or(state.ranges.start(), |next| next.first));
         }
         let is_absent = |next: &OffsetRange| inner.state.loaded().is_some_and(|it| it.is_absent(next.first));
         let deleted = next.filter(|next| !is_ordered && is_absent(next));
@@ -208,6 +232,7 @@ impl LedPartition {
             lockable_last,
             end: offsets.readable_end(isolation),
             checks,
+            checked: OffsetRange::ALL,
             is_probe,
             is_ordered,
             limits_records: inner.settings.limits_records || session.lease.is_some(),
@@ -225,6 +250,10 @@ impl PartitionReading<'_> {
             let input = (partition.log.clone(), self.wanted);
             let read = seam::read_file_data(input, |(log, wanted)| log.read(wanted)).await;
             let found = read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found)?;
+            if let Some((checked, withheld)) = self.check_next(&found, room).await {
+                self.checked = checked;
+                return Ok((found, withheld));
+            }
             let withheld = self.checks.clone().withheld(&found).await;
             if let Some(error) = &withheld.warning
                 && partition.inner.lock().unreadable_warning.admit(partition.clock.mono())
@@ -239,6 +268,45 @@ impl PartitionReading<'_> {
                 None => return Ok((found, withheld)),
             }
         }
+    }
+
+    /// Whether the member gets no more records than it has room for.
+    fn is_strict(&self, room: FetchRoom) -> bool {
+        self.limits_records || room.mode == AcquireMode::RecordLimit
+    }
+
+    /// Checks only the part of large batches that the member has room for. `None` if the whole batches are to be
+    /// checked: that ends all their withheld records at once.
+    async fn check_next(&self, found: &BatchRead, room: FetchRoom) -> Option<(OffsetRange, WithheldRecords)> {
+        let read = OffsetRange { first: found.batches.first()?.first, last: found.batches.last()?.last };
+        let (first, records) = (self.wanted.first, i64::from(room.records));
+        let is_part = self.is_strict(room) && is_small_part(records, read.count(), found.slice.as_ref()?);
+        let has_gap = first < read.first || found.batches.iter().any(|batch| batch.is_aborted);
+        if !self.checks.are_needed() || !is_part || has_gap {
+            return None;
+        }
+        let rest = read.starting_at(first)?;
+        let next = self.partition.inner.lock().state.loaded()?.next_acquirable(rest, records);
+        let (part, checks) = (OffsetRange { first, last: next.last()?.last }, self.checks.clone());
+        let withheld =
+            self.excerpt(found.clone(), vec![part], move |bytes| checks.check_records(&bytes)).await?;
+        let has_next =
+            |ranges: &Vec<_>| next.iter().any(|offsets| overlaps(ranges, *offsets).next().is_some());
+        let has_withheld = [&withheld.unwanted, &withheld.expired, &withheld.held].into_iter().any(has_next);
+        (!has_withheld && withheld.warning.is_none()).then_some((part, withheld))
+    }
+
+    /// Passes the batches of a read, reduced to the `wanted` records, to `then`. `None` if they cannot be read.
+    async fn excerpt<T: Send + 'static>(
+        &self,
+        read: BatchRead,
+        wanted: Vec<OffsetRange>,
+        then: impl FnOnce(Bytes) -> T + Send + 'static,
+    ) -> Option<T> {
+        let mut cache = self.partition.take_cache();
+        cache.remove_changed(&read);
+        let is_quick = cache.is_quick(wanted.iter().copied());
+        self.partition.with_cache(cache, is_quick, move |cache| cache.excerpt(&read, &wanted).map(then)).await
     }
 
     /// The last offset of another read, if the filter leaves more than half of the room empty and the log has more.
@@ -261,17 +329,16 @@ impl PartitionReading<'_> {
         found: BatchRead,
         withheld: WithheldRecords,
     ) -> Result<FetchOutcome, ErrorCode> {
-        let (partition, limits_records) = (self.partition, self.limits_records);
-        let room = if limits_records { FetchRoom { mode: AcquireMode::RecordLimit, ..room } } else { room };
+        let (partition, is_strict) = (self.partition, self.is_strict(room));
+        let room = if is_strict { FetchRoom { mode: AcquireMode::RecordLimit, ..room } } else { room };
         let outcome = self.acquire(session, room, &found, withheld)?;
         let FetchOutcome::Records(mut records) = outcome else { return Ok(outcome) };
         if let DeliveredBatches::Log(slice) = &records.batches
-            && slice.len >= MIN_REBUILT_BYTES
-            && (limits_records || records.acquired.iter().any(|range| range.delivery_count > 1))
-            && 2 * records.count() < records.offsets_sent(&found.batches)
+            && (is_strict || records.acquired.iter().any(|range| range.delivery_count > 1))
+            && is_small_part(records.count(), records.offsets_sent(&found.batches), slice)
         {
-            let (slice, acquired) = (slice.clone(), records.acquired.clone());
-            let rebuilt = seam::run_blocking(move || with_only_acquired(&slice, &acquired)).await;
+            let acquired = records.acquired.iter().map(|range| range.offsets).collect();
+            let rebuilt = self.excerpt(found, acquired, identity).await;
             records.batches = rebuilt.map_or(records.batches, DeliveredBatches::Copies);
         }
         partition.log.count_sent(records.batches.size(), &records.acquired);
@@ -279,7 +346,7 @@ impl PartitionReading<'_> {
     }
 
     fn acquire(
-        self,
+        &self,
         session: &ShareSession,
         room: FetchRoom,
         BatchRead { slice, batches }: &BatchRead,
@@ -339,7 +406,7 @@ impl PartitionReading<'_> {
             mode: room.mode,
             joins_others: room.joins_others,
             read_from: self.wanted.first,
-            batches: &batches.iter().map(offsets).collect::<Vec<_>>(),
+            batches: &Vec::from_iter(batches.iter().filter_map(|batch| offsets(batch).overlap(self.checked))),
             skipped: &skipped,
             expired: &withheld.expired,
         };
@@ -350,6 +417,11 @@ impl PartitionReading<'_> {
         self.partition.wake_task_if_due(&inner);
         (acquired, is_isolated)
     }
+}
+
+/// Whether rebuilding pays for so many `records` of a slice with so many `offsets`.
+fn is_small_part(records: i64, offsets: i64, slice: &FileSlice) -> bool {
+    2 * records < offsets && (slice.len >= MIN_REBUILT_BYTES || offsets >= MIN_REBUILT_RECORDS)
 }
 
 /// The part of a slice with the batches that contain the offsets from `first` to `last`.

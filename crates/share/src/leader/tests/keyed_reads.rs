@@ -1,23 +1,28 @@
 //! The keys of batches, and batches with only some of their records.
 
 use crate::leader::keyed_reads::ScannedKeys;
-use crate::leader::rebuilt::{BatchCache, DecodedBatch, with_only_acquired};
-use crate::{AcquiredRange, HashedKey, OffsetRange, OrderBudget};
+use crate::leader::rebuilt::{BatchCache, DecodedBatch};
+use crate::{HashedKey, OffsetRange, OrderBudget};
 use bytes::Bytes;
 use common::types::{LeaderEpoch, Offset};
 use std::hash::RandomState;
 use std::io::IoSlice;
 use std::path::Path;
 use storage::batch::{BatchBuilder, RawBatch, records};
-use storage::compress::Compression;
+use storage::compress::Codec;
 use storage::disk::fault::FaultDisk;
 use storage::disk::{Disk, FileSlice, Open};
+use storage::log::BatchRead;
 
-const ALL: OffsetRange = OffsetRange { first: 0, last: Offset::MAX };
+const ALL: OffsetRange = OffsetRange::ALL;
 
 /// Four records, with the keys `a`, none, the empty one and `a`.
 fn stored(first: Offset) -> RawBatch {
-    let mut batch = BatchBuilder::new(Compression::NONE);
+    compressed(first, Codec::None)
+}
+
+fn compressed(first: Offset, codec: Codec) -> RawBatch {
+    let mut batch = BatchBuilder::new(codec.into());
     for (timestamp, key) in [(90, Some(&b"a"[..])), (20, None), (70, Some(b"")), (40, Some(b"a"))] {
         batch.push(timestamp, key, Some(&[7; 1_000]), &[(b"type", Some(b"mail"))]);
     }
@@ -30,6 +35,17 @@ fn damaged(batch: &RawBatch) -> RawBatch {
     let mut bytes = batch.bytes.to_vec();
     bytes[500] ^= 1;
     RawBatch::first(&bytes.into()).unwrap()
+}
+
+fn with_only(batch: &RawBatch, offsets: &[Offset]) -> Bytes {
+    DecodedBatch::new(batch).with_only(offsets.iter().copied().map(OffsetRange::single)).to_bytes()
+}
+
+fn read_of(batches: &[RawBatch]) -> BatchRead {
+    let bytes = Vec::from_iter(batches.iter().flat_map(|batch| batch.bytes.to_vec()));
+    let file = FaultDisk::new(1).open(Path::new("/log"), Open::Create).unwrap();
+    file.write_at(&[IoSlice::new(&bytes)], 0).unwrap();
+    BatchRead::of(FileSlice { file, at: 0, len: bytes.len() }, Offset::MAX, &[]).unwrap()
 }
 
 fn is_part_of(rebuilt: &Bytes, whole: &RawBatch, offsets: &[Offset]) -> bool {
@@ -55,30 +71,41 @@ fn only_a_null_key_is_no_key_and_a_damaged_batch_may_have_any() {
 #[test]
 fn a_batch_is_rebuilt_if_that_halves_its_size() {
     let batch = stored(10);
-    let decoded = DecodedBatch::new(&batch);
-    assert!(is_part_of(&decoded.with_only(|offset| offset == 12), &batch, &[12]));
-    assert_eq!(decoded.with_only(|offset| offset != 12), batch.bytes);
+    assert!(is_part_of(&with_only(&batch, &[12]), &batch, &[12]));
+    assert_eq!(with_only(&batch, &[10, 11, 13]), batch.bytes);
     let damaged = damaged(&batch);
-    assert_eq!(DecodedBatch::new(&damaged).with_only(|offset| offset == 10), damaged.bytes);
+    assert_eq!(with_only(&damaged, &[10]), damaged.bytes);
+}
+
+#[test]
+fn a_small_part_of_a_compressed_batch_is_rebuilt_even_if_that_is_larger() {
+    let batch = compressed(10, Codec::Zstd);
+    assert!(is_part_of(&with_only(&batch, &[12]), &batch, &[12]));
+    assert_eq!(with_only(&batch, &[11, 12]), batch.bytes);
 }
 
 #[test]
 fn records_that_compaction_has_removed_from_a_batch_are_found() {
-    let whole = DecodedBatch::new(&stored(10));
-    let compacted = RawBatch::first(&whole.with_only(|offset| offset == 12)).unwrap();
-    assert_eq!(DecodedBatch::new(&compacted).removed(&[10, 12, 13]), [10, 13]);
-    assert!(whole.removed(&[10, 12, 13]).is_empty());
-    assert!(DecodedBatch::new(&damaged(&compacted)).removed(&[10]).is_empty(), "its records are unknown");
+    let compacted = RawBatch::first(&with_only(&stored(10), &[12])).unwrap();
+    let lacking = |batch: &RawBatch| [10, 12, 13].map(|offset| DecodedBatch::new(batch).lacks(offset));
+    assert_eq!((lacking(&compacted), lacking(&stored(10))), ([true, false, true], [false; 3]));
+    assert_eq!(lacking(&damaged(&compacted)), [false; 3], "its records are unknown");
 }
 
 #[test]
-fn batches_without_an_acquired_record_are_left_out() {
-    let bytes = [0, 4].map(|first| stored(first).bytes).concat();
-    let file = FaultDisk::new(1).open(Path::new("/log"), Open::Create).unwrap();
-    file.write_at(&[IoSlice::new(&bytes)], 0).unwrap();
-    let acquired = [AcquiredRange { offsets: OffsetRange::single(5), delivery_count: 2 }];
-    let rebuilt = with_only_acquired(&FileSlice { file, at: 0, len: bytes.len() }, &acquired).unwrap();
-    assert!(is_part_of(&rebuilt, &stored(4), &[5]));
+fn a_batch_is_read_once_for_all_its_parts_unless_compaction_rewrites_it() {
+    let mut cache = BatchCache::new(&OrderBudget::new(usize::MAX));
+    let read = read_of(&[stored(0), stored(4)]);
+    let [fifth, sixth] = [5, 6].map(|offset| [OffsetRange::single(offset)]);
+    assert!(is_part_of(&cache.excerpt(&read, &fifth).unwrap(), &stored(4), &[5]));
+
+    let unreadable = BatchRead { slice: read_of(&[]).slice, ..read };
+    cache.remove_changed(&unreadable);
+    assert!(cache.is_quick(sixth.into_iter()));
+    assert!(is_part_of(&cache.excerpt(&unreadable, &sixth).unwrap(), &stored(4), &[6]));
+
+    cache.remove_changed(&read_of(&[RawBatch::first(&with_only(&stored(4), &[7])).unwrap()]));
+    assert!(!cache.is_quick(sixth.into_iter()));
 }
 
 #[test]
