@@ -8,15 +8,17 @@ use crate::delivery::Delivery;
 use crate::offsets::OffsetRange;
 use crate::ranges::RangeTree;
 use common::types::{Mono, Offset};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
-/// The memory for one record, in B-trees whose nodes are half full.
+/// The typical memory for one record, in B-trees and a hash table that are half full.
 const RECORD_BYTES: usize = 96;
 /// The records that a partition may index even if others have used up the budget.
 const GUARANTEED_RECORDS: usize = 100;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HashedKey(u64);
 
 impl HashedKey {
@@ -30,7 +32,40 @@ impl HashedKey {
     }
 }
 
-type OffsetsByKey = BTreeSet<(HashedKey, Offset)>;
+/// Spreads the bits of a [`HashedKey`], which producers cannot choose.
+#[derive(Default)]
+struct KeyHasher(u64);
+
+impl Hasher for KeyHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+    }
+
+    fn write_u64(&mut self, value: u64) {
+        self.0 = (self.0 ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+#[derive(Clone, Copy)]
+struct IndexedRecord {
+    key: HashedKey,
+    /// A member holds the record, and it has a key.
+    is_locked: bool,
+}
+
+/// The indexed records of one key.
+#[derive(Clone, Copy)]
+struct KeyQueue {
+    head: Offset,
+    /// The number of records behind the head.
+    behind: u32,
+    /// The number of locked records. After a redrive, they need not include the head.
+    locked: u32,
+}
 
 pub struct KeyIndex {
     /// `drave.share.order.lookahead`
@@ -39,16 +74,15 @@ pub struct KeyIndex {
     pub scanned: Offset,
     /// The time of the next scan after a failed one. `Mono::MIN`: at once.
     pub retry_at: Mono,
-    keys: BTreeMap<Offset, HashedKey>,
-    /// The records that have a key.
-    queues: OffsetsByKey,
-    /// The keyed records that a member holds. After a redrive, they need not be heads.
-    locked: OffsetsByKey,
+    records: BTreeMap<Offset, IndexedRecord>,
+    queues: HashMap<HashedKey, KeyQueue, BuildHasherDefault<KeyHasher>>,
+    /// The records behind a head.
+    blocked: BTreeSet<(HashedKey, Offset)>,
+    /// The number of locked records in all queues.
+    locked: usize,
     /// The heads that can be acquired: for their first attempt, and for a later one.
     untried: BTreeSet<Offset>,
     retries: BTreeSet<Offset>,
-    /// The records behind a head.
-    blocked: usize,
     memory: Reservation,
 }
 
@@ -58,12 +92,12 @@ impl KeyIndex {
             lookahead,
             scanned: start,
             retry_at: Mono::MIN,
-            keys: BTreeMap::new(),
-            queues: BTreeSet::new(),
-            locked: BTreeSet::new(),
+            records: BTreeMap::new(),
+            queues: HashMap::default(),
+            blocked: BTreeSet::new(),
+            locked: 0,
             untried: BTreeSet::new(),
             retries: BTreeSet::new(),
-            blocked: 0,
             memory: Reservation::new(budget),
         }
     }
@@ -74,7 +108,7 @@ impl KeyIndex {
     }
 
     pub fn blocked(&self) -> usize {
-        self.blocked
+        self.blocked.len()
     }
 
     pub fn available(&self) -> usize {
@@ -83,13 +117,13 @@ impl KeyIndex {
 
     /// Whether no scanned record is incomplete. No bound stops the scanner then.
     pub fn is_drained(&self) -> bool {
-        self.keys.range(..self.scanned).next().is_none()
+        self.records.range(..self.scanned).next().is_none()
     }
 
     /// The records that the next scan may add. A scan overshoots the lookahead by a sixteenth, so that a full index
     /// does not decode a batch for every record that completes.
     pub fn room(&self) -> usize {
-        let count = self.keys.len();
+        let count = self.records.len();
         let affordable = (count + self.memory.room() / RECORD_BYTES).max(GUARANTEED_RECORDS);
         let limit = affordable.min(self.lookahead + self.lookahead / 16);
         let room = if count < limit - limit / 17 { limit - count } else { 0 };
@@ -124,39 +158,50 @@ impl KeyIndex {
 
     /// A barrier is delivered alone, after all earlier records.
     fn deliverable_end(&self) -> Offset {
-        let Some(barrier) = first_of(&self.queues, HashedKey::UNREADABLE) else { return self.scanned };
-        if first_of(&self.locked, HashedKey::UNREADABLE).is_some() {
+        let Some(barriers) = self.queues.get(&HashedKey::UNREADABLE) else { return self.scanned };
+        if barriers.locked > 0 {
             return Offset::MIN;
         }
-        let is_due = self.keys.range(..barrier).next().is_none() && self.locked.is_empty();
-        self.scanned.min(barrier + Offset::from(is_due))
+        let is_due = self.records.range(..barriers.head).next().is_none() && self.locked == 0;
+        self.scanned.min(barriers.head + Offset::from(is_due))
     }
 
-    /// The head with the most records behind it, and their number. Visits all records.
+    /// The head with the most records behind it, and their number. Visits all keys.
     pub fn longest_queue(&self) -> Option<(Offset, usize)> {
-        if first_of(&self.queues, HashedKey::UNREADABLE).is_some() || self.blocked == 0 {
-            return self.keys.first_key_value().map(|(oldest, _)| (*oldest, self.keys.len() - 1));
+        if self.queues.contains_key(&HashedKey::UNREADABLE) || self.blocked.is_empty() {
+            return self.records.first_key_value().map(|(oldest, _)| (*oldest, self.records.len() - 1));
         }
-        let records = Vec::from_iter(&self.queues);
-        let queues = records.chunk_by(|a, b| a.0 == b.0).map(|queue| (queue[0].1, queue.len() - 1));
+        let queues = self.queues.values().map(|queue| (queue.head, queue.behind as usize));
         queues.max_by_key(|(head, behind)| (*behind, -head))
     }
 
     pub fn insert(&mut self, offset: Offset, key: HashedKey, ranges: &RangeTree) {
         let delivery = ranges.get(offset).delivery;
-        if delivery == Delivery::FINISHED || self.keys.contains_key(&offset) {
-            return;
+        let record = IndexedRecord { key, is_locked: key != HashedKey::NULL && delivery.member.is_some() };
+        match self.records.entry(offset) {
+            btree_map::Entry::Vacant(entry) if delivery != Delivery::FINISHED => entry.insert(record),
+            _ => return,
+        };
+        self.memory.resize(self.records.len() * RECORD_BYTES);
+        if key == HashedKey::NULL {
+            return self.set_available(offset, Some(delivery));
         }
-        self.keys.insert(offset, key);
-        self.memory.resize(self.keys.len() * RECORD_BYTES);
-        if key != HashedKey::NULL {
-            if let Some(head) = first_of(&self.queues, key) {
-                self.blocked += 1;
-                self.set_available(head, None);
-            }
-            self.queues.insert((key, offset));
+        self.locked += usize::from(record.is_locked);
+        let queue = self.queues.entry(key).or_insert(KeyQueue { head: offset, behind: 0, locked: 0 });
+        let earlier = queue.head;
+        queue.head = earlier.min(offset);
+        queue.behind += u32::from(earlier != offset);
+        queue.locked += u32::from(record.is_locked);
+        let is_free = queue.head == offset && queue.locked == 0;
+        if earlier != offset {
+            self.blocked.insert((key, earlier.max(offset)));
         }
-        self.update(offset, key, delivery, ranges);
+        if earlier > offset || record.is_locked {
+            self.set_available(earlier, None);
+        }
+        if is_free {
+            self.set_available(offset, Some(delivery));
+        }
     }
 
     /// Follows a change that `ranges` already contains. A record leaves only once its end is written, because a failed
@@ -168,15 +213,17 @@ impl KeyIndex {
         }
         let (mut next, mut unindexed) = (offsets.first, None);
         while next <= offsets.last {
-            let found = self.keys.range(next..=offsets.last).next().map(|(offset, key)| (*offset, *key));
-            if found.is_none_or(|(offset, _)| offset > next) {
+            let found = self.records.range_mut(next..).next().filter(|(offset, _)| **offset <= offsets.last);
+            if found.as_ref().is_none_or(|(offset, _)| **offset > next) {
                 unindexed.get_or_insert(next);
             }
-            let Some((offset, key)) = found else { break };
+            let Some((&offset, record)) = found else { break };
             if to == Delivery::FINISHED {
                 self.remove(offset, ranges);
             } else {
-                self.update(offset, key, to, ranges);
+                let earlier = *record;
+                record.is_locked = record.key != HashedKey::NULL && to.member.is_some();
+                self.update(offset, earlier, to, ranges);
             }
             next = offset + 1;
         }
@@ -189,7 +236,7 @@ impl KeyIndex {
     }
 
     pub fn start_moved(&mut self, ranges: &RangeTree) {
-        while let Some((&offset, _)) = self.keys.range(..ranges.start()).next() {
+        while let Some((&offset, _)) = self.records.range(..ranges.start()).next() {
             self.remove(offset, ranges);
         }
         self.scanned = self.scanned.max(ranges.start());
@@ -198,36 +245,49 @@ impl KeyIndex {
     /// Scans again from a redriven record, whose key is unknown. Locked records stay, and keep blocking their keys.
     fn rewind(&mut self, first: Offset, ranges: &RangeTree) {
         self.scanned = first;
-        let later = self.keys.range(first..).rev();
-        let unlocked = later.filter(|(offset, key)| !self.locked.contains(&(**key, **offset)));
+        let unlocked = self.records.range(first..).rev().filter(|(_, record)| !record.is_locked);
         for offset in Vec::from_iter(unlocked.map(|(offset, _)| *offset)) {
             self.remove(offset, ranges);
         }
     }
 
     fn remove(&mut self, offset: Offset, ranges: &RangeTree) {
-        let Some(key) = self.keys.remove(&offset) else { return };
-        self.memory.resize(self.keys.len() * RECORD_BYTES);
-        self.set_available(offset, None);
-        self.locked.remove(&(key, offset));
-        if self.queues.remove(&(key, offset)) && first_of(&self.queues, key).is_some() {
-            self.blocked -= 1;
-            self.update_head(key, ranges);
+        let Some(IndexedRecord { key, is_locked }) = self.records.remove(&offset) else { return };
+        self.memory.resize(self.records.len() * RECORD_BYTES);
+        if !is_locked {
+            self.set_available(offset, None);
         }
+        let Entry::Occupied(mut entry) = self.queues.entry(key) else { return };
+        self.locked -= usize::from(is_locked);
+        if entry.get().behind == 0 {
+            entry.remove();
+            // The budget no longer counts the memory of keys that have left.
+            if self.queues.capacity() > 4 * self.queues.len() + GUARANTEED_RECORDS {
+                self.queues.shrink_to(2 * self.queues.len());
+            }
+            return;
+        }
+        let queue = entry.get_mut();
+        queue.behind -= 1;
+        queue.locked -= u32::from(is_locked);
+        if queue.head == offset {
+            queue.head = self.blocked.range((key, offset)..).next().map_or(offset, |(_, next)| *next);
+        }
+        let queue = *queue;
+        self.blocked.remove(&(key, offset.max(queue.head)));
+        self.set_available(queue.head, (queue.locked == 0).then(|| ranges.get(queue.head).delivery));
     }
 
-    fn update(&mut self, offset: Offset, key: HashedKey, delivery: Delivery, ranges: &RangeTree) {
-        if key == HashedKey::NULL {
+    /// `earlier` is the record before its change to `delivery`.
+    fn update(&mut self, offset: Offset, earlier: IndexedRecord, delivery: Delivery, ranges: &RangeTree) {
+        let Some(queue) = self.queues.get_mut(&earlier.key) else {
             return self.set_available(offset, Some(delivery));
-        }
-        include(&mut self.locked, (key, offset), delivery.member.is_some());
-        self.update_head(key, ranges);
-    }
-
-    fn update_head(&mut self, key: HashedKey, ranges: &RangeTree) {
-        let Some(head) = first_of(&self.queues, key) else { return };
-        let is_free = first_of(&self.locked, key).is_none();
-        self.set_available(head, is_free.then(|| ranges.get(head).delivery));
+        };
+        let is_locked = delivery.member.is_some();
+        queue.locked = queue.locked + u32::from(is_locked) - u32::from(earlier.is_locked);
+        self.locked = self.locked + usize::from(is_locked) - usize::from(earlier.is_locked);
+        let KeyQueue { head, locked, .. } = *queue;
+        self.set_available(head, (locked == 0).then(|| ranges.get(head).delivery));
     }
 
     /// `delivery` is `None` if the record waits for another one, or leaves the index.
@@ -236,10 +296,6 @@ impl KeyIndex {
         include(&mut self.untried, offset, count == Some(0));
         include(&mut self.retries, offset, count > Some(0));
     }
-}
-
-fn first_of(records: &OffsetsByKey, key: HashedKey) -> Option<Offset> {
-    records.range((key, Offset::MIN)..=(key, Offset::MAX)).next().map(|(_, offset)| *offset)
 }
 
 fn include<T: Ord>(set: &mut BTreeSet<T>, item: T, is_included: bool) {
