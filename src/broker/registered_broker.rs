@@ -21,6 +21,8 @@ use tokio::time::{sleep, timeout};
 
 /// Longest wait of a stop for the controller to fence this broker.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest wait of a stop for the share coordinators to store the last leases.
+const LEASES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait of a stop for other brokers to lead. The quorum may have elected a leader with slow disks just now.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time in which a broker that has handed over its partitions still responds. Its clients ask for the new leaders, and
@@ -200,6 +202,7 @@ impl RegisteredBroker {
     }
 
     pub async fn stop(self, components: &BrokerComponents, metadata: &MetadataRuntime) {
+        let _ = timeout(LEASES_TIMEOUT, self.context.services.share_leader.store_leases()).await;
         self.close_coordinators();
         self.desired.send_replace(DesiredState::Stopped);
         let id = self.id();

@@ -9,6 +9,7 @@ mod host_lookup;
 mod lag_trend;
 mod plural;
 mod share;
+mod share_leases;
 mod share_outcomes;
 
 pub use acl_host::{ACTIVATED_ACL_TAG, AclHost, HostRange, unmatchable_acl};
@@ -28,6 +29,7 @@ pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState,
 };
+pub use share_leases::{LeaseHold, OffsetMap, ShareLeases, StoredLease};
 pub use share_outcomes::ShareOutcomes;
 pub use storage::epochs::LeaderEpoch;
 pub use storage::log::Offset;

@@ -13,7 +13,7 @@ use super::message::{decode, encode};
 use super::service::{reply, reply_later};
 use super::{SHARE_STATE, VERSION};
 use common::types::{
-    BrokerId, ErrorCode, LeaderEpoch, LoadedShareState, Offset, QueueProgress, ShareOutcomes,
+    BrokerId, ErrorCode, LeaderEpoch, LoadedShareState, Offset, QueueProgress, ShareLeases, ShareOutcomes,
     SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
 };
 use futures_util::future::BoxFuture;
@@ -107,6 +107,16 @@ pub enum ShareStateRequest {
     Outcomes {
         key: SharePartitionKey,
     },
+    /// `Save` with the leases of its records. Since `drave.version` 9, like the following request.
+    SaveLeased {
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+        leases: ShareLeases,
+    },
+    Leases {
+        key: SharePartitionKey,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,6 +138,7 @@ pub enum ShareStateResponse {
     /// Empty if the first offset is not in the log.
     Batches(Vec<u8>),
     Outcomes(Option<ShareOutcomes>),
+    Leases(ShareLeases),
 }
 
 pub type ShareStateResult = Result<ShareStateResponse, ErrorCode>;
@@ -155,6 +166,8 @@ impl ShareStateRequest {
             | ShareStateRequest::Save { key, .. }
             | ShareStateRequest::SaveCounted { key, .. }
             | ShareStateRequest::Outcomes { key }
+            | ShareStateRequest::SaveLeased { key, .. }
+            | ShareStateRequest::Leases { key }
             | ShareStateRequest::ShareProgress { key, .. }
             | ShareStateRequest::Bounds { key, .. }
             | ShareStateRequest::DeadLetters { key, .. }
@@ -271,6 +284,41 @@ impl ShareStateClient {
             ShareStateResponse::Outcomes(outcomes) => Ok(outcomes),
             _ => Err(ErrorCode::UnknownServerError),
         }
+    }
+
+    /// Like [`ShareStateClient::write`], and stores `outcomes` and `leases` too if the cluster can.
+    pub async fn write_leased(
+        &self,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+        leases: ShareLeases,
+    ) -> Result<(), ErrorCode> {
+        if leases != ShareLeases::default() && self.stores_leases() {
+            return self
+                .call(ShareStateRequest::SaveLeased { key, change, outcomes, leases })
+                .await
+                .map(|_| ());
+        }
+        match outcomes {
+            Some(outcomes) => self.write_counted(key, change, outcomes).await,
+            None => self.write(key, change).await,
+        }
+    }
+
+    /// There are none below `drave.version` 9.
+    pub async fn leases(&self, key: SharePartitionKey) -> Result<ShareLeases, ErrorCode> {
+        if !self.stores_leases() {
+            return Ok(ShareLeases::default());
+        }
+        match self.call(ShareStateRequest::Leases { key }).await? {
+            ShareStateResponse::Leases(leases) => Ok(leases),
+            _ => Err(ErrorCode::UnknownServerError),
+        }
+    }
+
+    pub fn stores_leases(&self) -> bool {
+        features::has_format_7(&self.metadata.peek())
     }
 
     fn stores_outcomes(&self) -> bool {

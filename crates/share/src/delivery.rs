@@ -9,7 +9,7 @@ pub const NO_RETRY: i16 = i16::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeliveryState {
-    /// Includes records that a previous leader delivered for the first time, as locks are not saved.
+    /// Includes records that a previous leader delivered for the first time, as members' locks are not saved.
     Undelivered,
     /// Delivered before, and released.
     Available,
@@ -36,6 +36,8 @@ pub enum DeadLetterReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Saved {
     Yes,
+    /// The change of a lease, which causes no write at once.
+    Deferred,
     InNextWrite,
     InFlight,
 }
@@ -50,7 +52,7 @@ pub struct Delivery {
     pub member: Option<MemberNumber>,
     pub count: i16,
     pub state: DeliveryState,
-    /// For an acquired record: whether its state before is saved.
+    /// For an acquired record: whether its state before is saved, and its lease if it has one.
     pub saved: Saved,
 }
 
@@ -89,6 +91,15 @@ impl Delivery {
         // Without a delivery limit, the count stops here.
         let count = self.count.saturating_add(1).min(NO_RETRY - 1);
         Delivery { until, member: Some(member), count, state: DeliveryState::Acquired, ..self }
+    }
+
+    /// Notes that the lease of an acquired record has changed.
+    pub fn deferred(self) -> Delivery {
+        if self.saved == Saved::InNextWrite { self } else { Delivery { saved: Saved::Deferred, ..self } }
+    }
+
+    pub fn is_leased(self) -> bool {
+        self.member.is_some_and(MemberNumber::is_lease)
     }
 
     pub fn is_acquirable(self) -> bool {
@@ -147,10 +158,12 @@ impl Delivery {
         DeliverySummary {
             wait_end: if waits { self.until } else { Mono::MAX },
             members: self.member.map_or(0, MemberNumber::bit),
+            leased_ranges: self.is_leased().into(),
             has_acquirable,
             has_untried: has_acquirable && self.count == 0,
             fewest_attempts: if has_acquirable && self.count > 0 { self.count } else { NO_RETRY },
             has_change: self.saved == Saved::InNextWrite,
+            has_deferred: self.saved == Saved::Deferred,
             has_write: self.saved == Saved::InFlight,
             has_dead_letter: self.saved == Saved::Yes && matches!(self.state, DeliveryState::Archiving(_)),
         }
@@ -164,6 +177,7 @@ pub struct DeliverySummary {
     pub wait_end: Mono,
     /// The bits of the members with locks. Members may share a bit.
     pub members: u64,
+    pub leased_ranges: u32,
     pub has_acquirable: bool,
     /// An acquirable record that has used no delivery attempt.
     pub has_untried: bool,
@@ -171,6 +185,8 @@ pub struct DeliverySummary {
     pub fewest_attempts: i16,
     /// A change for the next write.
     pub has_change: bool,
+    /// A change of a lease that is not written.
+    pub has_deferred: bool,
     /// A change in the write in flight.
     pub has_write: bool,
     /// A record in state archiving, which is written.
@@ -181,10 +197,12 @@ impl DeliverySummary {
     pub const NONE: DeliverySummary = DeliverySummary {
         wait_end: Mono::MAX,
         members: 0,
+        leased_ranges: 0,
         has_acquirable: false,
         has_untried: false,
         fewest_attempts: NO_RETRY,
         has_change: false,
+        has_deferred: false,
         has_write: false,
         has_dead_letter: false,
     };
@@ -193,10 +211,12 @@ impl DeliverySummary {
         DeliverySummary {
             wait_end: self.wait_end.min(other.wait_end),
             members: self.members | other.members,
+            leased_ranges: self.leased_ranges + other.leased_ranges,
             has_acquirable: self.has_acquirable | other.has_acquirable,
             has_untried: self.has_untried | other.has_untried,
             fewest_attempts: self.fewest_attempts.min(other.fewest_attempts),
             has_change: self.has_change | other.has_change,
+            has_deferred: self.has_deferred | other.has_deferred,
             has_write: self.has_write | other.has_write,
             has_dead_letter: self.has_dead_letter | other.has_dead_letter,
         }

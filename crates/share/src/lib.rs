@@ -21,6 +21,7 @@ mod delivery;
 mod failures;
 mod key_index;
 pub mod leader;
+mod leases;
 mod limits;
 mod lock_holders;
 mod offsets;

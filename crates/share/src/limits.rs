@@ -4,10 +4,12 @@ use crate::delivery::{DeadLetterReason, DeliveryState};
 use common::types::Mono;
 use std::time::Duration;
 
-/// The highest `share.delivery.count.limit` that a broker can allow. Only `drave.share.retry.ms` leads to more.
+/// The highest `group.share.max.delivery.count.limit`. Only the retries of queues lead to more attempts.
 const MAX_COUNTED_LIMIT: i16 = 25;
 /// With more attempts than that, records are isolated after so many, as they are with the default of five.
 const ATTEMPTS_TOGETHER: i16 = 3;
+/// Of more attempts than that, only so many last ones count towards the isolation of leased records.
+const LAST_LEASES: i16 = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareLimits {
@@ -86,6 +88,18 @@ impl ShareLimits {
         }
         let halvings = u32::try_from(delivery_count - half + 1).ok().filter(|halvings| *halvings > 0)?;
         Some(together().checked_shr(halvings).unwrap_or(0).max(1))
+    }
+
+    /// The delivery count by which a leased record is isolated. Workers also end leases in order to wait, so a high
+    /// count is no sign of a bad record, and only the last attempts need protection.
+    pub(crate) fn count_for_isolation(self, delivery_count: i16) -> i16 {
+        match self.delivery_count {
+            i16::MAX => 0,
+            limit if self.retries_long() && delivery_count < limit - 1 => {
+                (delivery_count - (limit - LAST_LEASES)).max(0)
+            }
+            _ => delivery_count,
+        }
     }
 
     /// Whether the attempt after `delivery_count` others is isolated: its records are the only ones of their response.

@@ -1,17 +1,39 @@
-//! The members that hold locks.
+//! The members that hold locks, and the holders of leases.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-/// Stands for a member in the ranges, and becomes free with the member's last lock.
+/// Marks the numbers of leases.
+const LEASE: NonZeroU32 = NonZeroU32::new(1 << 31).unwrap();
+
+/// Stands for a member in the ranges, and becomes free with the member's last lock. The holder of a lease has a hash of
+/// its name instead, which is the same on every leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberNumber(NonZeroU32);
 
 impl MemberNumber {
-    /// More than 64 members share bits. This costs time only when the session of one of them ends.
+    /// The hash is FNV-1a. It is stored, so it must not change.
+    pub fn of_lease(holder: &str) -> MemberNumber {
+        let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        MemberNumber::from_stored(holder.bytes().fold(0x811c_9dc5, step))
+    }
+
+    pub fn from_stored(holder: u32) -> MemberNumber {
+        MemberNumber(LEASE | holder)
+    }
+
+    pub fn stored(self) -> u32 {
+        self.0.get()
+    }
+
+    pub fn is_lease(self) -> bool {
+        self.0 >= LEASE
+    }
+
+    /// More than 63 members share bits. This costs time only when the session of one of them ends.
     pub fn bit(self) -> u64 {
-        1 << (self.0.get() % u64::BITS)
+        if self.is_lease() { 1 } else { 2 << (self.0.get() % (u64::BITS - 1)) }
     }
 
     fn index(self) -> usize {
@@ -25,11 +47,11 @@ pub struct LockHolders {
     holders: Vec<LockHolder>,
     free: Vec<MemberNumber>,
     records: i64,
+    leased: i64,
 }
 
 struct LockHolder {
     member: Arc<str>,
-    is_lease: bool,
     records: i64,
 }
 
@@ -49,7 +71,7 @@ impl LockHolders {
             return number;
         }
         let member: Arc<str> = member.into();
-        let holder = LockHolder { member: member.clone(), is_lease: false, records: 0 };
+        let holder = LockHolder { member: member.clone(), records: 0 };
         let number = if let Some(number) = self.free.pop() {
             self.holders[number.index()] = holder;
             number
@@ -61,34 +83,29 @@ impl LockHolders {
         number
     }
 
-    /// Like [`LockHolders::find_or_add`], for the holder of a lease.
-    pub fn add_lease(&mut self, holder: &str) -> MemberNumber {
-        let number = self.find_or_add(holder);
-        self.holders[number.index()].is_lease = true;
-        number
-    }
-
-    pub fn is_lease(&self, member: MemberNumber) -> bool {
-        self.holders[member.index()].is_lease
-    }
-
     pub fn lock(&mut self, member: MemberNumber, records: i64) {
-        self.holders[member.index()].records += records;
         self.records += records;
+        if member.is_lease() {
+            self.leased += records;
+        } else {
+            self.holders[member.index()].records += records;
+        }
     }
 
     pub fn unlock(&mut self, member: MemberNumber, records: i64) {
-        let holder = &mut self.holders[member.index()];
-        holder.records -= records;
-        self.records -= records;
-        if holder.records == 0 {
-            self.numbers.remove(&holder.member);
+        self.lock(member, -records);
+        if !member.is_lease() && self.holders[member.index()].records == 0 {
+            self.numbers.remove(&self.holders[member.index()].member);
             self.free.push(member);
         }
     }
 
-    /// The locked records of all members.
+    /// The locked records of all members, and the leased ones.
     pub fn records(&self) -> i64 {
         self.records
+    }
+
+    pub fn leased(&self) -> i64 {
+        self.leased
     }
 }

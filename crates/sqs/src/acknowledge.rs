@@ -104,7 +104,7 @@ async fn attempt(
         Ok(Err(match (error.code(), change) {
             (Some(ErrorCode::InvalidRecordState), LeaseChange::EndIn(_)) => SqsCode::MessageNotInflight.because(
                 "this receipt no longer hides the message: it was deleted, its visibility timeout has ended, or its \
-                 partition has a new leader",
+                 partition's leader has failed",
             ),
             (Some(ErrorCode::InvalidRecordState), LeaseChange::Accept) => SqsCode::ReceiptHandleIsInvalid.because(
                 "the receipt has expired: another worker has this message of an ordered queue",

@@ -261,7 +261,7 @@ impl WantedAttributes<'_> {
         record: &Record<'a>,
         nth: i16,
         receipt_handle: String,
-        now: Wall,
+        first_delivery: Option<Wall>,
     ) -> ReceivedMessage<'a> {
         let types =
             own_header(record, TYPES).and_then(|types| serde_json::from_str(types).ok()).unwrap_or_default();
@@ -286,16 +286,21 @@ impl WantedAttributes<'_> {
             receipt_handle,
             body_digest: hex_digest(Md5::new_with_prefix(&*body)),
             body,
-            attributes: self.system_attributes(record, nth, now),
+            attributes: self.system_attributes(record, nth, first_delivery),
             attributes_digest: digest_of(&attributes),
             message_attributes: encoded.collect(),
         }
     }
 
-    fn system_attributes(&self, record: &Record<'_>, nth: i16, now: Wall) -> BTreeMap<&'static str, String> {
+    fn system_attributes(
+        &self,
+        record: &Record<'_>,
+        nth: i16,
+        first_delivery: Option<Wall>,
+    ) -> BTreeMap<&'static str, String> {
         let all: [(_, &dyn Fn() -> Option<String>); 6] = [
             ("ApproximateReceiveCount", &|| Some(nth.to_string())),
-            ("ApproximateFirstReceiveTimestamp", &|| (nth == 1).then(|| now.unix_ms().to_string())),
+            ("ApproximateFirstReceiveTimestamp", &|| first_delivery.map(|time| time.unix_ms().to_string())),
             ("SentTimestamp", &|| {
                 Some(own_header(record, SENT).map_or_else(|| record.timestamp.to_string(), str::to_owned))
             }),

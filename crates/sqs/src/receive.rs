@@ -13,7 +13,7 @@ use crate::watch::QueueWatch;
 use bytes::Bytes;
 use client::ClientError;
 use common::seam::Clock;
-use common::types::{TopicPartition, Uuid};
+use common::types::{TopicPartition, Uuid, Wall};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use storage::batch::{MAX_DECOMPRESSED_BYTES, Record, Records, batches, records};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use transport::wire::leases::{
-    LeaseAction, LeaseReceipt, LeaseRequest, MAX_DURATION_MS, MAX_RECORDS, MAX_WAIT_MS,
+    LeaseAction, LeaseRequest, LeaseResponse, MAX_DURATION_MS, MAX_RECORDS, MAX_WAIT_MS,
 };
 
 /// For so long, a partition that is unavailable keeps a poll from answering that the others are empty.
@@ -36,7 +36,7 @@ struct Poll<'a> {
 }
 
 struct Acquired {
-    deliveries: Vec<(LeaseReceipt, i16)>,
+    leases: LeaseResponse,
     batch: Bytes,
 }
 
@@ -170,7 +170,7 @@ impl Poll<'_> {
                 LeaseRequest { group: queue.group.clone(), topic: queue.topic.id, partitions, action };
             match call.caller.lease(leader, &request).await {
                 Ok((response, batch)) if !response.acquired.is_empty() => {
-                    return Attempt::Acquired(Acquired { deliveries: response.acquired, batch });
+                    return Attempt::Acquired(Acquired { leases: response, batch });
                 }
                 Ok((response, _)) => {
                     has_empty |= response.errors.contains(&0);
@@ -197,7 +197,9 @@ impl Acquired {
     fn respond(&self, queue: &SqsQueue, wanted: &WantedAttributes<'_>) -> Option<SqsReply> {
         let records = self.messages()?;
         let (mut messages, now) = (vec![], Clock::wall());
-        for (record, (receipt, nth)) in records.iter().zip(&self.deliveries) {
+        let mut first_deliveries = self.leases.first_deliveries.iter();
+        for (record, (receipt, nth)) in records.iter().zip(&self.leases.acquired) {
+            let first_delivery = first_deliveries.next().and_then(|ms| ms.map(Wall::from_unix_ms));
             let at = TopicPartition { topic: queue.topic.id, partition: receipt.partition };
             let record = Record { offset: receipt.offset, ..record.ok()? };
             messages.push(wanted.message(
@@ -205,7 +207,7 @@ impl Acquired {
                 &record,
                 *nth,
                 receipt::encode(at.topic, &queue.group, *receipt),
-                now,
+                first_delivery.or((*nth == 1).then_some(now)),
             ));
         }
         Some(reply(&BTreeMap::from([("Messages", messages)])))

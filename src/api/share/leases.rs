@@ -10,7 +10,7 @@ use crate::api::private_calls::{CallError, CallResult};
 use bytes::Bytes;
 use common::metrics::REQUESTS;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
 use host::private_call::WithBatches;
 use metadata::change::Operation;
 use metadata::features;
@@ -210,6 +210,7 @@ struct Acquisition {
     room: FetchRoom,
     batch: BatchBuilder,
     deliveries: Vec<(LeaseReceipt, i16)>,
+    first_deliveries: Vec<Option<i64>>,
 }
 
 impl Acquisition {
@@ -238,6 +239,7 @@ impl Acquisition {
             },
             batch: BatchBuilder::new(Compression::NONE),
             deliveries: vec![],
+            first_deliveries: vec![],
         })
     }
 
@@ -283,6 +285,7 @@ impl Acquisition {
                 holder: self.holder,
             };
             self.deliveries.push((receipt, count));
+            self.first_deliveries.push(partition.first_delivery(offset).map(Wall::unix_ms));
             if locked.is_empty() {
                 break;
             }
@@ -300,7 +303,7 @@ impl Acquisition {
             REQUESTS.throttled(cx.timer.kind, quota.wait());
             response.throttle_ms = quota.wait().as_millis().try_into().unwrap_or(u32::MAX);
         }
-        response.acquired = self.deliveries;
+        (response.acquired, response.first_deliveries) = (self.deliveries, self.first_deliveries);
         if self.batch.is_empty() {
             return Ok(Bytes::new());
         }

@@ -149,6 +149,12 @@ impl ShareStateHandler for LocalShareCoordinator {
                 ShareStateRequest::Outcomes { key } => {
                     coordinator.outcomes(key).await.map(ShareStateResponse::Outcomes)
                 }
+                ShareStateRequest::SaveLeased { key, change, outcomes, leases } => {
+                    coordinator.write_leased(key, change, outcomes, leases).await.map(done)
+                }
+                ShareStateRequest::Leases { key } => {
+                    coordinator.leases(key).await.map(ShareStateResponse::Leases)
+                }
                 ShareStateRequest::Delete { key } => coordinator.delete(key).await.map(done),
                 ShareStateRequest::Summary { key } => {
                     coordinator.summary(key).await.map(ShareStateResponse::Summary)

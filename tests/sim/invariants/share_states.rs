@@ -108,6 +108,7 @@ mod tests {
                 history: None,
                 last_copy: None,
                 outcomes: None,
+                leases: Default::default(),
                 epoch: 0,
                 state,
                 created: now,
@@ -119,6 +120,7 @@ mod tests {
     fn update(leader_epoch: i32, start_offset: Option<Offset>) -> ShareStateEvent {
         let update = ShareStateUpdate {
             outcomes: None,
+            leases: Default::default(),
             given_up: vec![],
             snapshot_epoch: 0,
             leader_epoch: LeaderEpoch(leader_epoch),

@@ -67,7 +67,7 @@ pub struct ShareStateBatch {
     pub delivery_count: i16,
 }
 
-/// The states that outlive the leader. A lock does not: an acquired record is saved in its state before.
+/// The states that outlive the leader. An acquired record is saved in its state before, and a lease separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoredDeliveryState {
     Available,

@@ -134,6 +134,8 @@ pub struct ShareGroupSettings {
     pub record_lock_duration: Duration,
     /// The number of deliveries after which a record is not delivered again.
     pub delivery_count_limit: i16,
+    /// The least time from the first delivery of a record until it is given up at that limit.
+    pub retry_duration: Option<Duration>,
     /// The time between the release of a record and its second delivery. It doubles with each delivery, up to
     /// `max_backoff`.
     pub backoff: Duration,
@@ -293,6 +295,7 @@ impl ShareGroupDefaults {
                 .filter(|_| applies(group, SHARE_LOCK))
                 .unwrap_or(limited_lock),
             delivery_count_limit: retries.attempts,
+            retry_duration: group_duration(group, SHARE_RETRY.0).filter(|_| applies(group, SHARE_RETRY)),
             backoff: retries.backoff,
             max_backoff: retries.max_backoff,
             breaker_pause: group_duration(group, "drave.share.breaker.ms").unwrap_or_default(),

@@ -10,8 +10,8 @@ use crate::mirrored::{LastCopy, StoredPosition};
 use crate::runtime::CoordinatorRuntime;
 use common::seam::Clock;
 use common::types::{
-    ErrorCode, GivenUpRange, LeaderEpoch, LoadedShareState, Now, Offset, QueueProgress, ShareOutcomes,
-    SharePartitionKey, ShareStateChange, ShareStateSummary, TopicPartition, Wall,
+    ErrorCode, GivenUpRange, LeaderEpoch, LoadedShareState, Now, Offset, QueueProgress, ShareLeases,
+    ShareOutcomes, SharePartitionKey, ShareStateChange, ShareStateSummary, TopicPartition, Wall,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -115,6 +115,21 @@ impl ShareCoordinator {
         outcomes: Option<ShareOutcomes>,
     ) -> Result<(), ErrorCode> {
         self.run(key, |machine, key, now| machine.write(key, change, outcomes, now)).await
+    }
+
+    /// The same, with the leases of the records in the batches.
+    pub async fn write_leased(
+        &self,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+        leases: ShareLeases,
+    ) -> Result<(), ErrorCode> {
+        self.run(key, |machine, key, now| machine.write_leased(key, change, outcomes, leases, now)).await
+    }
+
+    pub async fn leases(&self, key: SharePartitionKey) -> Result<ShareLeases, ErrorCode> {
+        self.run(key, |machine, key, _| Ok((machine.leases(&key), vec![]))).await
     }
 
     /// DeleteShareGroupState (86). Succeeds if there is no state.

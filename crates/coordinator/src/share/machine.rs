@@ -9,8 +9,8 @@ use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput
 use crate::mirrored::{LastCopy, StoredPosition};
 use common::types::{
     ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LoadedShareState, Mono, Now, Offset, QueueProgress,
-    ShareHistory, ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
-    StoredDeliveryState, TopicPartition, Wall,
+    ShareHistory, ShareLeases, ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange,
+    ShareStateSummary, StoredDeliveryState, TopicPartition, Wall,
 };
 use std::collections::{BTreeMap, HashMap};
 
@@ -103,8 +103,17 @@ impl ShareStateMachine {
         }
         let last_copy = stored.and_then(|stored| stored.last_copy).filter(|_| start_offset.is_some());
         let outcomes = stored.and_then(|stored| stored.outcomes);
-        let snapshot =
-            ShareStateSnapshot { epoch, state, history, last_copy, outcomes, created: now, written: now };
+        let leases = ShareLeases::default();
+        let snapshot = ShareStateSnapshot {
+            epoch,
+            state,
+            history,
+            last_copy,
+            outcomes,
+            leases,
+            created: now,
+            written: now,
+        };
         Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)))
     }
 
@@ -133,6 +142,7 @@ impl ShareStateMachine {
             batches: vec![],
             given_up: vec![],
             outcomes: None,
+            leases: ShareLeases::default(),
         };
         Ok((LoadedShareState { state, history }, self.update(key, stored, update, now)))
     }
@@ -152,14 +162,26 @@ impl ShareStateMachine {
         outcomes: Option<ShareOutcomes>,
         now: Wall,
     ) -> ShareStateStep<()> {
+        self.write_leased(key, change, outcomes, ShareLeases::default(), now)
+    }
+
+    /// The same, with the leases of the records in the batches.
+    pub(super) fn write_leased(
+        &self,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+        leases: ShareLeases,
+        now: Wall,
+    ) -> ShareStateStep<()> {
         let ShareStateChange { state: written, replaces, given_up } = change;
         let stored = self.writable(&key, &written)?;
-        if !given_up.iter().all(history::is_valid) {
+        if !given_up.iter().all(history::is_valid) || !leases.records.is_valid() {
             return Err(ErrorCode::InvalidRequest);
         }
         let outcomes = outcomes.and_then(|written| stored.changed_outcomes(written, now));
         if replaces {
-            let mut snapshot = ShareStateSnapshot { state: written, ..stored.next_snapshot(now) };
+            let mut snapshot = ShareStateSnapshot { state: written, leases, ..stored.next_snapshot(now) };
             snapshot.change_given_up(&given_up);
             snapshot.outcomes = outcomes.or(snapshot.outcomes);
             return Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)));
@@ -176,6 +198,7 @@ impl ShareStateMachine {
             batches: written.batches,
             given_up,
             outcomes: outcomes.filter(|_| !is_delayed),
+            leases,
         };
         Ok(((), self.update(key, stored, update, now)))
     }
@@ -284,6 +307,10 @@ impl ShareStateMachine {
 
     pub fn outcomes(&self, key: &SharePartitionKey) -> Option<ShareOutcomes> {
         self.partitions.get(key)?.snapshot.outcomes
+    }
+
+    pub(super) fn leases(&self, key: &SharePartitionKey) -> ShareLeases {
+        self.partitions.get(key).map(|stored| stored.snapshot.leases.clone()).unwrap_or_default()
     }
 
     pub fn all_outcomes(&self) -> Vec<(SharePartitionKey, ShareOutcomes)> {

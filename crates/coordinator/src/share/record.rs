@@ -1,7 +1,7 @@
 //! The records of `__share_group_state`, byte for byte as Kafka writes them.
 //!
 //! The key begins with its type: a snapshot or an update. Both values have version 0, which is flexible. Tagged
-//! fields that Kafka ignores store the records that the group has given up, and the numbers of all outcomes.
+//! fields that Kafka ignores store the records that the group has given up, the numbers of outcomes, and leases.
 
 use super::{batches, history};
 use crate::codec::{SchemaReader, SchemaWrite};
@@ -9,8 +9,8 @@ use crate::machine::CoordinatorRecord;
 use crate::mirrored::LastCopy;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{
-    GivenUpRange, LeaderEpoch, Offset, ShareHistory, ShareOutcomes, SharePartitionKey, ShareState,
-    ShareStateBatch, StoredDeliveryState, TopicPartition, Wall,
+    GivenUpRange, LeaderEpoch, Offset, ShareHistory, ShareLeases, ShareOutcomes, SharePartitionKey,
+    ShareState, ShareStateBatch, StoredDeliveryState, TopicPartition, Wall,
 };
 
 /// Types of a key.
@@ -26,6 +26,8 @@ const DELIVERY_COMPLETE_COUNT: u32 = 0;
 const HISTORY: u32 = 10_000;
 /// The tag of the outcomes. Since `drave.version` 7.
 const OUTCOMES: u32 = 10_002;
+/// The tag of the leases. Since `drave.version` 9.
+const LEASES: u32 = 10_003;
 const BATCH_BYTES: usize = 20;
 
 /// A change of a share partition.
@@ -47,6 +49,7 @@ pub struct ShareStateSnapshot {
     pub last_copy: Option<LastCopy>,
     /// `None` until the first write at `drave.version` 7.
     pub outcomes: Option<ShareOutcomes>,
+    pub leases: ShareLeases,
     pub created: Wall,
     /// Later than `created` in a copy, which is made so that older records can be deleted.
     pub written: Wall,
@@ -65,6 +68,8 @@ pub struct ShareStateUpdate {
     pub given_up: Vec<GivenUpRange>,
     /// The new totals, if they have changed.
     pub outcomes: Option<ShareOutcomes>,
+    /// They replace the leases of the records in `batches`.
+    pub leases: ShareLeases,
 }
 
 /// The tagged fields of a value.
@@ -73,6 +78,7 @@ struct ShareStateTags {
     history: Option<Bytes>,
     last_copy: Option<LastCopy>,
     outcomes: Option<ShareOutcomes>,
+    leases: Option<Bytes>,
 }
 
 impl ShareStateSnapshot {
@@ -80,6 +86,13 @@ impl ShareStateSnapshot {
         update.apply_to(&mut self.state);
         self.change_given_up(&update.given_up);
         self.outcomes = update.outcomes.or(self.outcomes);
+        let ShareLeases { is_incomplete, records } = &mut self.leases;
+        *is_incomplete = update.leases.is_incomplete;
+        update.batches.iter().for_each(|batch| records.remove(batch.first, batch.last));
+        for (first, last, lease) in update.leases.records.within(0, Offset::MAX) {
+            records.insert(first, last, lease);
+        }
+        records.remove(0, self.state.start_offset.unwrap_or(0) - 1);
     }
 
     /// The first change begins the history.
@@ -149,7 +162,8 @@ fn encode_key(kind: i16, key: &SharePartitionKey) -> Bytes {
 }
 
 fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
-    let ShareStateSnapshot { epoch, state, history, last_copy, outcomes, created, written } = snapshot;
+    let ShareStateSnapshot { epoch, state, history, last_copy, outcomes, leases, created, written } =
+        snapshot;
     let mut out = BytesMut::with_capacity(64 + BATCH_BYTES * state.batches.len());
     out.put_i16(VALUE_VERSION);
     out.put_i32(*epoch);
@@ -164,7 +178,8 @@ fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
         .map(|known| history::encode(known.seek_epoch, known.given_up.within(0, Offset::MAX)));
     let (delivery_complete_count, last_copy, outcomes) =
         (state.delivery_complete_count, *last_copy, *outcomes);
-    encode_tags(ShareStateTags { delivery_complete_count, history, last_copy, outcomes }, &mut out);
+    let leases = encode_leases(leases);
+    encode_tags(ShareStateTags { delivery_complete_count, history, last_copy, outcomes, leases }, &mut out);
     out.freeze()
 }
 
@@ -178,7 +193,11 @@ fn encode_update(update: &ShareStateUpdate) -> Bytes {
     let history =
         (!update.given_up.is_empty()).then(|| history::encode(None, update.given_up.iter().copied()));
     let ShareStateUpdate { delivery_complete_count, outcomes, .. } = *update;
-    encode_tags(ShareStateTags { delivery_complete_count, history, last_copy: None, outcomes }, &mut out);
+    let leases = encode_leases(&update.leases);
+    encode_tags(
+        ShareStateTags { delivery_complete_count, history, last_copy: None, outcomes, leases },
+        &mut out,
+    );
     out.freeze()
 }
 
@@ -193,15 +212,27 @@ fn encode_batches(batches: &[ShareStateBatch], out: &mut BytesMut) {
     }
 }
 
+fn encode_leases(leases: &ShareLeases) -> Option<Bytes> {
+    (*leases != ShareLeases::default())
+        .then(|| postcard::to_stdvec(leases).expect("a vector can grow").into())
+}
+
+/// `None` if the bytes are malformed.
+fn decode_leases(bytes: Option<Bytes>) -> Option<ShareLeases> {
+    let Some(bytes) = bytes else { return Some(ShareLeases::default()) };
+    postcard::from_bytes(&bytes).ok().filter(|leases: &ShareLeases| leases.records.is_valid())
+}
+
 /// A default is left out.
 fn encode_tags(tags: ShareStateTags, out: &mut BytesMut) {
-    let ShareStateTags { delivery_complete_count: count, history, last_copy, outcomes } = tags;
+    let ShareStateTags { delivery_complete_count: count, history, last_copy, outcomes, leases } = tags;
     let outcomes =
         outcomes.map(|it| (OUTCOMES, it.numbers().into_iter().flat_map(i64::to_be_bytes).collect()));
     let count = (count != UNKNOWN_COUNT).then(|| Bytes::copy_from_slice(&count.to_be_bytes()));
     let fields = [(DELIVERY_COMPLETE_COUNT, count), (HISTORY, history)];
     let fields = fields.into_iter().filter_map(|(tag, value)| Some((tag, value?)));
-    out.numbered_tags(&Vec::from_iter(fields.chain(last_copy.map(LastCopy::encode)).chain(outcomes)));
+    let fields = fields.chain(last_copy.map(LastCopy::encode)).chain(outcomes);
+    out.numbered_tags(&Vec::from_iter(fields.chain(leases.map(|bytes| (LEASES, bytes)))));
 }
 
 fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
@@ -212,10 +243,12 @@ fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
     let created = Wall::from_unix_ms(value.i64()?);
     let written = Wall::from_unix_ms(value.i64()?);
     let batches = decode_batches(&mut value)?;
-    let ShareStateTags { delivery_complete_count, history, last_copy, outcomes } = decode_tags(&mut value)?;
+    let ShareStateTags { delivery_complete_count, history, last_copy, outcomes, leases } =
+        decode_tags(&mut value)?;
+    let leases = decode_leases(leases)?;
     let state = ShareState { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches };
     let mut snapshot =
-        ShareStateSnapshot { epoch, state, history: None, last_copy, outcomes, created, written };
+        ShareStateSnapshot { epoch, state, history: None, last_copy, outcomes, leases, created, written };
     if let Some(bytes) = history {
         let (seek_epoch, given_up) = history::decode(&bytes)?;
         snapshot.history = Some(ShareHistory { seek_epoch, ..ShareHistory::default() });
@@ -229,7 +262,7 @@ fn decode_update(mut value: SchemaReader) -> Option<ShareStateUpdate> {
     let leader_epoch = LeaderEpoch(value.i32()?);
     let start_offset = decode_start_offset(&mut value)?;
     let batches = decode_batches(&mut value)?;
-    let ShareStateTags { delivery_complete_count, history, outcomes, .. } = decode_tags(&mut value)?;
+    let ShareStateTags { delivery_complete_count, history, outcomes, leases, .. } = decode_tags(&mut value)?;
     let given_up = match history {
         Some(bytes) => history::decode(&bytes)?.1,
         None => vec![],
@@ -242,6 +275,7 @@ fn decode_update(mut value: SchemaReader) -> Option<ShareStateUpdate> {
         batches,
         given_up,
         outcomes,
+        leases: decode_leases(leases)?,
     })
 }
 
@@ -268,9 +302,11 @@ fn decode_batches(value: &mut SchemaReader) -> Option<Vec<ShareStateBatch>> {
 
 fn decode_tags(value: &mut SchemaReader) -> Option<ShareStateTags> {
     let (mut count, mut history, mut last_copy, mut outcomes) = (UNKNOWN_COUNT, None, None, None);
+    let mut leases = None;
     value.tags(|tag, bytes| match tag {
         DELIVERY_COMPLETE_COUNT => count = (&bytes[..]).try_get_i32().unwrap_or(UNKNOWN_COUNT),
         HISTORY => history = Some(bytes.clone()),
+        LEASES => leases = Some(bytes.clone()),
         LastCopy::TAG => last_copy = LastCopy::decode(bytes),
         OUTCOMES => {
             let numbers = bytes.as_chunks().0.iter().map(|number| i64::from_be_bytes(*number));
@@ -278,5 +314,5 @@ fn decode_tags(value: &mut SchemaReader) -> Option<ShareStateTags> {
         }
         _ => {}
     })?;
-    Some(ShareStateTags { delivery_complete_count: count, history, last_copy, outcomes })
+    Some(ShareStateTags { delivery_complete_count: count, history, last_copy, outcomes, leases })
 }

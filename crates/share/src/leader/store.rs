@@ -1,8 +1,8 @@
 //! The share coordinator, as the leaders of partitions use it.
 
 use common::types::{
-    ErrorCode, LeaderEpoch, LoadedShareState, ShareOutcomes, SharePartitionKey, ShareStateChange,
-    ShareStateSummary,
+    ErrorCode, LeaderEpoch, LoadedShareState, ShareLeases, ShareOutcomes, SharePartitionKey,
+    ShareStateChange, ShareStateSummary,
 };
 use futures_util::future::{BoxFuture, FutureExt};
 use peer::ShareStateClient;
@@ -47,6 +47,29 @@ pub trait ShareStateStore: Send + Sync + 'static {
     fn stores_spans(&self) -> bool {
         false
     }
+
+    fn stores_leases(&self) -> bool {
+        false
+    }
+
+    /// Like [`ShareStateStore::write`], and stores the leases of its records if it can.
+    fn write_leased(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+        _leases: ShareLeases,
+    ) -> BoxFuture<'static, Result<(), ErrorCode>> {
+        self.write(key, change, outcomes)
+    }
+
+    /// Fences no leader.
+    fn leases(
+        self: Arc<Self>,
+        _key: SharePartitionKey,
+    ) -> BoxFuture<'static, Result<ShareLeases, ErrorCode>> {
+        async { Ok(ShareLeases::default()) }.boxed()
+    }
 }
 
 impl ShareStateStore for ShareStateClient {
@@ -64,13 +87,7 @@ impl ShareStateStore for ShareStateClient {
         change: ShareStateChange,
         outcomes: Option<ShareOutcomes>,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        async move {
-            match outcomes {
-                Some(outcomes) => self.write_counted(key, change, outcomes).await,
-                None => ShareStateClient::write(&self, key, change).await,
-            }
-        }
-        .boxed()
+        ShareStateStore::write_leased(self, key, change, outcomes, ShareLeases::default())
     }
 
     fn outcomes(
@@ -93,5 +110,23 @@ impl ShareStateStore for ShareStateClient {
 
     fn stores_spans(&self) -> bool {
         ShareStateClient::stores_spans(self)
+    }
+
+    fn stores_leases(&self) -> bool {
+        ShareStateClient::stores_leases(self)
+    }
+
+    fn write_leased(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+        leases: ShareLeases,
+    ) -> BoxFuture<'static, Result<(), ErrorCode>> {
+        async move { ShareStateClient::write_leased(&self, key, change, outcomes, leases).await }.boxed()
+    }
+
+    fn leases(self: Arc<Self>, key: SharePartitionKey) -> BoxFuture<'static, Result<ShareLeases, ErrorCode>> {
+        async move { ShareStateClient::leases(&self, key).await }.boxed()
     }
 }

@@ -104,8 +104,7 @@ impl SharePartition {
         self.expire(now);
         let delivery = self.delivery_at(offset);
         if !delivery.is_finished() && !delivery.is_given_up() {
-            if self.is_ordered() && delivery.member.is_some() && delivery.member != self.holders.find(holder)
-            {
+            if self.is_ordered() && delivery.member.is_some_and(|it| it != MemberNumber::of_lease(holder)) {
                 return Err(ErrorCode::InvalidRecordState);
             }
             // Invented receipts must not split the undelivered records without a bound.
@@ -119,7 +118,7 @@ impl SharePartition {
         Ok(self.writes.next)
     }
 
-    /// A holder whose lease has ended, as all do with their leader, gets an available record again, and otherwise
+    /// A holder whose lease has ended, or was forgotten in a crash, gets an available record again, and otherwise
     /// changes nothing. That is no error, which would end a Celery worker. In an ordered group, it fails with
     /// INVALID_RECORD_STATE, because the worker must stop.
     pub(crate) fn set_lease_end(
@@ -130,15 +129,16 @@ impl SharePartition {
         now: Mono,
     ) -> Result<(), ErrorCode> {
         self.expire(now);
-        let delivery = self.delivery_at(offset);
-        if delivery.state == DeliveryState::Acquired && delivery.member == self.holders.find(holder) {
-            self.update(OffsetRange::single(offset), |old| Delivery { until, ..old });
-        } else if self.is_ordered() {
+        let (delivery, holder) = (self.delivery_at(offset), MemberNumber::of_lease(holder));
+        let is_own = delivery.member == Some(holder);
+        if !is_own && self.is_ordered() {
             return Err(ErrorCode::InvalidRecordState);
-        } else if delivery.is_acquirable() && self.free_locks() > 0 && !self.is_fragmented() {
-            let holder = self.holders.add_lease(holder);
+        }
+        if is_own || delivery.is_acquirable() && !self.is_fragmented() {
             let same_attempt = Delivery { count: delivery.count.max(1), ..delivery.acquired(holder, until) };
-            self.update(OffsetRange::single(offset), |_| same_attempt);
+            self.has_leases = true;
+            self.update(OffsetRange::single(offset), |_| same_attempt.deferred());
+            self.leases.changed(OffsetRange::single(offset), now);
         }
         self.expire(now);
         Ok(())
@@ -160,7 +160,8 @@ impl SharePartition {
 
     fn apply(&mut self, offsets: OffsetRange, kind: i8, now: Mono) {
         let (limits, lock_end) = (self.limits, now.plus(self.limits.lock_duration));
-        self.update(offsets, |delivery| acknowledged(delivery, kind, limits, lock_end));
+        let own = if kind == RELEASE { self.limits_for(offsets, false, now) } else { limits };
+        self.update(offsets, |delivery| acknowledged(delivery, kind, own, lock_end));
         match kind {
             ACCEPT => self.breaker.succeeded(offsets.count()),
             REJECT => self.breaker.rejected(offsets.count(), limits, now),

@@ -2,6 +2,7 @@
 
 use super::SharePartition;
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
+use crate::lock_holders::MemberNumber;
 use crate::offsets::{OffsetRange, overlaps};
 use crate::ranges::DeliveryRange;
 use common::types::{Mono, Offset};
@@ -143,7 +144,11 @@ impl SharePartition {
 
     /// Whether acquired records are a late attempt, which no others may join.
     pub fn is_isolated(&self, acquired: &[AcquiredRange]) -> bool {
-        acquired.first().is_some_and(|range| self.limits.is_late(range.delivery_count - 1))
+        acquired.first().is_some_and(|range| self.is_late(range.delivery_count - 1))
+    }
+
+    pub(super) fn is_late(&self, delivery_count: i16) -> bool {
+        self.limits.is_late(self.count_for_isolation(delivery_count))
     }
 
     /// Ends the available records among `offsets` that no member may get.
@@ -180,9 +185,9 @@ impl SharePartition {
                 return false;
             }
             let most = max_records.max(batch.count());
-            let isolated_part = self
-                .limits
-                .isolated_part(found.delivery.count, || self.count_delivered_together(found, most));
+            let attempts = self.count_for_isolation(found.delivery.count);
+            let isolated_part =
+                self.limits.isolated_part(attempts, || self.count_delivered_together(found, most));
             let delivery_count = found.delivery.count.saturating_add(1);
             let next = AcquiredRange { offsets: available, delivery_count };
             if selection.records == 0 && !acquisition.joins_others {
@@ -240,13 +245,18 @@ impl SharePartition {
         }
         let until = now.plus(lease.unwrap_or(self.limits.lock_duration));
         let member = if lease.is_some() {
-            self.holders.add_lease(member)
+            MemberNumber::of_lease(member)
         } else {
             self.silent.acquired(member, until);
             self.holders.find_or_add(member)
         };
         for range in ranges {
-            self.update(range.offsets, |delivery| delivery.acquired(member, until));
+            if member.is_lease() {
+                self.update(range.offsets, |delivery| delivery.acquired(member, until).deferred());
+                self.leases.changed(range.offsets, now);
+            } else {
+                self.update(range.offsets, |delivery| delivery.acquired(member, until));
+            }
             if range.delivery_count > 1 {
                 self.redelivered += range.offsets.count() as u64;
             }

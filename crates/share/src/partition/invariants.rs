@@ -50,6 +50,7 @@ impl SharePartition {
         };
         if ranges.len() <= MAX_RECOUNTED_RANGES {
             assert_eq!(self.finished, count(Delivery::is_finished), "finished records in {ranges:?}");
+            assert_eq!(self.holders.leased(), count(Delivery::is_leased), "leases in {ranges:?}");
             assert_eq!(
                 self.holders.records(),
                 count(|delivery| delivery.member.is_some()),

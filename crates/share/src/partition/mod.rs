@@ -18,6 +18,7 @@ use crate::breaker::Breaker;
 use crate::delivery::{Delivery, DeliveryState};
 use crate::failures::Failures;
 use crate::key_index::KeyIndex;
+use crate::leases::Leases;
 use crate::limits::ShareLimits;
 use crate::lock_holders::{LockHolders, MemberNumber};
 use crate::offsets::OffsetRange;
@@ -59,6 +60,7 @@ pub struct SharePartition {
     has_retried: bool,
     /// A client without a session has asked for records. See [`crate::leader::LeasedPartition`].
     pub(crate) has_leases: bool,
+    pub(crate) leases: Leases,
     sweep: RetrySweep,
     silent: SilentMembers,
     /// `None` while the cluster cannot store which records the group has given up.
@@ -85,7 +87,7 @@ pub struct ShareStats {
     /// Offsets from the start offset to the last delivered record, without the finished ones if the group has a filter,
     /// a back-off, an order or reopened records.
     pub in_flight: i64,
-    /// Records that members have locked. Their acknowledgements end the locks once they are written.
+    /// Records that are locked or leased. Their acknowledgements end the locks once they are written.
     pub locked: i64,
     /// Finished records from the start offset on, which the lag leaves out.
     pub delivery_complete_count: i64,
@@ -126,6 +128,7 @@ impl SharePartition {
             breaker: Breaker::CLOSED,
             has_retried: false,
             has_leases: false,
+            leases: Leases::default(),
             sweep: RetrySweep::default(),
             silent: SilentMembers::default(),
             failures: None,
@@ -300,12 +303,10 @@ impl SharePartition {
             index.retry_at = Mono::MIN;
         }
         while let Some(expired) = self.ranges.next(self.ranges.start(), |range| range.wait_end <= now) {
-            if expired.delivery.member.is_some_and(|member| self.holders.is_lease(member)) {
+            if expired.delivery.is_leased() {
                 // The holder has chosen this time for the retry.
-                self.change(
-                    expired,
-                    expired.delivery.ended(self.limits.after_release(expired.delivery.count)),
-                );
+                let state = self.limits_for(expired.offsets, true, now).after_release(expired.delivery.count);
+                self.change(expired, expired.delivery.ended(state));
             } else if let Some(member) = expired.delivery.member {
                 self.silent.lock_expired(self.holders.name(member), expired.delivery.until, self.limits, now);
                 self.timed_out = (self.timed_out.0 + expired.offsets.count(), now);
@@ -385,9 +386,11 @@ impl SharePartition {
     pub fn next_deadline(&self) -> Option<Mono> {
         let summary = self.ranges.summary();
         let write = self.writes.retry_at(summary.has_change);
+        let leases = self.writes.retry_at(summary.has_deferred).zip(self.leases.write_at);
+        let leases = leases.map(|(possible, due)| possible.max(due));
         let dead_letter = self.next_letters_at();
         let scan = self.order.as_ref().map(|index| index.retry_at).filter(|at| *at > Mono::MIN);
-        let waits = [Some(summary.wait_end), self.breaker.pause_end(), write, dead_letter, scan];
+        let waits = [Some(summary.wait_end), self.breaker.pause_end(), write, leases, dead_letter, scan];
         waits.into_iter().flatten().min().filter(|at| *at < Mono::MAX)
     }
 
@@ -429,8 +432,8 @@ impl SharePartition {
         self.stats()
     }
 
-    /// With back-offs or leases, a record can wait for hours. Only locked records then count towards the window, and
-    /// retries take turns with first attempts.
+    /// With back-offs or leases, a record can wait for hours. Only the locks of members then count towards the
+    /// window, and retries take turns with first attempts.
     fn retries_wait_alone(&self) -> bool {
         self.limits.backs_off() || self.has_leases
     }
@@ -461,13 +464,25 @@ impl SharePartition {
         OffsetRange { first, last: counted_from + Offset::from(self.limits.record_locks) - 1 }
     }
 
+    /// The limits for the release of these records. Their attempts end only once the time for retries has too.
+    fn limits_for(&self, offsets: OffsetRange, is_leased: bool, now: Mono) -> ShareLimits {
+        let has_time = self.has_leases && self.leases.have_time_left(offsets, is_leased, now);
+        if has_time { ShareLimits { delivery_count: i16::MAX, ..self.limits } } else { self.limits }
+    }
+
+    /// The delivery count by which the next attempt is isolated.
+    fn count_for_isolation(&self, delivery_count: i16) -> i16 {
+        if self.has_leases { self.limits.count_for_isolation(delivery_count) } else { delivery_count }
+    }
+
     /// Ends a lock without an outcome. Returns whether that counts as a delivery attempt.
     fn release(&mut self, range: DeliveryRange, now: Mono) -> bool {
         let Delivery { member, until, count, .. } = range.delivery;
         let counts = member
             .is_none_or(|member| self.silent.counts(self.holders.name(member), until, count, self.limits));
         let released = if counts {
-            range.delivery.ended(self.limits.after_release(count)).backing_off(self.limits, now)
+            let state = self.limits_for(range.offsets, false, now).after_release(count);
+            range.delivery.ended(state).backing_off(self.limits, now)
         } else {
             range.delivery.uncounted()
         };
@@ -496,6 +511,9 @@ impl SharePartition {
             } else if from.state == DeliveryState::Acknowledged && to == Delivery::FINISHED {
                 failures.accepted(offsets);
             }
+        }
+        if self.has_leases && to.has_ended() && !from.has_ended() {
+            self.leases.ended(offsets);
         }
         self.tally.changed(offsets.count(), from, to, self.limits);
         self.ranges.set(offsets, to);
@@ -529,6 +547,7 @@ impl SharePartition {
     fn skip_below(&mut self, start: Offset) {
         while let Some(DeliveryRange { offsets, delivery }) = self.ranges.remove_below(start) {
             self.tally.passed(offsets.count(), delivery);
+            self.leases.ended(offsets);
             if let Some(member) = delivery.member {
                 self.holders.unlock(member, offsets.count());
             }

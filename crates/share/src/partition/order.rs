@@ -117,8 +117,8 @@ impl SharePartition {
             return probes.min_by_key(|head| (count(head), sign * head)).into_iter().take(room).collect();
         }
         let Some(first) = heads.next() else { return vec![] };
-        let others = heads.take_while(|head| !self.limits.is_late(count(head)));
-        let room = if self.limits.is_late(count(&first)) { room.min(1) } else { room };
+        let others = heads.take_while(|head| !self.is_late(count(head)));
+        let room = if self.is_late(count(&first)) { room.min(1) } else { room };
         [first].into_iter().chain(others).take(room).collect()
     }
 
@@ -205,8 +205,10 @@ impl SharePartition {
         run.first == acquisition.read_from && run.count() <= self.free_locks() as i64 && index.are_heads(run)
     }
 
+    /// Each leased record counts as a range, because its holder can give it an end of its own.
     pub(super) fn is_fragmented(&self) -> bool {
-        self.ranges.count() >= MAX_RANGES
+        let leased_ranges = self.ranges.summary().leased_ranges as usize;
+        self.ranges.count() - leased_ranges + self.holders.leased() as usize >= MAX_RANGES
     }
 
     /// Earlier scans have already ended the withheld records among the delivered ones.
@@ -219,8 +221,10 @@ impl SharePartition {
         offset == self.ranges.start() || self.ranges.get(offset - 1).delivery == Delivery::FINISHED
     }
 
+    /// Leases take no place in the window.
     pub(super) fn free_locks(&self) -> usize {
-        (i64::from(self.limits.record_locks) - self.holders.records()).max(0) as usize
+        let locked = self.holders.records() - self.holders.leased();
+        (i64::from(self.limits.record_locks) - locked).max(0) as usize
     }
 
     /// Moves the scanner past complete records, and returns its position.

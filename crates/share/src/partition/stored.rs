@@ -1,10 +1,18 @@
-//! The deliveries that a leader derives from the stored state.
+//! The deliveries that a leader derives from the stored state, and the leases that it stores.
 
 use super::SharePartition;
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
 use crate::limits::ShareLimits;
+use crate::lock_holders::MemberNumber;
 use crate::offsets::OffsetRange;
-use common::types::{Mono, ShareStateBatch, StoredDeliveryState};
+use crate::ranges::DeliveryRange;
+use common::types::{
+    LeaseHold, Mono, Now, Offset, ShareLeases, ShareStateBatch, StoredDeliveryState, StoredLease, Wall,
+};
+use std::time::Duration;
+
+/// The longest lease. It bounds the effect of a wrong clock on the previous leader.
+const MAX_LEASE: Duration = Duration::from_hours(12);
 
 impl SharePartition {
     /// Begins the back-offs anew after a change of the leader, because their ends are not stored. Otherwise a few
@@ -14,6 +22,56 @@ impl SharePartition {
         if let Some(offsets) = delivered.starting_at(self.ranges.start()) {
             self.update(offsets, |old| if old.count > 0 { old.backing_off(limits, now) } else { old });
         }
+    }
+
+    /// Continues the stored leases. A record whose lease has ended has no back-off.
+    pub(crate) fn restore_leases(&mut self, stored: &ShareLeases, now: Now) {
+        self.leases.clock = now;
+        for (first, last, lease) in stored.records.within(self.ranges.start(), Offset::MAX) {
+            let offsets = OffsetRange { first, last };
+            self.has_leases = true;
+            self.update(offsets, |old| Delivery { until: Mono::MIN, ..old });
+            if let Some(time) = lease.first_delivery {
+                self.leases.set_first_delivery(offsets, Wall::from_unix_ms(time));
+            }
+            let Some(LeaseHold { holder, end, delivery_count: count }) = lease.hold else { continue };
+            let until = now.mono.plus(Wall::from_unix_ms(end).since(now.wall).min(MAX_LEASE));
+            let holder = MemberNumber::from_stored(holder);
+            // A delayed write can have stored the lease of an earlier delivery.
+            let is_current = |old: Delivery| old.is_acquirable() && old.count.max(1) <= count;
+            let leased = |old: Delivery| Delivery { count, ..old.acquired(holder, until) };
+            self.update(offsets, |old| if is_current(old) { leased(old) } else { old });
+        }
+    }
+
+    /// The leases for the batches of a write that has just begun.
+    pub(crate) fn leases_of(&self, batches: &[ShareStateBatch]) -> ShareLeases {
+        let mut leases = ShareLeases { is_incomplete: self.leases.is_in_use, ..ShareLeases::default() };
+        for batch in batches.iter().filter(|it| self.has_leases && it.state == StoredDeliveryState::Available)
+        {
+            let mut rest = Some(OffsetRange { first: batch.first, last: batch.last });
+            while let Some(offsets) = rest {
+                let DeliveryRange { offsets: found, delivery } = self.ranges.get(offsets.first);
+                let hold = delivery.member.filter(|member| member.is_lease()).map(|holder| LeaseHold {
+                    holder: holder.stored(),
+                    end: self.leases.wall_at(delivery.until).unix_ms(),
+                    delivery_count: delivery.count,
+                });
+                let last = found.last.min(offsets.last);
+                for (part, time) in self.leases.first_deliveries(OffsetRange { last, ..offsets }) {
+                    if hold.is_some() || time.is_some() {
+                        let lease = StoredLease { first_delivery: time.map(Wall::unix_ms), hold };
+                        leases.records.insert(part.first, part.last, lease);
+                    }
+                }
+                rest = offsets.starting_at(last + 1);
+            }
+        }
+        leases
+    }
+
+    pub(crate) fn leased_records(&self) -> i64 {
+        self.holders.leased()
     }
 }
 

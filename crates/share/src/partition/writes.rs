@@ -79,21 +79,25 @@ impl SharePartition {
     /// flight, and for a moment after a failed one.
     pub fn next_write(&mut self, now: Mono) -> Option<ShareWrite> {
         self.expire(now);
-        self.writes.retry_at(self.ranges.summary().has_change).filter(|at| *at <= now)?;
+        let summary = self.ranges.summary();
+        let are_leases_due = summary.has_deferred && self.leases.write_at <= Some(now);
+        self.writes.retry_at(summary.has_change || are_leases_due).filter(|at| *at <= now)?;
+        self.leases.write_at = None;
         if self.writes.added_batches > MAX_ADDED_BATCHES && self.passed_over() > MAX_ADDED_BATCHES as i64 {
             self.writes.replace_from = Some(self.writes.next);
         }
         let replaces = self.writes.replace_from.is_some();
         let (mut batches, mut accepted) = (vec![], vec![]);
         let (mut from, end) = (self.ranges.start(), self.ranges.end());
-        while let Some(written) = self.ranges.next(from, |range| range.has_change || replaces)
+        while let Some(written) =
+            self.ranges.next(from, |range| range.has_change || range.has_deferred || replaces)
             && written.offsets.first < end
         {
             add_batch(&mut batches, written);
             if written.delivery.state == DeliveryState::Acknowledged {
                 accepted.push(written.offsets);
             }
-            if written.delivery.saved == Saved::InNextWrite {
+            if matches!(written.delivery.saved, Saved::InNextWrite | Saved::Deferred) {
                 self.change(written, Delivery { saved: Saved::InFlight, ..written.delivery });
             }
             from = written.offsets.last + 1;
@@ -114,6 +118,21 @@ impl SharePartition {
             batches,
         };
         Some(ShareWrite { number, change: ShareStateChange { state, replaces, given_up } })
+    }
+
+    /// While leases are in use, the next leader waits for [`SharePartition::last_write`].
+    pub(crate) fn set_leases_in_use(&mut self, is_in_use: bool) {
+        if std::mem::replace(&mut self.leases.is_in_use, is_in_use) != is_in_use {
+            self.writes.request();
+        }
+    }
+
+    /// All changes that the share coordinator may lack, from a leader that has lost the partition.
+    pub(crate) fn last_write(&mut self, now: Mono) -> Option<ShareWrite> {
+        self.writes.in_flight.into_iter().for_each(|write| self.write_postponed(write, now));
+        self.writes.retry_at = Mono::MIN;
+        self.set_leases_in_use(false);
+        self.next_write(now)
     }
 
     /// Whether there is anything for the next write.

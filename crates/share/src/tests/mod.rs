@@ -1,5 +1,6 @@
 //! Tests of a share partition: text scenarios, and random operations beside a model.
 
+mod leases;
 mod model;
 mod order;
 mod ranges;

@@ -1,7 +1,8 @@
 //! The share coordinator as a partition's leader sees it.
 
 use common::types::{
-    GivenUpIndex, LeaderEpoch, Offset, ShareState, ShareStateBatch, ShareStateChange, StoredDeliveryState,
+    GivenUpIndex, LeaderEpoch, Offset, ShareLeases, ShareState, ShareStateBatch, ShareStateChange,
+    StoredDeliveryState,
 };
 use std::collections::BTreeMap;
 
@@ -10,6 +11,7 @@ pub struct SavedState {
     start: Option<Offset>,
     records: BTreeMap<Offset, (StoredDeliveryState, i16)>,
     pub given_up: Option<GivenUpIndex>,
+    pub leases: ShareLeases,
 }
 
 impl SavedState {
@@ -25,8 +27,17 @@ impl SavedState {
     }
 
     pub fn apply(&mut self, change: &ShareStateChange) {
+        self.apply_leased(change, &ShareLeases::default());
+    }
+
+    pub fn apply_leased(&mut self, change: &ShareStateChange, leases: &ShareLeases) {
         if change.replaces {
-            (self.start, self.records) = Default::default();
+            (self.start, self.records, self.leases) = Default::default();
+        }
+        self.leases.is_incomplete = leases.is_incomplete;
+        change.state.batches.iter().for_each(|batch| self.leases.records.remove(batch.first, batch.last));
+        for (first, last, lease) in leases.records.within(0, Offset::MAX) {
+            self.leases.records.insert(first, last, lease);
         }
         self.write(&change.state);
         change.given_up.iter().for_each(|range| self.given_up.get_or_insert_default().apply(*range));

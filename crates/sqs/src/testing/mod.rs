@@ -80,5 +80,5 @@ pub fn received(fill: impl FnOnce(&mut BatchBuilder)) -> Value {
     let all = request::parse(br#"{"AttributeNames":["All"],"MessageAttributeNames":["All"]}"#).unwrap();
     let (at, record) =
         (TopicPartition { topic: Uuid::nil(), partition: 0 }, records.iter().next().unwrap().unwrap());
-    serde_json::json!(WantedAttributes::of(&all).unwrap().message(at, &record, 1, String::new(), NOW))
+    serde_json::json!(WantedAttributes::of(&all).unwrap().message(at, &record, 1, String::new(), Some(NOW)))
 }

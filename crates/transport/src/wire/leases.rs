@@ -56,6 +56,9 @@ pub struct LeaseResponse {
     pub errors: Vec<i16>,
     /// The receipt and the delivery count of each record in the batch.
     pub acquired: Vec<(LeaseReceipt, i16)>,
+    /// The time of the first lease of each record, in milliseconds since the epoch. Release 0.6.0 sends none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub first_deliveries: Vec<Option<i64>>,
     pub waiting: i64,
     pub locked: i64,
     /// The time for which the user exceeds `consumer_byte_rate`, and acquires nothing.

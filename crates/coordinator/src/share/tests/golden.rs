@@ -30,6 +30,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         history: None,
         last_copy: None,
         outcomes: None,
+        leases: Default::default(),
         epoch: 0,
         state: ShareState {
             state_epoch: 3,
@@ -47,6 +48,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     ];
     let update = ShareStateUpdate {
         outcomes: None,
+        leases: Default::default(),
         given_up: vec![],
         snapshot_epoch: 0,
         leader_epoch: LeaderEpoch(5),
@@ -56,6 +58,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     };
     let epoch = ShareStateUpdate {
         outcomes: None,
+        leases: Default::default(),
         given_up: vec![],
         snapshot_epoch: 0,
         leader_epoch: LeaderEpoch(6),
@@ -69,6 +72,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         history: None,
         last_copy: None,
         outcomes: None,
+        leases: Default::default(),
         epoch: 1,
         state: ShareState {
             state_epoch: 3,

@@ -108,3 +108,37 @@ fn outcomes_survive_repeated_and_delayed_writes_seeks_and_restarts() {
         assert_eq!(driver.load_from(0).all_outcomes(), [(key("g"), expected)]);
     }
 }
+
+#[test]
+fn a_lease_survives_restarts_until_its_record_is_written_without_it() {
+    for updates_per_snapshot in [0, 500] {
+        let mut driver = Driver::new(updates_per_snapshot);
+        driver.initialize("g", 1, Some(0)).unwrap();
+        let state = driver.read("g", 0).unwrap();
+        let with = |batch| ShareState { batches: vec![batch], ..state.clone() };
+        let hold = Some(LeaseHold { holder: 7, end: 2_000, delivery_count: 1 });
+        let mut leases = ShareLeases { is_incomplete: true, ..ShareLeases::default() };
+        leases.records.insert(0, 9, StoredLease { first_delivery: Some(1_000), hold });
+        let leased = with(batch(0, 9, StoredDeliveryState::Available, 0));
+        let change = ShareStateChange { state: leased, replaces: false, given_up: vec![] };
+        driver
+            .finish(driver.machine.write_leased(key("g"), change, None, leases.clone(), START.wall))
+            .unwrap();
+        assert_eq!(driver.load_from(0).leases(&key("g")), leases);
+
+        driver.write("g", with(batch(4, 5, StoredDeliveryState::Acknowledged, 1))).unwrap();
+        leases.records.remove(4, 5);
+        assert_eq!(driver.load_from(0).leases(&key("g")), ShareLeases { is_incomplete: false, ..leases });
+
+        driver.initialize("g", 2, Some(0)).unwrap();
+        assert_eq!(driver.machine.leases(&key("g")), ShareLeases::default());
+    }
+}
+
+#[test]
+fn the_bytes_of_leases_are_final() {
+    let hold = Some(LeaseHold { holder: 7, end: 20, delivery_count: 3 });
+    let mut leases = ShareLeases { is_incomplete: true, ..ShareLeases::default() };
+    leases.records.insert(4, 9, StoredLease { first_delivery: Some(10), hold });
+    assert_eq!(postcard::to_stdvec(&leases).unwrap(), [1, 1, 8, 18, 1, 20, 1, 7, 40, 6]);
+}

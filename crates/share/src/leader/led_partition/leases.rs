@@ -1,9 +1,10 @@
 //! Leases: locks that belong to no session. The holder chooses their duration, and their end is a normal retry, without
-//! a back-off and without an effect on the circuit breaker.
+//! a back-off and without an effect on the circuit breaker. They take no place in the window, and are stored.
 
 use super::{DeliveredRecords, FetchOutcome, FetchRoom, LedPartition, WriteOutcome};
 use crate::leader::session::ShareSession;
-use common::types::{ErrorCode, LeaderEpoch, Mono, Offset};
+use crate::{OffsetRange, SharePartition};
+use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, Wall};
 use replication::partition::changes::ChangeNotifier;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,8 @@ pub(super) struct LeaseUse {
     polled_at: Option<Mono>,
     /// Requests that wait until the partition can deliver. Dropping a sender wakes its request.
     waiting: Vec<oneshot::Sender<()>>,
+    /// The state of a partition that has ended, until the task makes its last write.
+    pub unwritten: Option<Box<SharePartition>>,
 }
 
 impl LeaseUse {
@@ -54,6 +57,7 @@ impl LeasedPartition {
     /// For a partition that has just been joined.
     pub(in crate::leader) fn joined(led: Arc<LedPartition>) -> LeasedPartition {
         led.inner.lock().leases.seek_checked_at = Some(led.clock.mono());
+        led.work.notify_one();
         LeasedPartition(led)
     }
 
@@ -192,6 +196,11 @@ impl LeasedPartition {
         outcome
     }
 
+    /// The time of the first lease of an unfinished record, if it is known.
+    pub fn first_delivery(&self, offset: Offset) -> Option<Wall> {
+        self.0.inner.lock().state.loaded()?.leases.first_deliveries(OffsetRange::single(offset)).pop()?.1
+    }
+
     /// The numbers of waiting and of locked records.
     pub fn counts(&self) -> Result<(i64, i64), ErrorCode> {
         let offsets = self.0.log.published().current();
@@ -204,7 +213,7 @@ impl LeasedPartition {
     /// Whether workers without a session are polling the partition, or hold records.
     pub(in crate::leader) fn is_in_use(led: &LedPartition) -> bool {
         let inner = led.inner.lock();
-        let has_locks = || inner.state.loaded().is_some_and(|state| state.stats().locked > 0);
-        inner.leases.polled_at.is_some_and(|at| led.clock.mono().since(at) < POLL_NOTICE || has_locks())
+        inner.leases.polled_at.is_some_and(|at| led.clock.mono().since(at) < POLL_NOTICE)
+            || inner.state.loaded().is_some_and(|state| state.leased_records() > 0)
     }
 }

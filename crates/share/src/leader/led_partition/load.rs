@@ -10,10 +10,16 @@ use crate::leader::store::ShareStateStore;
 use crate::{OffsetRange, SharePartition};
 use common::seam;
 use common::types::{
-    ErrorCode, LeaderEpoch, LoadedShareState, Mono, Offset, ShareOutcomes, ShareStateChange,
+    ErrorCode, LeaderEpoch, LoadedShareState, Mono, Offset, ShareLeases, ShareOutcomes, ShareStateChange,
 };
 use config::AutoOffsetReset;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The longest wait for the last leases of the previous leader. It writes them at once, unless it has failed.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+const HAND_OVER_INTERVAL: Duration = Duration::from_millis(20);
 
 impl LedPartition {
     /// Returns the leader epoch that the share coordinator knows.
@@ -21,6 +27,11 @@ impl LedPartition {
         let epoch = self.epoch();
         let summary = store.clone().summary(self.key.clone()).await?.ok_or(ErrorCode::InvalidRequest)?;
         let previous = summary.leader_epoch.min(epoch);
+        let deadline = Instant::now() + HAND_OVER_TIMEOUT;
+        while previous < epoch && self.stored_leases(store).await?.is_incomplete && Instant::now() < deadline
+        {
+            sleep(HAND_OVER_INTERVAL).await;
+        }
         let mut loaded = self.read_valid(store, previous, previous).await?;
         if previous < epoch {
             // The previous leader can write until this read fences it.
@@ -28,6 +39,7 @@ impl LedPartition {
         }
         let LoadedShareState { state, history } = loaded;
         let outcomes = store.clone().outcomes(self.key.clone()).await?;
+        let leases = self.stored_leases(store).await?;
         let begun = ShareOutcomes { since: self.clock.now().wall.unix_ms(), ..ShareOutcomes::default() };
         let start = if state.start_offset.is_some() { 0 } else { self.first_offset().await? };
         let mut inner = self.inner.lock();
@@ -40,6 +52,8 @@ impl LedPartition {
             if previous < epoch {
                 partition.restart_backoffs(self.clock.mono());
             }
+            partition.restore_leases(&leases, self.clock.now());
+            partition.leases.retry_duration = inner.settings.retry_duration;
             partition.set_order(inner.settings.order_lookahead, &self.order.indexes);
             partition.count_from(outcomes.unwrap_or(begun));
             inner.state = LoadState::Loaded(Box::new(partition));
@@ -48,6 +62,15 @@ impl LedPartition {
             self.serve_next(&mut inner, self.clock.mono());
         }
         Ok(epoch)
+    }
+
+    /// Only queues have leases.
+    async fn stored_leases(&self, store: &Arc<dyn ShareStateStore>) -> Result<ShareLeases, ErrorCode> {
+        if self.is_queue() {
+            store.clone().leases(self.key.clone()).await
+        } else {
+            Ok(ShareLeases::default())
+        }
     }
 
     /// Reads the state in `epoch`, and truncates it to the records that the leader in `previous` had too.
@@ -81,7 +104,9 @@ impl LedPartition {
         }
         if end.is_some() || !given_up.is_empty() {
             let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
-            store.clone().write(self.key.clone(), change, None).await?;
+            let mut leases = self.stored_leases(store).await?;
+            leases.records.remove(state.end(), Offset::MAX);
+            store.clone().write_leased(self.key.clone(), change, None, leases).await?;
         }
         Ok(LoadedShareState { state, history })
     }

@@ -90,6 +90,8 @@ pub struct LedPartition {
     order: OrderResources,
     /// Wakes the task of the partition.
     work: Arc<Notify>,
+    /// Locked while the task runs.
+    running: tokio::sync::Mutex<()>,
     /// Shared, like `work`, with the redrives that still read the log.
     inner: Arc<Mutex<Inner>>,
 }
@@ -152,6 +154,7 @@ impl LedPartition {
             clock,
             order,
             work: Arc::default(),
+            running: tokio::sync::Mutex::default(),
             inner: Arc::new(Mutex::new(Inner {
                 state: LoadState::Loading,
                 settings,
@@ -304,6 +307,7 @@ impl LedPartition {
                 state.filter_changed();
             }
             state.set_limits(limits(&settings));
+            state.leases.retry_duration = settings.retry_duration;
             if isolation_changes {
                 // The scanner decides on aborted records, so it begins again.
                 state.set_order(None, &self.order.indexes);
@@ -399,13 +403,23 @@ impl LedPartition {
         if inner.state.ended().is_some() {
             return;
         }
-        inner.unload(LoadState::Ended(code));
+        if let LoadState::Loaded(state) = inner.unload(LoadState::Ended(code)) {
+            inner.leases.unwritten = Some(state).filter(|state| state.leases.is_in_use);
+        }
         inner.fail_acknowledgements(code);
         inner.redrives.drain(..).for_each(|(.., outcome)| _ = outcome.send(Err(code)));
         inner.waiting.wake_all();
         inner.leases.wake_all();
         inner.idle.notify();
         self.work.notify_one();
+    }
+
+    /// Ends a partition whose leases are in use, and waits for their last write.
+    pub(super) async fn store_leases(&self) {
+        if self.inner.lock().leases.kept_until(self.clock.mono()).is_some() {
+            self.end(ErrorCode::NotLeaderOrFollower);
+            drop(self.running.lock().await);
+        }
     }
 
     /// Wakes the task and the next ShareFetch if a change has something for them.
@@ -431,9 +445,9 @@ impl Inner {
         [0, 1].map(|kind| self.unloaded_failures[kind] + loaded[kind])
     }
 
-    fn unload(&mut self, next: LoadState) {
+    fn unload(&mut self, next: LoadState) -> LoadState {
         self.unloaded_failures = self.failures();
-        self.state = next;
+        std::mem::replace(&mut self.state, next)
     }
 
     /// Whether the state is loaded and valid, and no request is reading the log.

@@ -8,7 +8,7 @@ use crate::failures::{IndexRead, IndexReply, IndexSizes};
 use crate::leader::dead_letters::GivenUpRecords;
 use crate::leader::store::ShareStateStore;
 use crate::{SharePartition, ShareWrite, WriteNumber, WrittenLetters};
-use common::types::{ErrorCode, LeaderEpoch, Mono, ShareOutcomes, ShareStateSummary};
+use common::types::{ErrorCode, LeaderEpoch, Mono, ShareLeases, ShareOutcomes, ShareStateSummary};
 use futures_util::future::{BoxFuture, FutureExt};
 use std::future::pending;
 use std::pin::Pin;
@@ -24,11 +24,20 @@ const RECOVERY_DELAY: Duration = Duration::from_secs(5);
 
 /// Work that begins now.
 struct DueWork {
-    write: Option<(ShareWrite, ShareOutcomes)>,
+    write: Option<DueWrite>,
     letters: Option<GivenUpRecords>,
     index_read: Option<IndexRead>,
     checks_for_seek: bool,
 }
+
+struct DueWrite {
+    write: ShareWrite,
+    outcomes: ShareOutcomes,
+    leases: ShareLeases,
+}
+
+/// The number of a write, and the leader epoch in which it has succeeded.
+type WriteResult = (WriteNumber, Result<LeaderEpoch, ErrorCode>);
 
 /// Wakes the task when a lock ends.
 struct LockTimer {
@@ -48,6 +57,7 @@ enum WriteEnd {
 impl LedPartition {
     /// Runs until the partition ends. Fails with the share coordinator's error if the state cannot be loaded.
     pub async fn run(&self, store: Arc<dyn ShareStateStore>) -> Result<(), ErrorCode> {
+        let _running = self.running.lock().await;
         loop {
             let epoch = match self.load(&store).await {
                 Ok(epoch) => epoch,
@@ -78,7 +88,10 @@ impl LedPartition {
             }
             let due = match self.look(&**store, &mut timer, write.is_some()) {
                 Ok(due) => due,
-                Err(end) => return end,
+                Err(end) => {
+                    self.hand_over(store, write, stored_epoch).await;
+                    return end;
+                }
             };
             if let Some(due) = due.write {
                 write = Some(self.write(store, due, stored_epoch).boxed());
@@ -107,13 +120,30 @@ impl LedPartition {
         }
     }
 
-    /// Returns the leader epoch of the write. The share coordinator learns a new one before any record of that epoch.
+    /// Makes the last write of a partition that has ended while its leases were in use. The next leader waits for it.
+    async fn hand_over(
+        &self,
+        store: &Arc<dyn ShareStateStore>,
+        in_flight: Option<BoxFuture<'_, WriteResult>>,
+        mut stored_epoch: LeaderEpoch,
+    ) {
+        let Some(mut state) = self.inner.lock().leases.unwritten.take() else { return };
+        if let Some(write) = in_flight {
+            stored_epoch = write.await.1.unwrap_or(stored_epoch);
+        }
+        let Some(write) = state.last_write(self.clock.mono()) else { return };
+        if let Err(code) = self.write(store, DueWrite::of(&state, write), stored_epoch).await.1 {
+            tracing::debug!(share_partition = %self.key, %code, "failed to write the last leases");
+        }
+    }
+
+    /// The share coordinator learns a new leader epoch before any record of that epoch.
     async fn write(
         &self,
         store: &Arc<dyn ShareStateStore>,
-        (ShareWrite { number, mut change }, outcomes): (ShareWrite, ShareOutcomes),
+        DueWrite { write: ShareWrite { number, mut change }, outcomes, leases }: DueWrite,
         stored_epoch: LeaderEpoch,
-    ) -> (WriteNumber, Result<LeaderEpoch, ErrorCode>) {
+    ) -> WriteResult {
         let epoch = self.epoch();
         if epoch != stored_epoch
             && let Err(code) = store.clone().read(self.key.clone(), epoch).await
@@ -121,7 +151,8 @@ impl LedPartition {
             return (number, Err(code));
         }
         change.state.leader_epoch = epoch;
-        (number, store.clone().write(self.key.clone(), change, Some(outcomes)).await.map(|()| epoch))
+        let written = store.clone().write_leased(self.key.clone(), change, Some(outcomes), leases).await;
+        (number, written.map(|()| epoch))
     }
 
     /// Ends locks whose time is over, and returns the next write and the next dead letters.
@@ -159,8 +190,12 @@ impl LedPartition {
         }
         let index_read = index_read.or_else(|| state.next_index_read());
         let letters = self.next_given_up(state, now);
-        let write = state.next_write(now).map(|write| (write, state.outcomes()));
         let kept_until = inner.leases.kept_until(now);
+        state.set_leases_in_use(kept_until.is_some() && store.stores_leases());
+        if state.has_leases || kept_until.is_some() {
+            state.leases.clock = self.clock.now();
+        }
+        let write = state.next_write(now).map(|write| DueWrite::of(state, write));
         if !is_writing && write.is_none() && !state.has_changes() {
             // A redrive may have changed nothing.
             inner.acknowledged.drain(..).for_each(|(_, reply, outcome)| _ = outcome.send(Ok(reply)));
@@ -299,6 +334,12 @@ impl LedPartition {
             .acknowledged
             .drain(..written)
             .for_each(|(_, reply, receiver)| _ = receiver.send(outcome.map(|()| reply)));
+    }
+}
+
+impl DueWrite {
+    fn of(state: &SharePartition, write: ShareWrite) -> DueWrite {
+        DueWrite { outcomes: state.outcomes(), leases: state.leases_of(&write.change.state.batches), write }
     }
 }
 

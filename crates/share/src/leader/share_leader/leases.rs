@@ -5,6 +5,7 @@ use crate::leader::led_partition::{LeasedPartition, LedPartition};
 use crate::leader::log::ShareLog;
 use crate::leader::session::ShareSession;
 use common::types::{ErrorCode, TopicPartition};
+use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,18 @@ impl ShareLeader {
     /// Whether the group has workers in this partition that are no members.
     pub fn has_lease_holders(&self, group: &str, at: TopicPartition) -> bool {
         self.loaded(group, at).is_some_and(|led| LeasedPartition::is_in_use(&led))
+    }
+
+    /// Writes the last leases of a broker that stops, also in the partitions that no other broker could take over.
+    pub async fn store_leases(&self) {
+        let all: Vec<_> = self
+            .groups
+            .lock()
+            .by_name
+            .values()
+            .flat_map(|group| group.partitions.values().cloned())
+            .collect();
+        join_all(all.iter().map(|led| led.store_leases())).await;
     }
 
     pub(super) fn loaded(&self, group: &str, at: TopicPartition) -> Option<Arc<LedPartition>> {

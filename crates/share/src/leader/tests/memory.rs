@@ -6,8 +6,8 @@ use crate::{CopiedRecords, DeadLetters, FoundLetter, FoundLetters, LetterSearch,
 use bytes::Bytes;
 use common::types::{
     ErrorCode, GivenUpRange, LeaderEpoch, LoadedShareState, Offset, PartitionEpoch, RedriveSource,
-    ShareHistory, ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
-    TopicPartition, Uuid, Wall,
+    ShareHistory, ShareLeases, ShareOutcomes, SharePartitionKey, ShareState, ShareStateChange,
+    ShareStateSummary, TopicPartition, Uuid, Wall,
 };
 use config::AutoOffsetReset;
 use futures_util::future::{BoxFuture, FutureExt};
@@ -200,15 +200,20 @@ impl MemoryStore {
         key: SharePartitionKey,
         change: ShareStateChange,
         outcomes: Option<ShareOutcomes>,
+        leases: ShareLeases,
     ) -> Result<(), ErrorCode> {
         *self.writes.lock() += 1;
         let outcome = *self.outcome.subscribe().wait_for(Option::is_some).await.unwrap();
         outcome.unwrap()?;
-        assert_eq!(change.state.leader_epoch.0, self.leader_epoch.load(Ordering::Relaxed));
+        let leader_epoch = self.leader_epoch.load(Ordering::Relaxed);
+        assert!(change.state.leader_epoch.0 <= leader_epoch, "the leader has not read the state");
+        if change.state.leader_epoch.0 < leader_epoch {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
         if change.state.state_epoch != self.state_epoch.load(Ordering::Relaxed) {
             return Err(ErrorCode::FencedStateEpoch);
         }
-        self.saved.lock().entry(key.partition).or_default().apply(&change);
+        self.saved.lock().entry(key.partition).or_default().apply_leased(&change, &leases);
         self.outcomes.lock().extend(outcomes.map(|outcomes| (key.partition, outcomes)));
         Ok(())
     }
@@ -260,7 +265,25 @@ impl ShareStateStore for MemoryStore {
         change: ShareStateChange,
         outcomes: Option<ShareOutcomes>,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        self.change(key, change, outcomes).boxed()
+        self.write_leased(key, change, outcomes, ShareLeases::default())
+    }
+
+    fn write_leased(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+        change: ShareStateChange,
+        outcomes: Option<ShareOutcomes>,
+        leases: ShareLeases,
+    ) -> BoxFuture<'static, Result<(), ErrorCode>> {
+        self.change(key, change, outcomes, leases).boxed()
+    }
+
+    fn leases(self: Arc<Self>, key: SharePartitionKey) -> BoxFuture<'static, Result<ShareLeases, ErrorCode>> {
+        async move { Ok(self.saved.lock().entry(key.partition).or_default().leases.clone()) }.boxed()
+    }
+
+    fn stores_leases(&self) -> bool {
+        true
     }
 
     fn outcomes(

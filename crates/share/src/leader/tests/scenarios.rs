@@ -159,6 +159,7 @@ impl Runner {
             }
             "reopen" | "discard" | "list" => self.reopen(&first, words),
             "lease" | "await" | "delete" | "hide" | "counts" => self.without_session(log, words),
+            "stop" => self.leader.store_leases().await,
             "loaded" => self.say(format!("{} loaded", self.leader.stats().len())),
             kind => self.acknowledge(kind, &first, words),
         }
