@@ -34,6 +34,8 @@ pub struct ShareFetch {
     backlogged: Option<Uuid>,
     /// Set if other brokers have records for the member.
     max_wait: Option<Duration>,
+    /// The size of the poll follows the pace of the member.
+    is_paced: bool,
 }
 
 impl ShareFetch {
@@ -44,8 +46,13 @@ impl ShareFetch {
         turn: &FetchTurn,
         partitions: Vec<Arc<LedPartition>>,
         failed: Vec<(TopicPartition, ErrorCode)>,
-        room: FetchRoom,
+        mut room: FetchRoom,
     ) -> ShareFetch {
+        let limits_records = partitions.first().is_some_and(|led| led.limits_records());
+        let is_paced = limits_records && partitions.iter().any(|led| led.is_queue());
+        if is_paced {
+            room.records = session.poll_limit(room.records);
+        }
         let too_few = vec![0; partitions.len()];
         let results = failed.into_iter().map(|(at, code)| (at, Err(code))).collect();
         let partitions = partitions.into_iter().map(Some).collect();
@@ -59,6 +66,7 @@ impl ShareFetch {
             takes_turns: false,
             backlogged: None,
             max_wait: None,
+            is_paced,
         }
     }
 
@@ -104,6 +112,13 @@ impl ShareFetch {
     }
 
     pub fn into_results(self) -> Vec<(TopicPartition, FetchResult)> {
+        if self.is_paced {
+            let delivered = self.results.iter().filter_map(|(_, result)| result.as_ref().ok());
+            self.session
+                .poll_size
+                .lock()
+                .delivered(delivered.map(DeliveredRecords::count).sum(), Instant::now());
+        }
         self.results
     }
 

@@ -12,6 +12,7 @@
 //!   lasts until no session includes it and no dead letter or back-off is left, or another broker leads the
 //!   partition.
 //! - `turns`: the order of partitions in a ShareFetch, by `drave.share.priority`
+//! - `poll_size`: the number of records in a ShareFetch of a queue, by the pace of its member
 //! - `ShareFetch`: takes records from several partitions, and waits for them
 //! - `LeasedPartition`: a partition as a request without a session uses it
 
@@ -23,6 +24,7 @@ mod keyed_reads;
 mod led_partition;
 mod log;
 mod oldest_records;
+mod poll_size;
 mod rebuilt;
 mod session;
 mod session_memory;

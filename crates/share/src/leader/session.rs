@@ -8,6 +8,7 @@
 
 use super::active_partitions::ActivePartitions;
 use super::led_partition::LedPartition;
+use super::poll_size::PollSize;
 use super::session_memory::SessionCharge;
 use super::turns::Turns;
 use common::types::{ErrorCode, TopicPartition, Uuid};
@@ -55,6 +56,7 @@ pub struct ShareSession {
     has_ended: AtomicBool,
     inner: Mutex<SessionInner>,
     pub(super) turns: Mutex<Turns>,
+    pub(super) poll_size: Mutex<PollSize>,
     /// A partition below MinBytes has lost its turn to a full response, and all responses have been full since.
     pub(super) ignores_min_bytes: AtomicBool,
     /// The member has sent acknowledgements since it last received records.
@@ -140,6 +142,7 @@ impl ShareSession {
             has_ended: AtomicBool::new(false),
             inner: Mutex::new(inner),
             turns: Mutex::default(),
+            poll_size: Mutex::default(),
             ignores_min_bytes: AtomicBool::new(false),
             is_in_mid_poll: AtomicBool::new(false),
             is_detached: AtomicBool::new(false),
@@ -163,6 +166,15 @@ impl ShareSession {
 
     pub(super) fn has_locks(&self) -> bool {
         self.joined().iter().any(|led| led.has_locks_of(&self.member))
+    }
+
+    /// The most records for a poll of a queue.
+    pub(super) fn poll_limit(&self, max_records: i32) -> i32 {
+        let is_measuring = self.poll_size.lock().is_measuring();
+        if is_measuring && !self.has_locks() {
+            self.poll_size.lock().abandon();
+        }
+        self.poll_size.lock().limit(max_records)
     }
 
     /// Adds partitions to those that the member fetches, and then removes others.

@@ -42,6 +42,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 use waiting::WaitingFetches;
 
 /// An acknowledgement type: the lock starts again (KIP-1222).
@@ -294,7 +295,11 @@ impl LedPartition {
         self.changed(&mut inner, now);
     }
 
-    fn is_queue(&self) -> bool {
+    pub(super) fn limits_records(&self) -> bool {
+        self.inner.lock().settings.limits_records
+    }
+
+    pub(super) fn is_queue(&self) -> bool {
         self.log.is_queue_of(self.group())
     }
 
@@ -350,6 +355,11 @@ impl LedPartition {
             }
             outcome => outcome?,
         };
+        if inner.settings.limits_records {
+            let ended = acknowledgements.iter().filter(|it| !is_renewed(it));
+            let records = ended.map(|it| it.offsets.last.saturating_sub(it.offsets.first).saturating_add(1));
+            session.poll_size.lock().acknowledged(records.fold(0, i64::saturating_add), Instant::now());
+        }
         Ok(write.map(|write| {
             let (outcome, receiver) = oneshot::channel();
             inner.acknowledged.push((write, None, outcome));
