@@ -6,6 +6,7 @@ use common::problems::{Problem, abridged, shell_word};
 use common::types::{ErrorCode, GivenUpRange, Offset, SharePartitionKey, TopicPartition, counted};
 use metadata::MetadataImage;
 use metadata::features::has_format_7;
+use metadata::image::ConfigResource;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +16,6 @@ use tokio::time::sleep_until;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two looks at the queues that retain records.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(15);
-/// An attempt can read all dead letters, so one that changed nothing is repeated only every ten minutes.
-const ROUNDS_PER_ATTEMPT: u64 = 40;
 
 /// A span that was cut, with its share partition and the log start offset of its dead letters.
 type CutSpan = (SharePartitionKey, GivenUpRange, Offset);
@@ -44,23 +43,23 @@ pub async fn count_dead_letters(services: Arc<Services>) {
 /// Lets queues release the records of merged ranges, even without workers. Runs until the broker stops.
 pub async fn recover_merged_ranges(services: Arc<Services>) {
     let mut tried = BTreeSet::new();
-    for round in 0u64.. {
+    loop {
         sleep_until(services.broker.clock.next_tick(RECOVERY_INTERVAL)).await;
-        if round % ROUNDS_PER_ATTEMPT == 0 {
-            tried.clear();
-        }
         let (image, tried_before) = (services.broker.metadata.image(), std::mem::take(&mut tried));
         for queue in services.queues.observe().into_iter().filter(|_| has_format_7(&image)) {
             if let Some(((offset, group), topic)) = queue.retained.zip(image.topics.by_name(&queue.topic))
                 && let at = (TopicPartition { topic: topic.id, partition: queue.partition })
                 && let Ok(replica) = services.broker.replicas.get(at)
             {
-                let attempt =
-                    (at, image.topics.partition(at).map(|it| it.leader_epoch), offset, group.clone());
-                if !tried_before.contains(&attempt) {
-                    services.share_leader.recover_merged(&group, replica);
+                // An attempt can read all dead letters, so it is not repeated while its outcome would be the same.
+                let epoch = image.topics.partition(at).map(|it| it.leader_epoch);
+                let settings = image.configs.of(&ConfigResource::group(&group)).cloned();
+                let attempt = (at, epoch, offset, group.clone(), settings);
+                if tried_before.contains(&attempt)
+                    || services.share_leader.recover_merged(&group, replica).await
+                {
+                    tried.insert(attempt);
                 }
-                tried.insert(attempt);
             }
         }
     }

@@ -135,9 +135,14 @@ impl DeadLetterReader {
             return Ok(None);
         }
         let read = cluster.fetch(self.leader, &mut self.position, FETCH_WAIT, true).await?;
+        Ok(Some(self.before_end(&read, group)))
+    }
+
+    /// Leaves the dead letters that have arrived since the reader was opened for the next one.
+    fn before_end(&mut self, read: &[ConsumedRecord], group: &str) -> Vec<DeadLetter> {
         self.position.values_mut().for_each(|next| *next = self.end.min(*next));
         let wanted = read.iter().filter(|letter| letter.offset < self.end);
-        Ok(Some(wanted.filter_map(|letter| DeadLetter::of(group, letter)).collect()))
+        wanted.filter_map(|letter| DeadLetter::of(group, letter)).collect()
     }
 }
 
@@ -249,17 +254,16 @@ mod tests {
     use super::*;
     use storage::batch::TimestampType;
 
-    #[test]
-    fn a_dead_letter_names_its_record() {
+    fn letter_at(offset: i64) -> ConsumedRecord {
         let headers = ["topic=jobs", "partition=3", "offset=17", "group=workers", "delivery.count=5"];
         let header = |header: &str| {
             let (name, value) = header.split_once('=').unwrap();
             (format!("{HEADERS}{name}"), Some(value.to_owned().into()))
         };
-        let letter = ConsumedRecord {
+        ConsumedRecord {
             topic: "dlq.jobs".into(),
             partition: 0,
-            offset: 0,
+            offset,
             timestamp: 0,
             timestamp_type: TimestampType::CreateTime,
             key: None,
@@ -267,7 +271,20 @@ mod tests {
             headers: headers.map(header).into(),
             deliveries: None,
             is_transactional: false,
-        };
+        }
+    }
+
+    #[test]
+    fn a_record_that_fails_again_during_a_redrive_is_left_for_the_next_one() {
+        let position = BTreeMap::from([(("dlq.jobs".to_owned(), 0), 2)]);
+        let mut reader = DeadLetterReader { leader: 1, end: 1, position };
+        assert_eq!(reader.before_end(&[0, 1].map(letter_at), "workers").len(), 1);
+        assert_eq!(Vec::from_iter(reader.position.into_values()), [1]);
+    }
+
+    #[test]
+    fn a_dead_letter_names_its_record() {
+        let letter = letter_at(0);
         let expected = DeadLetter {
             time: 0,
             place: ("jobs".into(), 3),

@@ -24,6 +24,14 @@ impl Drop for ExpiryRun {
 }
 
 impl ExpiryRun {
+    /// Returns whether the state could be loaded.
+    pub async fn load(self) -> bool {
+        while self.0.is_loading() {
+            sleep(LOAD_INTERVAL).await;
+        }
+        self.0.is_open()
+    }
+
     /// Stops at the first available record that has not expired.
     pub async fn run(self) {
         for _ in 0..MAX_STEPS {

@@ -8,9 +8,11 @@ use common::types::Offset;
 use std::sync::Arc;
 
 impl ShareLeader {
-    /// Has the task of a share partition look for merged ranges that it can recover. It stays loaded until it is done.
-    pub fn recover_merged(self: &Arc<Self>, group: &str, log: Arc<dyn ShareLog>) {
-        drop(self.join_without_session(group, log).map(ExpiryRun));
+    /// Has the task of a share partition look for merged ranges that it can recover. Returns whether it has begun. It
+    /// then stays loaded, and repeats failed reads, until it has an outcome.
+    pub async fn recover_merged(self: &Arc<Self>, group: &str, log: Arc<dyn ShareLog>) -> bool {
+        let Ok(led) = self.join_without_session(group, log) else { return false };
+        ExpiryRun(led).load().await
     }
 
     /// Gives up the expired records at the head of a partition. By its stored state, the share group has finished all

@@ -145,6 +145,7 @@ impl Runner {
                 let (leader, finished) = (self.leader.clone(), number());
                 tokio::spawn(async move { leader.expire_oldest(GROUP, log, finished).await });
             }
+            "recover" => self.recover(log),
             "disconnect" => _ = self.members.remove(&first),
             "librdkafka" => self.members[&first].sessions.set_client_software("confluent-kafka-python"),
             "session-timeout" => self.leader.release_member(SessionMember { group: GROUP, member: &first }),
@@ -167,6 +168,14 @@ impl Runner {
 
     fn say(&self, text: String) {
         self.said.lock().push(text);
+    }
+
+    fn recover(&self, log: Arc<MemoryLog>) {
+        let (leader, said) = (self.leader.clone(), self.said.clone());
+        tokio::spawn(async move {
+            let has_begun = leader.recover_merged(GROUP, log).await;
+            said.lock().push(format!("the recovery has begun: {has_begun}"));
+        });
     }
 
     fn store_span(&self, failed: Vec<i64>) {
