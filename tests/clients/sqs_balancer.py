@@ -21,6 +21,7 @@ class Ledger:
     def __init__(self) -> None:
         self.sent: set[str] = set()
         self.message_ids: dict[tuple, str] = {}
+        self.deliveries = 0
         self.deletion_requests: set[tuple] = set()
         self.deleted_at: dict[tuple, float] = {}
         self.returned: list[dict[str, Any]] = []
@@ -39,6 +40,7 @@ class Ledger:
             self.deleted_at.setdefault(receipt_of(request)[:3], time.monotonic())
         for message in response.get("Messages", []):
             record = receipt_of(message)[:3]
+            self.deliveries += 1
             self.message_ids[record] = message["MessageId"]
             if self.deleted_at.get(record, begun) < begun:
                 self.returned.append(message)

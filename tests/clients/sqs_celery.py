@@ -41,6 +41,12 @@ def work(task: Task, kind: str, result: str) -> None:
         raise Reject(requeue=False)
 
 
+@app.task
+def note(path: str, number: int) -> None:
+    with open(path, "a") as runs:
+        runs.write(f"{number}\n")
+
+
 def submit(kind: str, result: str) -> None:
     queue = kind if kind in RARE_KINDS else "jobs"
     work.apply_async((kind, result), queue=queue, countdown=5 if kind == "delayed" else None)

@@ -29,7 +29,7 @@ pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState,
 };
-pub use share_leases::{LeaseHold, OffsetMap, ShareLeases, StoredLease};
+pub use share_leases::{LeaseHold, RangeValues, ShareLeases, StoredLease};
 pub use share_outcomes::ShareOutcomes;
 pub use storage::epochs::LeaderEpoch;
 pub use storage::log::Offset;

@@ -4,7 +4,7 @@
 //! leader that loses its partition writes the rest, and its successor waits for that.
 
 use crate::offsets::OffsetRange;
-use common::types::{Mono, Now, Offset, OffsetMap, Wall};
+use common::types::{Mono, Now, Offset, RangeValues, Wall};
 use std::time::Duration;
 
 /// The longest time for which a lease is not written. A crash forgets such leases.
@@ -24,7 +24,7 @@ pub struct Leases {
     /// The time of the next write for the leases alone.
     pub write_at: Option<Mono>,
     /// For the unfinished records that have had a lease.
-    first_deliveries: OffsetMap<Wall>,
+    first_deliveries: RangeValues<Wall>,
 }
 
 impl Leases {

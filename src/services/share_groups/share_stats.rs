@@ -179,7 +179,7 @@ fn stalled(subject: &str, stall: Stall) -> Problem {
         ),
         Stall::Retries { oldest } => Problem::new(
             format!(
-                "{subject} has too many records that await a retry or are hidden; the oldest one is at offset {oldest}"
+                "{subject} has too many records that await a retry or are hidden; the oldest is at offset {oldest}"
             ),
             "later records are not delivered until some of these are complete",
             "fix the cause of the failures, let the consumers reject these records, or add partitions",

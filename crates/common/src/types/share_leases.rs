@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub struct ShareLeases {
     /// The leader may have leases that it has not written yet. It clears this with its last write.
     pub is_incomplete: bool,
-    pub records: OffsetMap<StoredLease>,
+    pub records: RangeValues<StoredLease>,
 }
 
 /// The state of an unfinished record that has had a lease. Times are in milliseconds since the epoch.
@@ -33,15 +33,15 @@ pub struct LeaseHold {
 
 /// The last offset and the value of ranges that do not overlap, by their first offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OffsetMap<T>(BTreeMap<Offset, (Offset, T)>);
+pub struct RangeValues<T>(BTreeMap<Offset, (Offset, T)>);
 
-impl<T> Default for OffsetMap<T> {
+impl<T> Default for RangeValues<T> {
     fn default() -> Self {
-        OffsetMap(BTreeMap::new())
+        RangeValues(BTreeMap::new())
     }
 }
 
-impl<T: Copy> OffsetMap<T> {
+impl<T: Copy> RangeValues<T> {
     pub fn range_count(&self) -> usize {
         self.0.len()
     }
@@ -86,12 +86,12 @@ mod tests {
 
     #[test]
     fn a_later_range_replaces_the_parts_that_it_overlaps() {
-        let mut map = OffsetMap::default();
+        let mut map = RangeValues::default();
         for (first, last, value) in [(0, 9, 'a'), (12, 14, 'b'), (3, 4, 'c')] {
             map.insert(first, last, value);
         }
         map.remove(8, 12);
         assert_eq!(Vec::from_iter(map.within(1, 13)), [(1, 2, 'a'), (3, 4, 'c'), (5, 7, 'a'), (13, 13, 'b')]);
-        assert!(map.is_valid() && !OffsetMap([(0, (5, 'a')), (5, (6, 'b'))].into()).is_valid());
+        assert!(map.is_valid() && !RangeValues([(0, (5, 'a')), (5, (6, 'b'))].into()).is_valid());
     }
 }

@@ -14,7 +14,7 @@ pub enum Stall {
     Window { oldest: Offset },
     /// The scanner for order by key is at a bound.
     Key { head: Offset, behind: usize },
-    /// Too many records that await a retry lie between finished ones.
+    /// Too many records are leased, or await a retry between finished ones.
     Retries { oldest: Offset },
 }
 

@@ -3,6 +3,7 @@
 mod actions;
 pub(super) mod cluster;
 mod frameworks;
+mod hidden;
 mod logins;
 mod page;
 mod suites;
