@@ -12,9 +12,11 @@
 
 mod gzip;
 mod lz4;
+mod pool;
 mod snappy;
 mod zstd;
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 
 use bytes::Bytes;
@@ -67,6 +69,17 @@ pub struct Compression {
 
 impl Compression {
     pub const NONE: Self = Self { codec: Codec::None, level: None };
+
+    /// The approximate time to compress a byte of text, in nanoseconds.
+    pub(crate) fn nanos_per_byte(self) -> u64 {
+        match (self.codec, self.level) {
+            (Codec::None, _) => 0,
+            (Codec::Snappy, _) | (Codec::Lz4, None | Some(lz4::FAST_LEVEL)) => 3,
+            (Codec::Zstd, None | Some(..=4)) => 8,
+            (Codec::Zstd, Some(11..)) => 500,
+            (Codec::Gzip | Codec::Lz4 | Codec::Zstd, _) => 30,
+        }
+    }
 }
 
 impl From<Codec> for Compression {
@@ -119,7 +132,8 @@ pub fn compress(with: Compression, input: Bytes) -> Result<Bytes, CompressError>
 pub struct Decompressor<'a> {
     codec: Codec,
     decoder: Decoder<'a>,
-    buf: Vec<u8>,
+    /// The current chunk. Uncompressed input is not copied.
+    buf: Cow<'a, [u8]>,
     at: usize,
     limit: usize,
     left: usize,
@@ -136,7 +150,7 @@ enum Decoder<'a> {
 impl<'a> Decompressor<'a> {
     pub fn new(codec: Codec, input: &'a [u8], limit: usize) -> Result<Self, CompressError> {
         let decoder = Decoder::new(codec, input).map_err(|e| corrupt(codec, &e))?;
-        Ok(Self { codec, decoder, buf: Vec::new(), at: 0, limit, left: limit })
+        Ok(Self { codec, decoder, buf: Cow::default(), at: 0, limit, left: limit })
     }
 
     /// The decompressed bytes that are not consumed yet. Empty only at the end.
@@ -144,19 +158,20 @@ impl<'a> Decompressor<'a> {
         if self.at == self.buf.len() {
             self.fill()?;
         }
-        Ok(&self.buf[self.at..])
+        Ok(self.buffered())
     }
 
-    /// The first byte of a non-empty chunk.
+    /// The rest of the current chunk.
     #[inline]
-    pub(crate) fn peek(&self) -> u8 {
-        self.buf[self.at]
+    pub(crate) fn buffered(&self) -> &[u8] {
+        &self.buf[self.at..]
     }
 
-    /// The first bytes of a chunk that has at least `len`.
+    /// Consumes and returns the next bytes of a chunk that has at least `len`.
     #[inline]
-    pub(crate) fn peek_slice(&self, len: usize) -> &[u8] {
-        &self.buf[self.at..][..len]
+    pub(crate) fn take(&mut self, len: usize) -> &[u8] {
+        self.at += len;
+        &self.buf[self.at - len..self.at]
     }
 
     #[inline]
@@ -185,18 +200,17 @@ impl<'a> Decoder<'a> {
     }
 
     /// Replaces the content of `out` by the next chunk. Leaves it empty at the end, also in repeated calls.
-    fn next(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
+    fn next(&mut self, out: &mut Cow<'a, [u8]>) -> io::Result<()> {
         match self {
             Self::None(rest) => {
-                out.clear();
                 let len = rest.len().min(CHUNK_BYTES);
-                out.extend_from_slice(take_slice(rest, len)?);
+                *out = Cow::Borrowed(take_slice(rest, len)?);
                 Ok(())
             }
-            Self::Gzip(reader) => reader.next(out),
-            Self::Snappy(reader) => reader.next(out),
-            Self::Lz4(reader) => reader.next(out),
-            Self::Zstd(reader) => reader.next(out),
+            Self::Gzip(reader) => reader.next(out.to_mut()),
+            Self::Snappy(reader) => reader.next(out.to_mut()),
+            Self::Lz4(reader) => reader.next(out.to_mut()),
+            Self::Zstd(reader) => reader.next(out.to_mut()),
         }
     }
 }
@@ -238,7 +252,7 @@ enum Encoder {
     Gzip(flate2::write::GzEncoder<Vec<u8>>),
     Snappy(Box<snappy::SnappyWriter>),
     Lz4(lz4::Lz4Writer),
-    Zstd(::zstd::Encoder<'static, Vec<u8>>),
+    Zstd(zstd::ZstdWriter),
 }
 
 impl Compressor {
@@ -248,10 +262,9 @@ impl Compressor {
             Codec::Gzip => Encoder::Gzip(flate2::write::GzEncoder::new(Vec::new(), gzip_level(with.level))),
             Codec::Snappy => Encoder::Snappy(Box::default()),
             Codec::Lz4 => Encoder::Lz4(lz4::writer(with.level).map_err(|e| corrupt(with.codec, &e))?),
-            Codec::Zstd => Encoder::Zstd(
-                ::zstd::Encoder::new(Vec::new(), with.level.unwrap_or(0))
-                    .map_err(|e| corrupt(with.codec, &e))?,
-            ),
+            Codec::Zstd => {
+                Encoder::Zstd(zstd::ZstdWriter::new(with.level).map_err(|e| corrupt(with.codec, &e))?)
+            }
         };
         Ok(Self { codec: with.codec, inner })
     }
@@ -274,7 +287,7 @@ impl Compressor {
             Encoder::Gzip(out) => out.get_ref().len(),
             Encoder::Snappy(out) => out.written(),
             Encoder::Lz4(out) => out.writer().len(),
-            Encoder::Zstd(out) => out.get_ref().len(),
+            Encoder::Zstd(out) => out.written(),
         }
     }
 

@@ -13,6 +13,8 @@ pub use schema_ids::{SchemaIdCheck, SchemaViolation};
 // The names of 0.1.0.
 pub use {InvalidRecords as Invalid, ValidationRules as Rules};
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use thiserror::Error;
 
@@ -55,6 +57,22 @@ impl Default for ValidationRules {
             compression: None,
             max_decompressed_bytes: MAX_DECOMPRESSED_BYTES,
         }
+    }
+}
+
+impl ValidationRules {
+    /// The approximate CPU time that the codecs take in the validation of `produced`.
+    #[inline]
+    pub fn codec_time(&self, produced: &[u8]) -> Duration {
+        /// The size of the records is unknown before they are decompressed.
+        const USUAL_RATIO: u64 = 4;
+        let Some(from) = BatchHeader::parse(produced).ok().and_then(|header| header.attributes.codec())
+        else {
+            return Duration::ZERO;
+        };
+        let (ratio, decoding) = if from == Codec::None { (1, 0) } else { (USUAL_RATIO, 1) };
+        let encoding = self.compression.filter(|to| to.codec != from).map_or(0, Compression::nanos_per_byte);
+        Duration::from_nanos(produced.len() as u64 * ratio * (decoding + encoding))
     }
 }
 

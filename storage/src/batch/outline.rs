@@ -14,7 +14,7 @@ pub struct RecordOutlines<'a> {
     header: &'a BatchHeader,
     stream: StoredRecords<'a>,
     left: u32,
-    /// The key and the headers of the current record.
+    /// The key and the headers of the current record, if it spans chunks.
     buffer: Vec<u8>,
 }
 
@@ -26,18 +26,28 @@ impl<'a> RecordOutlines<'a> {
     }
 
     /// `None` after the last record. Must not be called again after an error.
+    #[inline(always)]
     pub fn next_record(&mut self) -> Result<Option<Record<'_>>, RecordError> {
-        let RecordOutlines { header, stream, left, buffer } = self;
-        if *left == 0 {
-            return stream.end().map(|()| None);
+        if self.left == 0 {
+            return self.stream.end().map(|()| None);
         }
-        *left -= 1;
+        self.left -= 1;
+        self.stream.begin()?;
+        let header = self.header;
+        let fields =
+            if self.stream.spans_chunks() { self.collect()? } else { self.stream.parse_in_place()? };
+        Ok(Some(RecordFields { value: fields.value.map(|_| &[][..]), ..fields }.in_batch(header)))
+    }
+
+    /// Parses a record that has just begun, and copies all but its value.
+    fn collect(&mut self) -> Result<RecordFields<&[u8]>, RecordError> {
+        let RecordOutlines { stream, buffer, .. } = self;
         buffer.clear();
         let mut hold = |bytes: &[u8]| {
             buffer.extend_from_slice(bytes);
             Ok(())
         };
-        let timestamp_delta = begin_with_timestamp(stream)?;
+        let timestamp_delta = timestamp_delta(stream)?;
         let offset_delta = varint(stream)?;
         let key_len = nullable_len(stream)?;
         stream.pipe(key_len.unwrap_or(0), &mut hold)?;
@@ -46,8 +56,7 @@ impl<'a> RecordOutlines<'a> {
         let (key, headers) = buffer.split_at(key_len.unwrap_or(0));
         let (header_count, headers) = parse_headers(&mut Slice(headers))?;
         let key = key_len.map(|_| key);
-        let fields = RecordFields { timestamp_delta, offset_delta, key, value, header_count, headers };
-        Ok(Some(fields.in_batch(header)))
+        Ok(RecordFields { timestamp_delta, offset_delta, key, value, header_count, headers })
     }
 }
 
@@ -64,12 +73,13 @@ pub(crate) fn retain_records(
     let (mut base, mut newest, mut count) = (delete_horizon, NO_TIMESTAMP, 0);
     let (mut pending, mut prefix) = (Vec::new(), Vec::new());
     for is_kept in kept {
-        let timestamp = from.timestamp_of(begin_with_timestamp(&mut stream)?);
-        let rest = stream.remaining_len();
+        stream.begin()?;
         if !is_kept {
-            stream.take(rest)?;
+            stream.take(stream.remaining_len())?;
             continue;
         }
+        let timestamp = from.timestamp_of(timestamp_delta(&mut stream)?);
+        let rest = stream.remaining_len();
         (newest, count) = (newest.max(timestamp), count + 1);
         prefix.push(0); // attributes
         put_zigzag(&mut prefix, timestamp.wrapping_sub(*base.get_or_insert(timestamp)));
@@ -94,9 +104,8 @@ pub(crate) fn retain_records(
     Ok((BatchHeader { attributes, base_timestamp, max_timestamp, count, ..*from }, compressor.finish()?))
 }
 
-/// Reads the next record up to its timestamp delta, and returns that.
-fn begin_with_timestamp(stream: &mut StoredRecords<'_>) -> Result<i64, RecordError> {
-    stream.begin()?;
+/// Reads a record that has just begun up to its timestamp delta, and returns that.
+fn timestamp_delta(stream: &mut StoredRecords<'_>) -> Result<i64, RecordError> {
     stream.byte()?; // attributes
     zigzag(i64::BITS, || stream.byte())
 }

@@ -290,6 +290,13 @@ impl<'a> RecordFields<&'a [u8]> {
     }
 
     #[inline]
+    pub(super) fn without_bytes(&self) -> RecordFields<()> {
+        let RecordFields { timestamp_delta, offset_delta, header_count, .. } = *self;
+        let (key, value) = (self.key.map(drop), self.value.map(drop));
+        RecordFields { timestamp_delta, offset_delta, key, value, header_count, headers: () }
+    }
+
+    #[inline]
     pub(super) fn in_batch(&self, header: &BatchHeader) -> Record<'a> {
         Record {
             offset: header.base_offset.wrapping_add(i64::from(self.offset_delta)),

@@ -1,6 +1,7 @@
-//! Reads compressed records in bounded memory.
+//! Reads compressed records in bounded memory. A record within one chunk is parsed as a slice, like an uncompressed
+//! one. Only a record that spans chunks is read piece by piece.
 
-use super::record::{RecordError, RecordFields, Source, count, parse};
+use super::record::{RecordError, RecordFields, Slice, Source, count, parse};
 use super::{HEADER_LEN, RawBatch};
 use crate::compress::{Codec, Decompressor};
 
@@ -16,8 +17,6 @@ pub(super) type StoredRecords<'a> = RecordStream<'a, fn(&[u8]) -> Result<(), Rec
 /// Decompresses and skips over records. `tap` receives all decompressed bytes.
 pub(crate) struct RecordStream<'a, T> {
     inner: Decompressor<'a>,
-    /// Remaining bytes of the current chunk.
-    chunk: usize,
     /// Remaining bytes of the current record.
     left: usize,
     tap: T,
@@ -34,18 +33,49 @@ impl<'a> StoredRecords<'a> {
 impl<'a, T: FnMut(&[u8]) -> Result<(), RecordError>> RecordStream<'a, T> {
     /// `body` may decompress to at most `limit` bytes.
     pub fn new(codec: Codec, body: &'a [u8], limit: usize, tap: T) -> Result<Self, RecordError> {
-        Ok(RecordStream { inner: Decompressor::new(codec, body, limit)?, chunk: 0, left: 0, tap })
+        Ok(RecordStream { inner: Decompressor::new(codec, body, limit)?, left: 0, tap })
     }
 
     /// Parses the next record.
+    #[inline(always)]
     pub fn record(&mut self) -> Result<RecordFields<()>, RecordError> {
         self.begin()?;
+        if self.spans_chunks() { self.parse_in_pieces() } else { Ok(self.parse_in_place()?.without_bytes()) }
+    }
+
+    /// Whether the current record continues in a later chunk.
+    #[inline]
+    pub(super) fn spans_chunks(&self) -> bool {
+        self.left > self.inner.buffered().len()
+    }
+
+    /// Parses a record that has just begun, and does not span chunks.
+    #[inline(always)]
+    pub(super) fn parse_in_place(&mut self) -> Result<RecordFields<&[u8]>, RecordError> {
+        parse(&mut Slice(self.inner.take(std::mem::take(&mut self.left))))
+    }
+
+    #[inline(never)]
+    fn parse_in_pieces(&mut self) -> Result<RecordFields<()>, RecordError> {
         parse(self)
     }
 
     /// Reads the length of the next record.
-    #[inline]
+    #[inline(always)]
     pub(super) fn begin(&mut self) -> Result<(), RecordError> {
+        let mut buffered = Slice(self.inner.buffered());
+        let available = buffered.remaining_len();
+        if available < MAX_VARINT_LEN {
+            return self.begin_in_pieces();
+        }
+        self.left = count(&mut buffered)? as usize;
+        let len = available - buffered.remaining_len();
+        self.inner.consume(len);
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn begin_in_pieces(&mut self) -> Result<(), RecordError> {
         self.left = MAX_VARINT_LEN;
         self.left = count(self)? as usize;
         Ok(())
@@ -74,28 +104,20 @@ impl<'a, T: FnMut(&[u8]) -> Result<(), RecordError>> RecordStream<'a, T> {
             if n == 0 {
                 return Err(RecordError::Short);
             }
-            sink(self.inner.peek_slice(n))?;
-            self.consume(n);
+            sink(self.inner.take(n))?;
+            self.left -= n;
             len -= n;
         }
         Ok(())
     }
 
     /// Number of available bytes, 0 only at the end of the stream.
-    fn available(&mut self) -> Result<usize, RecordError> {
-        if self.chunk == 0 {
-            let chunk = self.inner.chunk()?;
-            (self.tap)(chunk)?;
-            self.chunk = chunk.len();
-        }
-        Ok(self.chunk)
-    }
-
     #[inline]
-    fn consume(&mut self, len: usize) {
-        self.inner.consume(len);
-        self.chunk -= len;
-        self.left -= len;
+    fn available(&mut self) -> Result<usize, RecordError> {
+        if self.inner.buffered().is_empty() {
+            (self.tap)(self.inner.chunk()?)?;
+        }
+        Ok(self.inner.buffered().len())
     }
 }
 
@@ -104,12 +126,11 @@ impl<T: FnMut(&[u8]) -> Result<(), RecordError>> Source for RecordStream<'_, T> 
 
     #[inline]
     fn byte(&mut self) -> Result<u8, RecordError> {
-        if self.left == 0 || (self.chunk == 0 && self.available()? == 0) {
+        if self.left == 0 || self.available()? == 0 {
             return Err(RecordError::Short);
         }
-        let byte = self.inner.peek();
-        self.consume(1);
-        Ok(byte)
+        self.left -= 1;
+        Ok(self.inner.take(1)[0])
     }
 
     fn take(&mut self, len: usize) -> Result<(), RecordError> {
@@ -141,4 +162,61 @@ pub(crate) fn record_times(
             (header.timestamp_of(record.timestamp_delta), offset)
         }))
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::BatchBuilder;
+    use crate::compress::{Compression, compress};
+    use proptest::collection::vec;
+    use proptest::option::of;
+    use proptest::prelude::*;
+
+    /// Reads with `next` up to the first error. Returns the outcomes, and the bytes for the recompressor.
+    fn read(
+        body: &[u8],
+        count: usize,
+        next: impl Fn(&mut RecordStream<'_, Tap<'_>>) -> Result<RecordFields<()>, RecordError>,
+    ) -> (String, Vec<u8>) {
+        let mut tapped = vec![];
+        let mut tap = |chunk: &[u8]| {
+            tapped.extend_from_slice(chunk);
+            Ok(())
+        };
+        let mut stream = RecordStream::<Tap<'_>>::new(Codec::Snappy, body, 1000, &mut tap).unwrap();
+        let records: Result<Vec<_>, _> = (0..count).map(|_| next(&mut stream)).collect();
+        let outcome = format!("{:?}", records.map(|records| (records, stream.end())));
+        drop(stream);
+        (outcome, tapped)
+    }
+
+    type Tap<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), RecordError>;
+
+    proptest! {
+        #[test]
+        fn a_record_in_place_has_the_same_outcome_as_in_pieces(
+            records in vec((any::<i32>(), of(0..5_usize), of(0..200_usize), 0..3_usize), 1..8),
+            changes in vec((any::<usize>(), prop_oneof![0..8_u8, 0x7e..0x83_u8, any::<u8>()]), 0..3),
+            chunk_bytes in 1..400_usize,
+            count in of(0..9_usize),
+        ) {
+            let (mut batch, bytes) = (BatchBuilder::new(Compression::NONE), |len: usize| &[0x82; 200][..len]);
+            for (timestamp, key, value, headers) in records.iter().copied() {
+                let headers = vec![(bytes(1), key.map(bytes)); headers];
+                batch.push(timestamp.into(), key.map(bytes), value.map(bytes), &headers);
+            }
+            let mut plain = batch.finish().unwrap().body.to_vec();
+            for (at, byte) in changes {
+                let at = at % plain.len();
+                plain[at] = byte;
+            }
+            // Each of these streams becomes a chunk.
+            let stream = |chunk: &[u8]| compress(Codec::Snappy.into(), chunk.to_vec().into()).unwrap();
+            let body = Vec::from_iter(plain.chunks(chunk_bytes).flat_map(stream));
+            let count = count.unwrap_or(records.len());
+            let in_pieces = read(&body, count, |it| it.begin_in_pieces().and_then(|()| it.parse_in_pieces()));
+            prop_assert_eq!(read(&body, count, |it| it.record()), in_pieces);
+        }
+    }
 }

@@ -8,6 +8,7 @@
 //! ignores bytes after the frame.
 
 use std::io;
+use std::ops::RangeInclusive;
 
 use lz4::liblz4::{BlockChecksum, LZ4_decompress_safe};
 use lz4::{BlockMode, ContentChecksum, EncoderBuilder};
@@ -27,8 +28,11 @@ const STORED: u32 = 1 << 31;
 const OFFSET_LEN: usize = 2;
 /// Number of literals that the format requires at the end of a block.
 const LAST_LITERALS: usize = 5;
+/// The distances from the end of a block at which the C library overlooks the token of a late match. It copies up to 14
+/// literals without that check, if at least 17 bytes follow their token.
+const UNCHECKED_TOKENS: RangeInclusive<usize> = 18..=1 + 14 + OFFSET_LEN + LAST_LITERALS;
 /// The default of `compression.lz4.level`, which selects the fast compressor.
-const FAST_LEVEL: i32 = 9;
+pub(super) const FAST_LEVEL: i32 = 9;
 
 pub(super) struct Lz4Reader<'a> {
     rest: &'a [u8],
@@ -99,9 +103,17 @@ impl<'a> Lz4Reader<'a> {
     }
 }
 
+fn decompress_block(block: &[u8], out: &mut Vec<u8>, max_len: usize) -> io::Result<()> {
+    decompress_with_library(block, out, max_len)?;
+    if may_have_late_match(block) && has_late_match(block) {
+        return Err(invalid("block lacks the required literals at its end"));
+    }
+    Ok(())
+}
+
 /// Decompresses a block with the C library, like the Java client. Decoders differ in what they accept near the end of a
 /// block.
-fn decompress_block(block: &[u8], out: &mut Vec<u8>, max_len: usize) -> io::Result<()> {
+fn decompress_with_library(block: &[u8], out: &mut Vec<u8>, max_len: usize) -> io::Result<()> {
     out.clear();
     out.reserve(max_len);
     // SAFETY: both pointers are valid for the given lengths, which are at most 4 MiB. The result is negative, or the
@@ -112,14 +124,21 @@ fn decompress_block(block: &[u8], out: &mut Vec<u8>, max_len: usize) -> io::Resu
             LZ4_decompress_safe(source, out.as_mut_ptr().cast(), block.len() as i32, max_len as i32);
         out.set_len(usize::try_from(written).map_err(|_| invalid("block is malformed"))?);
     }
-    // A final sequence of `n` literals has a token with `n` in its upper half, and `n` bytes. This test avoids the full
-    // check for most blocks.
-    let may_lack_literals = (0..LAST_LITERALS)
-        .any(|n| block.iter().nth_back(n).is_some_and(|token| usize::from(token >> 4) == n));
-    if may_lack_literals && has_late_match(block) {
-        return Err(invalid("block lacks the required literals at its end"));
-    }
     Ok(())
+}
+
+/// Whether the last bytes could be a late match that the C library has accepted. Only a second pass over the block
+/// finds the true tokens, and this test avoids it for nearly all blocks.
+fn may_have_late_match(block: &[u8]) -> bool {
+    let is_late_sequence = |distance: usize| {
+        let (token, rest) = block[block.len().checked_sub(distance)?..].split_first()?;
+        let mut rest = rest.get(usize::from(token >> 4) + OFFSET_LEN..)?;
+        let is_late = token >> 4 < 15 && rest.len() <= LAST_LITERALS;
+        length(token & 15, &mut rest);
+        let (last_token, literals) = rest.split_first()?;
+        Some(is_late && usize::from(last_token >> 4) == literals.len())
+    };
+    UNCHECKED_TOKENS.into_iter().any(|distance| is_late_sequence(distance) == Some(true))
 }
 
 /// Whether a match begins within the required last literals. The C library accepts some of these blocks. The client's
@@ -164,4 +183,73 @@ pub(super) fn writer(level: Option<i32>) -> io::Result<Lz4Writer> {
         .checksum(ContentChecksum::NoChecksum)
         .level(level.unwrap_or(0))
         .build(Vec::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    /// The literals, and unless the block ends, a match with its offset and its length above the minimum.
+    fn sequence(literals: &[u8], matched: Option<(u16, usize)>) -> Vec<u8> {
+        let continued = |len: usize| {
+            len.checked_sub(15)
+                .map_or(vec![], |more| [vec![255; more / 255], vec![(more % 255) as u8]].concat())
+        };
+        let token = literals.len().min(15) << 4 | matched.map_or(0, |(_, len)| len.min(15));
+        let matched = matched.map(|(offset, len)| [&offset.to_le_bytes(), &continued(len)[..]].concat());
+        [&[token as u8], &continued(literals.len())[..], literals, &matched.unwrap_or_default()].concat()
+    }
+
+    /// The decision if every block is parsed twice.
+    fn is_readable(block: &[u8], max_len: usize) -> bool {
+        decompress_with_library(block, &mut vec![], max_len).is_ok() && !has_late_match(block)
+    }
+
+    /// The C library has separate loops for the bulk of the output and for its end.
+    #[test]
+    fn every_late_match_that_the_library_accepts_is_refused() {
+        let mut overlooked = 0;
+        for (literals, last) in (0..20).flat_map(|literals| (0..8).map(move |last| (literals, last))) {
+            for matched in [1, 8].into_iter().flat_map(|offset| [0, 14, 15, 300].map(|len| (offset, len))) {
+                let late = sequence(&vec![b'a'; literals], Some(matched));
+                let block =
+                    [sequence(b"8 bytes.", Some((8, 0))), late, sequence(&vec![0; last], None)].concat();
+                for max_len in [40, 60, 80, 100, 340, 400, 1 << 16] {
+                    let is_accepted = decompress_block(&block, &mut vec![], max_len).is_ok();
+                    assert_eq!(is_accepted, is_readable(&block, max_len), "{block:?} into {max_len}");
+                    let by_library = decompress_with_library(&block, &mut vec![], max_len).is_ok();
+                    overlooked += usize::from(by_library != is_accepted);
+                }
+            }
+        }
+        assert!(overlooked > 0);
+    }
+
+    #[test]
+    fn the_usual_ends_of_records_need_no_second_pass() {
+        for end in [&b"\"price\": 12.5}]}\0"[..], b"\"count\": 1234567}\0", b"a line of text \0"] {
+            let block = [sequence(b"8 bytes.", Some((8, 0))), sequence(end, None)].concat();
+            assert!(is_readable(&block, 1 << 16) && !may_have_late_match(&block));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn the_test_of_the_last_bytes_changes_no_decision(
+            sequences in vec((vec(any::<u8>(), 8..17), 1..9_u16, 0..20_usize), 1..4),
+            last in vec(any::<u8>(), 0..7),
+            change in prop::option::of(any::<(usize, u8)>()),
+            max_len in 30..200_usize,
+        ) {
+            let matches = sequences.iter().map(|(literals, offset, len)| sequence(literals, Some((*offset, *len))));
+            let mut block = Vec::from_iter(matches.flatten().chain(sequence(&last, None)));
+            if let Some((at, byte)) = change {
+                let at = at % block.len();
+                block[at] = byte;
+            }
+            prop_assert_eq!(decompress_block(&block, &mut vec![], max_len).is_ok(), is_readable(&block, max_len));
+        }
+    }
 }

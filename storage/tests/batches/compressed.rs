@@ -1,6 +1,6 @@
 //! A leader accepts exactly the compressed records that Java consumers can read.
 
-use crate::common::ALLOCATOR;
+use crate::common::{ALLOCATOR, Rec, build};
 use crate::frames::{Frame, frames};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -63,4 +63,16 @@ proptest! {
         prop_assert_eq!(seen.0, seen.1);
         prop_assert!(largest <= 8 * LIMIT, "one allocation of {} bytes", largest);
     }
+}
+
+#[test]
+fn the_expected_time_in_the_codecs_includes_recompression() {
+    let time = |from: Codec, to: Option<Codec>| {
+        let rules = ValidationRules { compression: to.map(Into::into), ..ValidationRules::default() };
+        rules.codec_time(&build(from, &[Rec::default()]))
+    };
+    assert!(time(Codec::None, None).is_zero() && time(Codec::None, Some(Codec::None)).is_zero());
+    assert_eq!(time(Codec::Gzip, Some(Codec::Gzip)), time(Codec::Gzip, None));
+    assert!(time(Codec::None, Some(Codec::Gzip)) > time(Codec::Gzip, None));
+    assert!(time(Codec::Lz4, Some(Codec::Gzip)) > time(Codec::None, Some(Codec::Gzip)));
 }
