@@ -5,6 +5,7 @@ use std::io;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use crate::disk::{Disk, File, Open, out_of_descriptors};
 use crate::segment::tail::TailBudget;
@@ -18,6 +19,8 @@ pub struct FileCache {
     disk: Arc<dyn Disk>,
     state: Mutex<State>,
     pub(crate) tail_budget: TailBudget,
+    /// The bytes that consumers have read past the page cache.
+    pub(crate) bypassed_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +62,7 @@ impl FileCache {
             disk,
             state: Mutex::new(State { capacity: capacity.max(1), ..State::default() }),
             tail_budget: TailBudget::default(),
+            bypassed_bytes: AtomicU64::new(0),
         }
     }
 

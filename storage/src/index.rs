@@ -10,8 +10,8 @@ mod blocks;
 mod entry;
 mod txn;
 
-pub(crate) use blocks::IndexExcerpt;
-use blocks::{BLOCK_ENTRIES, StoredBlocks};
+use blocks::StoredBlocks;
+pub(crate) use blocks::{BLOCK_ENTRIES, IndexExcerpt};
 pub use entry::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
 pub use txn::{Aborted, collect_aborted};
 
@@ -127,6 +127,16 @@ impl<E: IndexEntry> Index<E> {
         let newest =
             state.entries[at.saturating_sub(1)..].iter().take(if end == blocks { more + 1 } else { 0 });
         state.evicted.excerpt(first..end, 0, newest.copied().collect())
+    }
+
+    /// The outline of a file with these entries: a lookup reads only the blocks that it needs, and verifies them.
+    pub(crate) fn outline_of(base_offset: i64, entries: Vec<E>) -> Self {
+        let index = Self::new(base_offset, usize::MAX);
+        *index.state.write() =
+            IndexState { evicted: StoredBlocks::default(), written: entries.len(), entries };
+        // Nothing has to be written, so this cannot fail.
+        let _ = index.evict(|| Ok(()));
+        index
     }
 
     /// All entries after the first `skipped`.

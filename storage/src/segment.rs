@@ -4,6 +4,7 @@
 //! removed one.
 
 pub(crate) mod builder;
+mod bypassed;
 pub(crate) mod directory;
 pub(crate) mod health;
 pub(crate) mod inspect;
@@ -49,6 +50,8 @@ pub struct Segment {
     pub(crate) offsets: IndexSlot<OffsetEntry>,
     pub(crate) times: IndexSlot<TimeEntry>,
     pub(crate) aborted: IndexSlot<AbortedTxn>,
+    /// The outline of a sealed `.txnindex` that a fetch has verified, and the content that was expected then.
+    aborted_outline: Mutex<Option<(AbortedIndex, Arc<Index<AbortedTxn>>)>>,
     latest: Mutex<LatestTimestamp>,
     /// The lowest among the batches' latest timestamps. `i64::MIN` unless the segment was empty when it was opened.
     pub(crate) earliest: AtomicI64,
@@ -95,6 +98,7 @@ impl Segment {
             offsets: IndexSlot::in_file(base_offset, &format!("{OFFSET_INDEX}{suffix}")),
             times: IndexSlot::in_file(base_offset, &format!("{TIME_INDEX}{suffix}")),
             aborted: IndexSlot::in_file(base_offset, &format!("{TXN_INDEX}{suffix}")),
+            aborted_outline: Mutex::new(None),
             latest: Mutex::default(),
             earliest: AtomicI64::new(if len == 0 { i64::MAX } else { i64::MIN }),
             opened: Mutex::new(None),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{IndexEntry, IndexError, encode};
 use crate::disk::File;
 
-pub(super) const BLOCK_ENTRIES: usize = 120;
+pub(crate) const BLOCK_ENTRIES: usize = 120;
 
 /// The first entry of each block, which lets a lookup read one block, and the CRC of the file up to the block's end.
 #[derive(Debug)]

@@ -43,14 +43,7 @@ impl LogReader {
         below: Offset,
         max_bytes: u64,
     ) -> Result<BatchRead, ReadError> {
-        let wanted = Wanted {
-            from,
-            below,
-            last: Some(last),
-            max_bytes,
-            at_least_one: true,
-            verify: self.verification(from),
-        };
+        let wanted = Wanted { last: Some(last), ..self.for_consumer(from, below, max_bytes, true) };
         self.with_view(|view| {
             let found = read(view, wanted)?;
             let aborted = |from, below| view.aborted_transactions(from, below);

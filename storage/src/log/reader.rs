@@ -72,15 +72,14 @@ impl LogReader {
         max_bytes: u64,
         at_least_one: bool,
     ) -> Result<LogRead, ReadError> {
-        let wanted =
-            Wanted { from, below, last: None, max_bytes, at_least_one, verify: self.verification(from) };
+        let wanted = self.for_consumer(from, below, max_bytes, at_least_one);
         self.with_view(|view| read(view, wanted))
     }
 
     /// Like [`Self::read`], with at least one batch. Also verifies bytes that were written or verified before.
     pub fn read_verified(&self, from: Offset, below: Offset, max_bytes: u64) -> Result<LogRead, ReadError> {
-        let wanted =
-            Wanted { from, below, last: None, max_bytes, at_least_one: true, verify: Verify::Always };
+        let (at_least_one, verify) = (true, Verify::Always);
+        let wanted = Wanted { from, below, last: None, max_bytes, at_least_one, verify, is_consumer: false };
         self.with_view(|view| read(view, wanted))
     }
 
@@ -93,11 +92,19 @@ impl LogReader {
         at_least_one: bool,
     ) -> Result<LogRead, ReadError> {
         let verify = if self.shared.is_fresh(from) { Verify::IfSuspect } else { Verify::UnlessTrusted };
-        self.with_view(|view| read(view, Wanted { from, below, last: None, max_bytes, at_least_one, verify }))
+        let wanted = Wanted { from, below, last: None, max_bytes, at_least_one, verify, is_consumer: false };
+        self.with_view(|view| read(view, wanted))
     }
 
-    pub(super) fn verification(&self, from: Offset) -> Verify {
-        if self.shared.is_fresh(from) { Verify::IfEvicted } else { Verify::UnlessTrusted }
+    pub(super) fn for_consumer(
+        &self,
+        from: Offset,
+        below: Offset,
+        max_bytes: u64,
+        at_least_one: bool,
+    ) -> Wanted {
+        let verify = if self.shared.is_fresh(from) { Verify::IfEvicted } else { Verify::UnlessTrusted };
+        Wanted { from, below, last: None, max_bytes, at_least_one, verify, is_consumer: true }
     }
 
     /// From now on, all reads of the present records check that they are still in the page cache. Also releases their
@@ -130,8 +137,7 @@ impl LogReader {
         max_bytes: u64,
         at_least_one: bool,
     ) -> Result<(LogRead, Vec<AbortedTxn>), ReadError> {
-        let wanted =
-            Wanted { from, below, last: None, max_bytes, at_least_one, verify: self.verification(from) };
+        let wanted = self.for_consumer(from, below, max_bytes, at_least_one);
         self.with_view(|view| {
             let found = read(view, wanted)?;
             match view.aborted_transactions(from, found.end_offset) {

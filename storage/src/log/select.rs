@@ -1,6 +1,8 @@
 //! Selects the batches of a read. Bytes that this process has written or verified are selected by their headers alone,
 //! as long as they stay in the page cache. All others are verified.
 
+use std::sync::atomic::Ordering;
+
 use super::Offset;
 use super::reader::ReadEnd;
 use super::view::LogView;
@@ -25,6 +27,8 @@ pub(super) struct Wanted {
     pub max_bytes: u64,
     pub at_least_one: bool,
     pub verify: Verify,
+    /// A second read of cold records brings them into the page cache. Followers that catch up would gain nothing.
+    pub is_consumer: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,14 +157,17 @@ impl SegmentRead<'_> {
     /// `None` if the segment has no batch of the range. Intact batches before damage are returned.
     fn verified(&self) -> Result<Option<Selection>, ScanError> {
         let mut batches = self.view.batches(self.nth, self.wanted.from)?;
-        if self.wanted.last.is_some() {
-            // Several small reads may be needed, and only the page cache joins them.
+        let (start, mut end) = (batches.cursor().at, batches.cursor());
+        let bypassed_bytes = &self.segment.dir().files().bypassed_bytes;
+        let is_repeated = self.wanted.is_consumer
+            && self.segment.health.lock().bypassed.contain(start, bypassed_bytes.load(Ordering::Relaxed));
+        // With `last`, several small reads may be needed, and only the page cache joins them.
+        if is_repeated || self.wanted.last.is_some() {
             batches.window.path = ReadPath::Buffered;
         }
         batches.window.clear();
         let likely_bytes = if self.wanted.last.is_some() { LOOKUP_BYTES } else { MAX_VERIFIED_BYTES };
         batches.window.read_bytes = self.wanted.max_bytes.min(likely_bytes) as usize + HEADER_LEN;
-        let (start, mut end) = (batches.cursor().at, batches.cursor());
         let taken = self.take(&mut batches, &mut end).inspect_err(|error| self.segment.note_error(error));
         let is_intact = taken.is_ok();
         let (end_offset, stop) = match taken {
@@ -179,6 +186,8 @@ impl SegmentRead<'_> {
         health.move_cursor(self.wanted.from, end);
         if is_intact && !is_loaded {
             health.trust(start..end.at);
+        } else if is_loaded && self.wanted.is_consumer && start < end.at {
+            health.bypassed.add(start..end.at, bypassed_bytes.fetch_add(end.at - start, Ordering::Relaxed));
         }
         Ok(Some(Selection { slice, end_offset, stop }))
     }

@@ -80,10 +80,14 @@ impl LogView {
     ) -> Result<Vec<AbortedTxn>, ScanError> {
         let mut found = Vec::new();
         for segment in &self.segments[self.segment_of(from)..] {
-            let some = collect_aborted(&segment.aborted_txns()?, from, below);
-            found.extend(some.txns);
-            if some.complete {
-                break;
+            let mut entries = segment.aborted_txns_from(from)?;
+            while let Some(last) = entries.last() {
+                let some = collect_aborted(&entries, from, below);
+                found.extend(some.txns);
+                if some.complete || last.last_offset == Offset::MAX {
+                    return Ok(found);
+                }
+                entries = segment.aborted_txns_from(last.last_offset + 1)?;
             }
         }
         Ok(found)

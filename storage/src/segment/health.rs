@@ -10,6 +10,7 @@ use std::ops::Range;
 use rustix::param::page_size;
 
 use super::Segment;
+use super::bypassed::BypassedReads;
 use super::scan::ScanError;
 use super::verify::Cursor;
 use crate::disk::File;
@@ -72,6 +73,7 @@ pub(crate) struct Health {
     /// Bytes in the page cache that this process has neither written nor verified, in order.
     unverified: Vec<Range<u64>>,
     cursors: Vec<Cursor>,
+    pub bypassed: BypassedReads,
 }
 
 impl Health {

@@ -1,11 +1,13 @@
 //! Lookups in the indexes of a segment. An entry is used only if it matches its batch.
 
+use std::sync::Arc;
+
 use super::health::AbortedIndex;
 use super::scan::{ScanError, ScannedBatch};
 use super::{LatestTimestamp, Segment};
 use crate::batch::BatchHeader;
 use crate::disk::is_damaged;
-use crate::index::{AbortedTxn, Index, IndexError, OffsetEntry, TimeEntry, checksum};
+use crate::index::{AbortedTxn, BLOCK_ENTRIES, Index, IndexError, OffsetEntry, TimeEntry, checksum};
 use crate::log::Offset;
 
 /// A batch boundary at or before the batch with a wanted offset.
@@ -92,15 +94,12 @@ impl Segment {
     pub(crate) fn aborted_txns(&self) -> Result<Vec<AbortedTxn>, ScanError> {
         // First, because the checksum is final only once the index has left memory.
         let in_memory = self.aborted.in_memory(Index::entries);
-        let traits = self.traits();
-        if traits.aborted == AbortedIndex::Invalid || traits.may_lack_successor {
-            return Err(ScanError::AwaitsRepair);
-        }
-        if let Some(entries) = in_memory.or((traits.aborted == AbortedIndex::EMPTY).then(Vec::new)) {
+        let expected = self.expected_aborted()?;
+        if let Some(entries) = in_memory.or((expected == AbortedIndex::EMPTY).then(Vec::new)) {
             return Ok(entries);
         }
         let entries = self.unless_corrupt(self.aborted.entries(&self.dir).map(Some))?;
-        let is_intact = |entries: &Vec<AbortedTxn>| match traits.aborted {
+        let is_intact = |entries: &Vec<AbortedTxn>| match expected {
             AbortedIndex::Crc(crc) => crc == checksum(entries, self.base_offset),
             _ => true,
         };
@@ -108,6 +107,39 @@ impl Segment {
             self.suspect();
             ScanError::AwaitsRepair
         })
+    }
+
+    /// The first of [`Self::aborted_txns`] whose markers are at `offset` or later, by a binary search. Empty only if
+    /// there are none.
+    pub(crate) fn aborted_txns_from(&self, offset: Offset) -> Result<Vec<AbortedTxn>, ScanError> {
+        let is_earlier = |txn: &AbortedTxn| txn.last_offset < offset;
+        let select = |index: &Index<AbortedTxn>| index.excerpt_around(is_earlier, BLOCK_ENTRIES);
+        let excerpt = match (self.aborted.in_memory(select), self.expected_aborted()?) {
+            (Some(excerpt), _) => excerpt,
+            (None, AbortedIndex::EMPTY) => return Ok(Vec::new()),
+            (None, expected) => select(&*self.aborted_outline(expected)?),
+        };
+        let entries = self.unless_corrupt(self.aborted.read_excerpt(&self.dir, excerpt).map(Some))?;
+        let mut entries = entries.ok_or(ScanError::AwaitsRepair)?;
+        entries.drain(..entries.partition_point(is_earlier));
+        Ok(entries)
+    }
+
+    /// Reads and verifies the whole file at the first call.
+    fn aborted_outline(&self, expected: AbortedIndex) -> Result<Arc<Index<AbortedTxn>>, ScanError> {
+        let known = self.aborted_outline.lock().clone();
+        if let Some((_, outline)) = known.filter(|(content, _)| *content == expected) {
+            return Ok(outline);
+        }
+        let outline = Arc::new(Index::outline_of(self.base_offset, self.aborted_txns()?));
+        *self.aborted_outline.lock() = Some((expected, outline.clone()));
+        Ok(outline)
+    }
+
+    fn expected_aborted(&self) -> Result<AbortedIndex, ScanError> {
+        let traits = self.traits();
+        let is_usable = traits.aborted != AbortedIndex::Invalid && !traits.may_lack_successor;
+        if is_usable { Ok(traits.aborted) } else { Err(ScanError::AwaitsRepair) }
     }
 
     /// An offset below which all records are older than `timestamp`.

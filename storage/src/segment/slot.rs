@@ -109,8 +109,11 @@ impl<E: IndexEntry> IndexSlot<E> {
         dir: &Directory,
         select: impl FnOnce(&Index<E>) -> IndexExcerpt<E>,
     ) -> Result<Option<Vec<E>>, IndexError> {
-        let open = || dir.open_file(&self.name, Open::Read);
-        self.in_memory(select).map(|excerpt| excerpt.read(self.base, open)).transpose()
+        self.in_memory(select).map(|excerpt| self.read_excerpt(dir, excerpt)).transpose()
+    }
+
+    pub fn read_excerpt(&self, dir: &Directory, excerpt: IndexExcerpt<E>) -> Result<Vec<E>, IndexError> {
+        excerpt.read(self.base, || dir.open_file(&self.name, Open::Read))
     }
 
     /// Moves all but the newest entries to the file, without a sync. After an error they stay in memory; the roll or

@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::Segment;
 use crate::disk::{File, MOST_LOADED, check_may_block, evict, is_damaged};
@@ -40,12 +40,24 @@ pub(crate) struct Window {
     at: u64,
     /// A read has bypassed the page cache.
     pub has_bypassed_cache: bool,
+    /// The previous read has found its bytes in the page cache.
+    was_cached: bool,
 }
 
 impl Window {
     pub fn new(segment: Arc<Segment>, end: u64, path: ReadPath) -> Window {
         let (read_bytes, bytes) = (MOST_LOADED, Bytes::new());
-        Window { segment, file: None, path, end, read_bytes, bytes, at: 0, has_bypassed_cache: false }
+        Window {
+            segment,
+            file: None,
+            path,
+            end,
+            read_bytes,
+            bytes,
+            at: 0,
+            has_bypassed_cache: false,
+            was_cached: false,
+        }
     }
 
     /// The buffered bytes from `at` on: at least `need`, or all up to the end.
@@ -73,7 +85,7 @@ impl Window {
     }
 
     pub fn clear(&mut self) {
-        self.bytes = Bytes::new();
+        (self.bytes, self.was_cached) = (Bytes::new(), false);
     }
 
     fn contains(&self, range: &Range<u64>) -> bool {
@@ -81,8 +93,8 @@ impl Window {
     }
 
     fn fill(&mut self, at: u64, need: usize, len: usize) -> io::Result<()> {
-        // The memory serves the next read.
-        self.clear();
+        // The buffer of a direct read returns to its pool. Any other serves this read, and need not be zeroed again.
+        let previous = std::mem::take(&mut self.bytes).try_into_mut().ok();
         self.at = at;
         if len > SHORT_READ_BYTES {
             check_may_block()?;
@@ -91,7 +103,11 @@ impl Window {
             Some(file) => file,
             None => self.file.insert(self.segment.file()?),
         };
-        let is_cold = !self.segment.check_cached(&**file, at..at + len as u64);
+        let piece = len.min(CACHED_READ_BYTES).max(need);
+        // A check takes time for each page. Within cached bytes, it does not look further than the read.
+        let checked = if self.was_cached { piece } else { len };
+        let is_cold = !self.segment.check_cached(&**file, at..at + checked as u64);
+        self.was_cached = !is_cold;
         if (self.path == ReadPath::Direct
             || (self.path == ReadPath::DirectIfCold && is_cold && len > SHORT_READ_BYTES))
             && let Some(bytes) = file.load(at, len)
@@ -103,9 +119,11 @@ impl Window {
             // The direct read may have failed at a bad sector, which the page cache would hide.
             evict(&**file, at, len as u64);
         }
-        let mut bytes = vec![0; len.min(CACHED_READ_BYTES).max(need)];
+        let previous = previous.filter(|bytes| (piece..=MOST_LOADED).contains(&bytes.capacity()));
+        let mut bytes = previous.unwrap_or_else(|| BytesMut::zeroed(piece));
+        bytes.resize(piece, 0);
         file.read_exact_at(&mut bytes, at)?;
-        self.bytes = bytes.into();
+        self.bytes = bytes.freeze();
         Ok(())
     }
 }

@@ -26,7 +26,7 @@ pub(super) enum Kept {
     Nothing,
 }
 
-/// The aborted transactions of a log, by producer and last offset. Those of one producer never overlap.
+/// The aborted transactions that overlap a segment, by producer and last offset. Those of one producer never overlap.
 pub(super) struct AbortedTxns(BTreeMap<(i64, Offset), AbortedTxn>);
 
 impl AbortedTxns {
@@ -50,7 +50,6 @@ pub(super) struct Filter<'a> {
     /// The retention of tombstones from here on begins with this round, even if they were copied with the delete
     /// horizon of another replica: until now, consumers of this one could read the values that they delete.
     pub first_dirty: Offset,
-    pub aborted: &'a AbortedTxns,
     /// Producers with a batch since their last marker. Such a transaction is not empty.
     pub with_data: BTreeSet<i64>,
     /// The offset after the last tombstone or marker that was removed at its delete horizon.
@@ -58,7 +57,7 @@ pub(super) struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    pub fn apply(&mut self, batch: &RawBatch) -> Result<Kept, CompactionError> {
+    pub fn apply(&mut self, batch: &RawBatch, aborted: &AbortedTxns) -> Result<Kept, CompactionError> {
         let header = &batch.header;
         if header.attributes.is_control() {
             return self.marker(batch);
@@ -69,7 +68,7 @@ impl Filter<'_> {
         if header.base_offset >= self.end {
             return Ok(Kept::All);
         }
-        if header.count == 0 || self.aborted.contain(header) {
+        if header.count == 0 || aborted.contain(header) {
             return self.without_records(header);
         }
         self.data(batch)

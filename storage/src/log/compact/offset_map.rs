@@ -97,6 +97,7 @@ impl OffsetMap {
         self.slots = larger;
     }
 
+    #[inline(always)]
     fn hash(&self, key: &[u8]) -> [u64; 2] {
         let hash = XxHash3_128::oneshot_with_seed(self.seed, key);
         [hash as u64, (hash >> 64) as u64]

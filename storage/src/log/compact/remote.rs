@@ -59,11 +59,10 @@ impl BatchCompactor {
             rules: &self.rules,
             latest: &self.latest,
             end: self.dirty.end,
-            aborted: &self.aborted,
             with_data: std::mem::take(&mut self.with_data),
             purged_end: 0,
         };
-        let kept = filter.apply(&batch)?;
+        let kept = filter.apply(&batch, &self.aborted)?;
         self.with_data = filter.with_data;
         let rest = match kept {
             Kept::All => return Ok(Some(batch)),

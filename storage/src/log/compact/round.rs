@@ -56,19 +56,15 @@ impl Compactable {
         pace: Pace<'_>,
         mut install: Option<InstallStep<'_>>,
     ) -> Result<Compacted, CompactionError> {
-        let aborted = AbortedTxns::new(
-            self.view.aborted_transactions(self.view.segments[0].base_offset(), self.end())?,
-        );
         map.clear();
         let from = if rules.is_first_round { self.view.segments[0].base_offset() } else { self.first_dirty };
-        let end = self.fill(from, map, &aborted, pace)?;
+        let end = self.fill(from, map, pace)?;
         let count = self.segments().iter().take_while(|segment| segment.base_offset() < end).count();
         let mut filter = Filter {
             rules,
             latest: map,
             end,
             first_dirty: self.first_dirty,
-            aborted: &aborted,
             with_data: BTreeSet::new(),
             purged_end: 0,
         };
@@ -91,22 +87,24 @@ impl Compactable {
         }
     }
 
+    /// The aborted transactions with batches in the nth segment. They are in its index or a later one, which no step
+    /// has replaced yet.
+    fn aborted_in(&self, nth: usize) -> Result<AbortedTxns, CompactionError> {
+        let (from, below) = (self.view.segments[nth].base_offset(), self.view.end_offset_of(nth));
+        Ok(AbortedTxns::new(self.view.aborted_transactions(from, below)?))
+    }
+
     /// Adds the batches from offset `from` on to the map. Returns the offset after the last added record.
-    fn fill(
-        &self,
-        from: Offset,
-        map: &mut OffsetMap,
-        aborted: &AbortedTxns,
-        pace: Pace<'_>,
-    ) -> Result<Offset, CompactionError> {
+    fn fill(&self, from: Offset, map: &mut OffsetMap, pace: Pace<'_>) -> Result<Offset, CompactionError> {
         for nth in 0..self.count {
             if self.view.end_offset_of(nth) <= from {
                 continue;
             }
             let mut source = self.view.batches(nth, from)?;
+            let aborted = self.aborted_in(nth)?;
             while let Some(batch) = source.next_batch()? {
                 proceed(pace, batch.bytes.len())?;
-                if let Some(end) = add_keys(map, &batch, self.first_dirty, aborted)? {
+                if let Some(end) = add_keys(map, &batch, self.first_dirty, &aborted)? {
                     return Ok(end);
                 }
             }
@@ -133,9 +131,10 @@ impl Compactable {
             }
             output.begin_source(segment, end)?;
             let mut source = self.view.batches(nth, segment.base_offset())?;
+            let aborted = self.aborted_in(nth)?;
             while let Some(batch) = source.next_batch()? {
                 proceed(pace, batch.bytes.len())?;
-                match filter.apply(&batch)? {
+                match filter.apply(&batch, &aborted)? {
                     Kept::All => output.push(&batch.header, &batch.bytes, marker_of(&batch))?,
                     Kept::Some(rest) => output.push(&rest.header, &rest.to_bytes(), marker_of(&batch))?,
                     Kept::Nothing => output.skip(&batch.header),

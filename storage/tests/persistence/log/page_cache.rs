@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use storage::disk::fault::FaultDisk;
 use storage::disk::{Disk, Open, create_dir_durably};
-use storage::log::{LogConfig, LogReader, LogWriter, Offset, ReadError};
+use storage::log::{LogConfig, LogRead, LogReader, LogWriter, Offset, ReadError};
 
 use super::fixture::*;
 
@@ -91,4 +91,33 @@ fn a_read_of_a_few_new_batches_verifies_those_that_were_evicted() {
     let read = |first: Offset| log.reader().read_batches(first, first + 2, Offset::MAX, 50 << 20);
     assert_eq!(Vec::from_iter(read(10).unwrap().batches.iter().map(|batch| batch.first)), [10, 11, 12]);
     assert!(matches!(read(DAMAGED), Err(ReadError::Damaged(_))));
+}
+
+/// Reads the whole log, and returns the share of its bytes that bypassed the page cache, in percent.
+fn bypassed_percent(log: &LogWriter, read: impl Fn(&LogReader, Offset) -> Result<LogRead, ReadError>) -> u64 {
+    let (mut next, mut bypassed) = (0, 0);
+    while next < log.log_end_offset() {
+        let found = read(&log.reader(), next).unwrap();
+        bypassed += found.slice.unwrap().in_memory().map_or(0, |bytes| bytes.len() as u64);
+        next = found.end_offset;
+    }
+    100 * bypassed / (log.log_end_offset() as u64 * batch(1, 10_000, 0).size() as u64)
+}
+
+#[test]
+fn only_the_second_consumer_of_a_cold_log_brings_it_into_the_page_cache() {
+    let (disk, log) = log_of(100, 10_000);
+    log.reader().age_records();
+    // The second change undoes the first, and the bytes stay evicted.
+    for _ in 0..2 {
+        disk.damage(SEGMENT.as_ref(), |bytes| bytes.iter_mut().for_each(|byte| *byte ^= 1));
+    }
+    let follower = |reader: &LogReader, from| reader.read_for_follower(from, Offset::MAX, 250_000, true);
+    let consumer = |reader: &LogReader, from| reader.read(from, Offset::MAX, 250_000, true);
+    for _ in 0..2 {
+        assert!(bypassed_percent(&log, follower) > 90);
+    }
+    assert!(bypassed_percent(&log, consumer) > 90);
+    assert_eq!(bypassed_percent(&log, consumer), 0);
+    assert!(disk.open(SEGMENT.as_ref(), Open::Read).unwrap().is_cached(0, 900_000));
 }

@@ -1,7 +1,7 @@
 //! Open transactions, markers, and the data for read_committed fetches.
 
 use storage::batch::Outcome::{Abort, Commit};
-use storage::log::{LogWriter, Offset, ReadBatch, ReadError};
+use storage::log::{CompactionLimits, LogConfig, LogWriter, Offset, OffsetMap, ReadBatch, ReadError};
 
 use super::fixture::*;
 
@@ -44,7 +44,7 @@ fn check(log: &mut LogWriter) {
 
 #[test]
 fn aborted_transactions_are_found_across_segments_and_restarts() {
-    for config in [small(), storage::log::LogConfig { segment_bytes: 200, ..small() }] {
+    for config in [small(), LogConfig { segment_bytes: 200, ..small() }] {
         let fixture = Fixture::new(config);
         let mut log = filled(&fixture);
         check(&mut log);
@@ -131,4 +131,55 @@ fn a_read_of_older_batches_ends_where_that_of_new_ones_does() {
     let new = read_all();
     log.reader().age_records();
     assert_eq!(read_all(), new);
+}
+
+/// Producer 1 aborts `count` transactions of one batch. Producer 2 aborts one that spans the middle third of them.
+fn many_aborts(fixture: &Fixture, count: i32) -> (LogWriter, Vec<(Offset, Offset)>) {
+    let (mut log, mut aborted, mut long_from) = (fixture.open(CLEAN), vec![], 0);
+    for sequence in 0..count {
+        let first = append(&mut log, from_producer(1, sequence, true), 1).base_offset;
+        aborted.push((first, end_txn(&mut log, 1, Abort).base_offset));
+        if sequence == count / 3 {
+            long_from = append(&mut log, from_producer(2, 0, true), 1).base_offset;
+        } else if sequence == 2 * count / 3 {
+            aborted.push((long_from, end_txn(&mut log, 2, Abort).base_offset));
+        }
+        log.on_high_watermark(log.log_end_offset());
+    }
+    (log, aborted)
+}
+
+#[test]
+fn a_fetch_among_many_aborts_reads_only_its_part_of_the_index() {
+    let fixture = Fixture::new(LogConfig { segment_bytes: 300_000, ..LogConfig::default() });
+    let (log, aborted) = many_aborts(&fixture, 3500);
+    let reader = log.reader();
+    assert_eq!(fixture.logs().len(), 2);
+    for from in (0..log.log_end_offset()).step_by(37) {
+        let below = from + [1, 2, 700][from as usize % 3];
+        let found = reader.aborted_transactions(from, below).unwrap();
+        let expected = aborted.iter().copied().filter(|(first, last)| *last >= from && *first < below);
+        assert!(found.iter().map(|txn| (txn.first_offset, txn.last_offset)).eq(expected), "from {from}");
+    }
+    // In the sealed segment, and in the active one.
+    for from in [1000, 6000] {
+        let peak =
+            ALLOCATOR.peak(|| assert_eq!(reader.aborted_transactions(from, from + 1).unwrap().len(), 1));
+        assert!(peak < 20_000, "{peak} bytes");
+    }
+    flip(&fixture.dir.join("00000000000000000000.txnindex"), 500 * 34 + 9);
+    assert!(matches!(reader.aborted_transactions(1000, 1001), Err(ReadError::Damaged(_))));
+}
+
+#[test]
+fn the_memory_of_compaction_does_not_grow_with_the_aborts_of_the_log() {
+    let [short, long] = [1000, 5000].map(|count| {
+        let fixture = Fixture::new(LogConfig { segment_bytes: 60_000, ..LogConfig::default() });
+        let (log, _) = many_aborts(&fixture, count);
+        let limits = CompactionLimits { first_dirty: 0, last_stable: log.log_end_offset(), newest: None };
+        let segments = log.reader().compactable(limits).unwrap().unwrap();
+        let (rules, mut map) = (log.compaction_rules(at(0).wall), OffsetMap::new(1 << 10, 1));
+        ALLOCATOR.peak(|| drop(segments.compact(&rules, &mut map, &mut |_| true).unwrap()))
+    });
+    assert!(long - short < 4000 * 32, "{short} and {long} bytes");
 }
