@@ -15,4 +15,5 @@ mod services;
 
 pub use console::decode_group_record;
 pub use released_paths::*;
+pub use services::leaders::producer_append::validation_threads;
 pub use services::scrub::identity::check_metadata_dir;

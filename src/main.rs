@@ -37,8 +37,8 @@ const HEAD: &str = commit::head!();
 #[cfg(debug_assertions)]
 const HEAD: &str = "";
 
-/// Threads for blocking work: syncs and reads from disk.
-const BLOCKING_THREADS: usize = 64;
+/// Threads for syncs and reads from disk, besides those that validate batches.
+const DISK_THREADS: usize = 56;
 
 fn main() -> ExitCode {
     // mimalloc's feature `no_thp` keeps it from asking for huge pages, but the kernel may use them unasked.
@@ -131,7 +131,7 @@ fn serve(args: &Args) -> ExitCode {
 fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
     start_log();
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .max_blocking_threads(BLOCKING_THREADS)
+        .max_blocking_threads(DISK_THREADS + drave::validation_threads())
         .thread_name("drave")
         .on_thread_unpark(common::seam::workers::begin_turn)
         .on_thread_park(common::seam::workers::end_turn)

@@ -27,13 +27,13 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName, Trans
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::{MetadataImage, features};
+use net::time_slice;
 use replication::partition::replica::{Acks, AppendOutcome, AppendRejected, UnsentAppends};
 use response::respond;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 use storage::batch::BatchHeader;
-use tokio::time::Instant;
 
 /// First version that names topics by id.
 const TOPIC_ID_SINCE: i16 = 13;
@@ -42,8 +42,6 @@ const TOPIC_ID_SINCE: i16 = 13;
 const MAX_PARKED_BYTES: usize = 256 << 10;
 /// Memory of one partition in a parked response, in bytes, with the future that waits for it.
 const PARKED_PARTITION_BYTES: usize = 300;
-/// How long a request may use its thread before it yields to other tasks.
-const YIELD_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Api for ProduceRequest {
     /// librdkafka disables compression if the advertised minimum is above 0 (KAFKA-18659).
@@ -55,11 +53,11 @@ impl Api for ProduceRequest {
         let timeout_ms = self.timeout_ms;
         let shared = SharedFields { acks, id: self.transactional_id.as_ref(), now: cx.now() };
         let mut topics = Vec::with_capacity(self.topic_data.len());
-        let mut slice = TimeSlice::begin();
+        let mut unsent = UnsentAppends::default();
         for topic in self.topic_data {
-            topics.push(append_topic(&cx, &image, topic, shared, &mut slice).await);
+            topics.push(append_topic(&cx, &image, topic, shared, &mut unsent).await);
         }
-        drop(slice);
+        drop(unsent);
         Ok(reply(cx, topics, acks, timeout_ms).await)
     }
 }
@@ -161,37 +159,16 @@ impl TopicOutcome {
     }
 }
 
-/// The time for which a request has used its thread. Batches are validated record by record, and decompression can make
-/// them a thousand times as large.
-struct TimeSlice {
-    begun: Instant,
-    unsent: UnsentAppends,
-}
-
-impl TimeSlice {
-    fn begin() -> TimeSlice {
-        TimeSlice { begun: Instant::now(), unsent: UnsentAppends::default() }
-    }
-
-    /// Awaits `step`. If it has to wait, the earlier appends are sent first.
-    async fn run<F: Future>(&mut self, mut step: Pin<&mut F>) -> F::Output {
-        poll_fn(|task| {
-            let polled = step.as_mut().poll(task);
-            if polled.is_pending() {
-                self.unsent.send();
-            }
-            polled
-        })
-        .await
-    }
-
-    async fn yield_if_used_up(&mut self) {
-        if self.begun.elapsed() >= YIELD_INTERVAL {
-            self.unsent.send();
-            tokio::task::yield_now().await;
-            *self = TimeSlice::begin();
+/// Awaits `step`. If it has to wait, the earlier appends are sent first.
+async fn sending_before_wait<F: Future>(unsent: &mut UnsentAppends, mut step: Pin<&mut F>) -> F::Output {
+    poll_fn(|task| {
+        let polled = step.as_mut().poll(task);
+        if polled.is_pending() {
+            unsent.send();
         }
-    }
+        polled
+    })
+    .await
 }
 
 async fn append_topic(
@@ -199,15 +176,21 @@ async fn append_topic(
     image: &MetadataImage,
     topic: TopicProduceData,
     shared: SharedFields<'_>,
-    slice: &mut TimeSlice,
+    unsent: &mut UnsentAppends,
 ) -> TopicOutcome {
-    let found = slice.run(pin!(find_topic(cx, image, &topic, &topic.partition_data, shared.now))).await;
+    let found =
+        sending_before_wait(unsent, pin!(find_topic(cx, image, &topic, &topic.partition_data, shared.now)))
+            .await;
     let mut partitions = Vec::with_capacity(topic.partition_data.len());
     for partition in topic.partition_data {
+        // Decompression can make each batch a thousand times as large.
+        if time_slice::is_used_up() {
+            unsent.send();
+            tokio::task::yield_now().await;
+        }
         let batches = [partition.records.unwrap_or_default()].into();
-        let outcomes = partition::append(cx, (&found, partition.index), batches, shared, slice).await;
+        let outcomes = partition::append(cx, (&found, partition.index), batches, shared, unsent).await;
         partitions.extend(outcomes.into_iter().map(|outcome| (partition.index, outcome)));
-        slice.yield_if_used_up().await;
     }
     TopicOutcome { name: topic.name, id: topic.topic_id, partitions }
 }

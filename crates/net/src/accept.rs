@@ -13,6 +13,7 @@ use super::foreign::{self, ForeignProtocol};
 use super::listener::BoundListener;
 use super::server::{ConnectionContext, ConnectionSettings, RequestHandler};
 use super::surplus::SurplusConnections;
+use super::time_slice;
 use common::metrics::{CONNECTIONS, ConnectionGroup};
 use common::seam::CatchPanic;
 use common::seam::net::{TcpStream, tune};
@@ -106,7 +107,8 @@ async fn start_connection(
         AcceptedClient { socket: stream, remote, listener: listener.terms.clone(), slot, class, counted };
     match service {
         ListenerProtocol::Kafka(service) => {
-            tokio::spawn(CatchPanic(Box::pin(connection::run(accepted, service.clone(), shared.clone()))));
+            let task = CatchPanic(Box::pin(connection::run(accepted, service.clone(), shared.clone())));
+            tokio::spawn(time_slice::timed(task));
         }
         ListenerProtocol::Foreign(protocol) => {
             tokio::spawn(CatchPanic(Box::pin(foreign::run(accepted, protocol.clone(), shared.clone()))));

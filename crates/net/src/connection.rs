@@ -27,7 +27,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Request;
-use tokio::task::coop::consume_budget;
+use tokio::task::yield_now;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -43,6 +43,7 @@ use super::replies::Replies;
 use super::server::{ConnectionContext, RequestHandler};
 use super::stream::{SocketOutput, receive_requests};
 use super::surplus::ConnectionClass;
+use super::time_slice;
 use common::metrics::CountedConnection;
 use common::quota::ClientPace;
 use transport::messages;
@@ -127,8 +128,6 @@ struct Source<'a> {
 
 /// A request after [`Connection::begin_request`].
 struct BegunRequest {
-    /// The number of requests that follow it in its group.
-    grouped: usize,
     /// The bytes of the group, if it consists of Produce requests.
     produced: usize,
     /// Its frame, if it was not handled.
@@ -177,8 +176,6 @@ impl OpenConnection {
         if self.connection.stream_handler.is_some() {
             return Ok(());
         }
-        // A client with an endless stream of requests must not block the thread for others.
-        consume_budget().await;
         if pace.is_limited() {
             self.connection.wait_out_pause(output).await?;
         }
@@ -227,8 +224,12 @@ impl Connection {
             Box::pin(self.wait_behind_read(source, output)).await?;
         }
         let (bytes, charge) = self.next_frame(source, output).await?;
-        let BegunRequest { grouped, produced, waiting } =
-            self.begin_request(source.reader, bytes, service)?;
+        // A client with an endless stream of requests must not block the thread for others.
+        if time_slice::is_used_up() {
+            poll_fn(|cx| Poll::Ready(self.send(cx, output))).await?;
+            yield_now().await;
+        }
+        let BegunRequest { produced, waiting } = self.begin_request(source.reader, bytes, service)?;
         if let Some(frame) = waiting {
             self.finish_request(frame, charge, output, service).await?;
             if self.pending_login.is_some() && self.peer.is_identified() {
@@ -237,10 +238,6 @@ impl Connection {
             }
         }
         self.replies.count_produced(produced, self.idle.last_active);
-        // A group counts as many requests.
-        for _ in 0..grouped {
-            consume_budget().await;
-        }
         Ok(())
     }
 
@@ -255,14 +252,13 @@ impl Connection {
         let deadline = addressee.as_ref().and_then(|_| deadline::in_request(&bytes));
         let frame = self.read_group(reader, bytes)?;
         self.class.check(&self.peer, &frame.header, service)?;
-        let grouped = frame.following.len();
         if let Some(addressee) = addressee
             && self.peer.is_identified()
             && let Some(me) = service.identity().filter(|me| !me.matches(&addressee))
         {
             // The sender closes the connection. A reset from this side could discard the refusal.
             self.replies.push(me.refusal(frame.header.correlation_id));
-            return Ok(BegunRequest { grouped, produced: 0, waiting: None });
+            return Ok(BegunRequest { produced: 0, waiting: None });
         }
         let group = std::iter::once(&frame).chain(&frame.following);
         if let Some(deadline) = deadline
@@ -270,15 +266,15 @@ impl Connection {
             && age >= deadline
         {
             group.for_each(|late| self.replies.push(deadline::refusal(late.header.correlation_id, age)));
-            return Ok(BegunRequest { grouped, produced: 0, waiting: None });
+            return Ok(BegunRequest { produced: 0, waiting: None });
         }
         let produced =
             group.filter(|it| it.header.api_key == ApiKey::Produce as i16).map(|it| it.body.len()).sum();
         let Some(outgoing) = service.call_at_once(&self.peer, &frame) else {
-            return Ok(BegunRequest { grouped, produced, waiting: Some(frame) });
+            return Ok(BegunRequest { produced, waiting: Some(frame) });
         };
         self.queue(outgoing).map_err(refusal_of(&frame.header))?;
-        Ok(BegunRequest { grouped, produced, waiting: None })
+        Ok(BegunRequest { produced, waiting: None })
     }
 
     /// Reads the header of a request, and takes the requests that belong to its group.

@@ -25,6 +25,7 @@ mod stream;
 mod surplus;
 #[cfg(test)]
 mod tests;
+pub mod time_slice;
 
 pub use descriptors::{ConnectionUsage, DescriptorBudget};
 pub use foreign::{ForeignConnection, ForeignProtocol};

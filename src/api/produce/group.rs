@@ -2,14 +2,14 @@
 //! [`transport::wire::produce_group`] defines which requests form a group.
 
 use super::partition::{append, check_codec};
-use super::{SharedFields, TimeSlice, TopicOutcome, acks_of, find_topic, reply};
+use super::{SharedFields, TopicOutcome, acks_of, find_topic, reply};
 use crate::api::context::Context;
 use crate::api::routes::decode;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, TransactionalId};
-use replication::partition::replica::{Acks, AppendOutcome, AppendRejected};
+use replication::partition::replica::{Acks, AppendOutcome, AppendRejected, UnsentAppends};
 use std::slice;
 use transport::wire::{Outgoing, RequestFrame};
 
@@ -58,11 +58,11 @@ async fn append_all(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejecte
     let Some(Member { cx, topic, partition, .. }) = group.first() else { return vec![] };
     let now = cx.now();
     let found = find_topic(cx, &cx.image(), topic, slice::from_ref(partition), now).await;
-    let (mut outcomes, mut slice) = (Vec::with_capacity(group.len()), TimeSlice::begin());
+    let (mut outcomes, mut unsent) = (Vec::with_capacity(group.len()), UnsentAppends::default());
     for members in group.chunk_by(Member::is_checked_like) {
         let shared = SharedFields { acks: members[0].acks, id: members[0].transactional_id.as_ref(), now };
         let batches = members.iter().map(Member::batch).collect();
-        outcomes.extend(append(cx, (&found, partition.index), batches, shared, &mut slice).await);
+        outcomes.extend(append(cx, (&found, partition.index), batches, shared, &mut unsent).await);
     }
     outcomes
 }

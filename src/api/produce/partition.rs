@@ -1,11 +1,11 @@
 //! Takes a client's batches to their replica. Every Produce request passes through [`ClientAppend`], whether it is
 //! decoded in full or by the fast decoder, alone or in a group.
 
-use super::{SharedFields, TimeSlice, first_header};
+use super::{SharedFields, first_header, sending_before_wait};
 use crate::api::context::Context;
 use crate::api::local_topic::LocalTopic;
 use crate::api::transactions::{Verification, verify};
-use crate::services::leaders::producer_append::{self, needs_schemas};
+use crate::services::leaders::producer_append::{self, is_expensive, needs_schemas};
 use common::types::{ErrorCode, Now, ProducerIdAndEpoch, TopicPartition};
 use kafka_protocol::messages::TransactionalId;
 use replication::partition::replica::{
@@ -53,6 +53,9 @@ impl<'a> ClientAppend<'a> {
 
     /// `None` if the append has to wait. Nothing is appended then.
     pub fn run_at_once(self) -> Option<AppendResults> {
+        if is_expensive(self.replica, &self.append) {
+            return None;
+        }
         let results = self.replica.append_batches(&self.append, self.now, &mut UnsentAppends::default());
         (!needs_schemas(&results)).then(|| self.charged(results))
     }
@@ -80,13 +83,11 @@ pub(super) async fn append(
     (topic, partition): (&Result<LocalTopic, ErrorCode>, i32),
     batches: ProducerBatches,
     shared: SharedFields<'_>,
-    slice: &mut TimeSlice,
+    unsent: &mut UnsentAppends,
 ) -> AppendResults {
-    let code = match check_request(cx, (topic, partition), &batches[0], shared, slice).await {
+    let code = match check_request(cx, (topic, partition), &batches[0], shared, unsent).await {
         Ok((replica, acks, guard)) => {
-            return ClientAppend::new(cx, &replica, batches, acks, guard, shared.now)
-                .run(&mut slice.unsent)
-                .await;
+            return ClientAppend::new(cx, &replica, batches, acks, guard, shared.now).run(unsent).await;
         }
         Err(code) => code,
     };
@@ -102,7 +103,7 @@ async fn check_request(
     (topic, partition): (&Result<LocalTopic, ErrorCode>, i32),
     batch: &[u8],
     shared: SharedFields<'_>,
-    slice: &mut TimeSlice,
+    unsent: &mut UnsentAppends,
 ) -> Result<(Arc<Replica>, Acks, Option<VerificationGuard>), ErrorCode> {
     let acks = shared.acks?;
     let topic = topic.as_ref().map_err(|code| *code)?;
@@ -112,7 +113,7 @@ async fn check_request(
     check_codec(cx, batch)?;
     let guard = match shared.id {
         // Boxed, because other requests need no memory for it.
-        Some(id) => slice.run(Box::pin(verified(cx, &replica, id, batch)).as_mut()).await?,
+        Some(id) => sending_before_wait(unsent, Box::pin(verified(cx, &replica, id, batch)).as_mut()).await?,
         None => None,
     };
     Ok((replica, acks, guard))

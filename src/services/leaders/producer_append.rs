@@ -1,4 +1,4 @@
-//! The parts of a producer's append that have to wait: for a thread that validates large batches, and for schemas.
+//! The parts of a producer's append that have to wait: for a thread that runs the codecs, and for schemas.
 
 use crate::services::schemas::SchemaRegistry;
 use common::seam;
@@ -6,16 +6,19 @@ use common::types::{ErrorCode, Now};
 use replication::partition::replica::{
     AppendRejected, AppendResults, ProducerAppend, Replica, UnsentAppends,
 };
-use std::sync::Arc;
-use storage::batch::BatchHeader;
-use storage::compress::Codec;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Compressed batches from this size on are validated on a blocking thread; the switch costs little compared with
-/// decompression.
-const OFFLOAD_BYTES: usize = 256 << 10;
+/// Batches that need the codecs for so long are validated on a blocking thread. The switch costs a few percent of it.
+const OFFLOAD_TIME: Duration = Duration::from_millis(1);
 /// Limits the blocking threads that validate batches, because syncs use the same pool.
-static OFFLOADED: Semaphore = Semaphore::const_new(8);
+static OFFLOADED: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(validation_threads()));
+
+/// One for each core. A small machine has more, because these threads also write, and may wait for a disk.
+pub fn validation_threads() -> usize {
+    std::thread::available_parallelism().map_or(0, usize::from).max(8)
+}
 
 /// Like [`Replica::append_batches`], but loads the schemas that the batches need. Sends `unsent` before it waits.
 pub async fn append(
@@ -27,7 +30,7 @@ pub async fn append(
 ) -> AppendResults {
     let mut has_updated = false;
     loop {
-        let results = if append.batches.iter().any(|batch| is_expensive(batch)) {
+        let results = if is_expensive(replica, append) {
             unsent.send();
             // Boxed, because other appends need no memory for it.
             Box::pin(append_offloaded(replica.clone(), append.clone(), now)).await
@@ -48,10 +51,9 @@ pub fn needs_schemas(results: &AppendResults) -> bool {
     results.first().is_some_and(|result| result.as_ref().is_err_and(AppendRejected::needs_schemas))
 }
 
-/// Whether decompression takes too long for a thread that serves other connections.
-fn is_expensive(batch: &[u8]) -> bool {
-    let is_compressed = |header: BatchHeader| header.attributes.codec() != Some(Codec::None);
-    batch.len() >= OFFLOAD_BYTES && BatchHeader::parse(batch).is_ok_and(is_compressed)
+/// Whether validation takes too long for a thread that serves other connections.
+pub fn is_expensive(replica: &Replica, append: &ProducerAppend) -> bool {
+    replica.codec_time(&append.batches) >= OFFLOAD_TIME
 }
 
 async fn append_offloaded(replica: Arc<Replica>, append: ProducerAppend, now: Now) -> AppendResults {

@@ -117,6 +117,22 @@ async fn thousands_of_requests_can_be_pipelined() {
     sender.await.unwrap();
 }
 
+#[tokio::test]
+async fn a_connection_with_a_backlog_yields_after_its_time_slice() {
+    let service = TestService::default();
+    let (_server, address) = serve_clients(settings(), &service);
+    let mut client = Client::connect(address).await;
+    client.send(&request(1, b"t").repeat(50)).await;
+    tokio::time::pause();
+    let mut seen = 0;
+    while seen < 50 {
+        tokio::task::yield_now().await;
+        let before = std::mem::replace(&mut seen, service.started.load(Ordering::SeqCst));
+        // The runtime may resume the connection twice before this task.
+        assert!(seen - before <= 4, "{} requests in a row", seen - before);
+    }
+}
+
 /// The connection's task uses up its tokio budget again and again, also between a request and the next read.
 #[test]
 fn a_client_that_sends_without_pause_gets_responses() {

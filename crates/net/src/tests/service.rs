@@ -10,6 +10,7 @@
 //! | `h` | as `l`, while it keeps the memory charge of the request |
 //! | `e` | as `l`, but the response is empty |
 //! | `x` | no response |
+//! | `t` | no response; the request takes a millisecond of a paused clock, and does not yield |
 //! | `c` | the connection closes |
 //! | `b` | a response of 64 KiB |
 //! | `f` | the file of the service |
@@ -23,6 +24,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::FutureExt;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use storage::disk::{FileSlice, WriteBack, WritePriority};
@@ -83,6 +85,10 @@ impl TestService {
             b'n' => Outgoing::Now(reply(id, &[ResponseChunk::Bytes(frame.body)])),
             b's' => Outgoing::Stream(reply(id, &[]), Box::<RepeatingStream>::default()),
             b'x' => Outgoing::Nothing,
+            b't' => {
+                tokio::time::advance(Duration::from_millis(1)).now_or_never();
+                Outgoing::Nothing
+            }
             b'c' => Outgoing::Close("requested by the test"),
             b'b' => Outgoing::Now(reply(id, &[ResponseChunk::Bytes(vec![7; BIG_REPLY].into())])),
             b'f' => Outgoing::Now(reply(

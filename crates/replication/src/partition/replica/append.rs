@@ -9,6 +9,7 @@ use common::seam::{self, Clock};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
 use smallvec::SmallVec;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::batch::{BatchHeader, Prepared, TimestampType};
 use storage::disk::WritePriority;
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
@@ -116,6 +117,12 @@ impl Replica {
         std::cmp::min_by_key(now, clock.agreed_now(), |time| {
             batch.max_timestamp.abs_diff(time.wall.unix_ms())
         })
+    }
+
+    /// The approximate CPU time to decompress and recompress a producer's batches.
+    pub fn codec_time(&self, batches: &[Bytes]) -> Duration {
+        let settings = self.settings.load();
+        batches.iter().map(|batch| settings.rules.codec_time(batch)).sum()
     }
 
     /// Validates and appends a producer's batches, if this broker leads. All are admitted first, so a group can exceed
