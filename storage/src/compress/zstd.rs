@@ -8,7 +8,7 @@ use zstd::zstd_safe::{
     find_frame_compressed_size, get_error_name, get_frame_content_size,
 };
 
-use super::pool::{Reusable, Pool};
+use super::pool::{Pool, Reusable};
 use super::{CHUNK_BYTES, invalid};
 
 /// Limit for a frame's window. 2^27 bytes is the default of zstd and of the Java client.
