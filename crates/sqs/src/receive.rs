@@ -21,7 +21,7 @@ use storage::batch::{MAX_DECOMPRESSED_BYTES, Record, Records, batches, records};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use transport::wire::leases::{
-    LeaseAction, LeaseRequest, LeaseResponse, MAX_DURATION_MS, MAX_RECORDS, MAX_WAIT_MS,
+    LeaseAction, LeaseReceipt, LeaseRequest, LeaseResponse, MAX_DURATION_MS, MAX_RECORDS, MAX_WAIT_MS,
 };
 
 /// For so long, a partition that is unavailable keeps a poll from answering that the others are empty.
@@ -91,7 +91,7 @@ pub async fn take(
 ) -> SqsResult<Option<(Vec<LeaseReceipt>, Records)>> {
     let mut poll = Poll { call, queue, holder: Uuid::new_v4().as_u64_pair().1, max_records, duration_ms };
     let Some(acquired) = poll.try_all_leaders().await? else { return Ok(None) };
-    let receipts = acquired.deliveries.iter().map(|(receipt, _)| *receipt).collect();
+    let receipts = acquired.leases.acquired.iter().map(|(receipt, _)| *receipt).collect();
     Ok(Some((receipts, acquired.messages().ok_or_else(unreadable)?)))
 }
 
