@@ -142,6 +142,10 @@ fn partition_response(
                 let reason = start_reason(cx, topic, index, offset.offset);
                 response.unknown_tagged_fields.extend(reason.map(|reason| (tagged::START_REASON, reason)));
             }
+            if requested.unknown_tagged_fields.contains_key(&tagged::FIFO_COUNTS) {
+                let counts = fifo_counts(cx, topic, index);
+                response.unknown_tagged_fields.extend(counts.map(|counts| (tagged::FIFO_COUNTS, counts)));
+            }
             if cx.version() >= EPOCH_SINCE {
                 response.with_leader_epoch(offset.leader_epoch.0)
             } else {
@@ -176,6 +180,11 @@ fn offset(
 
 fn start_reason(cx: &Context, topic: &TopicLookup<'_>, partition: i32, start: Offset) -> Option<Bytes> {
     Some(cx.replica(topic.ok()?, partition).ok()?.start_reason(start)?.name().into())
+}
+
+fn fifo_counts(cx: &Context, topic: &TopicLookup<'_>, partition: i32) -> Option<Bytes> {
+    let counts = cx.replica(topic.ok()?, partition).ok()?.fifo().counts()?;
+    Some(tagged::encode_numbers([counts.ids as i64, counts.duplicates as i64]))
 }
 
 fn record_times(cx: &Context, topic: &TopicLookup<'_>, partition: i32, offsets: &Bytes) -> Bytes {

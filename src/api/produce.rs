@@ -34,6 +34,7 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 use storage::batch::BatchHeader;
+use transport::wire::tagged;
 
 /// First version that names topics by id.
 const TOPIC_ID_SINCE: i16 = 13;
@@ -187,6 +188,13 @@ async fn append_topic(
         if time_slice::is_used_up() {
             unsent.send();
             tokio::task::yield_now().await;
+        }
+        if partition.unknown_tagged_fields.contains_key(&tagged::DEDUPLICATE) {
+            // Boxed, because other requests need no memory for it.
+            let outcome =
+                Box::pin(partition::append_deduplicated(cx, &found, &partition, shared, unsent)).await;
+            partitions.push((partition.index, outcome));
+            continue;
         }
         let batches = [partition.records.unwrap_or_default()].into();
         let outcomes = partition::append(cx, (&found, partition.index), batches, shared, unsent).await;

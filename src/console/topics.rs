@@ -73,6 +73,7 @@ pub fn kinds(topic: &TopicConfig) -> Vec<&'static str> {
     let kinds = [
         ("compacted", policy.has(TopicFeature::Compaction)),
         ("queue", policy.has(TopicFeature::Queue)),
+        ("FIFO", topic.is_fifo),
         ("schedule", policy.has(TopicFeature::Schedule)),
         ("tiered", policy.has(TopicFeature::Tiering)),
         ("dead letters", topic.takes_dead_letters),

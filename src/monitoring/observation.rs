@@ -7,6 +7,7 @@ use super::process::ProcessUsage;
 use crate::api::{BrokerContext, Node};
 use crate::services::lag::group_lag::GroupLags;
 use crate::services::queues::ObservedQueue;
+use crate::services::queues::fifo::ObservedFifo;
 use crate::services::schedules::ObservedSchedule;
 use crate::services::schemas::RegistryStatus;
 use crate::services::share_groups::share_outcomes::CountedPartitions;
@@ -103,6 +104,7 @@ pub struct Observation {
     pub schedules: Vec<ObservedSchedule>,
     /// The queues whose partitions this broker leads.
     pub queues: Vec<ObservedQueue>,
+    pub(crate) fifo_queues: Vec<ObservedFifo>,
     pub mirrors: Vec<ObservedMirror>,
     pub schema_registry: Option<RegistryStatus>,
     pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
@@ -232,6 +234,7 @@ impl Observation {
                 .unwrap_or_default(),
             schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
             queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),
+            fifo_queues: broker.map_or(vec![], |broker| broker.services.queues.observe_fifo()),
             schema_registry: broker.and_then(|broker| broker.services.schemas.status()),
             mirrors: broker.map_or(vec![], |broker| mirror::observe(&broker.services.mirrors)),
             balancing: broker.map(|broker| broker.services.balancer.lock().work_left()).unwrap_or_default(),

@@ -9,6 +9,7 @@
 mod dead_letters;
 mod due_headers;
 mod expiry;
+pub(crate) mod fifo;
 mod mistakes;
 mod offsets;
 
@@ -18,14 +19,16 @@ use common::seam;
 use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateSummary, counted};
 pub use dead_letters::{count_dead_letters, letters_start, recover_merged_ranges};
 pub use expiry::expire_records;
+use fifo::ObservedFifo;
 use futures_util::future::join_all;
 use metadata::controller::SHARE_STATE_TOPIC;
 use mistakes::QueueMistakes;
 pub use offsets::{start_in_queue, start_listed_groups};
 use replication::partition::deletion::DeletionReason;
+use replication::partition::features::FifoIdBudget;
 use replication::partition::replica::{BatchSelection, Isolation, QueueBacklog, Replica};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::time::{sleep, sleep_until, timeout, timeout_at};
@@ -62,6 +65,8 @@ pub struct ObservedQueue {
 #[derive(Default)]
 pub struct Queues {
     observed: Mutex<Vec<ObservedQueue>>,
+    fifo: Mutex<Vec<ObservedFifo>>,
+    fifo_ids: OnceLock<Arc<FifoIdBudget>>,
     mistakes: Mutex<Vec<Problem>>,
     /// Of the queues whose share partitions this broker coordinates, wherever they are led.
     dead_letters: Mutex<Vec<Problem>>,
@@ -74,9 +79,14 @@ impl Queues {
         self.observed.lock().clone()
     }
 
+    pub(crate) fn observe_fifo(&self) -> Vec<ObservedFifo> {
+        self.fifo.lock().clone()
+    }
+
     pub fn problems(&self) -> Vec<Problem> {
         let observed = self.observed.lock();
         let problems = observed.iter().flat_map(|queue| [queue.fullness(), queue.retention()]).flatten();
+        let problems = problems.chain(self.observe_fifo().into_iter().filter_map(|queue| queue.throttling()));
         problems.chain(self.mistakes.lock().clone()).chain(self.dead_letters.lock().clone()).collect()
     }
 }
@@ -141,6 +151,7 @@ pub async fn delete_finished_records(services: Arc<Services>) {
             }
         }
         *services.queues.observed.lock() = observed;
+        *services.queues.fifo.lock() = fifo::observe(&services);
         *services.queues.mistakes.lock() = mistakes::warnings(&mistakes, services.broker.clock.mono());
     }
 }
@@ -215,8 +226,9 @@ async fn delete_finished_in(
     // A new leader may not know yet that all of them are committed.
     let finished = finished.min(offsets.high_watermark).max(offsets.log_start);
     let deletable = retained.as_ref().map_or(finished, |(first, _)| finished.min(*first));
-    if deletable > offsets.log_start
-        && let Err(code) = replica.delete_before(DeletionReason::QueueConsumed, epoch, deletable)
+    let unneeded = deletable.min(fifo::needed_from(services, &replica).await);
+    if unneeded > offsets.log_start
+        && let Err(code) = replica.delete_before(DeletionReason::QueueConsumed, epoch, unneeded)
     {
         tracing::debug!(partition = %replica.name(), %code, "finished records cannot be deleted yet");
     }

@@ -83,9 +83,9 @@ pub use sources::kerberos_file;
 pub use sqs_security::SqsSecurity;
 pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
 pub use topic::{
-    BACKUP_ALL_TOPICS, BACKUP_RETENTION, CLEANUP_POLICY, CleanupPolicy, CompressionType,
+    BACKUP_ALL_TOPICS, BACKUP_RETENTION, CLEANUP_POLICY, CleanupPolicy, CompressionType, FIFO, FIFO_SCOPE,
     MessageTimestampType, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, ThrottledReplicas,
-    has_opted_out_of_backups, is_backed_up, is_queue, is_schedule_paused, is_tiered, is_uploaded,
+    has_opted_out_of_backups, is_backed_up, is_fifo, is_queue, is_schedule_paused, is_tiered, is_uploaded,
     may_have_remote_segments, schedule_target,
 };
 pub use topic_names::{

@@ -11,6 +11,9 @@ use std::collections::BTreeSet;
 /// The key with the target of a schedule topic.
 pub const SCHEDULE_TARGET: &str = "drave.schedule.target";
 pub const QUEUE_GROUPS: &str = "drave.queue.groups";
+pub const FIFO: &str = "drave.fifo.enable";
+/// The key for the scope of deduplication ids, and its value for ids that apply to each record key.
+pub const FIFO_SCOPE: (&str, &str) = ("drave.fifo.deduplication.scope", "messageGroup");
 pub const REMOTE_STORAGE: &str = "remote.storage.enable";
 pub const BACKUP_ALL_TOPICS: &str = "drave.backup.all.topics.enable";
 pub const BACKUP_RETENTION: &str = "drave.backup.retention.ms";
@@ -29,6 +32,11 @@ pub fn is_schedule_paused(own: &Overrides) -> bool {
 /// Whether a topic with its own values `own` keeps records until some groups have finished them.
 pub fn is_queue(own: &Overrides) -> bool {
     own.get(QUEUE_GROUPS).is_some_and(|groups| !groups.trim().is_empty())
+}
+
+/// Whether a topic with its own values `own` is a FIFO queue.
+pub fn is_fifo(own: &Overrides) -> bool {
+    is_true(own, FIFO)
 }
 
 /// Whether a topic with its own values `own` uses tiered storage.

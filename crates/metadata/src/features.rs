@@ -83,6 +83,7 @@ const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("drave.backup.enable", "The settings that exclude topics from backups", FORMAT_6_SINCE),
     ("drave.balancer.", "The settings of the balancer", FORMAT_4_SINCE),
     ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
+    ("drave.fifo.", "FIFO queues", FORMAT_7_SINCE),
     ("drave.schedule.max.", "Schedule topic limits", FORMAT_4_SINCE),
     ("drave.schedule.paused", "Paused schedule topics", FORMAT_4_SINCE),
     ("drave.share.lock.", "Long locks for share groups", FORMAT_6_SINCE),

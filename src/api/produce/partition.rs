@@ -1,16 +1,18 @@
 //! Takes a client's batches to their replica. Every Produce request passes through [`ClientAppend`], whether it is
-//! decoded in full or by the fast decoder, alone or in a group.
+//! decoded in full or by the fast decoder, alone or in a group. Only a deduplicated batch has its own way.
 
 use super::{SharedFields, first_header, sending_before_wait};
 use crate::api::context::Context;
 use crate::api::local_topic::LocalTopic;
 use crate::api::transactions::{Verification, verify};
 use crate::services::leaders::producer_append::{self, is_expensive, needs_schemas};
+use crate::services::queues::fifo;
 use common::types::{ErrorCode, Now, ProducerIdAndEpoch, TopicPartition};
 use kafka_protocol::messages::TransactionalId;
+use kafka_protocol::messages::produce_request::PartitionProduceData;
 use replication::partition::replica::{
-    Acks, AppendResults, ProduceRequestId, ProducerAppend, ProducerBatches, Replica, UnsentAppends,
-    VerificationGuard,
+    Acks, AppendOutcome, AppendRejected, AppendResults, ProduceRequestId, ProducerAppend, ProducerBatches,
+    Replica, UnsentAppends, VerificationGuard,
 };
 use std::sync::Arc;
 use storage::batch::BatchHeader;
@@ -95,6 +97,25 @@ pub(super) async fn append(
     let (refused, now) = (cx.node.replicas.refused_batches(), cx.now().mono);
     batches.iter().for_each(|batch| refused.note_refusal(at, batch, request_id(cx), code, now));
     batches.iter().map(|_| Err(code.into())).collect()
+}
+
+/// Appends the records that a FIFO queue does not have yet.
+pub(super) async fn append_deduplicated(
+    cx: &Context,
+    topic: &Result<LocalTopic, ErrorCode>,
+    partition: &PartitionProduceData,
+    shared: SharedFields<'_>,
+    unsent: &mut UnsentAppends,
+) -> Result<AppendOutcome, AppendRejected> {
+    let batch = partition.records.clone().unwrap_or_default();
+    let (replica, ..) = check_request(cx, (topic, partition.index), &batch, shared, unsent).await?;
+    // The append may have to wait for the ids.
+    unsent.send();
+    let outcome = fifo::append_deduplicated(&cx.node.services, &replica, &batch).await;
+    if !cx.peer.pace.is_exempt() {
+        replica.charge(&cx.peer.disk_share, WritePriority::Producer, batch.len());
+    }
+    outcome
 }
 
 /// The checks that depend on the request or on another broker. The replica makes all others.

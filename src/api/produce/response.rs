@@ -7,7 +7,9 @@ use common::types::{BrokerId, ErrorCode, LeaderEpoch, Wall};
 use kafka_protocol::messages::produce_response::*;
 use kafka_protocol::protocol::StrBytes;
 use replication::partition::replica::{AppendOutcome, AppendRejected};
+use transport::wire::deduplication::StoredMessage;
 use transport::wire::fetch_response::Endpoint;
+use transport::wire::tagged;
 
 /// First version with the current leader in the response (KIP-951).
 const LEADER_SINCE: i16 = 10;
@@ -56,7 +58,10 @@ fn partition_response(
     outcome: Result<AppendOutcome, AppendRejected>,
     leader: Option<(BrokerId, LeaderEpoch)>,
 ) -> PartitionProduceResponse {
-    let response = PartitionProduceResponse::default().with_index(index);
+    let mut response = PartitionProduceResponse::default().with_index(index);
+    if let Ok(AppendOutcome { deduplicated: Some(stored), .. }) = &outcome {
+        response.unknown_tagged_fields.insert(tagged::DEDUPLICATE, StoredMessage::encode_all(stored));
+    }
     let response = match outcome {
         Ok(appended) => response
             .with_base_offset(appended.base_offset)

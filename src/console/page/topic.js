@@ -15,12 +15,13 @@ import { commandTable } from "./table.js";
 import { isInternal, kindBadges, measured, stateBadge } from "./topics.js";
 
 function summary(topic) {
-  const { rates, schedule, target } = topic;
+  const { fifo, rates, schedule, target } = topic;
   const all = figures(
     ["Partitions", count(topic.partitions), `replication factor ${topic.replicas}`],
     ["Records", measured(count)(topic.records, topic), measured(size)(topic.bytes, topic)],
     ["Produced", rate(rates.recordsIn), byteRate(rates.bytesIn)],
     !schedule && ["Consumed", rate(rates.recordsOut), byteRate(rates.bytesOut)],
+    fifo && ["Duplicates dropped", count(fifo.duplicates), `deduplication ids: ${count(fifo.ids)}`],
     schedule && [
       "Pending",
       measured(count)(schedule.pending, topic),

@@ -1,8 +1,9 @@
 //! Topics that keep records until some groups have finished them. The leader of a partition reports them.
 
-use super::{Metric, gauge};
+use super::{Metric, counter, gauge};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
+use crate::monitoring::page::Counted;
 use crate::services::queues::ObservedQueue;
 
 const QUEUE: &[&str] = &["topic", "partition", "group"];
@@ -27,4 +28,20 @@ pub(super) const METRICS: &[Metric] = &[
         |at, out| each(at, |queue, labels| out.gauge(labels, u8::from(queue.is_full))),
     )
     .by(QUEUE),
+    gauge(
+        MetricName::Plain("drave_queue_deduplication_ids"),
+        "Deduplication ids that the leader of a FIFO queue remembers; see `drave.fifo.max.ids`.",
+        |at, out| at.fifo_queues.iter().for_each(|queue| out.gauge(&[&queue.topic], queue.counts.ids)),
+    )
+    .by(&["topic"]),
+    counter(
+        MetricName::Plain("drave_queue_dropped_duplicates_total"),
+        "Messages that the leader of a FIFO queue has confirmed, but not stored a second time.",
+        |at, out| {
+            for queue in &at.fifo_queues {
+                out.counter(&[&queue.topic], Counted { total: queue.counts.duplicates, per_second: 0.0 });
+            }
+        },
+    )
+    .by(&["topic"]),
 ];

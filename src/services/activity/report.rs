@@ -4,6 +4,7 @@
 use super::{ActivityHistory, MINUTE_MS};
 use crate::services::Services;
 use crate::services::lag::group_lag::GroupLag;
+use crate::services::queues::fifo::ObservedFifo;
 use common::btree::IntoBTree;
 use common::types::LagTrend;
 use coordinator::group::command::{ListGroups, ListedGroup};
@@ -74,12 +75,21 @@ pub struct TopicActivity {
     rates: TrafficRates,
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<ScheduleActivity>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fifo: Option<FifoActivity>,
     /// The SQS workers of a queue that are connected to this broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     sqs_workers: Option<usize>,
     /// A mirror cannot copy one of its partitions.
     #[serde(rename = "isMirrorStopped", skip_serializing_if = "std::ops::Not::not")]
     is_mirror_stopped: bool,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+struct FifoActivity {
+    ids: usize,
+    duplicates: u64,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -280,6 +290,10 @@ impl ActivityReport {
             let topic = self.topics.entry(observed.topic.to_string()).or_default();
             combine(&mut topic.schedule, Some(schedule), ScheduleActivity::plus);
         }
+        for ObservedFifo { topic, counts } in services.queues.observe_fifo() {
+            let fifo = FifoActivity { ids: counts.ids, duplicates: counts.duplicates };
+            self.topics.entry(topic.to_string()).or_default().fifo = Some(fifo);
+        }
         for copied in
             mirror::observe(&services.mirrors).into_iter().filter(|it| it.position.stopped_by.is_some())
         {
@@ -385,6 +399,7 @@ impl ActivityReport {
             topic.bytes += other.bytes;
             topic.records += other.records;
             topic.rates.add(other.rates);
+            topic.fifo = topic.fifo.take().or(other.fifo);
             topic.is_mirror_stopped |= other.is_mirror_stopped;
             combine(&mut topic.sqs_workers, other.sqs_workers, |a, b| a + b);
             combine(&mut topic.schedule, other.schedule, ScheduleActivity::plus);

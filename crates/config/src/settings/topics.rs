@@ -16,6 +16,8 @@ settings! {
         auto_create: bool = flag("auto.create.topics.enable").default("true"),
         /// Whether topics can be deleted.
         can_delete: bool = flag("delete.topic.enable").default("true"),
+        /// The number of deduplication ids, over all FIFO queues that a broker leads, at which it throttles senders.
+        max_fifo_ids: usize = int("drave.fifo.broker.max.ids").default("4000000").at_least(10),
         /// How long a deleted topic can still be restored; 0 deletes its records immediately.
         restore_time: Duration = long("drave.topic.restore.ms").default("3600000").at_least(0),
         /// The maximum number of partitions in a DescribeTopicPartitions response.
@@ -47,6 +49,20 @@ settings! {
         data_loss_acknowledged_at: i64 = long("drave.data.loss.acknowledged.at").default("0").at_least(0),
         /// Whether the broker rejects DeleteTopics, DeleteRecords and a new schedule target for this topic.
         is_protected: bool = flag("drave.deletion.protection").default("false"),
+        /// Whether a FIFO queue identifies an SQS message without a MessageDeduplicationId by the SHA-256 of its body.
+        fifo_hashes_bodies: bool = flag("drave.fifo.content.deduplication.enable").default("false"),
+        /// Whether the deduplication ids of a FIFO queue apply to the whole queue, or to each message group.
+        fifo_scope: Option<String> = text("drave.fifo.deduplication.scope")
+            .default("queue")
+            .one_of(&["queue", "messageGroup"]),
+        /// Makes a queue with one partition a FIFO queue, which stores an SQS message only once within five minutes.
+        is_fifo: bool = flag("drave.fifo.enable").default("false"),
+        /// The number of deduplication ids from the last five minutes at which a FIFO queue throttles its senders.
+        fifo_max_ids: usize = int("drave.fifo.max.ids").default("1000000").at_least(10),
+        /// The FifoThroughputLimit that a FIFO queue reports. Drave has no quota per second in either case.
+        fifo_throughput_limit: Option<String> = text("drave.fifo.throughput.limit")
+            .default("perQueue")
+            .one_of(&["perQueue", "perMessageGroupId"]),
         /// Makes the topic a queue: a record is deleted as soon as all of these groups have settled it.
         queue_groups: Vec<String> = list("drave.queue.groups").default(""),
         /// The partition size at which back-pressure makes producers wait for the groups in drave.queue.groups; -1

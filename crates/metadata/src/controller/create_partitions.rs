@@ -5,8 +5,9 @@ use super::create_topics::{PlacementContext, check_partition_limit};
 use super::draft::distinct;
 use super::placement::AssignedReplicas;
 use super::replicas::check_brokers;
+use super::topic_check::check_partition_count;
 use super::{ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics};
-use crate::image::{MetadataImage, TopicImage};
+use crate::image::{ConfigResource, MetadataImage, TopicImage};
 use common::types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +73,9 @@ pub(super) fn grow(request: &NewPartitions, context: &mut PlacementContext) -> I
         return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
     coordinator_topics::check_growth(&topic.name)?;
+    if let Some(own) = image.configs.of(&ConfigResource::topic(&topic.name)) {
+        check_partition_count(&topic.name, own, request.count)?;
+    }
     check_partition_limit((request.count - present) as usize, context.partitions_left)?;
     let assignments = assignments(request, topic, context)?;
     let changes = context.add_partitions(topic.id, present, &assignments)?;

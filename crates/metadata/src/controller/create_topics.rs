@@ -6,7 +6,7 @@ use super::draft::{Draft, distinct};
 use super::names::{collision, is_reserved, topic_name_error};
 use super::placement::{AssignedReplicas, Placer};
 use super::replicas::{Directories, check_brokers, new_partition};
-use super::topic_check::{Before, check_topic};
+use super::topic_check::{Before, check_partition_count, check_topic};
 use super::{ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics, tiering};
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
 use crate::image::{ConfigResource, MetadataImage};
@@ -147,6 +147,7 @@ fn create(
     let configs = check_configs(topic, context.draft.image(), inputs)?;
     let configs = with_principals(context.draft.image(), &Overrides::new(), configs, requester, |_| true);
     let assignments = assignments(topic, context, inputs)?;
+    check_partition_count(&topic.name, &configs, assignments.len() as i32)?;
     let id = (inputs.fresh_id)();
     let replication_factor = assignments.first().map_or(0, Vec::len) as i16;
     let mut changes = vec![Change::TopicCreated(TopicCreated { id, name: topic.name.clone() })];

@@ -9,7 +9,7 @@ use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use common::types::ErrorCode;
 use config::{
     BrokerConfig, CLEANUP_POLICY, Compatibility, FeaturePair, LimitConflict, Overrides, Scope, TopicConfig,
-    TopicFeature, TopicPolicy, schedule_target,
+    TopicFeature, TopicPolicy, is_fifo, is_queue, schedule_target,
 };
 use std::collections::BTreeSet;
 
@@ -46,9 +46,22 @@ pub(super) fn check_topic(
     }
     let change = TopicChange { topic, present, after, is_restore, image, config };
     change.check_settings()?;
+    change.check_fifo()?;
     change.check_target()?;
     change.check_roles()?;
     change.check_default_cleanup()
+}
+
+/// Checks that a topic with its own values `own` may have so many partitions.
+pub(super) fn check_partition_count(topic: &str, own: &Overrides, count: i32) -> ItemResult<()> {
+    if count > 1 && is_fifo(own) {
+        let message = format!(
+            "Topic '{topic}' cannot be a FIFO queue with {count} partitions: a single leader must see all of its \
+             deduplication ids."
+        );
+        return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
+    }
+    Ok(())
 }
 
 /// Checks that a schedule, group or mirror may give `role` to a topic, which may be created later.
@@ -135,6 +148,14 @@ impl TopicChange<'_> {
             }
             None => Ok(()),
         }
+    }
+
+    fn check_fifo(&self) -> ItemResult<()> {
+        if is_fifo(self.after) && !is_queue(self.after) {
+            return Err(invalid("A FIFO queue requires drave.queue.groups."));
+        }
+        let existing = self.image.topics.by_name(self.topic).filter(|_| !self.is_restore);
+        check_partition_count(self.topic, self.after, existing.map_or(1, |topic| topic.partition_count()))
     }
 
     fn check_target(&self) -> ItemResult<()> {

@@ -5,7 +5,7 @@
 //!                       (only writer)           ├─ state    pure: role, high watermark, ISR
 //!                                               └─ changes  publishes offsets, notifies readers
 //! ```
-//! - `features`: the state of queues, schedules, schema validation, tiering and backups, and their checks of records
+//! - `features`: the state and the checks of queues, FIFO queues, schedules, schema validation, tiering and backups
 //! - `deletion`: every deletion from a log, with its reason and its guards
 //! - `truncation`: drops records that a follower's leader does not have
 //! - `truncated`: expires the copies of committed records that were truncated

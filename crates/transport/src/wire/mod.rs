@@ -8,6 +8,7 @@ pub mod client_traffic;
 pub mod codec;
 pub mod compacted_copy;
 pub mod deadline;
+pub mod deduplication;
 pub mod fetch_response;
 pub mod frame;
 pub mod frame_input;

@@ -13,6 +13,12 @@ pub const IS_SCHEDULE: i32 = 10_002;
 /// A field of a partition in ListOffsets, empty in a request. The response names the reason why the log starts at its
 /// offset, if known.
 pub const START_REASON: i32 = 10_003;
+/// A field of a partition in ListOffsets, empty in a request. For a FIFO queue, the response has the numbers of ids
+/// that its leader remembers, and of duplicates that this broker has dropped.
+pub const FIFO_COUNTS: i32 = 10_010;
+/// A field of a partition in Produce, empty in a request: the leader of a FIFO queue drops the duplicates in the batch.
+/// The response has the [`super::deduplication::StoredMessage`] of each record. From `drave.version` 9.
+pub const DEDUPLICATE: i32 = 10_000;
 /// A field of a log directory in the response to DescribeLogDirs: the bytes that records of clients leave free.
 pub const MIN_FREE_BYTES: i32 = 10_000;
 

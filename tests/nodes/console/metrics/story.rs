@@ -113,6 +113,9 @@ const UNCHANGED: &[&str] = &[
     // Need a topic with `drave.queue.groups`: see `full_queue`.
     "drave_queue_unfinished_records",
     "drave_queue_full",
+    // Need a FIFO queue: see `queues::sqs::fifo`.
+    "drave_queue_deduplication_ids",
+    "drave_queue_dropped_duplicates_total",
     // Need a schedule topic: see `schedules`.
     "drave_schedule_records_waiting",
     "drave_schedule_late_seconds",

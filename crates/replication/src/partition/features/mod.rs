@@ -5,12 +5,14 @@
 
 mod backup;
 mod copy_lag;
+mod fifo;
 mod queue;
 mod schedule;
 mod schemas;
 mod tier;
 
 pub use backup::PinRequest;
+pub use fifo::{FifoCounts, FifoIdBudget, ReplicaFifo, load_fifo_ids};
 pub use queue::{QueueBacklog, ReplicaQueue};
 pub use schedule::ReplicaSchedule;
 pub use schemas::{AcceptedSchemas, ReplicaSchemas};
@@ -44,6 +46,8 @@ pub(super) struct ReplicaView<'a> {
 #[derive(Debug, Default)]
 pub(super) struct ReplicaFeatures {
     queue: queue::QueueState,
+    /// Set once this broker leads a FIFO queue.
+    fifo: OnceLock<Box<fifo::FifoState>>,
     schedule: schedule::ScheduleState,
     /// Set once a record is validated against the schema registry.
     schemas: OnceLock<Box<schemas::SchemaValidation>>,
@@ -52,8 +56,8 @@ pub(super) struct ReplicaFeatures {
 }
 
 impl ReplicaFeatures {
-    /// Checks a producer's batch, and brings it into its stored form. This is the only place at which a feature enters
-    /// Produce. Inlined, so that a feature that is off costs one comparison.
+    /// Checks a producer's batch, and brings it into its stored form. Every batch of Produce passes here.
+    /// Inlined, so that a feature that is off costs one comparison.
     #[inline]
     pub fn admit(
         &self,
@@ -78,6 +82,10 @@ impl ReplicaFeatures {
 
     pub fn queue<'a>(&'a self, replica: ReplicaView<'a>) -> ReplicaQueue<'a> {
         ReplicaQueue::new(&self.queue, replica, self.tiering(replica))
+    }
+
+    pub fn fifo<'a>(&'a self, replica: ReplicaView<'a>) -> ReplicaFifo<'a> {
+        ReplicaFifo::new(&self.fifo, replica)
     }
 
     pub fn schedule<'a>(&'a self, replica: ReplicaView<'a>) -> ReplicaSchedule<'a> {

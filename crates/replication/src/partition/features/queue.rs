@@ -1,5 +1,6 @@
 //! Queues: topics that keep each record until some groups have finished it.
 
+use super::fifo::FifoSettings;
 use super::{ReplicaTiering, ReplicaView};
 use crate::partition::replica::AppendRejected;
 use common::types::{ErrorCode, LeaderEpoch, Offset};
@@ -19,6 +20,7 @@ pub struct QueueSettings {
     max_bytes: u64,
     /// `drave.queue.max.records`
     max_records: u64,
+    pub(super) fifo: Option<FifoSettings>,
 }
 
 /// The part of the log to which the limits of a queue apply. Records before it are finished or aborted, but cannot be
@@ -60,6 +62,7 @@ impl QueueSettings {
             groups: topic.queue_groups.clone(),
             max_bytes: limit(topic.queue_max_bytes),
             max_records: limit(topic.queue_max_records),
+            fifo: FifoSettings::of(topic),
         })
     }
 

@@ -14,6 +14,7 @@ use storage::batch::{BatchHeader, Prepared, TimestampType};
 use storage::disk::WritePriority;
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
+use transport::wire::deduplication::StoredMessage;
 
 /// The balancer's copies reach the disk in small steps. Larger bursts of write-back stall the appends of other logs.
 /// A saturated disk is busy anyway, and its rounds would pause for each of these fsyncs.
@@ -71,6 +72,8 @@ pub struct AppendOutcome {
     pub log_start: Offset,
     /// Completes when the records have the acknowledgement that `acks` requires. `None` if nothing is left to wait for.
     pub pending: Option<OffsetWait>,
+    /// The stored message for each record of a deduplicated batch.
+    pub deduplicated: Option<Box<[StoredMessage]>>,
     published: Arc<PublishedOffsets>,
 }
 
@@ -168,6 +171,38 @@ impl Replica {
         results
     }
 
+    /// Appends the records of a batch that are new to this FIFO queue, whose ids must be loaded. The outcome is pending
+    /// until they and the originals of the other records are committed.
+    pub fn append_deduplicated(
+        self: &Arc<Self>,
+        batch: &Bytes,
+        now: Now,
+        unsent: &mut UnsentAppends,
+    ) -> Result<AppendOutcome, AppendRejected> {
+        let (acks, request) = (Acks::All, ProduceRequestId::default());
+        let appended = self.fifo().append(batch, now.mono, |new, epoch| {
+            self.check_space()?;
+            let mut batch = self.features.admit(self.view(), &self.settings.load(), new, now)?;
+            // The next leader counts the five minutes from this time.
+            batch.set_max_timestamp(TimestampType::LogAppendTime, now.wall.unix_ms());
+            let (origin, required_epoch, bytes) = (AppendOrigin::Client, Some(epoch), batch.size());
+            let terms = AppendTerms { acks, origin, guard: None, required_epoch, request };
+            let (mut written, wake_ups) = self.write(&mut [batch], terms, now);
+            unsent.add(wake_ups, acks, bytes);
+            Ok(written.remove(0)?.0.base_offset)
+        });
+        let result = appended.map(|(epoch, stored)| AppendOutcome {
+            base_offset: stored[0].offset,
+            log_append_time: None,
+            log_start: self.published_offsets().log_start,
+            pending: self.pending(acks, stored.iter().fold(0, |end, it| end.max(it.offset + 1)), epoch),
+            deduplicated: Some(stored.into()),
+            published: self.published.clone(),
+        });
+        self.record_result(batch, request, &result, now);
+        result
+    }
+
     fn admit_all(
         &self,
         append: &ProducerAppend,
@@ -222,6 +257,7 @@ impl Replica {
             log_append_time: None,
             log_start: self.published_offsets().log_start,
             pending: self.pending(acks, stored.last_offset + 1, epoch),
+            deduplicated: None,
             published: self.published.clone(),
         })
     }
@@ -265,6 +301,7 @@ impl Replica {
             log_append_time,
             log_start: appended.log_start_offset,
             pending: self.pending(acks, appended.last_offset + 1, epoch),
+            deduplicated: None,
             published: self.published.clone(),
         }
     }

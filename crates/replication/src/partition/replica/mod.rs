@@ -47,7 +47,8 @@ use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOff
 use super::durability::LogDurability;
 use super::faults::ReplicaHealth;
 use super::features::{
-    ReplicaFeatures, ReplicaQueue, ReplicaSchedule, ReplicaSchemas, ReplicaTier, ReplicaTiering, ReplicaView,
+    ReplicaFeatures, ReplicaFifo, ReplicaQueue, ReplicaSchedule, ReplicaSchemas, ReplicaTier, ReplicaTiering,
+    ReplicaView,
 };
 use super::flusher::Flusher;
 use super::retained::RetainedStart;
@@ -225,6 +226,10 @@ impl Replica {
         self.features.queue(self.view())
     }
 
+    pub fn fifo(&self) -> ReplicaFifo<'_> {
+        self.features.fifo(self.view())
+    }
+
     pub fn schedule(&self) -> ReplicaSchedule<'_> {
         self.features.schedule(self.view())
     }
@@ -317,6 +322,8 @@ impl Replica {
         }
         self.log_changed(&mut inner);
         self.published.mark_dirty();
+        drop(inner);
+        self.fifo().drop_outdated();
         turn
     }
 
@@ -339,6 +346,8 @@ impl Replica {
         self.log_changed(&mut inner);
         // If `flush.messages` is 1 now, waiting requests need this sync.
         self.flush_if_due(&inner);
+        drop(inner);
+        self.fifo().drop_outdated();
     }
 
     /// Lowers `min.insync.replicas` to the configured value. The role must be at least as new: another leader could

@@ -5,6 +5,7 @@ mod creation;
 mod deletion;
 mod driver;
 mod fetch;
+mod fifo;
 mod full_disk;
 mod groups;
 mod large;

@@ -298,7 +298,7 @@ fn the_high_watermark_ignores_a_follower_with_a_failed_log_directory() {
 }
 
 /// A fetch in leader epoch 0.
-fn read_at(from: i32, offset: Offset) -> FollowerRead {
+pub(super) fn read_at(from: i32, offset: Offset) -> FollowerRead {
     let wanted = ReadPosition { offset, ..first_read().wanted };
     FollowerRead { from: BrokerId(from), broker_epoch: BrokerEpoch(from.into()), wanted, ..first_read() }
 }

@@ -45,7 +45,10 @@ impl SourceSettings {
     fn for_target(&self, is_same_cluster: bool) -> BTreeMap<&str, String> {
         let (mut settings, limits) = (self.own(), self.limits());
         // Queues and schedules delete records, and schedules deliver them.
-        settings.retain(|key, _| !key.starts_with("drave.queue.") && !key.starts_with("drave.schedule."));
+        let is_dropped = |key: &str| {
+            ["drave.fifo.", "drave.queue.", "drave.schedule."].iter().any(|it| key.starts_with(it))
+        };
+        settings.retain(|key, _| !is_dropped(key));
         // The records use the subjects of the source.
         settings.retain(|key, _| !key.ends_with(".schema.validation"));
         if !is_same_cluster {
