@@ -142,6 +142,21 @@ impl ClusterClient {
         Ok(fields.any(|field| tagged::decode_numbers(field).nth(1) == Some(1)))
     }
 
+    /// The deduplication ids that the leader of a FIFO queue remembers, and the duplicates that its broker has dropped.
+    /// `None` for any other topic.
+    pub async fn fifo_counts(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+    ) -> Result<Option<(i64, i64)>, ClientError> {
+        let fields = |_: &NamedPartition| BTreeMap::from([(tagged::FIFO_COUNTS, Bytes::new())]);
+        let found = self.list_offsets(partitions, OffsetAt::Start, fields).await?;
+        Ok(found.iter().find_map(|(_, partition)| {
+            let mut counts =
+                tagged::decode_numbers(partition.unknown_tagged_fields.get(&tagged::FIFO_COUNTS)?);
+            counts.next().zip(counts.next())
+        }))
+    }
+
     /// Whether the partition belongs to a schedule topic. Every producer and consumer of the topic may ask this.
     pub async fn is_schedule(&mut self, partition: &(NamedPartition, i32)) -> Result<bool, ClientError> {
         let fields = |_: &NamedPartition| BTreeMap::from([(tagged::IS_SCHEDULE, Bytes::new())]);

@@ -4,8 +4,8 @@ use crate::{ClientError, ClusterClient, ConfigOwner, Destination, PlannedResourc
 use common::problems::{abridged, shell_word};
 use common::types::{ErrorCode, counted};
 use config::{
-    DEAD_LETTER_TOPIC, MAX_RECEIVES, QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY,
-    TopicPolicy,
+    DEAD_LETTER_TOPIC, FIFO, MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER,
+    SHARE_RETRY, TopicPolicy, is_fifo,
 };
 use std::time::Duration;
 use tokio::time::timeout;
@@ -31,6 +31,9 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A value of [`QueueSpec::retry_for`]: the attempts have no limit.
 pub const FOREVER: Duration = Duration::MAX;
+
+/// A new queue whose name ends so is a FIFO queue.
+pub const FIFO_SUFFIX: &str = ".fifo";
 
 /// The schedule topic for the messages that SQS clients send to a queue with a delay.
 pub fn sqs_schedule_name(queue: &str) -> String {
@@ -93,6 +96,7 @@ impl QueuePlan {
         let level = feature_level(cluster).await?;
         refuse_consumer_group(cluster, &options.group).await?;
         let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
+        let options = &plan_fifo(&mut queue, options)?;
         plan_queue(&mut queue, options);
         queue.check(cluster).await?;
 
@@ -235,6 +239,22 @@ fn is_listed(groups: &str, group: &str) -> bool {
     groups.split(',').any(|name| name.trim() == group)
 }
 
+/// Returns the options, with those that a FIFO queue implies. An existing topic keeps its kind.
+fn plan_fifo(queue: &mut PlannedResource, options: &QueueSpec) -> Result<QueueSpec, QueuePlanError> {
+    let name = &options.topic;
+    let is_fifo = if queue.exists { is_fifo(&queue.effective) } else { name.ends_with(FIFO_SUFFIX) };
+    if !is_fifo {
+        return Ok(options.clone());
+    }
+    if options.partitions > Some(1) || options.order.as_ref().is_some_and(|order| order != ORDER_BY_KEY) {
+        return Err(QueuePlanError::Usage(format!(
+            "FIFO queue {name} has one partition, and is ordered by key: omit --partitions and --order"
+        )));
+    }
+    queue.set(FIFO, "true".into());
+    Ok(QueueSpec { partitions: Some(1), order: Some(ORDER_BY_KEY.into()), ..options.clone() })
+}
+
 fn plan_queue(queue: &mut PlannedResource, options: &QueueSpec) {
     let group = &options.group;
     let groups = match queue.own(QUEUE_GROUPS) {
@@ -335,6 +355,9 @@ async fn adopt_layout(
 fn queue_warnings(queue: &PlannedResource, group: &str) -> Vec<String> {
     let name = &queue.name;
     let mut warnings = vec![];
+    if name.ends_with(FIFO_SUFFIX) && !is_fifo(&queue.effective) {
+        warnings.push(format!("topic {name} exists already, and does not become a FIFO queue"));
+    }
     match queue.own(QUEUE_GROUPS) {
         Some(listed) if !is_listed(listed, group) => warnings.push(format!(
             "queue {name} already has {QUEUE_GROUPS}={listed}, and will keep each job until group {group} has \

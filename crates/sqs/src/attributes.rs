@@ -1,8 +1,10 @@
-//! GetQueueAttributes and SetQueueAttributes. The attributes that can be set are settings of the queue's group.
+//! GetQueueAttributes and SetQueueAttributes. The attributes that can be set are settings of the queue's group,
+//! except for those of FIFO queues.
 
 use crate::call::{SqsCall, SqsReply, reply};
 use crate::caller::{check_partition, offline};
 use crate::error::{SqsCode, SqsError, SqsResult};
+use crate::fifo::FifoAttributes;
 use crate::message::{MAX_BYTES, MAX_DELAY_SECONDS};
 use crate::queue::{DELAY, MAX_SIZE, SqsQueue, VISIBILITY_TIMEOUT, WAIT, arn_of, by_leader};
 use crate::redrive;
@@ -34,11 +36,7 @@ const ARN: &str = "QueueArn";
 const READ_ONLY: [&str; 6] = [VISIBLE, HIDDEN, DELAYED, ARN, "CreatedTimestamp", "LastModifiedTimestamp"];
 /// The other attributes that AWS defines. Each has the value that asks for nothing, as an empty one does, and the way
 /// to get the effect of the other values. They are not stored, and reading one returns nothing.
-const NEUTRAL: [(&str, &str, &str); 9] = [
-    ("ContentBasedDeduplication", "false", NO_FIFO),
-    ("DeduplicationScope", "", NO_FIFO),
-    ("FifoQueue", "false", NO_FIFO),
-    ("FifoThroughputLimit", "", NO_FIFO),
+const NEUTRAL: [(&str, &str, &str); 5] = [
     ("KmsDataKeyReusePeriodSeconds", "300", NO_ENCRYPTION),
     ("KmsMasterKeyId", "", NO_ENCRYPTION),
     ("Policy", "{}", "use drave acl add instead"),
@@ -50,8 +48,6 @@ const NEUTRAL: [(&str, &str, &str); 9] = [
     ("SqsManagedSseEnabled", "false", NO_ENCRYPTION),
 ];
 const NO_ENCRYPTION: &str = "encrypt the brokers' disks instead";
-pub const NO_FIFO: &str =
-    "Drave has no FIFO queues, but drave queue create --order key orders by MessageGroupId";
 /// The bytes that a batch, a key and the headers of this package can add to a message without attributes.
 const RECORD_OVERHEAD: usize = 512;
 
@@ -62,6 +58,7 @@ pub struct QueueAttributes {
     numbers: Vec<(&'static str, &'static str, usize)>,
     /// `Some(None)` asks for no policy.
     pub redrive: Option<Option<RedrivePolicy>>,
+    pub fifo: FifoAttributes,
 }
 
 pub fn to_set(request: &SqsRequest) -> SqsResult<QueueAttributes> {
@@ -77,7 +74,7 @@ pub fn to_set(request: &SqsRequest) -> SqsResult<QueueAttributes> {
             attributes.numbers.push((name, key, number as usize * unit));
         } else if name == REDRIVE_POLICY {
             attributes.redrive = Some(redrive::parse(value)?);
-        } else {
+        } else if !attributes.fifo.add(name, value)? {
             require_neutral(name, value)?;
         }
     }
@@ -117,7 +114,12 @@ impl QueueAttributes {
     pub fn difference(&self, queue: &SqsQueue) -> Option<&'static str> {
         let number = self.numbers.iter().find(|(_, key, value)| queue.number(key) != *value);
         let has_other_policy = self.redrive.as_ref().is_some_and(|policy| *policy != queue.redrive_policy());
-        number.map(|(name, ..)| *name).or(has_other_policy.then_some(REDRIVE_POLICY))
+        let of_fifo = self.fifo.changes(&queue.topic_settings).first().map(|(name, ..)| *name);
+        number.map(|(name, ..)| *name).or(has_other_policy.then_some(REDRIVE_POLICY)).or(of_fifo)
+    }
+
+    pub fn has_delay(&self) -> bool {
+        self.numbers.iter().any(|(_, key, ms)| *key == DELAY && *ms > 0)
     }
 
     fn size(&self) -> Option<usize> {
@@ -133,8 +135,9 @@ pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
     call.require_on_group(Operation::AlterConfigs, &queue.group)?;
     call.catch_up().await?;
     let queue = queue.renewed(&call.image())?;
+    wanted.fifo.check(queue.is_fifo(), &queue.topic_settings, wanted.has_delay())?;
     if let Some(Some(policy)) = &wanted.redrive {
-        redrive::check(call, queue.name(), &queue.group, policy).await?;
+        redrive::check(call, (queue.name(), queue.is_fifo()), &queue.group, policy).await?;
     }
     call.administer(async move |cluster| {
         if let Some(size) = wanted.size()
@@ -145,6 +148,11 @@ pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
                 size + RECORD_OVERHEAD,
                 queue.name()
             )));
+        }
+        let changes = wanted.fifo.changes(&queue.topic_settings).into_iter();
+        let of_topic = Vec::from_iter(changes.map(|(_, key, value)| (key.to_owned(), value)));
+        if !of_topic.is_empty() {
+            cluster.set_configs(ConfigOwner::Topic, queue.name(), &of_topic, &[]).await?;
         }
         let (mut values, mut reset) = (wanted.settings(queue.number(MAX_SIZE)), vec![]);
         if wanted.redrive == Some(None) && queue.redrive_policy().is_some() {
@@ -160,12 +168,19 @@ pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
 pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsReply {
     let wanted = names("AttributeNames", &request.attribute_names)?;
     let stored = || SETTINGS.iter().map(|(name, ..)| *name).chain([REDRIVE_POLICY]);
-    let known = || stored().chain(READ_ONLY).chain(NEUTRAL.map(|(name, ..)| name)).chain(["All"]);
+    let known = || {
+        stored()
+            .chain(READ_ONLY)
+            .chain(NEUTRAL.map(|(name, ..)| name))
+            .chain(FifoAttributes::names())
+            .chain(["All"])
+    };
     if let Some(name) = wanted.iter().find(|name| known().all(|known| known != *name)) {
         return Err(unknown(name));
     }
     let is_wanted = |name: &str| wanted.iter().any(|it| it == name || it == "All");
     let mut values = BTreeMap::from([(ARN, arn_of(queue.name()))]);
+    values.extend(FifoAttributes::of(&queue.topic_settings));
     // Senders may read these two without a permission on the group, as long as the queue has no redrive policy.
     let needs_group =
         |name: &&str| *name != SIZE && (*name != REDRIVE_POLICY || queue.redrive_policy().is_some());

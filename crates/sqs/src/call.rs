@@ -3,6 +3,7 @@
 use crate::caller::SqsCaller;
 use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::host::{SqsBroker, SqsUser};
+use crate::producer::SqsProducers;
 use crate::queue::{ACCOUNT, SqsQueue};
 use crate::request::{SqsRequest, required};
 use client::{ClientError, ClusterClient};
@@ -32,6 +33,7 @@ pub struct SqsCall<'a> {
     pub endpoint: (&'static str, &'a str),
     pub begun: Instant,
     pub admin_turns: &'a Arc<Semaphore>,
+    pub producers: &'a Arc<SqsProducers>,
 }
 
 pub fn reply(body: &impl Serialize) -> SqsReply {

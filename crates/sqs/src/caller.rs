@@ -2,12 +2,14 @@
 
 use crate::error::{SqsCode, SqsResult};
 use crate::host::{SqsBroker, SqsUser};
+use crate::queue::leader_of;
 use crate::recent::RecentValues;
 use bytes::Bytes;
 use client::{ClientConnection, ClientError};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, millis};
 use config::HostPort;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{DescribeClusterRequest, ProduceRequest};
 use kafka_protocol::protocol::Request;
 use metadata::image::TopicImage;
@@ -71,20 +73,20 @@ impl SqsCaller {
     /// Appends a batch with `acks=all`, in one attempt.
     pub async fn produce(
         &self,
-        leader: i32,
         topic: &TopicImage,
-        partition: i32,
-        batch: Bytes,
-    ) -> Result<(), ClientError> {
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
+        data: PartitionProduceData,
+    ) -> Result<PartitionProduceResponse, ClientError> {
+        let partition = data.index;
+        let leader = leader_of(topic, partition).ok_or_else(|| offline(topic))?;
         let data = TopicProduceData::default().with_topic_id(topic.id).with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![data]);
         let request = request.with_timeout_ms(RESPONSE_TIMEOUT.as_millis() as i32);
-        let response = self.sending.call(leader, &request, Duration::ZERO).await?;
+        let mut response = self.sending.call(leader, &request, Duration::ZERO).await?;
         self.sending.throttle(millis(response.throttle_time_ms));
-        let appended = response.responses.first().and_then(|topic| topic.partition_responses.first());
+        let appended = response.responses.pop().and_then(|mut topic| topic.partition_responses.pop());
         let appended = appended.ok_or_else(|| unreachable(leader, "its response lacks the partition"))?;
-        check_partition(topic, partition, appended.error_code, appended.error_message.as_deref())
+        check_partition(topic, partition, appended.error_code, appended.error_message.as_deref())?;
+        Ok(appended)
     }
 
     /// Also returns the batch with the acquired records.

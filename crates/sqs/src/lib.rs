@@ -1,14 +1,14 @@
-//! Amazon SQS's JSON protocol for standard queues, translated to Kafka requests of the calling user.
+//! Amazon SQS's JSON protocol, translated to Kafka requests of the calling user.
 //!
 //! ```text
-//!   server ──► signature ──► request ──┬─► send ─────────────┐
+//!   server ──► signature ──► request ──┬─► send, fifo ───────┐
 //!                                      ├─► receive ─► watch ─┼─► caller ──► the leaders: Produce, leases
 //!                                      ├─► acknowledge ──────┘
 //!                                      ├─► moves ──► receive, send, acknowledge
 //!                                      └─► manage, attributes, redrive, tags ──► ClusterClient
 //! ```
 //! The handlers of those requests apply ACLs, quotas and validation, and write the audit log. This package keeps only
-//! connections, so any broker can answer any request.
+//! connections and producer ids, so any broker can answer any request.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -19,11 +19,13 @@ mod call;
 mod caller;
 mod dead_letters;
 mod error;
+mod fifo;
 mod host;
 mod manage;
 mod message;
 pub mod metrics;
 mod moves;
+mod producer;
 mod queue;
 mod receipt;
 mod receive;

@@ -1,6 +1,6 @@
 //! CreateQueue, ListQueues, ListDeadLetterSourceQueues, PurgeQueue and DeleteQueue.
 
-use crate::attributes::{self, NO_FIFO, max_batch_bytes};
+use crate::attributes::{self, QueueAttributes, max_batch_bytes};
 use crate::call::{RETRY_INTERVAL, SqsCall, SqsReply, reply};
 use crate::error::{SqsCode, SqsResult};
 use crate::message::MAX_BYTES;
@@ -9,11 +9,11 @@ use crate::redrive;
 use crate::request::{SqsRequest, is_plain_name, within};
 use crate::tags::{self, TAGS};
 use client::{
-    ClientError, ClusterClient, FOREVER, NamedPartition, OffsetAt, QueueInventory, QueuePlan, QueueRemoval,
-    QueueSpec, sqs_dead_letter_name, topics,
+    ClientError, ClusterClient, FIFO_SUFFIX, FOREVER, NamedPartition, OffsetAt, QueueInventory, QueuePlan,
+    QueueRemoval, QueueSpec, sqs_dead_letter_name, topics,
 };
 use common::types::ErrorCode;
-use config::{DEAD_LETTER_TOPIC, QUEUE_GROUPS, SCHEDULE_TARGET};
+use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, TopicImage};
@@ -31,22 +31,24 @@ const MAX_LISTED: u32 = 1_000;
 /// For the proof that a dead-letter topic is empty and unread. Without it, DeleteQueue keeps the topic.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(10);
 
-type GroupSetting = (&'static str, String);
+/// A setting of the group, or for a FIFO attribute of the topic.
+type QueueSetting = (&'static str, String);
 
 /// Can be repeated, and completes an interrupted creation.
 pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
     let name = request.queue_name.as_deref().unwrap_or_default();
-    if name.ends_with(".fifo") {
-        return Err(SqsCode::InvalidParameterValue.because(format!("cannot create a .fifo queue: {NO_FIFO}")));
-    }
     let (wanted, tags) = (attributes::to_set(request)?, tags::of_request(request)?);
     let queue = match call.queue_named(name).await {
         Err(error) if error.code == SqsCode::QueueDoesNotExist => {
+            check_new(name, &wanted)?;
             if let Some(Some(policy)) = &wanted.redrive {
-                redrive::check(call, name, name, policy).await?;
+                redrive::check(call, (name, wanted.fifo.asks_for_fifo()), name, policy).await?;
             }
             let mut settings = wanted.settings(MAX_BYTES);
             settings.extend((!tags.is_empty()).then(|| (TAGS, tags::items(&tags).join(","))));
+            settings.extend(
+                wanted.fifo.changes(&Overrides::new()).into_iter().map(|(_, key, value)| (key, value)),
+            );
             create_missing(call, name, settings).await?;
             call.queue_named(name).await?
         }
@@ -61,15 +63,27 @@ pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
     if tags.iter().any(|(key, value)| present.get(key) != Some(value)) {
         return differs("other tags: change them with TagQueue");
     }
-    schedule_of(call, &queue).await?;
+    if !queue.is_fifo() {
+        schedule_of(call, &queue).await?;
+    }
     reply(&json!({ "QueueUrl": call.url_of(name) }))
 }
 
-async fn create_missing(call: &SqsCall<'_>, name: &str, settings: Vec<GroupSetting>) -> SqsResult<()> {
-    if !is_plain_name(name) {
-        return Err(SqsCode::InvalidParameterValue
-            .because("QueueName must have 1 to 80 letters, digits, hyphens and underscores"));
+fn check_new(name: &str, wanted: &QueueAttributes) -> SqsResult<()> {
+    let invalid = |why: &str| Err(SqsCode::InvalidParameterValue.because(why));
+    let stem = name.strip_suffix(FIFO_SUFFIX);
+    if !is_plain_name(stem.unwrap_or(name)) || name.len() > 80 {
+        return invalid(
+            "QueueName must have 1 to 80 letters, digits, hyphens and underscores, with .fifo for a FIFO queue",
+        );
     }
+    if stem.is_some() != wanted.fifo.asks_for_fifo() {
+        return invalid("a FIFO queue needs both the attribute FifoQueue=true and a name that ends in .fifo");
+    }
+    wanted.fifo.check(stem.is_some(), &Overrides::new(), wanted.has_delay())
+}
+
+async fn create_missing(call: &SqsCall<'_>, name: &str, settings: Vec<QueueSetting>) -> SqsResult<()> {
     let is_listed_elsewhere = other_queue_of(&call.image(), name, name).is_some();
     let spec = QueueSpec {
         topic: name.to_owned(),
@@ -97,7 +111,7 @@ async fn create_missing(call: &SqsCall<'_>, name: &str, settings: Vec<GroupSetti
 async fn try_create(
     cluster: &mut ClusterClient,
     spec: &QueueSpec,
-    settings: &[GroupSetting],
+    settings: &[QueueSetting],
     is_listed_elsewhere: bool,
 ) -> SqsResult<bool> {
     let (mut plan, name) = (QueuePlan::prepare(cluster, spec).await?, &spec.topic);
@@ -124,7 +138,10 @@ async fn try_create(
     if is_listed_elsewhere || has_other_settings || reads_other_topics(cluster, name, name).await? {
         return taken(&format!("group {name} has another purpose, and the queue would change its settings"));
     }
-    settings.iter().for_each(|(key, value)| plan.group.set(key, value.clone()));
+    for (key, value) in settings {
+        let resource = if key.starts_with("drave.fifo.") { &mut plan.queue } else { &mut plan.group };
+        resource.set(key, value.clone());
+    }
     plan.group.check(cluster).await?;
     // A dead-letter queue replaces the dead-letter topic, which is the first step.
     for resource in plan.steps().into_iter().skip(dead_letter_queue.is_some().into()) {
@@ -238,6 +255,9 @@ pub async fn purge(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
     let names = own_topics(call, &queue).await?;
     call.require_on_group(Operation::Read, &queue.group)?;
     call.administer(async move |cluster| {
+        if queue.is_fifo() {
+            return skip_all(cluster, &queue).await;
+        }
         let mut starts = BTreeMap::new();
         for topic in cluster.topics(&names).await? {
             let ends = cluster.offsets(&topic.leaders()?, OffsetAt::End).await?;
@@ -246,6 +266,20 @@ pub async fn purge(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
         cancel_redrives(cluster, &queue, starts).await
     })
     .await
+}
+
+/// A FIFO queue deletes the skipped messages once their ids have expired. The next leader needs them until then.
+async fn skip_all(cluster: &mut ClusterClient, queue: &SqsQueue) -> SqsResult<()> {
+    let mut ends = BTreeMap::new();
+    for topic in cluster.topics(&[queue.name().to_owned()]).await? {
+        ends = cluster.offsets(&topic.leaders()?, OffsetAt::End).await?;
+    }
+    cluster.set_shared_offsets(&queue.group, &ends).await.map_err(|error| match error.code() {
+        Some(ErrorCode::NonEmptyGroup) => SqsCode::UnsupportedOperation.because(
+            "cannot purge a FIFO queue while it has share consumers: stop them, and repeat the request",
+        ),
+        _ => error.into(),
+    })
 }
 
 /// Redriven messages come from their dead letters, until the group's offsets are reset to the queue's new `starts`.

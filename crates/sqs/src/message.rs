@@ -1,6 +1,7 @@
 //! Messages as records: the body is the value, `MessageGroupId` the key, and each attribute a header.
 
 use crate::error::{SqsCode, SqsResult};
+use crate::fifo::{FifoRules, deduplication_id, sequence_number};
 use crate::queue::arn_of;
 use crate::request::{ShortMap, SqsParameters, SqsRequest, names, pairs, required, within};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -12,6 +13,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::batch::{BatchBuilder, Header, Record};
+use transport::wire::deduplication::{DEDUPLICATION_ID, MESSAGE_ID, StoredMessage};
 
 /// Of a message with its attributes, and of all messages in a batch.
 pub const MAX_BYTES: usize = 1 << 20;
@@ -20,7 +22,7 @@ const MAX_ATTRIBUTES: usize = 10;
 
 /// Headers with this prefix are no attributes.
 pub const OWN_HEADERS: &str = "drave.sqs.";
-pub const ID: &str = "drave.sqs.id";
+pub const ID: &str = MESSAGE_ID;
 /// A JSON object with the types of the attributes that are not `String`.
 pub const TYPES: &str = "drave.sqs.types";
 pub const TRACE: &str = "drave.sqs.trace";
@@ -51,6 +53,7 @@ pub struct OutgoingMessage<'a> {
     id: String,
     body: &'a str,
     pub key: Option<&'a str>,
+    deduplication_id: Option<Cow<'a, str>>,
     pub delay: Duration,
     attributes: TypedValues<'a>,
     system_attributes: TypedValues<'a>,
@@ -66,18 +69,37 @@ pub struct SentMessage {
     attributes: Option<String>,
     #[serde(rename = "MD5OfMessageSystemAttributes", skip_serializing_if = "Option::is_none")]
     system_attributes: Option<String>,
+    #[serde(rename = "SequenceNumber", skip_serializing_if = "Option::is_none")]
+    sequence_number: Option<String>,
+}
+
+impl SentMessage {
+    /// In a FIFO queue, a duplicate has the identity of its original. The checksums remain those of the request.
+    pub fn stored_as(self, stored: StoredMessage) -> SentMessage {
+        SentMessage {
+            id: stored.id.to_string(),
+            sequence_number: Some(sequence_number(stored.offset)),
+            ..self
+        }
+    }
 }
 
 impl<'a> OutgoingMessage<'a> {
-    pub fn of<E>(request: &'a SqsParameters<E>, id: Uuid, default_delay: Duration) -> SqsResult<Self> {
+    /// The rules of a FIFO queue must have been checked.
+    pub fn of<E>(
+        request: &'a SqsParameters<E>,
+        id: Uuid,
+        default_delay: Duration,
+        fifo: Option<FifoRules>,
+    ) -> SqsResult<Self> {
         let invalid = |why: &str| Err(SqsCode::InvalidParameterValue.because(why));
         let body = required("MessageBody", &request.message_body)?;
         if !is_text(body) {
             return Err(SqsCode::InvalidMessageContents
                 .because("MessageBody contains control characters: encode it, for example as Base64"));
         }
-        if request.message_deduplication_id.is_some() {
-            return invalid("MessageDeduplicationId needs a FIFO queue, which Drave does not support");
+        if request.message_deduplication_id.is_some() && fifo.is_none() {
+            return invalid("MessageDeduplicationId needs a FIFO queue");
         }
         let key = request.message_group_id.as_deref();
         if key.is_some_and(|key| !(1..=128).contains(&key.len())) {
@@ -96,6 +118,8 @@ impl<'a> OutgoingMessage<'a> {
             id: id.to_string(),
             body,
             key,
+            deduplication_id: fifo
+                .map(|_| deduplication_id(request.message_deduplication_id.as_deref(), body)),
             delay: delay.map_or(default_delay, |seconds| Duration::from_secs(seconds.into())),
             attributes: typed_values("MessageAttributes", &request.message_attributes)?,
             system_attributes,
@@ -131,6 +155,7 @@ impl<'a> OutgoingMessage<'a> {
             self.attributes.iter().map(|(name, (_, value))| (name.as_bytes(), Some(&**value))).collect();
         let own = [
             (ID.as_bytes(), Some(self.id.as_bytes())),
+            (DEDUPLICATION_ID.as_bytes(), self.deduplication_id.as_deref().map(str::as_bytes)),
             (TYPES.as_bytes(), types.as_ref().map(String::as_bytes)),
             (TRACE.as_bytes(), self.system_attributes.get(TRACE_ATTRIBUTE).map(|(_, value)| &**value)),
             (SENT.as_bytes(), times.as_ref().map(|(sent, _)| sent.as_bytes())),
@@ -146,6 +171,7 @@ impl<'a> OutgoingMessage<'a> {
             body: hex_digest(Md5::new_with_prefix(self.body)),
             attributes: digest_of(&self.attributes),
             system_attributes: digest_of(&self.system_attributes),
+            sequence_number: None,
         }
     }
 }
@@ -224,6 +250,7 @@ fn hex_digest(md5: Md5) -> String {
 pub struct WantedAttributes<'a> {
     system: [&'a [String]; 2],
     own: &'a [String],
+    pub is_fifo: bool,
 }
 
 #[derive(Serialize)]
@@ -251,6 +278,7 @@ impl WantedAttributes<'_> {
         Ok(WantedAttributes {
             system,
             own: names("MessageAttributeNames", &request.message_attribute_names)?,
+            is_fifo: false,
         })
     }
 
@@ -298,13 +326,20 @@ impl WantedAttributes<'_> {
         nth: i16,
         first_delivery: Option<Wall>,
     ) -> BTreeMap<&'static str, String> {
-        let all: [(_, &dyn Fn() -> Option<String>); 6] = [
+        let all: [(_, &dyn Fn() -> Option<String>); _] = [
             ("ApproximateReceiveCount", &|| Some(nth.to_string())),
             ("ApproximateFirstReceiveTimestamp", &|| first_delivery.map(|time| time.unix_ms().to_string())),
             ("SentTimestamp", &|| {
                 Some(own_header(record, SENT).map_or_else(|| record.timestamp.to_string(), str::to_owned))
             }),
             ("MessageGroupId", &|| record.key.and_then(as_text).map(str::to_owned)),
+            ("MessageDeduplicationId", &|| {
+                // As on AWS, a dead letter has its message id instead.
+                let sent =
+                    own_header(record, DEDUPLICATION_ID).filter(|_| own_header(record, SOURCE).is_none());
+                sent.or(own_header(record, ID)).filter(|_| self.is_fifo).map(str::to_owned)
+            }),
+            ("SequenceNumber", &|| self.is_fifo.then(|| sequence_number(record.offset))),
             ("DeadLetterQueueSourceArn", &|| own_header(record, SOURCE).map(arn_of)),
             (TRACE_ATTRIBUTE, &|| own_header(record, TRACE).map(str::to_owned)),
         ];

@@ -182,6 +182,9 @@ fn admit(call: &SqsCall<'_>, source: &SqsQueue, destination: Option<&str>) -> Sq
     let origins = Vec::from_iter(redrive::sources(&image, source.name()));
     match destination {
         Some(name) if name == source.name() => invalid("DestinationArn must differ from SourceArn".into()),
+        Some(name) if SqsQueue::find(&image, name)?.is_fifo() != source.is_fifo() => {
+            invalid("the source and the destination must both be FIFO queues, or both standard queues".into())
+        }
         Some(name) => call.require_on_topic(Operation::Write, name),
         None if origins.is_empty() => {
             invalid(format!("no RedrivePolicy names queue {}: specify a DestinationArn", source.name()))

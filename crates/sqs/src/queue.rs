@@ -20,6 +20,7 @@ pub type LeaderPartitions = (i32, Vec<i32>);
 #[derive(Clone)]
 pub struct SqsQueue {
     pub topic: Arc<TopicImage>,
+    pub topic_settings: Arc<Overrides>,
     pub group: String,
     group_settings: Arc<Overrides>,
 }
@@ -48,7 +49,14 @@ impl SqsQueue {
             .ok_or_else(|| {
                 missing(": to give the topic of this name a share group, run drave queue create")
             })?;
-        Ok(SqsQueue { topic: topic.clone(), group: group.to_owned(), group_settings: settings.clone() })
+        let topic_settings =
+            image.configs.of(&ConfigResource::topic(name)).ok_or_else(|| missing(""))?.clone();
+        Ok(SqsQueue {
+            topic: topic.clone(),
+            topic_settings,
+            group: group.to_owned(),
+            group_settings: settings.clone(),
+        })
     }
 
     /// The same queue in newer metadata.
@@ -58,6 +66,10 @@ impl SqsQueue {
 
     pub fn name(&self) -> &str {
         &self.topic.name
+    }
+
+    pub fn is_fifo(&self) -> bool {
+        config::is_fifo(&self.topic_settings)
     }
 
     pub fn setting(&self, key: &str) -> Duration {

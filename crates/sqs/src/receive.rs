@@ -4,6 +4,7 @@ use crate::call::{SqsCall, SqsReply, can_pass, reply};
 use crate::caller::{check_partition, offline};
 use crate::dead_letters::as_messages;
 use crate::error::{SqsCode, SqsError, SqsResult};
+use crate::fifo;
 use crate::message::WantedAttributes;
 use crate::metrics::WaitingPoll;
 use crate::queue::{SqsQueue, VISIBILITY_TIMEOUT, WAIT, by_leader};
@@ -66,7 +67,9 @@ pub async fn receive(
         time("VisibilityTimeout", request.visibility_timeout, MAX_DURATION_MS, VISIBILITY_TIMEOUT)?;
     let deadline = call.begun + time("WaitTimeSeconds", request.wait_time_seconds, MAX_WAIT_MS, WAIT)?;
     let max_records = within("MaxNumberOfMessages", request.max_number_of_messages, 1..=MAX_RECORDS as u32)?;
-    let wanted = WantedAttributes::of(request)?;
+    let mut wanted = WantedAttributes::of(request)?;
+    wanted.is_fifo = queue.is_fifo();
+    fifo::require_order(&queue)?;
     let mut poll = Poll {
         call,
         queue,

@@ -53,7 +53,12 @@ pub fn settings(policy: &RedrivePolicy) -> [(&'static str, String); 3] {
 }
 
 /// Refuses a policy with which the first failed message would stop the queue `source`, or would circulate for ever.
-pub async fn check(call: &SqsCall<'_>, source: &str, group: &str, policy: &RedrivePolicy) -> SqsResult<()> {
+pub async fn check(
+    call: &SqsCall<'_>,
+    (source, is_fifo): (&str, bool),
+    group: &str,
+    policy: &RedrivePolicy,
+) -> SqsResult<()> {
     let invalid =
         |why: &str| SqsCode::InvalidAttributeValue.because(format!("RedrivePolicy is invalid: {why}"));
     call.require_on_topic(Operation::Read, source)?;
@@ -62,6 +67,11 @@ pub async fn check(call: &SqsCall<'_>, source: &str, group: &str, policy: &Redri
         Err(error) if error.code == SqsCode::QueueDoesNotExist => return Err(invalid(&error.message)),
         target => Some(target?),
     };
+    if next.as_ref().is_some_and(|target| target.is_fifo() != is_fifo) {
+        return Err(invalid(
+            "a queue and its dead-letter queue must both be FIFO queues, or both standard queues",
+        ));
+    }
     let mut groups = BTreeSet::from([group.to_owned()]);
     while let Some(queue) = next {
         if !groups.insert(queue.group.clone()) {

@@ -93,7 +93,7 @@ pub struct SqsParameters<E> {
     pub message_attributes: Option<ShortMap<MessageAttribute>>,
     pub message_system_attributes: Option<ShortMap<MessageAttribute>>,
     pub message_group_id: Option<String>,
-    pub message_deduplication_id: Option<IgnoredAny>,
+    pub message_deduplication_id: Option<String>,
     pub id: Option<String>,
     pub entries: Option<ShortList<E>>,
 }

@@ -6,6 +6,7 @@ use crate::caller::SqsCaller;
 use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::host::SqsBroker;
 use crate::metrics::PolledQueues;
+use crate::producer::SqsProducers;
 use crate::recent::RecentValues;
 use crate::request::{self, SqsAction, SqsRequest, required};
 use crate::signature::{RequestSignature, header};
@@ -75,6 +76,7 @@ pub struct SqsServer {
     memory: MemoryBudget,
     idle_room: Arc<Semaphore>,
     admin_turns: Arc<Semaphore>,
+    producers: Arc<SqsProducers>,
     /// By user and address, because some clients open a connection for each request.
     callers: RecentValues<(Option<String>, IpAddr), SqsCaller>,
     /// By user, topic and group.
@@ -100,6 +102,7 @@ impl SqsServer {
             memory: MemoryBudget::new(settings.memory_bytes),
             idle_room: Arc::new(Semaphore::new(settings.max_idle_connections.min(Semaphore::MAX_PERMITS))),
             admin_turns: Arc::new(Semaphore::new(MAX_ADMIN_REQUESTS)),
+            producers: Arc::new(SqsProducers::new()),
             callers: RecentValues::new(),
             watches: RecentValues::new(),
             request_ids: (Uuid::new_v4().as_u64_pair().0, AtomicU64::new(0)),
@@ -208,6 +211,7 @@ impl Connection<'_> {
             endpoint: (scheme, header(head, "host")),
             begun: Instant::now(),
             admin_turns: &server.admin_turns,
+            producers: &server.producers,
         };
         timeout(ACTION_TIMEOUT, self.perform(&call, user, action, &request))
             .await

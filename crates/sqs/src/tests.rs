@@ -92,7 +92,7 @@ fn a_receipt_is_valid_only_for_its_queue_and_group() {
 #[test]
 fn attributes_keep_their_types_and_have_the_checksum_of_aws() {
     let request = request::parse(MESSAGE.as_bytes()).unwrap();
-    let message = OutgoingMessage::of(&request, Uuid::max(), Duration::ZERO).unwrap();
+    let message = OutgoingMessage::of(&request, Uuid::max(), Duration::ZERO, None).unwrap();
     let received = received(|batch| message.add_to(batch, NOW));
     assert_eq!(
         received["MessageAttributes"],
@@ -129,7 +129,7 @@ fn invalid_parameters_are_refused_by_name() {
         let request = request::parse(body.as_bytes())?;
         attributes::to_set(&request)?;
         request.entries.as_ref().map(|_| batch::entries(&request)).transpose()?;
-        OutgoingMessage::of(&request, Uuid::nil(), Duration::ZERO).map(drop)
+        OutgoingMessage::of(&request, Uuid::nil(), Duration::ZERO, None).map(drop)
     };
     for (body, code, name) in [
         (r#"{"MessageBody":7}"#, SerializationException, "string"),

@@ -64,7 +64,7 @@ enum QueueAction {
 
 #[derive(Clone, Debug, Args)]
 struct QueueOptions {
-    /// The topic for the jobs
+    /// The topic for the jobs. A name that ends in .fifo makes a FIFO queue
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,
     /// The share group of the workers

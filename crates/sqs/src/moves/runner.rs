@@ -8,6 +8,7 @@ use crate::dead_letters::push_moved;
 use crate::error::{SqsCode, SqsResult};
 use crate::host::SqsBroker;
 use crate::message::{SOURCE, own_header};
+use crate::producer::SqsProducers;
 use crate::queue::{SqsQueue, grouped};
 use crate::{acknowledge, receive, send};
 use client::ClientError;
@@ -31,12 +32,19 @@ pub struct MoveRunner {
     broker: Box<dyn SqsBroker>,
     caller: Arc<SqsCaller>,
     admin_turns: Arc<Semaphore>,
+    producers: Arc<SqsProducers>,
     source: SqsQueue,
 }
 
 impl MoveRunner {
     pub fn new(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, source: SqsQueue) -> MoveRunner {
-        MoveRunner { broker, caller: call.caller.clone(), admin_turns: call.admin_turns.clone(), source }
+        MoveRunner {
+            broker,
+            caller: call.caller.clone(),
+            admin_turns: call.admin_turns.clone(),
+            producers: call.producers.clone(),
+            source,
+        }
     }
 
     /// Returns once the task is stored. It runs even if the client disconnects before that.
@@ -59,6 +67,7 @@ impl MoveRunner {
             endpoint: ("", ""),
             begun: Instant::now(),
             admin_turns: &self.admin_turns,
+            producers: &self.producers,
         }
     }
 
@@ -157,7 +166,7 @@ impl MoveRunner {
         let at = TopicPartition { topic: self.source.topic.id, partition: receipt.partition };
         let mut batch = BatchBuilder::new(Compression::NONE);
         push_moved(&mut batch, at, &Record { offset: receipt.offset, ..*record }, Clock::wall());
-        let batch = batch.finish().map_err(ClientError::unwritable)?.to_bytes();
+        let batch = batch.finish().map_err(ClientError::unwritable)?;
         send::forward(&call, &destination, record.key, batch).await
     }
 

@@ -1,5 +1,6 @@
 //! Runs arbitrary bytes through every parser, for the fuzz target and for properties.
 
+use crate::fifo::FifoRules;
 use crate::message::{OutgoingMessage, WantedAttributes};
 use crate::request::{self, SqsParameters, SqsRequest};
 use crate::signature::RequestSignature;
@@ -60,7 +61,8 @@ fn check_stored(bytes: &[u8]) {
 
 /// A valid message is received as it was sent.
 fn check_round_trip<E>(request: &SqsParameters<E>) {
-    let Ok(message) = OutgoingMessage::of(request, Uuid::nil(), Duration::ZERO) else { return };
+    let fifo = Some(FifoRules { hashes_bodies: true }).filter(|rules| rules.check(request).is_ok());
+    let Ok(message) = OutgoingMessage::of(request, Uuid::nil(), Duration::ZERO, fifo) else { return };
     // The schedule topic would remove the header with the delay.
     if message.delay.is_zero() {
         let received = received(|batch| message.add_to(batch, NOW));

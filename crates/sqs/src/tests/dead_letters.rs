@@ -38,7 +38,7 @@ fn fail_in(source: &str, failed: &Records, batch: &mut BatchBuilder) {
 
 fn from_sqs(batch: &mut BatchBuilder) {
     let request = request::parse(MESSAGE.as_bytes()).unwrap();
-    OutgoingMessage::of(&request, Uuid::max(), Duration::ZERO).unwrap().add_to(batch, NOW);
+    OutgoingMessage::of(&request, Uuid::max(), Duration::ZERO, None).unwrap().add_to(batch, NOW);
 }
 
 fn from_kafka(batch: &mut BatchBuilder) {

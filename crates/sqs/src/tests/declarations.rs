@@ -40,8 +40,9 @@ fn the_size_limit_includes_the_attributes() {
     let attributes = json!({ "a": { "DataType": "String", "StringValue": "v" } });
     let body = json!({ "MessageBody": "x".repeat(1016), "MessageAttributes": attributes });
     let request = request::parse(body.to_string().as_bytes()).unwrap();
-    let fits =
-        |limit| OutgoingMessage::of(&request, Uuid::nil(), Duration::ZERO).unwrap().within(limit).is_ok();
+    let fits = |limit| {
+        OutgoingMessage::of(&request, Uuid::nil(), Duration::ZERO, None).unwrap().within(limit).is_ok()
+    };
     assert!(fits(1024) && !fits(1023));
 }
 

@@ -2,9 +2,12 @@
 
 mod actions;
 pub(super) mod cluster;
+mod fifo;
 mod frameworks;
 mod hidden;
+mod json_client;
 mod logins;
 mod page;
+mod retries;
 mod suites;
 mod terraform;

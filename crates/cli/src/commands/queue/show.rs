@@ -10,7 +10,7 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
 use common::types::counted;
-use config::{ORDER_BY_KEY, SHARE_ORDER};
+use config::{ORDER_BY_KEY, SHARE_ORDER, is_fifo};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartKind {
@@ -81,7 +81,9 @@ pub(super) async fn rows(
     let activity = QueueActivity::read(cluster).await;
     let (partitions, jobs) = size_of(cluster, queue).await?;
     let sources = inventory.redrive_sources(queue).into_iter().map(|it| format!("dead-letter queue of {it}"));
-    let details = [counted(partitions, "partition")].into_iter().chain(sources).collect();
+    let is_fifo = inventory.topics.get(queue).is_some_and(|own| is_fifo(own));
+    let fifo = if is_fifo { Some(fifo_details(cluster, queue).await) } else { None };
+    let details = [counted(partitions, "partition")].into_iter().chain(fifo).chain(sources).collect();
     let mut rows = vec![PartRow { kind: PartKind::Topic, name: queue.to_owned(), jobs, details }];
     for group in inventory.groups_of(queue) {
         rows.push(group_row(cluster, &activity, queue, group).await?);
@@ -114,6 +116,17 @@ pub(super) async fn rows(
         });
     }
     Ok(rows)
+}
+
+/// The counts are unknown while the partition is offline.
+async fn fifo_details(cluster: &mut ClusterClient, queue: &str) -> String {
+    let counts = async {
+        let topic = cluster.topics(&[queue.to_owned()]).await.ok()?.pop()?;
+        cluster.fifo_counts(&topic.leaders().ok()?).await.ok()?
+    };
+    counts.await.map_or("FIFO".into(), |(ids, duplicates)| {
+        format!("FIFO, {}, {} dropped", counted(ids, "deduplication id"), counted(duplicates, "duplicate"))
+    })
 }
 
 /// The numbers of partitions and of records. The second is unknown while a partition is offline.

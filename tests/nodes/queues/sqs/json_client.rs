@@ -1,0 +1,66 @@
+//! An SQS client without an SDK, which repeats no request by itself.
+
+use super::cluster::Endpoints;
+use crate::support::process::{hang_limit, poll};
+use serde_json::{Value, json};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+/// The requests about one queue.
+pub struct JsonClient {
+    addresses: Vec<String>,
+    queue: &'static str,
+}
+
+impl JsonClient {
+    pub fn of(endpoints: &Endpoints, queue: &'static str) -> JsonClient {
+        let addresses = endpoints.urls("http").split(',').map(|url| url.replace("http://", "")).collect();
+        JsonClient { addresses, queue }
+    }
+
+    /// The error is the response, or the failure of the connection. A failed entry fails the whole batch.
+    pub fn ask(&self, node: i32, action: &str, mut request: Value) -> Result<Value, String> {
+        request["QueueUrl"] = self.queue.into();
+        let (address, body) = (&self.addresses[node as usize - 1], request.to_string());
+        let request = format!(
+            "POST / HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nX-Amz-Target: AmazonSQS.{action}\r\n\
+             Content-Type: application/x-amz-json-1.0\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let mut response = String::new();
+        let exchanged = TcpStream::connect(address).and_then(|mut stream| {
+            stream.set_read_timeout(Some(hang_limit()))?;
+            stream.write_all(request.as_bytes())?;
+            stream.read_to_string(&mut response)
+        });
+        exchanged.map_err(|error| error.to_string())?;
+        let body = response.split_once("\r\n\r\n").and_then(|(_, body)| body.parse::<Value>().ok());
+        let has_succeeded =
+            |body: &Value| response.starts_with("HTTP/1.1 200") && body["Failed"][0].is_null();
+        body.filter(has_succeeded).ok_or(response)
+    }
+
+    pub fn node(&self, turn: usize) -> i32 {
+        1 + (turn % self.addresses.len()) as i32
+    }
+
+    /// Asks the nodes in turn, beginning with the one after `turn`, until one succeeds.
+    #[track_caller]
+    pub fn insist(&self, turn: &mut usize, action: &str, request: &Value) -> Value {
+        let mut error = String::new();
+        let response = poll(|| {
+            *turn += 1;
+            self.ask(self.node(*turn), action, request.clone()).map_err(|it| error = it).ok()
+        });
+        response.unwrap_or_else(|| panic!("{action}: {error}"))
+    }
+}
+
+/// The request for a batch with these entries.
+pub fn batch(entries: impl IntoIterator<Item = Value>) -> Value {
+    let numbered = entries.into_iter().enumerate().map(|(nth, mut entry)| {
+        entry["Id"] = nth.to_string().into();
+        entry
+    });
+    json!({"Entries": Vec::from_iter(numbered)})
+}
