@@ -24,6 +24,7 @@ pub mod reminders;
 pub mod restorer;
 pub mod share_group;
 pub mod share_session;
+pub mod sqs;
 pub mod streams_thread;
 pub mod voters;
 pub mod wire;

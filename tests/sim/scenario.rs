@@ -7,6 +7,7 @@ mod balancing;
 mod combined;
 mod damaged_files;
 mod failing_jobs;
+mod fifo;
 mod firewall;
 mod found_directory;
 mod full_restart;
@@ -98,13 +99,14 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 36] = [
+pub const SCENARIOS: [Scenario; 37] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("quiet", quiet::run),
     ("combined", combined::run),
     ("failing_jobs", failing_jobs::run),
     ("rewinds", failing_jobs::rewinds::run),
+    ("fifo", fifo::run),
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
     ("lost_vote", lost_vote::run),

@@ -2,6 +2,7 @@
 
 use crate::client::PORT;
 use crate::client::access::{CLIENT, GUEST, INTRUDER, NODE};
+use crate::client::sqs::SQS_PORT;
 use crate::nemesis::MAX_CLOCK_ERROR;
 use crate::net::{Machine, address};
 use config::{Args, Loaded, load};
@@ -28,6 +29,8 @@ pub const WITHOUT_STREAMS: (&str, &str) =
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
 /// A setting for a cluster whose first three nodes lack the broker role.
 pub const ONLY_CONTROLLERS: (&str, &str) = ("process.roles", "controller");
+/// A setting with which each node has an SQS listener, at its own address.
+pub const WITH_SQS: (&str, &str) = ("drave.sqs.listeners", "");
 pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 #[derive(Clone, Debug)]
@@ -170,7 +173,10 @@ impl Setup {
         if self.has_share_group {
             overrides.extend(share_groups());
         }
-        let own = self.overrides.iter().filter(|setting| **setting != ONLY_CONTROLLERS);
+        if self.overrides.contains(&WITH_SQS) {
+            overrides.push((WITH_SQS.0, address(id, SQS_PORT).to_string()));
+        }
+        let own = self.overrides.iter().filter(|setting| ![ONLY_CONTROLLERS, WITH_SQS].contains(*setting));
         overrides.extend(own.map(|(key, value)| (*key, (*value).to_owned())));
         let overrides = overrides.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         load(&Args { overrides, ..Args::default() }, []).expect("a configuration")

@@ -68,6 +68,7 @@ seeds! {
         combined: seed_2, seed_3, seed_4, seed_5, seed_10, seed_11, seed_14, seed_27;
         failing_jobs: seed_0, seed_1, seed_2, seed_3;
         rewinds: seed_0, seed_1, seed_2, seed_3;
+        fifo: seed_0, seed_1, seed_2, seed_3, seed_4, seed_7;
     }
     tiering {
         tiering: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5, seed_6, seed_7, seed_8, seed_9;
