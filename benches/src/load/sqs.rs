@@ -94,11 +94,11 @@ impl SqsClient {
         self.read().with_context(|| format!("{action} failed"))
     }
 
-    /// Fails unless a full batch of entries succeeds.
-    pub fn ask_batch(&mut self, action: &str, body: &str) -> Result<()> {
+    /// Fails unless so many entries succeed.
+    pub fn ask_batch(&mut self, action: &str, body: &str, entries: usize) -> Result<()> {
         let SqsResponse { successful, failed, .. } = self.ask(action, body)?;
         let count = successful.len();
-        ensure!(count == BATCH_MESSAGES, "{action} succeeded for {count} entries; failures: {failed:?}");
+        ensure!(count == entries, "{action} succeeded for {count} entries; failures: {failed:?}");
         Ok(())
     }
 

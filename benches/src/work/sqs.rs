@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::HashSet;
 use std::iter::repeat_n;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use storage::batch::BatchBuilder;
@@ -25,6 +26,7 @@ use storage::compress::Compression;
 
 const POLLS: usize = 1_000;
 const CLIENTS: usize = 8;
+const MESSAGE_GROUPS: usize = 1_000;
 const JOB_BYTES: usize = 1 << 10;
 /// The pause before each job, in which the last worker's new poll begins to wait.
 const JOB_PAUSE: Duration = Duration::from_millis(2);
@@ -43,6 +45,13 @@ const IDLE: Figures =
     (&["CPU %", "baseline CPU %", "added CPU %", "CPU µs/renewal"], &[absolute("added CPU %", 0.1)]);
 const BATCHES: Figures =
     (&["CPU µs/record", "baseline CPU µs/record", "CPU ÷ baseline"], &[absolute("CPU ÷ baseline", 4.0)]);
+
+/// SQS's default limit is 3,000 messages per second, and an id counts for 300 s.
+const FIFO_IDS: usize = 3_000 * 300;
+const FIFO: Figures = (
+    &["CPU µs/record", "baseline CPU µs/record", "CPU ÷ baseline", "records/s", "B per id"],
+    &[absolute("CPU ÷ baseline", 2.0)],
+);
 
 const fn work(id: &'static str, title: &'static str, (columns, goals): Figures, run: Measure) -> Work {
     Work { id, row: 30, title, columns, goals, run: Run::Alone(run) }
@@ -72,6 +81,12 @@ pub const WORKS: &[Work] = &[
         "send, receive and delete ten jobs of 100 B, 8 clients; baseline: the Kafka protocol",
         BATCHES,
         |programs, kind, scale| on_nodes(programs, kind, 1, |system| batches(system, scale, 100)),
+    ),
+    work(
+        "sqs-fifo",
+        "send, receive and delete ten jobs of 1 KiB in a FIFO queue, 1,000 groups, 8 clients; baseline: a standard queue",
+        FIFO,
+        |programs, kind, scale| on_nodes(programs, kind, 1, |system| fifo(system, scale)),
     ),
     work(
         "sqs-remote-delivery",
@@ -114,7 +129,8 @@ struct Queue<'a> {
 
 impl<'a> Queue<'a> {
     fn create(system: &'a System, name: &'static str) -> Result<Queue<'a>> {
-        let request = json!({"QueueName": name}).to_string();
+        let attributes = if name.ends_with(".fifo") { json!({"FifoQueue": "true"}) } else { json!({}) };
+        let request = json!({"QueueName": name, "Attributes": attributes}).to_string();
         SqsClient::connect(&system.sqs_address(1), name)?.ask("CreateQueue", &request)?;
         let (mut wire, deadline) = (Wire::connect(system.address())?, Instant::now() + TIMEOUT);
         let leader = topics::await_leaders(&mut wire, name, 1, system.nodes() as i16, deadline)?.remove(0);
@@ -243,12 +259,56 @@ fn renewal_micros(queue: &Queue<'_>) -> Result<f64> {
 type Cycle<'a> = Box<dyn FnMut() -> Result<Vec<String>> + Send + 'a>;
 
 fn batches(system: &System, scale: &Scale, job_bytes: usize) -> Result<Found> {
-    let (job, cycles) = (job(job_bytes), if scale.is_quick { 2 } else { 50 });
+    let job = job(job_bytes);
     let queues = [Queue::create(system, "over-sqs")?, Queue::create(system, "over-kafka")?];
     let group = ShareGroup::of_queue(&queues[1].leader, queues[1].name)?;
-    let client = |nth| {
-        Ok([sqs_cycle(&queues[0], &job)?, kafka_cycle(&queues[1], Member::connect(&group, nth)?, &job)?])
+    let request = queues[0].client()?.batch_body("MessageBody", repeat_n(job.as_str(), BATCH_MESSAGES));
+    compare(system, scale, queues.each_ref().map(|queue| (queue, 0)), |nth| {
+        let over_sqs = sqs_cycle(&queues[0], &job, || request.clone())?;
+        Ok([over_sqs, kafka_cycle(&queues[1], Member::connect(&group, nth)?, &job)?])
+    })
+}
+
+/// Compares the queues while the FIFO queue remembers as many ids as five minutes at SQS's limit leave.
+fn fifo(system: &System, scale: &Scale) -> Result<Found> {
+    let queues = [Queue::create(system, "jobs.fifo")?, Queue::create(system, "jobs")?];
+    let (small, job, sent) = (job(10), job(JOB_BYTES), AtomicUsize::new(0));
+    let request = |queue: &Queue<'_>, job: &str| {
+        let first = sent.fetch_add(BATCH_MESSAGES, Relaxed);
+        let entries = (first..first + BATCH_MESSAGES).map(|nth| {
+            let id = queue.name.ends_with(".fifo").then(|| nth.to_string());
+            let group = (nth % MESSAGE_GROUPS).to_string();
+            json!({"Id": nth.to_string(), "MessageBody": job, "MessageGroupId": group, "MessageDeduplicationId": id})
+        });
+        json!({"QueueUrl": queue.name, "Entries": Vec::from_iter(entries)}).to_string()
     };
+    let ids = if scale.is_quick { MESSAGE_GROUPS * CLIENTS } else { FIFO_IDS };
+    let (before, begun) = (system.resident()?, Instant::now());
+    together(CLIENTS, |_| {
+        let mut cycle = sqs_cycle(&queues[0], &small, || request(&queues[0], &small))?;
+        (0..ids / CLIENTS / BATCH_MESSAGES).try_for_each(|_| cycle().map(drop))?;
+        Ok(histogram())
+    })?;
+    let rate = ids as f64 / begun.elapsed().as_secs_f64();
+    let bytes = (system.resident()? - before) * (1 << 20) as f64 / ids as f64;
+    let found = compare(system, scale, [(&queues[0], ids), (&queues[1], 0)], |_| {
+        let over_fifo = sqs_cycle(&queues[0], &job, || request(&queues[0], &job))?;
+        Ok([over_fifo, sqs_cycle(&queues[1], &job, || request(&queues[1], &job))?])
+    })?;
+    // The metric is sampled once a second.
+    let remembered = || system.metric(1, "drave_queue_deduplication_ids").unwrap_or(0) as usize;
+    until("the queue remembers all ids", || Ok(remembered() >= ids))?;
+    Ok(found.with("records/s", rate).with("B per id", bytes))
+}
+
+/// Lets the clients alternate between two queues, each of which has had so many jobs before.
+fn compare<'a>(
+    system: &System,
+    scale: &Scale,
+    queues: [(&Queue<'_>, usize); 2],
+    client: impl Fn(usize) -> Result<[Cycle<'a>; 2]>,
+) -> Result<Found> {
+    let cycles = if scale.is_quick { 2 } else { 50 };
     let clients = (0..CLIENTS).map(|nth| client(nth).map(Mutex::new)).collect::<Result<Vec<_>>>()?;
     let deleted: [Mutex<HashSet<String>>; 2] = Default::default();
     let turn = |side: usize| {
@@ -262,26 +322,39 @@ fn batches(system: &System, scale: &Scale, job_bytes: usize) -> Result<Found> {
     // The first turn of each side is the warm-up.
     (0..2).try_for_each(turn)?;
     let seconds = cpu_seconds(system, |side, _| turn(side))?;
-    for (Queue { leader, name, .. }, deleted) in queues.iter().zip(deleted) {
-        let (sent, deleted) = (topics::end(leader, name)?, deleted.into_inner().len());
+    for ((Queue { leader, name, .. }, earlier), deleted) in queues.into_iter().zip(deleted) {
+        let (sent, deleted) = (topics::end(leader, name)? - earlier as i64, deleted.into_inner().len());
         ensure!(sent == deleted as i64, "{deleted} of the {sent} jobs in {name} were deleted");
     }
-    let [sqs, kafka] = seconds.map(|cpu| cpu * 1e6 / (TURNS * CLIENTS * cycles * BATCH_MESSAGES) as f64);
-    let found = Found::default().with("CPU µs/record", sqs).with("baseline CPU µs/record", kafka);
-    Ok(found.with("CPU ÷ baseline", sqs / kafka))
+    let [cpu, baseline] = seconds.map(|cpu| cpu * 1e6 / (TURNS * CLIENTS * cycles * BATCH_MESSAGES) as f64);
+    let found = Found::default().with("CPU µs/record", cpu).with("baseline CPU µs/record", baseline);
+    Ok(found.with("CPU ÷ baseline", cpu / baseline))
 }
 
-fn sqs_cycle<'a>(queue: &Queue<'_>, job: &'a str) -> Result<Cycle<'a>> {
+/// `request` returns the next batch. In a FIFO queue, a poll gets fewer jobs while other clients have their groups.
+fn sqs_cycle<'a>(
+    queue: &Queue<'_>,
+    job: &'a str,
+    request: impl Fn() -> String + Send + 'a,
+) -> Result<Cycle<'a>> {
     let (mut sender, mut worker) = (queue.client()?, queue.client()?);
-    let request = sender.batch_body("MessageBody", repeat_n(job, BATCH_MESSAGES));
     Ok(Box::new(move || {
-        sender.ask_batch("SendMessageBatch", &request)?;
-        worker.begin_poll(MAX_WAIT_SECONDS)?;
-        let messages = worker.read()?.messages;
-        ensure!(messages.iter().all(|message| message.body == job), "the body of a job has changed");
-        let receipts = messages.iter().map(|message| message.receipt_handle.as_str());
-        worker.ask_batch("DeleteMessageBatch", &worker.batch_body("ReceiptHandle", receipts))?;
-        Ok(messages.into_iter().map(|message| message.message_id).collect())
+        sender.ask_batch("SendMessageBatch", &request(), BATCH_MESSAGES)?;
+        let mut ids = vec![];
+        while ids.len() < BATCH_MESSAGES {
+            let poll = json!({"MaxNumberOfMessages": BATCH_MESSAGES - ids.len(), "WaitTimeSeconds": MAX_WAIT_SECONDS});
+            let messages = worker.ask("ReceiveMessage", &worker.body(poll))?.messages;
+            ensure!(!messages.is_empty(), "a job was not delivered");
+            ensure!(messages.iter().all(|message| message.body == job), "the body of a job has changed");
+            let receipts = messages.iter().map(|message| message.receipt_handle.as_str());
+            worker.ask_batch(
+                "DeleteMessageBatch",
+                &worker.batch_body("ReceiptHandle", receipts),
+                messages.len(),
+            )?;
+            ids.extend(messages.into_iter().map(|message| message.message_id));
+        }
+        Ok(ids)
     }))
 }
 
