@@ -55,8 +55,9 @@ def identities() -> None:
     assert send(queue, "paid") == by_body != send(queue, "paid", "bob")
     assert list(queue.attributes(*FIFO_ATTRIBUTES).values()) == ["true", "messageGroup", "true", "perMessageGroupId"]
 
+    assert len(queue.poll(MaxNumberOfMessages=1)) == 1
     queue.purge_queue()
-    queue.await_counts(0, 0, 0)
+    assert not queue.poll()
     assert send(queue, "paid") == by_body
     batch = [entry | {"MessageGroupId": "eve"} for entry in entries("a", "\0", "a", "b")]
     outcomes = queue.send_message_batch(Entries=batch)

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
+use transport::wire::leases::LeaseAction;
 
 /// AWS's default for `MessageRetentionPeriod`.
 const RETENTION: Duration = Duration::from_hours(4 * 24);
@@ -254,10 +255,13 @@ async fn own_topics(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<Strin
 pub async fn purge(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
     let names = own_topics(call, &queue).await?;
     call.require_on_group(Operation::Read, &queue.group)?;
+    if queue.is_fifo() {
+        let skipped = queue.clone();
+        call.administer(async move |cluster| skip_all(cluster, &skipped).await).await?;
+        // The count makes the leader notice the new offsets.
+        return attributes::count(call, &queue, LeaseAction::Count).await.map(drop);
+    }
     call.administer(async move |cluster| {
-        if queue.is_fifo() {
-            return skip_all(cluster, &queue).await;
-        }
         let mut starts = BTreeMap::new();
         for topic in cluster.topics(&names).await? {
             let ends = cluster.offsets(&topic.leaders()?, OffsetAt::End).await?;

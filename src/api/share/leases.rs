@@ -43,14 +43,14 @@ pub(in crate::api) async fn serve(
     match request.action {
         LeaseAction::Acquire { holder, max_records, duration_ms } => {
             let mut acquisition = Acquisition::new(cx, group, holder, max_records, duration_ms)?;
-            for partition in open(cx, group, replicas).await {
+            for partition in open(cx, &request, replicas).await {
                 let taken = async { acquisition.take_from(&partition?).await };
                 response.errors.push(code_of(taken.await));
             }
             batch = acquisition.finish(cx, &mut response)?;
         }
         LeaseAction::Wait { max_ms } => {
-            let partitions = open(cx, group, replicas).await;
+            let partitions = open(cx, &request, replicas).await;
             // After a failure, the caller looks up the leaders again.
             if let Ok(all) = partitions.iter().map(Result::as_ref).collect::<Result<Vec<_>, _>>() {
                 let holder =
@@ -60,13 +60,13 @@ pub(in crate::api) async fn serve(
             }
             response.errors = partitions.into_iter().map(|partition| code_of(partition.map(drop))).collect();
         }
-        LeaseAction::Change(changes) => {
+        LeaseAction::Change(ref changes) => {
             let partition =
-                open(cx, group, replicas).await.into_iter().next().ok_or(ErrorCode::InvalidRequest)??;
+                open(cx, &request, replicas).await.into_iter().next().ok_or(ErrorCode::InvalidRequest)??;
             response.errors = change(&partition, changes).await?;
         }
         LeaseAction::Count => {
-            open(cx, group, replicas)
+            open(cx, &request, replicas)
                 .await
                 .into_iter()
                 .for_each(|it| add_counts(&mut response, it.and_then(|it| it.counts())));
@@ -121,11 +121,20 @@ fn admit(cx: &Context, request: &LeaseRequest) -> CallResult<Vec<Result<Arc<Repl
 }
 
 /// Loads the share partitions. GROUP_ID_NOT_FOUND: the group has no offset in a partition.
-async fn open(cx: &Context, group: &str, replicas: Vec<Result<Arc<Replica>, ErrorCode>>) -> Vec<Opened> {
+async fn open(
+    cx: &Context,
+    request: &LeaseRequest,
+    replicas: Vec<Result<Arc<Replica>, ErrorCode>>,
+) -> Vec<Opened> {
+    let (group, leader) = (&request.group, &cx.node.services.share_leader);
     let mut partitions = Vec::from_iter(replicas.into_iter().map(|replica| {
         let queue =
             Some(replica?).filter(|it| it.is_queue_of(group)).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        cx.node.services.share_leader.leased_partition(group, queue)
+        match request.action {
+            // A purge that seeks ends with a count, so that the next poll finds the new offsets.
+            LeaseAction::Count => leader.checked_leased_partition(group, queue),
+            _ => leader.leased_partition(group, queue),
+        }
     }));
     let deadline = Instant::now() + PATIENCE;
     for opened in &mut partitions {
@@ -169,15 +178,15 @@ fn scheduled(cx: &Context, at: TopicPartition, end: Offset) -> Result<(i64, i64)
 /// All acceptances become part of one write.
 async fn change(
     partition: &LeasedPartition,
-    changes: Vec<(LeaseReceipt, LeaseChange)>,
+    changes: &[(LeaseReceipt, LeaseChange)],
 ) -> Result<Vec<i16>, ErrorCode> {
     if changes.len() > MAX_RECORDS
         || changes.iter().any(|(receipt, _)| receipt.partition != partition.index())
     {
         return Err(ErrorCode::InvalidRequest);
     }
-    let staged =
-        Vec::from_iter(changes.into_iter().map(|(LeaseReceipt { offset, epoch, holder, .. }, change)| {
+    let staged = Vec::from_iter(changes.iter().copied().map(
+        |(LeaseReceipt { offset, epoch, holder, .. }, change)| {
             match change {
                 LeaseChange::Accept => {
                     partition.accept(&holder_name(holder), offset, LeaderEpoch(epoch)).map(Some)
@@ -186,7 +195,8 @@ async fn change(
                     .end_in(&holder_name(holder), offset, LeaderEpoch(epoch), lease_duration(ms)?)
                     .map(|()| None),
             }
-        }));
+        },
+    ));
     let mut codes = vec![];
     for staged in staged {
         codes.push(code_of(match staged {
