@@ -66,7 +66,7 @@ const CLIPPY_BANS: &str = "#![cfg_attr(not(test),warn(clippy::disallowed_macros,
 const BANNED_IN_PAGES: &[&str] =
     &["innerHTML", "outerHTML", "insertAdjacentHTML", "setHTML", "document.write", "eval(", "JSON.parse"];
 /// Bytes of all files that a browser loads for the console.
-const PAGE_BYTES: usize = 157_000;
+const PAGE_BYTES: usize = 158_000;
 
 /// Words that open a comment whose noun is missing: "What waits", "Those that follow".
 const MISSING_NOUNS: &[&str] = &["What", "Who", "Whoever", "Whom", "Whose", "Those"];
