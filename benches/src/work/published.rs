@@ -48,6 +48,7 @@ const ROUNDS: &[(&str, usize)] = &[
     ("sqs-delivery", 1),
     ("sqs-idle", 1),
     ("sqs-batches-1k", 1),
+    ("sqs-fifo", 1),
     ("zones-many-producers", 1),
     ("zones-16k", HEADLINE),
     ("zones-256k", 1),
