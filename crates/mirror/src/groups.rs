@@ -156,7 +156,8 @@ impl Mirror {
         logs: &LogRanges,
         findings: &mut SyncFindings,
     ) -> MirrorResult<SourceProgress> {
-        let (definition, mut progress) = (self.definition()?, SourceProgress::default());
+        let (definition, partitions) = (self.definition()?, btree_set(logs.keys().copied()));
+        let mut progress = SourceProgress { partitions, ..SourceProgress::default() };
         for SourceGroup { listed, offsets } in groups {
             let (group, is_share) = (&listed.group, listed.is_share());
             let offsets = match offsets {

@@ -40,8 +40,10 @@ pub(super) type PositionChanges = BTreeMap<PositionKey, PositionChange>;
 pub(super) struct SourceProgress {
     pub positions: BTreeMap<PositionKey, GroupPosition>,
     /// The groups for which their coordinator has answered, each with whether it is a share group. They have no other
-    /// positions.
+    /// positions in `partitions`.
     pub complete: BTreeSet<(String, bool)>,
+    /// The partitions whose positions were read. One that had no leader here is missing, but may have one by now.
+    pub partitions: BTreeSet<TopicPartition>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +62,15 @@ pub(super) struct Plan {
     pub changes: PositionChanges,
     /// The groups that keep progress of their own.
     pub kept: BTreeSet<String>,
+}
+
+impl SourceProgress {
+    /// Whether the source is known to have no such position.
+    fn lacks(&self, key: &PositionKey) -> bool {
+        !self.positions.contains_key(key)
+            && self.partitions.contains(&key.at)
+            && self.complete.contains(&(key.group.clone(), key.is_share))
+    }
 }
 
 impl LocalPosition {
@@ -123,9 +134,7 @@ impl Plan {
         // A group that has moved here also needs the offsets of its idle partitions.
         let moved = btree_set(followed().filter(|(_, own)| !own.is_copy()).map(|(key, _)| &key.group));
         for (key, own) in followed().filter(|(_, own)| own.last_copy.is_some()) {
-            if !source.positions.contains_key(key)
-                && source.complete.contains(&(key.group.clone(), key.is_share))
-            {
+            if source.lacks(key) {
                 let is_removed = own.merge_with(None) == MergeStep::Follow
                     && (own.is_superseded() || !moved.contains(&key.group));
                 plan.changes.insert(
@@ -230,9 +239,15 @@ mod tests {
         [(key().at, 2..100)].into()
     }
 
+    /// The source has answered for the group, in the partition of [`key`].
+    fn answered() -> SourceProgress {
+        let (complete, partitions) = ([("g".into(), false)].into(), [key().at].into());
+        SourceProgress { positions: BTreeMap::new(), complete, partitions }
+    }
+
     fn change(source: Option<Offset>, safe: Option<Offset>, own: Own) -> Option<PositionChange> {
         let keyed = |offset: Option<Offset>| BTreeMap::from_iter(offset.map(|offset| (key(), at(offset))));
-        let source = SourceProgress { positions: keyed(source), complete: [("g".into(), false)].into() };
+        let source = SourceProgress { positions: keyed(source), ..answered() };
         Plan::new(&source, &keyed(safe), &local(own), &logs()).changes.remove(&key())
     }
 
@@ -280,7 +295,15 @@ mod tests {
     #[test]
     fn a_group_without_an_answer_keeps_its_offsets() {
         let own = local(Some((5, Some(Copied(5)))));
-        assert!(Plan::new(&SourceProgress::default(), &SafeOffsets::new(), &own, &logs()).changes.is_empty());
+        let source = SourceProgress { complete: BTreeSet::new(), ..answered() };
+        assert!(Plan::new(&source, &SafeOffsets::new(), &own, &logs()).changes.is_empty());
+    }
+
+    #[test]
+    fn a_partition_whose_leader_returns_during_a_pass_keeps_its_offsets() {
+        let own = local(Some((5, Some(Copied(5)))));
+        let source = SourceProgress { partitions: BTreeSet::new(), ..answered() };
+        assert!(Plan::new(&source, &SafeOffsets::new(), &own, &logs()).changes.is_empty());
     }
 
     #[test]
@@ -289,9 +312,8 @@ mod tests {
         let busy = PositionKey { at: TopicPartition { partition: 1, ..key().at }, ..key() };
         logs.insert(busy.at, 0..100);
         own.insert(busy, LocalPosition { offset: 9, ..own[&key()].clone() });
-        let source = SourceProgress { complete: [("g".into(), false)].into(), ..SourceProgress::default() };
         assert_eq!(
-            Plan::new(&source, &SafeOffsets::new(), &own, &logs).changes.remove(&key()),
+            Plan::new(&answered(), &SafeOffsets::new(), &own, &logs).changes.remove(&key()),
             remember(None)
         );
     }
