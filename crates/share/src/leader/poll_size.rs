@@ -2,8 +2,10 @@
 //! acknowledgements without sending them.
 //!
 //! The first poll has one record. Later ones have as many as the member finishes in a second, or more while that raises
-//! its rate, as with a thread pool or a bulk write.
+//! its rate, as with a thread pool or a bulk write. Two measures show that: the speed-up over a single job, which is
+//! quick, and the gain over recent smaller polls, which also holds if the durations of jobs vary widely.
 
+use std::collections::VecDeque;
 use tokio::time::Instant;
 
 /// A member that asks for at most so many records has chosen small polls itself.
@@ -12,6 +14,9 @@ const SMALL_POLL: i32 = 10;
 const TARGET_SECONDS: f64 = 1.0;
 /// The most that a poll exceeds the previous one by, and its duration that of a single record.
 const MAX_FACTOR: f64 = 8.0;
+/// The same for growth by the gain over smaller polls, which can be noise.
+const MAX_GAIN_FACTOR: f64 = 3.0;
+const RECENT_POLLS: usize = 32;
 
 #[derive(Default)]
 pub(super) struct PollSize {
@@ -19,6 +24,8 @@ pub(super) struct PollSize {
     /// The estimated duration of a poll with one record, in seconds.
     single: Option<f64>,
     running: Option<RunningPoll>,
+    /// The records and the seconds of the last polls, the newest first.
+    recent: VecDeque<(f64, f64)>,
 }
 
 /// Acknowledgements count towards the oldest poll. Later polls are not measured until it ends.
@@ -64,7 +71,29 @@ impl PollSize {
         let speed_up = records * single / seconds;
         let gainful = if records > 1.0 { speed_up.powi(3).min(MAX_FACTOR * speed_up) } else { 2.0 };
         let timely = records * TARGET_SECONDS / seconds;
-        self.limit = timely.max(gainful).min(MAX_FACTOR * records) as i32;
+        self.recent.truncate(RECENT_POLLS - 1);
+        self.recent.push_front((records, seconds));
+        self.limit = timely.max(gainful).max(self.size_by_gain(records)).min(MAX_FACTOR * records) as i32;
+    }
+
+    /// Compares polls of about this size with the next smaller ones. The size halves if their rates are equal, and
+    /// grows from a gain of about a quarter on.
+    fn size_by_gain(&mut self, records: f64) -> f64 {
+        let sizes = self.recent.iter().map(|(size, _)| *size);
+        let Some(smaller) = sizes.filter(|size| *size <= records / 2.0).reduce(f64::max) else { return 0.0 };
+        let gain = self.rate_between(records / 2.0, f64::MAX) / self.rate_between(smaller / 2.0, smaller);
+        if gain > 2.0 * records / smaller {
+            // No size explains that much. The jobs have become faster, as after an outage of their database.
+            self.recent.truncate(1);
+            return 0.0;
+        }
+        (records * (gain.powi(3) / 2.0).min(MAX_GAIN_FACTOR)).round()
+    }
+
+    /// The records per second in the recent polls that had more than `least` records, and up to `most`.
+    fn rate_between(&self, least: f64, most: f64) -> f64 {
+        let polls = self.recent.iter().filter(|(size, _)| least < *size && *size <= most);
+        polls.clone().map(|(size, _)| size).sum::<f64>() / polls.map(|(_, seconds)| seconds).sum::<f64>()
     }
 }
 
@@ -114,6 +143,26 @@ mod tests {
             let rate = relative_rate(|jobs| (jobs / threads).ceil() * job);
             assert!(rate > 0.88, "{rate} with {threads} threads and jobs of {job} s");
         }
+    }
+
+    #[test]
+    fn a_thread_pool_keeps_its_rate_if_larger_polls_wait_for_slower_jobs() {
+        let rate = relative_rate(|jobs| 0.5 * jobs.sqrt());
+        assert!(rate > 0.88, "{rate}");
+    }
+
+    #[test]
+    fn a_bulk_writer_keeps_full_polls_when_its_writes_slow_down() {
+        let mut size = PollSize::default();
+        polls(&mut size, 5, |_| 0.1);
+        assert_eq!(polls(&mut size, 10, |_| 2.0)[5..], [MAX_RECORDS; 5]);
+    }
+
+    #[test]
+    fn the_end_of_an_outage_is_no_gain_of_larger_polls() {
+        let mut size = PollSize::default();
+        polls(&mut size, 10, |jobs| 10.0 * jobs);
+        assert!(polls(&mut size, 12, |jobs| 0.01 + 0.2 * jobs).into_iter().all(|jobs| jobs <= 32));
     }
 
     #[test]
