@@ -81,6 +81,15 @@ def policies(failed: Queue) -> tuple[Queue, Queue]:
     return jobs, mails
 
 
+def interrupted_creation() -> None:
+    """The group has its policy before the topic exists. A concurrent CreateQueue finds the same state."""
+    policy = redrive_policy("failed", 3)
+    create(sqs, "halfway", RedrivePolicy=policy)
+    drave("topic delete delay.sqs.halfway halfway --yes")
+    catch_up(sqs)
+    create(sqs, "halfway", RedrivePolicy=policy).delete_queue()
+
+
 def dead_letters(jobs: Queue, mails: Queue, failed: Queue) -> None:
     sent = jobs.send_message(MessageBody="job", MessageAttributes=ATTRIBUTES)
     mails.send_message(MessageBody="mail")
@@ -146,6 +155,7 @@ def main() -> None:
     size()
     tags()
     failed = create(sqs, "failed")
+    interrupted_creation()
     jobs, mails = policies(failed)
     dead_letters(jobs, mails, failed)
     move_tasks(mails, failed)

@@ -108,7 +108,6 @@ impl QueuePlan {
                 "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
             )));
         }
-        refuse_override_of_policy(&group, options)?;
         // Every earlier run of this command has set a dead-letter topic.
         let is_new = group.own(DEAD_LETTER_TOPIC).is_none() && !has_started(cluster, &options.group).await;
         plan_group(&mut group, options, &name, level);
@@ -136,6 +135,21 @@ impl QueuePlan {
             can_retry_long: level >= LONG_TIMES_SINCE,
             warnings,
         })
+    }
+
+    /// The group's redrive policy would take precedence over these options, or be left half changed.
+    pub fn refuse_override_of_policy(&self, options: &QueueSpec) -> Result<(), QueuePlanError> {
+        let (group, named) = (&self.group, options.dead_letter_topic.as_deref());
+        let changes_topic = named.is_some() && named != group.own(DEAD_LETTER_TOPIC);
+        let changes_retries = options.attempts.is_some() || options.retry_for.is_some();
+        if group.own(MAX_RECEIVES).is_none() || !(changes_topic || changes_retries) {
+            return Ok(());
+        }
+        Err(QueuePlanError::Refused(format!(
+            "the RedrivePolicy of group {} sets its attempts and its dead-letter queue: change or remove it with \
+             SetQueueAttributes",
+            group.name
+        )))
     }
 
     /// The queue comes last, so that an interruption leaves no queue that drops failed jobs.
@@ -196,21 +210,6 @@ async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Resul
         )));
     }
     Ok(())
-}
-
-/// The redrive policy would take precedence over these options, or be left half changed.
-fn refuse_override_of_policy(group: &PlannedResource, options: &QueueSpec) -> Result<(), QueuePlanError> {
-    let named = options.dead_letter_topic.as_deref();
-    let changes_topic = named.is_some() && named != group.own(DEAD_LETTER_TOPIC);
-    let changes_retries = options.attempts.is_some() || options.retry_for.is_some();
-    if group.own(MAX_RECEIVES).is_none() || !(changes_topic || changes_retries) {
-        return Ok(());
-    }
-    Err(QueuePlanError::Refused(format!(
-        "the RedrivePolicy of group {} sets its attempts and its dead-letter queue: change or remove it with \
-         SetQueueAttributes",
-        group.name
-    )))
 }
 
 /// In doubt it has, so that the group keeps its behaviour.

@@ -130,6 +130,7 @@ async fn create(
     let mut may_offer = !options.yes;
     for _ in 0..MAX_PLANS {
         let plan = QueuePlan::prepare(cluster, &options.spec()).await?;
+        plan.refuse_override_of_policy(&options.spec())?;
         let retries = QueueRetries::of(&plan.group, plan.can_retry_long);
         if let Some(question) = retries.offer().filter(|_| std::mem::take(&mut may_offer))
             && screen.offer(&question)?
