@@ -127,6 +127,14 @@ impl SharePartition {
         }
     }
 
+    /// Once the cluster can store leases, a complete state adds those that began before.
+    pub(crate) fn set_leases_storable(&mut self, are_storable: bool) {
+        if std::mem::replace(&mut self.leases.are_unstored, !are_storable) && are_storable {
+            self.writes.replace_from = Some(self.writes.next);
+            self.writes.request();
+        }
+    }
+
     /// All changes that the share coordinator may lack, from a leader that has lost the partition.
     pub(crate) fn last_write(&mut self, now: Mono) -> Option<ShareWrite> {
         self.writes.in_flight.into_iter().for_each(|write| self.write_postponed(write, now));

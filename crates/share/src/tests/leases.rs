@@ -3,7 +3,7 @@
 use super::saved::SavedState;
 use crate::*;
 use common::testing::START;
-use common::types::{Now, Offset, ShareState};
+use common::types::{Now, Offset, ShareLeases, ShareState};
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -97,6 +97,20 @@ fn a_crash_forgets_only_the_leases_of_the_last_second() {
     queue.wait(SECOND);
     assert_eq!(queue.receive("c", HOUR), [(0, 2)]);
     assert_eq!(queue.partition.leases.first_deliveries(OffsetRange::single(0))[0].1, Some(START.wall));
+}
+
+#[test]
+fn a_lease_from_before_the_upgrade_is_stored_after_it() {
+    let mut queue = Queue::new(5, 1);
+    queue.partition.set_leases_storable(false);
+    assert_eq!(queue.receive("a", HOUR), [(0, 1)]);
+    queue.wait(SECOND);
+    queue.saved.leases = ShareLeases::default();
+
+    queue.partition.set_leases_storable(true);
+    queue.wait(Duration::ZERO);
+    queue.elect();
+    assert_eq!(queue.receive("b", HOUR), []);
 }
 
 #[test]

@@ -194,6 +194,7 @@ impl LedPartition {
         state.set_leases_in_use(kept_until.is_some() && store.stores_leases());
         if state.has_leases || kept_until.is_some() {
             state.leases.clock = self.clock.now();
+            state.set_leases_storable(store.stores_leases());
         }
         let write = state.next_write(now).map(|write| DueWrite::of(state, write));
         if !is_writing && write.is_none() && !state.has_changes() {
