@@ -18,7 +18,7 @@ use common::seam;
 use common::types::{
     ErrorCode, GivenUpRange, LeaderEpoch, Offset, RedriveSource, SharePartitionKey, TopicPartition,
 };
-use config::{CompressionType, GroupDeadLetters, is_queue};
+use config::{CompressionType, GroupDeadLetters, MAX_RECEIVES, is_queue};
 use futures_util::future::{BoxFuture, FutureExt};
 use host::configs;
 use host::copy_permission::CopySetting;
@@ -225,7 +225,10 @@ impl DeadLetterProducer {
         let prefix = config.dead_letter_topics.name_prefix.as_deref().unwrap_or_default();
         let is_for_sqs = image.configs.has_dead_letter_queue(&key.group);
         if !is_for_sqs && !topic.starts_with(prefix) {
-            return Err(format!("topic {topic}: its name does not begin with {prefix}"));
+            return Err(match image.configs.get(&ConfigResource::group(&key.group), MAX_RECEIVES) {
+                Some(_) => format!("queue {topic}, which its RedrivePolicy names, does not exist"),
+                None => format!("topic {topic}: its name does not begin with {prefix}"),
+            });
         }
         let source =
             image.topics.by_id(key.partition.topic).ok_or("the source topic no longer exists")?.clone();
