@@ -90,6 +90,13 @@ def interrupted_creation() -> None:
     create(sqs, "halfway", RedrivePolicy=policy).delete_queue()
 
 
+def creation_during_deletion() -> None:
+    """The DeleteQueue of the previous queue has removed the group of the new one."""
+    drave("topic create reborn -p 1 -c drave.queue.groups=reborn -c max.message.bytes=1114112")
+    catch_up(sqs)
+    create(sqs, "reborn").delete_queue()
+
+
 def dead_letters(jobs: Queue, mails: Queue, failed: Queue) -> None:
     sent = jobs.send_message(MessageBody="job", MessageAttributes=ATTRIBUTES)
     mails.send_message(MessageBody="mail")
@@ -156,6 +163,7 @@ def main() -> None:
     tags()
     failed = create(sqs, "failed")
     interrupted_creation()
+    creation_during_deletion()
     jobs, mails = policies(failed)
     dead_letters(jobs, mails, failed)
     move_tasks(mails, failed)

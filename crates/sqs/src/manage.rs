@@ -124,13 +124,17 @@ async fn try_create(
         return taken(&format!("topic {name} exists and is no queue, and a queue would delete its records"));
     }
     if plan.queue.exists {
-        let is_same =
-            plan.queue.own(QUEUE_GROUPS) == Some(name) && plan.group.own(DEAD_LETTER_TOPIC).is_some();
-        return if is_same {
-            Ok(true)
-        } else {
-            taken(&format!("queue {name} exists, and has no share group"))
-        };
+        let lists_group = plan.queue.own(QUEUE_GROUPS) == Some(name);
+        if lists_group && plan.group.own(DEAD_LETTER_TOPIC).is_some() {
+            return Ok(true);
+        }
+        // DeleteQueue removes the group last, and thus also that of a queue which CreateQueue has just made anew.
+        let size = spec.max_message_bytes.map(|bytes| bytes.to_string());
+        let has_lost_group =
+            !plan.group.has_own_settings() && plan.queue.own("max.message.bytes") == size.as_deref();
+        if !(lists_group && has_lost_group) {
+            return taken(&format!("queue {name} exists, and has no share group"));
+        }
     }
     let dead_letter_queue = settings.iter().find(|(key, _)| *key == DEAD_LETTER_TOPIC).map(|(_, name)| name);
     let dead_letters = dead_letter_queue.or(spec.dead_letter_topic.as_ref()).map(String::as_str);
