@@ -80,6 +80,23 @@ async fn load(services: &Services, replica: &Arc<Replica>) -> Result<(), ErrorCo
     if replica.is_read_only() {
         return Err(ErrorCode::PolicyViolation);
     }
-    let budget = || Arc::new(FifoIdBudget::new(services.broker.config.topics.max_fifo_ids));
+    let budget = || Arc::new(FifoIdBudget::new(max_ids(&services.broker.config, config::available_memory())));
     load_fifo_ids(replica, services.queues.fifo_ids.get_or_init(budget), services.broker.clock.now()).await
+}
+
+/// Fits the default into a quarter of the broker's `memory`, at up to 120 bytes per id.
+fn max_ids(config: &config::BrokerConfig, memory: usize) -> usize {
+    let limit = config.topics.max_fifo_ids;
+    if config.is_set("drave.fifo.broker.max.ids") { limit } else { limit.min(memory / 4 / 120) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_limit_of_ids_follows_a_small_memory_limit() {
+        let limits = [256 << 20, 4 << 30].map(|memory| max_ids(&config::BrokerConfig::default(), memory));
+        assert_eq!(limits, [559_240, 4_000_000]);
+    }
 }

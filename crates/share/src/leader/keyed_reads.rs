@@ -34,9 +34,14 @@ pub struct OrderResources {
 
 impl Default for OrderResources {
     fn default() -> OrderResources {
-        let (indexes, caches) = (OrderBudget::new(INDEX_BYTES), OrderBudget::new(CACHE_BYTES));
+        let [indexes, caches] = budgets(config::available_memory()).map(OrderBudget::new);
         OrderResources { indexes, caches, hasher: RandomState::new() }
     }
+}
+
+/// The bytes for indexes and for caches on a broker with so much memory.
+pub(super) fn budgets(memory: usize) -> [usize; 2] {
+    [INDEX_BYTES.min(memory / 4), CACHE_BYTES.min(memory / 8)]
 }
 
 /// The keys of consecutive batches.

@@ -1,6 +1,6 @@
 //! The keys of batches, and batches with only some of their records.
 
-use crate::leader::keyed_reads::ScannedKeys;
+use crate::leader::keyed_reads::{ScannedKeys, budgets};
 use crate::leader::rebuilt::{BatchCache, DecodedBatch};
 use crate::{HashedKey, OffsetRange, OrderBudget};
 use bytes::Bytes;
@@ -120,4 +120,9 @@ fn a_cache_keeps_its_highest_batches_within_the_budget() {
     cache.remove_below(8);
     other.insert(decoded(0));
     assert!(other.get(0).is_some());
+}
+
+#[test]
+fn the_budgets_follow_a_small_memory_limit() {
+    assert_eq!([256 << 20, 4 << 30].map(budgets), [[64 << 20, 32 << 20], [192 << 20, 64 << 20]]);
 }
