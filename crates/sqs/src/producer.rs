@@ -13,7 +13,7 @@ use storage::producers::LONG_LIVED_PRODUCER;
 use storage::sync::Mutex;
 
 /// The first id of these producers, and the number of such ids, which are drawn at random. No cluster allocates them,
-/// restores use higher ones, and they expire as usual.
+/// restores use higher ones, and they expire as usual. A leader relies on each having only one batch in flight.
 const FIRST_ID: i64 = LONG_LIVED_PRODUCER >> 2;
 /// The default of `producer.id.expiration.ms`. A partition would remember the earlier producers beside new ones.
 const MAX_IDLE: Duration = Duration::from_hours(24);

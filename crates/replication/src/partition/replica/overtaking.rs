@@ -24,6 +24,8 @@ const MAX_REQUEST_AGE: Duration = Duration::from_secs(300);
 const DELETED_TOPIC_MEMORY: Duration = Duration::from_secs(300).saturating_add(MAX_REQUEST_AGE);
 /// About 6 MB for the whole broker.
 const MAX_REFUSALS: usize = 50_000;
+/// Allocated producer ids are below it. From here on, they belong to the SQS listener, to restores and to schedules.
+const FIRST_OWN_PRODUCER: i64 = LONG_LIVED_PRODUCER >> 2;
 const RETRY_IN_ORDER: &str =
     "an earlier batch of this producer may be missing: retry the unacknowledged batches in order";
 
@@ -147,9 +149,9 @@ impl Refusals {
     }
 }
 
-/// Whether the producer numbers its batches, and may have several in flight. Schedules send one at a time.
+/// Whether the producer numbers its batches, and may have several in flight. Drave's own ones send one at a time.
 fn may_pipeline(batch: &BatchHeader) -> bool {
-    (0..LONG_LIVED_PRODUCER).contains(&batch.producer_id) && batch.base_sequence >= 0
+    (0..FIRST_OWN_PRODUCER).contains(&batch.producer_id) && batch.base_sequence >= 0
 }
 
 /// Lists the final errors, so that a new reason for a refusal is safe by default.

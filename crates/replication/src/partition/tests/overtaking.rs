@@ -126,6 +126,15 @@ fn a_new_leader_has_an_unknown_producer_retry_in_order() {
     }
 }
 
+/// It has no other batch in flight, and cannot begin a new epoch while its first attempt may be stored.
+#[test]
+fn a_new_leader_admits_an_expired_producer_of_the_sqs_listener() {
+    let [leader, _] = Leader::both(1);
+    let append = ProducerAppend::one(numbered(1 << 60, 40), Acks::All);
+    let results = leader.life.replica(TOPIC).append_batches(&append, NOW, &mut Default::default());
+    assert!(results[0].is_ok());
+}
+
 #[test]
 fn a_refusal_without_a_replica_counts_even_after_the_table_was_full() {
     for (leader, others) in Leader::both(0).into_iter().zip([0, 50_000]) {
