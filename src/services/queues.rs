@@ -200,9 +200,10 @@ async fn delete_finished_in(
     replica: Arc<Replica>,
 ) -> Option<(ObservedQueue, Vec<String>)> {
     let (epoch, groups) = (replica.published_offsets().leader_epoch, replica.queue().groups());
-    let (mut progress, mut absent) = (vec![], vec![]);
+    let (mut progress, mut absent, mut is_answered) = (vec![], vec![], true);
     for group in &groups {
         let answer = progress_of(services, group, &replica).await;
+        is_answered &= answer.is_some();
         absent.extend((answer == Some(None)).then(|| group.clone()));
         let known = answer.flatten();
         progress.push((known, completed_count(services, group, &replica, known).await, group));
@@ -236,14 +237,11 @@ async fn delete_finished_in(
     let bytes_from = if retained.is_some() { deletable } else { records_from };
     let completed = completed.min(offsets.high_watermark).max(records_from);
     let position = position_of(&replica, bytes_from).await;
-    replica.queue().set_backlog(QueueBacklog {
-        epoch,
-        finished,
-        records_from,
-        completed,
-        bytes_from,
-        position,
-    });
+    // Without a response, the whole log counts. That of a FIFO queue has five minutes of finished records.
+    if is_answered || !replica.fifo().is_enabled() {
+        let backlog = QueueBacklog { epoch, finished, records_from, completed, bytes_from, position };
+        replica.queue().set_backlog(backlog);
+    }
     let queue = ObservedQueue {
         topic: replica.topic().clone(),
         partition: replica.id().partition,

@@ -55,6 +55,12 @@ pub(crate) async fn append_deduplicated(
     batch: &Bytes,
 ) -> Result<AppendOutcome, AppendRejected> {
     load(services, replica).await?;
+    // A new leader counts the finished records too, until their groups respond. The listener waits after this error.
+    if replica.queue().backlog().epoch != replica.published_offsets().leader_epoch
+        && replica.queue().is_full()
+    {
+        return Err(ErrorCode::CoordinatorLoadInProgress.into());
+    }
     // A load can take seconds, which must not shorten the five minutes.
     let now = services.broker.clock.now();
     match replica.append_deduplicated(batch, now, &mut UnsentAppends::default()) {

@@ -183,6 +183,20 @@ fn senders_are_throttled_at_the_limit_of_ids_and_status_says_so() {
     assert_eq!(stored(&user.address), Vec::from_iter((0..11).map(|number| (0, number))));
 }
 
+#[test]
+fn deleted_messages_do_not_fill_the_queue_of_a_new_leader() {
+    let mut sqs = SqsCluster::start(Cluster::prepared(&[BOTH], &[]));
+    let client = create(&sqs);
+    drave(&sqs.cluster.bootstrap(), &format!("topic set {QUEUE} drave.queue.max.records=2")).ok();
+    for number in 0..3 {
+        client.insist(&mut 0, "SendMessage", &job(0, number));
+        next_job(&client);
+    }
+    sqs.cluster.node(1).terminate();
+    sqs.cluster.node(1).restart();
+    client.ask(1, "SendMessage", job(0, 3)).unwrap();
+}
+
 /// Ends the threads of a test, also if it fails.
 struct Stopper<'a>(&'a AtomicBool);
 
