@@ -260,10 +260,8 @@ pub async fn purge(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
     let names = own_topics(call, &queue).await?;
     call.require_on_group(Operation::Read, &queue.group)?;
     if queue.is_fifo() {
-        let skipped = queue.clone();
-        call.administer(async move |cluster| skip_all(cluster, &skipped).await).await?;
-        // The count makes the leader notice the new offsets.
-        return attributes::count(call, &queue, LeaseAction::Count).await.map(drop);
+        // The queue deletes the skipped messages once their ids have expired. The next leader needs them until then.
+        return attributes::count(call, &queue, LeaseAction::Purge).await.map(drop);
     }
     call.administer(async move |cluster| {
         let mut starts = BTreeMap::new();
@@ -274,20 +272,6 @@ pub async fn purge(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
         cancel_redrives(cluster, &queue, starts).await
     })
     .await
-}
-
-/// A FIFO queue deletes the skipped messages once their ids have expired. The next leader needs them until then.
-async fn skip_all(cluster: &mut ClusterClient, queue: &SqsQueue) -> SqsResult<()> {
-    let mut ends = BTreeMap::new();
-    for topic in cluster.topics(&[queue.name().to_owned()]).await? {
-        ends = cluster.offsets(&topic.leaders()?, OffsetAt::End).await?;
-    }
-    cluster.set_shared_offsets(&queue.group, &ends).await.map_err(|error| match error.code() {
-        Some(ErrorCode::NonEmptyGroup) => SqsCode::UnsupportedOperation.because(
-            "cannot purge a FIFO queue while it has share consumers: stop them, and repeat the request",
-        ),
-        _ => error.into(),
-    })
 }
 
 /// Redriven messages come from their dead letters, until the group's offsets are reset to the queue's new `starts`.

@@ -16,7 +16,9 @@ use metadata::change::Operation;
 use metadata::features;
 use replication::partition::replica::Replica;
 use share::AcquireMode;
-use share::leader::{DeliveredBatches, DeliveredRecords, FetchRoom, LeasedPartition, ShareLog, ShareSession};
+use share::leader::{
+    DeliveredBatches, DeliveredRecords, FetchRoom, LeasedPartition, ShareLog, ShareSession, WriteOutcome,
+};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchBuilder, MAX_DECOMPRESSED_BYTES, Records, batches, records};
@@ -43,14 +45,14 @@ pub(in crate::api) async fn serve(
     match request.action {
         LeaseAction::Acquire { holder, max_records, duration_ms } => {
             let mut acquisition = Acquisition::new(cx, group, holder, max_records, duration_ms)?;
-            for partition in open(cx, &request, replicas).await {
+            for partition in open(cx, group, replicas).await {
                 let taken = async { acquisition.take_from(&partition?).await };
                 response.errors.push(code_of(taken.await));
             }
             batch = acquisition.finish(cx, &mut response)?;
         }
         LeaseAction::Wait { max_ms } => {
-            let partitions = open(cx, &request, replicas).await;
+            let partitions = open(cx, group, replicas).await;
             // After a failure, the caller looks up the leaders again.
             if let Ok(all) = partitions.iter().map(Result::as_ref).collect::<Result<Vec<_>, _>>() {
                 let holder =
@@ -60,16 +62,25 @@ pub(in crate::api) async fn serve(
             }
             response.errors = partitions.into_iter().map(|partition| code_of(partition.map(drop))).collect();
         }
-        LeaseAction::Change(ref changes) => {
+        LeaseAction::Change(changes) => {
             let partition =
-                open(cx, &request, replicas).await.into_iter().next().ok_or(ErrorCode::InvalidRequest)??;
+                open(cx, group, replicas).await.into_iter().next().ok_or(ErrorCode::InvalidRequest)??;
             response.errors = change(&partition, changes).await?;
         }
         LeaseAction::Count => {
-            open(cx, &request, replicas)
+            open(cx, group, replicas)
                 .await
                 .into_iter()
                 .for_each(|it| add_counts(&mut response, it.and_then(|it| it.counts())));
+        }
+        LeaseAction::Purge => {
+            for partition in open(cx, group, replicas).await {
+                let purged = async {
+                    let partition = partition?;
+                    stored(partition.purge()?).await
+                };
+                response.errors.push(code_of(purged.await));
+            }
         }
         LeaseAction::CountScheduled => {
             for replica in replicas {
@@ -121,20 +132,11 @@ fn admit(cx: &Context, request: &LeaseRequest) -> CallResult<Vec<Result<Arc<Repl
 }
 
 /// Loads the share partitions. GROUP_ID_NOT_FOUND: the group has no offset in a partition.
-async fn open(
-    cx: &Context,
-    request: &LeaseRequest,
-    replicas: Vec<Result<Arc<Replica>, ErrorCode>>,
-) -> Vec<Opened> {
-    let (group, leader) = (&request.group, &cx.node.services.share_leader);
+async fn open(cx: &Context, group: &str, replicas: Vec<Result<Arc<Replica>, ErrorCode>>) -> Vec<Opened> {
     let mut partitions = Vec::from_iter(replicas.into_iter().map(|replica| {
         let queue =
             Some(replica?).filter(|it| it.is_queue_of(group)).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        match request.action {
-            // A purge that seeks ends with a count, so that the next poll finds the new offsets.
-            LeaseAction::Count => leader.checked_leased_partition(group, queue),
-            _ => leader.leased_partition(group, queue),
-        }
+        cx.node.services.share_leader.leased_partition(group, queue)
     }));
     let deadline = Instant::now() + PATIENCE;
     for opened in &mut partitions {
@@ -178,15 +180,15 @@ fn scheduled(cx: &Context, at: TopicPartition, end: Offset) -> Result<(i64, i64)
 /// All acceptances become part of one write.
 async fn change(
     partition: &LeasedPartition,
-    changes: &[(LeaseReceipt, LeaseChange)],
+    changes: Vec<(LeaseReceipt, LeaseChange)>,
 ) -> Result<Vec<i16>, ErrorCode> {
     if changes.len() > MAX_RECORDS
         || changes.iter().any(|(receipt, _)| receipt.partition != partition.index())
     {
         return Err(ErrorCode::InvalidRequest);
     }
-    let staged = Vec::from_iter(changes.iter().copied().map(
-        |(LeaseReceipt { offset, epoch, holder, .. }, change)| {
+    let staged =
+        Vec::from_iter(changes.into_iter().map(|(LeaseReceipt { offset, epoch, holder, .. }, change)| {
             match change {
                 LeaseChange::Accept => {
                     partition.accept(&holder_name(holder), offset, LeaderEpoch(epoch)).map(Some)
@@ -195,20 +197,23 @@ async fn change(
                     .end_in(&holder_name(holder), offset, LeaderEpoch(epoch), lease_duration(ms)?)
                     .map(|()| None),
             }
-        },
-    ));
+        }));
     let mut codes = vec![];
     for staged in staged {
         codes.push(code_of(match staged {
-            Ok(Some(written)) => match written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) {
-                // The group's offsets were reset, and the partition loads its new state.
-                Err(ErrorCode::InvalidRecordState) => Err(ErrorCode::CoordinatorLoadInProgress),
-                outcome => outcome.map(drop),
-            },
+            Ok(Some(written)) => stored(written).await,
             unwritten => unwritten.map(drop),
         }));
     }
     Ok(codes)
+}
+
+async fn stored(written: WriteOutcome) -> Result<(), ErrorCode> {
+    match written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) {
+        // The group's offsets were reset, and the partition loads its new state.
+        Err(ErrorCode::InvalidRecordState) => Err(ErrorCode::CoordinatorLoadInProgress),
+        outcome => outcome.map(drop),
+    }
 }
 
 /// The records of one response.

@@ -4,7 +4,7 @@ use super::SharePartition;
 use crate::delivery::{Delivery, DeliveryState, Saved};
 use crate::limits::ShareLimits;
 use crate::ranges::DeliveryRange;
-use common::types::{Mono, ShareState, ShareStateBatch, ShareStateChange};
+use common::types::{Mono, Offset, ShareState, ShareStateBatch, ShareStateChange};
 use std::time::Duration;
 
 /// The time between a failed write and the next one.
@@ -118,6 +118,16 @@ impl SharePartition {
             batches,
         };
         Some(ShareWrite { number, change: ShareStateChange { state, replaces, given_up } })
+    }
+
+    /// Skips the records below `end`, and leaves later ones as they are. Returns the write that stores this.
+    pub(crate) fn purge(&mut self, end: Offset) -> WriteNumber {
+        if end > self.ranges.start() {
+            self.skip_below(end);
+            self.skip_finished();
+        }
+        self.writes.request();
+        self.writes.next
     }
 
     /// While leases are in use, the next leader waits for [`SharePartition::last_write`].

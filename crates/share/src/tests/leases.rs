@@ -100,6 +100,20 @@ fn a_crash_forgets_only_the_leases_of_the_last_second() {
 }
 
 #[test]
+fn a_purge_never_moves_back_over_later_records() {
+    let mut queue = Queue::new(5, 3);
+    assert_eq!(queue.receive("a", HOUR), [(0, 1), (1, 1), (2, 1)]);
+    for end in [2, 1] {
+        queue.partition.purge(end);
+        queue.wait(SECOND);
+    }
+    queue.elect();
+    assert_eq!(queue.receive("b", HOUR), []);
+    queue.wait(2 * HOUR);
+    assert_eq!(queue.receive("b", HOUR), [(2, 2)]);
+}
+
+#[test]
 fn a_lease_from_before_the_upgrade_is_stored_after_it() {
     let mut queue = Queue::new(5, 1);
     queue.partition.set_leases_storable(false);

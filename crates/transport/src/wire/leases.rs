@@ -30,6 +30,8 @@ pub enum LeaseAction {
     Count,
     /// Counts the pending records of a schedule topic.
     CountScheduled,
+    /// Skips all committed records without deleting them. For FIFO queues, so from `drave.version` 9.
+    Purge,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 
 use super::{DeliveredRecords, FetchOutcome, FetchRoom, LedPartition, WriteOutcome};
 use crate::leader::session::ShareSession;
-use crate::{OffsetRange, SharePartition};
+use crate::{OffsetRange, SharePartition, WriteNumber};
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, Wall};
 use replication::partition::changes::ChangeNotifier;
 use std::sync::Arc;
@@ -152,11 +152,25 @@ impl LeasedPartition {
         offset: Offset,
         epoch: LeaderEpoch,
     ) -> Result<WriteOutcome, ErrorCode> {
-        let led = &self.0;
         self.check_record(offset, epoch)?;
+        self.stage(|state| state.accept_leased(holder, offset, self.0.clock.mono()))
+    }
+
+    /// Skips all committed records. Unlike a seek, it never moves back over the records that arrive meanwhile.
+    pub fn purge(&self) -> Result<WriteOutcome, ErrorCode> {
+        self.0.check_leader()?;
+        let end = self.0.log.published().current().high_watermark;
+        self.stage(|state| Ok(state.purge(end)))
+    }
+
+    /// Makes a change, whose outcome is that of the write which `change` returns.
+    fn stage(
+        &self,
+        change: impl FnOnce(&mut SharePartition) -> Result<WriteNumber, ErrorCode>,
+    ) -> Result<WriteOutcome, ErrorCode> {
+        let led = &self.0;
         let mut inner = led.inner.lock();
-        let state = inner.state.loaded_mut().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
-        let write = state.accept_leased(holder, offset, led.clock.mono())?;
+        let write = change(inner.state.loaded_mut().ok_or(ErrorCode::CoordinatorLoadInProgress)?)?;
         let (outcome, written) = oneshot::channel();
         inner.acknowledged.push((write, None, outcome));
         led.wake_task_if_due(&inner);

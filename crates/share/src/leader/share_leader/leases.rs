@@ -17,16 +17,7 @@ impl ShareLeader {
         log: Arc<dyn ShareLog>,
     ) -> Result<LeasedPartition, ErrorCode> {
         let rejoined = self.loaded(group, log.partition()).as_ref().and_then(LeasedPartition::rejoined);
-        rejoined.map_or_else(|| self.checked_leased_partition(group, log), Ok)
-    }
-
-    /// Like [`ShareLeader::leased_partition`], but always checks whether the group's offsets were reset.
-    pub fn checked_leased_partition(
-        self: &Arc<Self>,
-        group: &str,
-        log: Arc<dyn ShareLog>,
-    ) -> Result<LeasedPartition, ErrorCode> {
-        self.join_without_session(group, log).map(LeasedPartition::joined)
+        rejoined.map_or_else(|| self.join_without_session(group, log).map(LeasedPartition::joined), Ok)
     }
 
     /// Stands for one request, whose locks last for `duration`. No member may have the name `holder`.
