@@ -17,6 +17,7 @@ const EXAMPLES: &[&str] = &[
     "drave group delete billing",
     "drave group prune --unused-for 1d --prefix web-",
     "drave queue create mails --group mailers --retry-for 6h",
+    "drave queue delete mails",
     "drave consume orders --from start --exit",
     "drave consume mails --share mailers",
     "echo 'alice:2 apples' | drave produce orders --separator :",
