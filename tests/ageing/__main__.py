@@ -30,7 +30,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("drave", type=Path, help="the binary")
     parser.add_argument("--only", nargs="+", choices=CHURNS, default=list(CHURNS), help="to find a cause of growth")
     parser.add_argument("--scale", type=float, default=1, help=f"multiplies the churn; at least {MIN_SCALE}")
-    parser.add_argument("--rounds", type=int, default=24, help=f"at least {MIN_ROUNDS}")
+    parser.add_argument("--rounds", type=int, default=72, help=f"at least {MIN_ROUNDS}")
     parser.add_argument("--port", type=int, default=18500, help="the first of 20 free ports")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes")
     arguments = parser.parse_args()
