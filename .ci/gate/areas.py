@@ -18,7 +18,7 @@ UNIT_TESTS = {
     "cli": r"drave-(cli|client) ",
     "quorum": r"drave-(raft|metadata|peer|placement)\b|base2histogram |drave \w+::balancer::",
     "replication": r"drave-(replication|sim)\b",
-    "storage": r"drave-storage\b",
+    "storage": r"drave-(crc32c|storage)\b",
     "protocol": r"drave-(common|config|host|net|transport) |drave(::counts|::bin/drave)? ",
     "packaging": r"drave::(compose|packaging) ",
     "ecosystem": r"drave-bench\b",

@@ -13,6 +13,7 @@ pub const PACKAGES: &[&str] = &[
     "crates/common",
     "crates/config",
     "crates/coordinator",
+    "crates/crc32c",
     "crates/credentials",
     "crates/host",
     "crates/metadata",
