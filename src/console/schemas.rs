@@ -1,7 +1,7 @@
 //! The registry with which the console decodes records.
 
 use super::decode_group_record;
-use cli::{ConsoleClient, RecordDecoder, registry_client};
+use cli::{ConsoleClient, ContentOrigin, RecordDecoder, registry_client};
 use common::btree::btree_set;
 use common::metrics::LogThrottle;
 use config::SchemaRegistrySettings;
@@ -27,7 +27,8 @@ pub struct ConsoleSchemas {
 pub enum TopicDecoder {
     None,
     GroupRecords,
-    Schemas(Arc<RecordDecoder>),
+    /// With the name of the topic.
+    Schemas(Arc<RecordDecoder>, String),
 }
 
 impl ConsoleSchemas {
@@ -54,14 +55,14 @@ impl ConsoleSchemas {
         self.external
             .clone()
             .or(self.has_built_in.then(Arc::default))
-            .map_or(TopicDecoder::None, TopicDecoder::Schemas)
+            .map_or(TopicDecoder::None, |decoder| TopicDecoder::Schemas(decoder, topic.into()))
     }
 }
 
 impl TopicDecoder {
     /// Reads the schemas of these records that are not known yet.
     pub async fn load<'a>(&self, cluster: &mut ConsoleClient, records: impl Iterator<Item = Record<'a>>) {
-        let TopicDecoder::Schemas(decoder) = self else { return };
+        let TopicDecoder::Schemas(decoder, _) = self else { return };
         let ids = btree_set(
             records.flat_map(|it| RecordPart::BOTH.map(|part| framed(&it, part))).flatten().map(|it| it.id),
         );
@@ -81,13 +82,18 @@ impl TopicDecoder {
             TopicDecoder::GroupRecords => {
                 decode_group_record(record.key?, record.value)?.into_iter().nth(part as usize).map(Ok)
             }
-            TopicDecoder::Schemas(decoder) => Some(decoder.decode(framed(record, part)?)),
+            TopicDecoder::Schemas(decoder, _) => Some(decoder.decode(framed(record, part)?)),
         }
+    }
+
+    pub fn origin(&self, record: &Record<'_>, part: RecordPart) -> Option<ContentOrigin> {
+        let TopicDecoder::Schemas(decoder, topic) = self else { return None };
+        decoder.origin(framed(record, part)?, &part.subject(topic))
     }
 
     /// The format of the part's schema, by its name in the registry's API.
     pub fn format(&self, record: &Record<'_>, part: RecordPart) -> Option<&'static str> {
-        let TopicDecoder::Schemas(decoder) = self else { return None };
+        let TopicDecoder::Schemas(decoder, _) = self else { return None };
         Some(decoder.format(framed(record, part)?.id)?.name())
     }
 }

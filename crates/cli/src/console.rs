@@ -143,7 +143,11 @@ impl ConsoleClient {
         decoder: &'a RecordDecoder,
         id: SchemaId,
     ) -> Boxed<'a, (), CommandError> {
-        Box::pin(decoder.load(&mut self.0, id))
+        Box::pin(async move {
+            decoder.load(&mut self.0, id).await?;
+            decoder.load_uses(&mut self.0, id).await;
+            Ok(())
+        })
     }
 
     /// Waits for the reassignment of these partitions, and elects their preferred leaders.

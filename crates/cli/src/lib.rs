@@ -21,7 +21,7 @@ mod terminal;
 pub use commands::check::MetadataLogCheck;
 pub use console::{ConsoleClient, ConsoleCommand};
 pub use kafka::{KafkaTool, ToolFailed, kafka_tool};
-pub use operations::schemas::decoder::{GroupRecordDecoder, RecordDecoder, searchable};
+pub use operations::schemas::decoder::{ContentOrigin, GroupRecordDecoder, RecordDecoder, searchable};
 pub use operations::schemas::registry::registry_client;
 pub use operations::search::RecordFilter;
 pub use program::completion::complete;

@@ -14,6 +14,8 @@ const MAX_SHOWN_NAME_BYTES: usize = 100;
 pub(crate) struct SchemaComparison {
     /// JSON Schema may add and remove optional properties in any content model.
     pub is_lenient: bool,
+    /// Releases up to 0.6.0 compared fewer maps of JSON Schema, and the schemas that they accepted stay valid.
+    pub skips_maps: bool,
     findings: Vec<String>,
     /// Unlike the findings, it has no limit.
     failures: usize,

@@ -16,9 +16,11 @@ pub mod registry;
 mod source;
 #[cfg(test)]
 mod tests;
+mod value_types;
 
-pub use parsed::{ParsedSchema, ValueEncoder};
+pub use parsed::{EncodedValue, ParsedSchema, TypedEncoder, ValueEncoder};
 pub use source::{SchemaImports, SchemaReference, SchemaSource, SchemaType, SubjectVersion};
+pub use value_types::ValueTypes;
 
 /// A schema or a value is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -61,6 +61,47 @@ impl OrderedJson {
         }
     }
 
+    /// With the nearest double for each number, which the parser of `serde_json` can miss.
+    pub fn into_value(self) -> Value {
+        match self {
+            OrderedJson::Object(members) => {
+                members.into_iter().map(|(key, it)| (key, it.into_value())).collect()
+            }
+            OrderedJson::Array(items) => items.into_iter().map(OrderedJson::into_value).collect(),
+            OrderedJson::Scalar(value) => value,
+            OrderedJson::LongNumber { written, rounded } => {
+                written.get().parse::<f64>().map_or(rounded, Value::from)
+            }
+        }
+    }
+
+    /// Fails if `stored` has another number in the place of one of these numbers.
+    pub fn check_numbers(&self, stored: &OrderedJson) -> SchemaResult<()> {
+        match (self, stored) {
+            (OrderedJson::Object(given), OrderedJson::Object(stored)) => {
+                given.iter().try_for_each(|(key, it)| {
+                    stored
+                        .get(key)
+                        .map_or(Ok(()), |stored| it.check_numbers(stored).map_err(|why| why.in_field(key)))
+                })
+            }
+            (OrderedJson::Array(given), OrderedJson::Array(stored)) => {
+                given.iter().zip(stored).try_for_each(|(it, stored)| it.check_numbers(stored))
+            }
+            _ if self.scalar().is_number() && stored.scalar().is_number() => {
+                // Zero has no sign.
+                let [given, kept] = [self, stored]
+                    .map(|it| Decimal::parse(&it.to_string()).filter(|it| !it.digits.is_empty()));
+                if given == kept {
+                    Ok(())
+                } else {
+                    Err(invalid(format!("{self} would be rounded to {stored}")))
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub fn pretty(&self) -> String {
         serde_json::to_string_pretty(self).unwrap_or_default()
     }

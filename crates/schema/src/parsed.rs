@@ -3,8 +3,9 @@
 use crate::avro::AvroSchema;
 use crate::comparison::SchemaComparison;
 use crate::json::JsonSchema;
+use crate::ordered_json::OrderedJson;
 use crate::protobuf::ProtobufSchema;
-use crate::{SchemaImports, SchemaResult, SchemaSource, SchemaType, invalid};
+use crate::{SchemaImports, SchemaResult, SchemaSource, SchemaType, ValueTypes, invalid};
 use md5::{Digest, Md5};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -29,6 +30,16 @@ enum Format {
 
 /// Appends the encoding of a JSON text, without the schema id.
 pub type ValueEncoder = Box<dyn Fn(&str, &mut Vec<u8>) -> SchemaResult<()> + Send>;
+
+/// Encodes a JSON text. With the types from [`ParsedSchema::decode_typed`], the result has those types and that value.
+pub type TypedEncoder = Box<dyn Fn(&str, Option<&ValueTypes>) -> SchemaResult<EncodedValue> + Send>;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct EncodedValue {
+    /// The message index of Protobuf, which follows the schema id.
+    pub index: Vec<u8>,
+    pub content: Vec<u8>,
+}
 
 /// The form of the text by which a registry recognises a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,14 +125,55 @@ impl ParsedSchema {
         }
     }
 
-    /// Also returns the bytes that follow the schema id. `message` selects a Protobuf message other than the first.
-    pub fn into_encoder(self, message: Option<&str>) -> SchemaResult<(Vec<u8>, ValueEncoder)> {
-        match self.format {
-            Format::Protobuf(schema) => schema.encoder(message),
-            _ if message.is_some() => Err(invalid("only a Protobuf schema has messages")),
-            Format::Avro(schema) => Ok((vec![], Box::new(move |json, out| schema.encode(json, out)))),
-            Format::Json(schema) => Ok((vec![], schema.into_encoder()?)),
+    /// Like [`ParsedSchema::decode`], with the types that an encoder needs to restore the value.
+    pub fn decode_typed(&self, suffix: Option<&[u8]>, content: &[u8]) -> SchemaResult<(String, ValueTypes)> {
+        match &self.format {
+            Format::Avro(schema) => schema.decode_typed(content),
+            Format::Json(_) => Ok((JsonSchema::decode(content)?, ValueTypes::of(SchemaType::Json))),
+            Format::Protobuf(schema) => schema.decode_typed(&[suffix.unwrap_or_default(), content].concat()),
         }
+    }
+
+    /// Whether decoded JSON would become another value if it were encoded without its types.
+    pub fn needs_types(&self, json: &str, types: &ValueTypes) -> bool {
+        match &self.format {
+            _ if types.incomplete.is_some() => true,
+            Format::Avro(schema) => schema.needs_types(json, types),
+            Format::Json(_) => false,
+            Format::Protobuf(schema) => schema.needs_types(json, types),
+        }
+    }
+
+    /// The types that a record can have: the Protobuf messages, or the branches of an Avro union.
+    pub fn type_names(&self) -> Vec<String> {
+        match &self.format {
+            Format::Avro(schema) => schema.type_names(),
+            Format::Json(_) => vec![],
+            Format::Protobuf(schema) => schema.type_names(),
+        }
+    }
+
+    /// Also returns the bytes that follow the schema id. `message` is one of [`ParsedSchema::type_names`].
+    pub fn into_encoder(self, message: Option<&str>) -> SchemaResult<(Vec<u8>, ValueEncoder)> {
+        let index =
+            if let Format::Protobuf(schema) = &self.format { schema.message(message)?.0 } else { vec![] };
+        let encode = self.into_typed_encoder(message)?;
+        Ok((index, Box::new(move |json, out| encode(json, None).map(|it| out.extend(it.content)))))
+    }
+
+    /// `message` is one of [`ParsedSchema::type_names`], and applies to all values.
+    pub fn into_typed_encoder(self, message: Option<&str>) -> SchemaResult<TypedEncoder> {
+        let (format, encode): (_, TypedEncoder) = match self.format {
+            Format::Avro(schema) => (SchemaType::Avro, schema.into_encoder(message)?),
+            Format::Protobuf(schema) => (SchemaType::Protobuf, schema.into_encoder(message)?),
+            Format::Json(_) if message.is_some() => return Err(invalid("a JSON schema has no messages")),
+            Format::Json(schema) => (SchemaType::Json, schema.into_encoder()?),
+        };
+        Ok(Box::new(move |json, types| match types.and_then(|it| it.incomplete.as_ref()) {
+            Some(why) => Err(invalid(format!("the export is incomplete, because {why}"))),
+            // The types of another format mean nothing here.
+            None => encode(json, types.filter(|it| it.format == format.name())),
+        }))
     }
 
     /// Reports why this schema cannot read the records of `writer`.
@@ -146,5 +198,14 @@ impl ParsedSchema {
     /// A Protobuf schema as a `FileDescriptorProto` in Base64.
     pub(crate) fn serialized(&self) -> Option<String> {
         if let Format::Protobuf(schema) = &self.format { Some(schema.serialized()) } else { None }
+    }
+}
+
+/// Fails if a number of `given` is another one in `stored`, which is its encoding decoded again.
+pub(crate) fn check_numbers(given: &str, stored: &str) -> SchemaResult<()> {
+    if given == stored {
+        Ok(())
+    } else {
+        OrderedJson::parse(given)?.check_numbers(&OrderedJson::parse(stored)?)
     }
 }

@@ -1,7 +1,7 @@
 // Shows keys, values and headers, which may be any bytes.
 
 import { attempt } from "./api.js";
-import { actions, button, element, notice } from "./dom.js";
+import { actions, button, element, note, notice } from "./dom.js";
 
 /** Characters of a key or value in the table. */
 const PREVIEW = 200;
@@ -126,7 +126,8 @@ export function contentView(title, content, load) {
   });
   const download = button("Save", () => attempt(section, async () => save(title.toLowerCase(), await load())));
   section.firstChild.append(...buttons, copy, download);
-  section.append(content.undecoded ? notice(`Not decoded: ${content.undecoded}.`) : "", text);
+  section.append(content.undecoded ? notice(`Not decoded: ${content.undecoded}.`) : "");
+  section.append(content.origin ? note(content.origin) : "", text);
   return section;
 }
 

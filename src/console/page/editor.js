@@ -2,8 +2,8 @@
 
 import { command, run } from "./api.js";
 import { change, given, submitted } from "./changes.js";
-import { actions, button, checkbox, element, field, note } from "./dom.js";
-import { latestFormat } from "./schemas.js";
+import { actions, button, checkbox, choice, element, field, note } from "./dom.js";
+import { latestFormat, options } from "./schemas.js";
 
 function headerRow() {
   const row = actions(
@@ -14,14 +14,19 @@ function headerRow() {
   return row;
 }
 
-/** A checkbox that is ticked if the subject has a schema that the node can encode. Otherwise the plan still warns. */
-function encoding(topic, part) {
+/** Ticked if the node can encode the subject's schema; otherwise the plan warns. Several types add a choice. */
+function encoding(topic, part, name) {
   const box = checkbox(`Encode the JSON ${part} with the latest schema of ${topic}-${part}`);
-  run(command(["schema", "list"], [], `${topic}-${part}`)).then(
+  const table = async (verb, ...flags) => (await run(command(["schema", verb], flags, `${topic}-${part}`))).tables[0];
+  const load = async () => {
     // Unlike `checked`, this does not override the user's choice.
-    ({ tables }) => (box.control.defaultChecked = ["AVRO", "PROTOBUF"].includes(latestFormat(tables[0]))),
-    () => {},
-  );
+    box.control.defaultChecked = ["AVRO", "PROTOBUF"].includes(latestFormat(await table("list")));
+    const types = (await table("show", "--types")).rows.flat();
+    if (types.length > 1) {
+      box.after(choice(`Type of the ${part}`, name, { "": "default", ...options(types) }));
+    }
+  };
+  load().catch(() => {});
   return box;
 }
 
@@ -31,18 +36,19 @@ export function recordEditor(view, { name, isSchedule }) {
     value.control.disabled = target.checked;
   };
   const tombstone = checkbox("Tombstone (null value)", { onchange });
-  const encodings = { "--encode": encoding(name, "value"), "--encode-key": encoding(name, "key") };
+  const encodings = [encoding(name, "value", "message"), encoding(name, "key", "keyMessage")];
   const headers = element("div", { className: "fields" });
-  const plan = ({ key, partition }) => {
+  const plan = ({ key, partition, message, keyMessage }) => {
     const pairs = [...headers.children].map((row) => row.querySelectorAll("input"));
     const record = {
       key: key || null,
       value: tombstone.control.checked ? null : value.control.value,
       headers: pairs.map(([name, value]) => ({ key: name.value, value: value.value })),
     };
-    const encoded = Object.keys(encodings).filter((option) => encodings[option].control.checked);
-    const options = [...given({ input: "json", partition }), ...encoded];
-    return change("Produce the record", command(["produce"], options, name), {
+    const flags = given({ input: "json", partition });
+    if (encodings[0].control.checked) flags.push("--encode", ...given({ message }));
+    if (encodings[1].control.checked) flags.push("--encode-key", ...given({ "key-message": keyMessage }));
+    return change("Produce the record", command(["produce"], flags, name), {
       records: JSON.stringify(record),
     });
   };
@@ -56,7 +62,7 @@ export function recordEditor(view, { name, isSchedule }) {
     ),
     value,
     tombstone,
-    ...Object.values(encodings),
+    ...encodings,
     isSchedule &&
       note("To delay delivery, add the header drave.delay.ms with a value such as 1h. A tombstone cancels a key."),
     headers,

@@ -68,6 +68,7 @@ function columns({ isSchedule }) {
     );
   const labels = (content, format) => [
     format in FORMATS && badge(FORMATS[format], "info"),
+    content?.variant && badge(content.variant, "", content.origin),
     Boolean(content?.undecoded) && badge("not decoded", "warning", content.undecoded),
   ];
   const keyCell = (key, { keyFormat }) => actions(...labels(key, keyFormat), preview(key));

@@ -20,7 +20,7 @@ function formatChoice() {
   return choice("Format", "format", Object.fromEntries(formats));
 }
 
-function options(names) {
+export function options(names) {
   return Object.fromEntries(names.map((name) => [name, name]));
 }
 

@@ -72,6 +72,12 @@ struct Content {
     /// The reason why content with a schema id has no `avro`.
     #[serde(skip_serializing_if = "Option::is_none")]
     undecoded: Option<String>,
+    /// The name of the decoded type, if the topic's records can have others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    variant: Option<String>,
+    /// Describes the types and the schema of the decoded content.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin: Option<String>,
     /// The length of the whole content.
     bytes: usize,
 }
@@ -113,7 +119,7 @@ impl RowReader<'_> {
     }
 
     pub async fn learn_schemas(&self, cluster: &mut ConsoleClient, batch: &RawBatch, range: &Range<Offset>) {
-        if matches!(self.schemas, TopicDecoder::Schemas(_))
+        if matches!(self.schemas, TopicDecoder::Schemas(..))
             && !batch.header.attributes.is_control()
             && let Ok(all) = records(batch, MAX_BATCH_BYTES)
         {
@@ -177,10 +183,8 @@ impl RowReader<'_> {
             partition: self.partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: record.key.map(|key| self.content(key, self.schemas.decode(record, RecordPart::Key))),
-            value: record
-                .value
-                .map(|value| self.content(value, self.schemas.decode(record, RecordPart::Value))),
+            key: record.key.map(|key| self.content(record, RecordPart::Key, key)),
+            value: record.value.map(|value| self.content(record, RecordPart::Value, value)),
             format: self.schemas.format(record, RecordPart::Value),
             key_format: self.schemas.format(record, RecordPart::Key),
             headers: headers.collect(),
@@ -191,10 +195,14 @@ impl RowReader<'_> {
         }
     }
 
-    fn content(&self, bytes: &[u8], decoded: Option<Result<String, String>>) -> Content {
+    fn content(&self, record: &Record<'_>, part: RecordPart, bytes: &[u8]) -> Content {
         let content = Content::new(bytes, &mut { self.limits.bytes });
-        match decoded {
-            Some(Ok(text)) if text.len() <= self.limits.bytes => Content { avro: Some(text), ..content },
+        match self.schemas.decode(record, part) {
+            Some(Ok(text)) if text.len() <= self.limits.bytes => {
+                let (variant, origin) =
+                    self.schemas.origin(record, part).map(|it| (it.variant, it.description)).unzip();
+                Content { avro: Some(text), variant: variant.flatten(), origin, ..content }
+            }
             Some(Ok(_)) => Content { undecoded: Some("it is too large for the list".into()), ..content },
             Some(Err(why)) => Content { undecoded: Some(why), ..content },
             None => content,
@@ -208,7 +216,7 @@ impl Content {
         let text = str::from_utf8(bytes).ok().map(|text| text[..text.floor_char_boundary(*left)].to_owned());
         let hex = text.is_none().then(|| hex::encode(&bytes[..bytes.len().min(*left)]));
         *left = left.saturating_sub(bytes.len());
-        Content { text, hex, avro: None, undecoded: None, bytes: bytes.len() }
+        Content { text, hex, avro: None, undecoded: None, variant: None, origin: None, bytes: bytes.len() }
     }
 }
 

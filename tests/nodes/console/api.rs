@@ -560,10 +560,20 @@ fn schema_registry() -> u16 {
             let mut stream = stream.unwrap();
             let mut request = [0; 1_000];
             let len = stream.read(&mut request).unwrap();
-            assert!(request[..len].starts_with(b"GET /schemas/ids/7 "));
+            assert!(request[..len].starts_with(b"GET /schemas/ids/7"));
             let schema = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
-            let body = json!({ "schema": schema }).to_string();
-            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+            let body = if request.starts_with(b"GET /schemas/ids/7/versions") {
+                json!([{"subject": "secret", "version": 1}, {"subject": format!("{TOPIC}-value"), "version": 2}])
+            } else {
+                json!({ "schema": schema })
+            };
+            let body = body.to_string();
+            write!(
+                stream,
+                "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
         }
     });
     port
@@ -586,6 +596,10 @@ fn avro_records_are_json() {
     let query = json!({ "topic": TOPIC, "filter": ["--field=id=9223372036854775807"] });
     let found = user.answer(RECORDS, &query);
     assert_eq!(found["records"][0]["value"]["avro"], r#"{"id":9223372036854775807}"#, "{found}");
+    assert_eq!(
+        found["records"][0]["value"]["origin"],
+        format!("Type Order · version 2 of {TOPIC}-value · schema 7")
+    );
     assert_eq!(found["records"].as_array().unwrap().len(), 1);
 }
 

@@ -112,3 +112,39 @@ fn a_saved_response_is_unwrapped_and_plain_values_get_a_warning() {
     assert_eq!([warnings(&["t"], &export), warnings(&["t", "--null", "none"], "none\n")], [0, 0]);
     assert_eq!([warnings(&["t"], "3\n4\n"), warnings(&["other"], "3\n")], [1, 0]);
 }
+
+#[test]
+fn a_decoded_export_keeps_the_types_of_its_keys_and_values() {
+    let broker = Broker::start(&[REGISTRY]);
+    let user = User::of(&broker.address());
+    // The copy has other ids, and its types in another order.
+    let setup = r#"add() {
+            echo "message $2 { optional int64 id = 1; } message $3 { optional int64 id = 1; }" |
+                drave schema add $1-value - --format protobuf
+            echo "[\"$4\",\"$5\"]" | drave schema add $1-key - --format avro
+        }
+        add t Paid Cancelled int long; add copy Cancelled Paid long int
+        echo '{"id":1}' | drave produce t --encode --message Cancelled --key 1 --encode-key --key-message long
+        echo '{"id":2}' | drave produce t --encode --message Paid --key 1 --encode-key -p 0"#;
+    user.drave("topic create t --partitions 1").ok();
+    shell(&user, setup);
+    assert_eq!(user.drave("schema show t-value --types").ok(), "Paid\nCancelled\n");
+    let export = |topic| user.drave(&format!("consume {topic} --from start --exit --decode -o json")).ok();
+    let import = |options: &[&str], lines: &str| {
+        user.run("drave", &[&["produce", "copy", "--encode"], options].concat(), lines)
+    };
+    let original = export("t");
+    assert!(import(&[], &original).failed().contains("add --encode-key"));
+    assert!(
+        import(&["--encode-key", "--message", "Paid"], &original).failed().contains("is Cancelled, not Paid")
+    );
+    import(&["--encode-key"], &original).ok();
+    let types = Vec::from_iter(export("copy").lines().map(|line| {
+        let record: serde_json::Value = serde_json::from_str(line).unwrap();
+        format!("{} {} {}", record["key_schema"]["type"], record["value_schema"]["type"], record["value"])
+    }));
+    assert_eq!(types, [r#""long" "Cancelled" "{\"id\":1}""#, r#""int" "Paid" "{\"id\":2}""#]);
+    let lines = user.drave("consume t --from start --exit --decode");
+    assert!(lines.err.contains("cannot restore the value of t:0:0"), "{lines}");
+    assert!(import(&[], &lines.ok()).failed().contains("ambiguous"));
+}

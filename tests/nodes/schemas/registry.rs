@@ -95,6 +95,8 @@ fn invalid_scheduled_records_and_dead_letters_are_reported_and_block_nothing() {
     user.drave("schema delete t-value --permanent --yes").ok();
     user.refused("produce t --again t:0:0", "requires an active schema of subject t-value");
     user.refused("consume t --from start --exit --decode", "t:0:0: schema 1: Schema not found");
+    assert_eq!(user.register("t-value", "int"), 1);
+    user.drave("consume t --from start --exit --decode").ok();
 }
 
 #[test]

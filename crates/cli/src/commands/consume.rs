@@ -14,6 +14,7 @@ use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
 use client::{AcknowledgeType, ClusterClient, ConfigOwner};
 use config::QUEUE_GROUPS;
+use std::io::{IsTerminal, stdout};
 
 #[derive(Clone, Debug, Args)]
 pub struct ConsumeArgs {
@@ -57,20 +58,22 @@ pub struct ConsumeArgs {
 
 impl ConsumeArgs {
     pub async fn run(self, group_records: GroupRecordDecoder) -> Result<(), CommandError> {
-        let Some(mut decoder) = self.search.decoder(&self.cluster).await? else {
-            return self.print(None).await;
-        };
-        decoder.group_records = Some(group_records);
-        self.print(Some(&decoder)).await.and_then(|()| decoder.verdict())
-    }
-
-    async fn print(self, decoder: Option<&RecordDecoder>) -> Result<(), CommandError> {
-        let mut cluster = self.cluster.connect_after_start().await?;
-        let format = match (self.format, self.cluster.output) {
+        let format = match (self.format.clone(), self.cluster.output) {
             (Some(format), _) => format.checked(self.share.is_some() || self.group.is_some())?,
             (None, Some(OutputFormat::Json)) => RecordFormat::Json,
             (None, _) => RecordFormat::value(),
         };
+        let Some(mut decoder) = self.search.decoder(&self.cluster).await? else {
+            return self.print(format, None).await;
+        };
+        decoder.group_records = Some(group_records);
+        decoder.export_format =
+            Some(format.clone()).filter(|it| *it == RecordFormat::Json || !stdout().is_terminal());
+        self.print(format, Some(&decoder)).await.and_then(|()| decoder.verdict())
+    }
+
+    async fn print(self, format: RecordFormat, decoder: Option<&RecordDecoder>) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect_after_start().await?;
         if let Some(group) = &self.share {
             if let Some(warning) = unknown_group_warning(&mut cluster, group, &self.topics).await {
                 warn(&warning);

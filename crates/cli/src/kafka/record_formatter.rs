@@ -124,7 +124,7 @@ mod tests {
         let options: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let format = format(&properties(None, &options).unwrap()).unwrap();
         let mut out = vec![];
-        format.write(&record, false, &mut out).map(|()| String::from_utf8(out).unwrap())
+        format.write(&record, &[None, None], false, &mut out).map(|()| String::from_utf8(out).unwrap())
     }
 
     #[test]

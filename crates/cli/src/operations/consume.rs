@@ -15,6 +15,7 @@ use super::schemas::decoder::RecordDecoder;
 use super::search::RecordFilter;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
+use crate::terminal::record_lines::PartTypes;
 use client::{ClusterClient, ConsumedRecord};
 use std::borrow::Cow;
 use std::time::Duration;
@@ -76,6 +77,9 @@ pub trait RecordSink {
     /// Otherwise a decoder serves only the filter.
     const TAKES_DECODED: bool = false;
 
+    /// Announces each decoded record, in the order in which they will be written.
+    fn expect_types(&mut self, _types: PartTypes) {}
+
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError>;
 
     /// Whether a record is known to have arrived although its write did not complete.
@@ -90,10 +94,14 @@ async fn select_decoded<'a, S: RecordSink>(
     decoder: &RecordDecoder,
     selection: &RecordSelection<'_>,
     record: &'a ConsumedRecord,
+    sink: &mut S,
 ) -> Result<Option<Cow<'a, ConsumedRecord>>, CommandError> {
-    let text = decoder.decoded(cluster, record).await?;
+    let (text, types) = decoder.decoded(cluster, record).await?;
     if S::TAKES_DECODED {
-        return Ok(selection.filter.finds_decoded(&text).then_some(Cow::Owned(text)));
+        return Ok(selection.filter.finds_decoded(&text).then(|| {
+            sink.expect_types(types);
+            Cow::Owned(text)
+        }));
     }
     // A copy must not skip a record that it cannot search.
     decoder.verdict()?;

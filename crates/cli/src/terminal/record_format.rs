@@ -3,10 +3,12 @@
 use super::error::CommandError;
 use super::java_type::JavaType;
 use super::output::{object, warn};
+use super::record_lines::PartTypes;
 use bytes::Bytes;
 use client::ConsumedRecord;
 use serde_json::{Value, json};
 use std::io::{self, Write};
+use storage::schema_id::RecordPart;
 
 /// The parts of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,13 +124,24 @@ impl RecordFormat {
         Ok(self)
     }
 
+    pub fn prints(&self, part: RecordPart) -> bool {
+        let RecordFormat::Parts(parts) = self else { return true };
+        parts.contains(if part == RecordPart::Key { &Part::Key } else { &Part::Value })
+    }
+
     /// Appends a record. For a terminal, control characters in the record are escaped, but not those of the format.
-    pub fn write(&self, record: &ConsumedRecord, is_terminal: bool, out: &mut Vec<u8>) -> io::Result<()> {
+    pub fn write(
+        &self,
+        record: &ConsumedRecord,
+        types: &PartTypes,
+        is_terminal: bool,
+        out: &mut Vec<u8>,
+    ) -> io::Result<()> {
         let parts = match self {
             RecordFormat::Json if is_terminal => {
-                return writeln!(out, "{}", escaped(json_of(record).as_bytes()));
+                return writeln!(out, "{}", escaped(json_of(record, types).as_bytes()));
             }
-            RecordFormat::Json => return writeln!(out, "{}", json_of(record)),
+            RecordFormat::Json => return writeln!(out, "{}", json_of(record, types)),
             RecordFormat::Parts(parts) => parts,
         };
         for part in parts {
@@ -197,7 +210,7 @@ fn headers(record: &ConsumedRecord) -> Vec<u8> {
     record.headers.iter().map(header).collect::<Vec<_>>().join(&b',')
 }
 
-fn json_of(record: &ConsumedRecord) -> String {
+fn json_of(record: &ConsumedRecord, types: &PartTypes) -> String {
     let headers = record.headers.iter();
     let headers = headers.map(|(name, value)| json!({ "key": name, "value": json_value(value.as_deref()) }));
     let mut names = vec!["topic", "partition", "offset", "timestamp", "key", "value", "headers"];
@@ -213,6 +226,10 @@ fn json_of(record: &ConsumedRecord) -> String {
     if let Some(deliveries) = record.deliveries {
         names.push("deliveries");
         values.push(deliveries.into());
+    }
+    for (name, types) in ["key_schema", "value_schema"].into_iter().zip(types).filter(|it| it.1.is_some()) {
+        names.push(name);
+        values.push(json!(types));
     }
     object(&names, &values)
 }
@@ -253,7 +270,7 @@ mod tests {
         };
         let written_of = |record: &ConsumedRecord, format: RecordFormat| {
             let mut out = vec![];
-            format.write(record, false, &mut out).unwrap();
+            format.write(record, &PartTypes::default(), false, &mut out).unwrap();
             String::from_utf8_lossy(&out).into_owned()
         };
         let written = |format| written_of(&record, format);

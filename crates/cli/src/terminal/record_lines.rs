@@ -8,6 +8,8 @@ use std::io::{self, BufRead, Read};
 
 /// Name and value.
 pub(crate) type RecordHeader = (Vec<u8>, Option<Vec<u8>>);
+/// The types of the key and of the value, in an export that has decoded them.
+pub(crate) type PartTypes = [Option<Box<schema::ValueTypes>>; 2];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct InputRecord {
@@ -18,6 +20,7 @@ pub(crate) struct InputRecord {
     /// Only exported records have a timestamp and a partition.
     pub timestamp: Option<i64>,
     pub partition: Option<usize>,
+    pub types: PartTypes,
 }
 
 impl InputRecord {

@@ -1,7 +1,8 @@
 //! Avro values as JSON. A union appears as its value, without the name of the branch.
 
 use super::{AvroSchema, AvroType, Definition, LogicalType};
-use crate::{MAX_VALUE_DEPTH, SchemaResult, TOO_DEEP, invalid};
+use crate::value_types::TypeCollector;
+use crate::{MAX_VALUE_DEPTH, SchemaResult, SchemaType, TOO_DEEP, ValueTypes, invalid};
 use serde_json::Value;
 use storage::varint::{bytes_of, zigzag};
 
@@ -14,15 +15,26 @@ struct Decoder<'a> {
     input: &'a [u8],
     out: String,
     max_text_bytes: usize,
+    types: Option<&'a mut TypeCollector>,
 }
 
 impl AvroSchema {
     pub fn decode(&self, input: &[u8]) -> SchemaResult<String> {
+        self.read(input, None)
+    }
+
+    pub fn decode_typed(&self, input: &[u8]) -> SchemaResult<(String, ValueTypes)> {
+        let mut types = TypeCollector::new(SchemaType::Avro);
+        types.note(self.name_of(&self.root));
+        Ok((self.read(input, Some(&mut types))?, types.types))
+    }
+
+    fn read(&self, input: &[u8], types: Option<&mut TypeCollector>) -> SchemaResult<String> {
         let max_text_bytes = BASE_TEXT_BYTES + TEXT_BYTES_PER_BYTE * input.len();
-        let mut decoder = Decoder { schema: self, input, out: String::new(), max_text_bytes };
+        let mut decoder = Decoder { schema: self, input, out: String::new(), max_text_bytes, types };
         match self.root {
             // Confluent's serializers write no length here.
-            AvroType::Bytes => decoder.bytes(input.len(), None)?,
+            AvroType::Bytes => decoder.bytes("bytes", input.len(), None)?,
             _ => decoder.value(&self.root, MAX_VALUE_DEPTH)?,
         }
         match decoder.input.len() {
@@ -47,26 +59,55 @@ impl<'a> Decoder<'a> {
             }
             AvroType::Float => self.array().map(f32::from_le_bytes).and_then(|number| self.float(number)),
             AvroType::Double => self.array().map(f64::from_le_bytes).and_then(|number| self.float(number)),
-            AvroType::Bytes => self.size().and_then(|len| self.bytes(len, logical)),
-            AvroType::Text => self.text(),
-            AvroType::Union(branches) => {
-                let branch =
-                    branches.get(self.size()?).ok_or_else(|| invalid("unknown branch of a union"))?;
-                self.value(branch, depth)
+            AvroType::Bytes => self.size().and_then(|len| self.bytes("bytes", len, logical)),
+            AvroType::Text => self.text().map(drop),
+            AvroType::Union(branches) => self.union(branches, depth),
+            AvroType::Array(items) => {
+                let mut count = 0_usize;
+                self.blocks(["[", "]"], |it| {
+                    let index = it.types.as_ref().map(|_| count.to_string());
+                    count += 1;
+                    it.member(&index.unwrap_or_default(), items, depth)
+                })
             }
-            AvroType::Array(items) => self.blocks(["[", "]"], |it| it.value(items, depth)),
             AvroType::Map(values) => self.blocks(["{", "}"], |it| {
-                it.text()?;
+                let key = it.text()?;
                 it.push(":")?;
-                it.value(values, depth)
+                it.member(key, values, depth)
             }),
-            AvroType::Named(place) => self.named(&self.schema.named[*place].definition, depth),
+            AvroType::Named(place) => {
+                self.named(&self.schema.named[*place].definition, self.schema.name_of(kind), depth)
+            }
         }
     }
 
-    fn named(&mut self, definition: &Definition, depth: usize) -> SchemaResult<()> {
+    fn member(&mut self, name: &str, kind: &AvroType, depth: usize) -> SchemaResult<()> {
+        self.types.iter_mut().for_each(|types| types.path.enter(name));
+        self.value(kind, depth).map(|()| self.types.iter_mut().for_each(|types| types.path.leave()))
+    }
+
+    /// Notes the branch, unless the union only makes a field optional.
+    fn union(&mut self, branches: &[AvroType], depth: usize) -> SchemaResult<()> {
+        let branch = branches.get(self.size()?).ok_or_else(|| invalid("unknown branch of a union"))?;
+        let (schema, start) = (self.schema, self.out.len());
+        self.value(branch, depth)?;
+        let Some(types) = &mut self.types else { return Ok(()) };
+        let is_choice =
+            *branch != AvroType::Null && branches.iter().filter(|it| **it != AvroType::Null).nth(1).is_some();
+        // In input, such a member would select a branch.
+        let first_member = self.out[start..].strip_prefix("{\"").and_then(|rest| rest.split('"').next());
+        if is_choice
+            || types.path.0.is_empty()
+            || branches.iter().any(|it| first_member == Some(schema.name_of(it)))
+        {
+            types.note(schema.name_of(branch));
+        }
+        Ok(())
+    }
+
+    fn named(&mut self, definition: &Definition, name: &str, depth: usize) -> SchemaResult<()> {
         match definition {
-            Definition::Fixed(len, logical) => self.bytes(*len, *logical),
+            Definition::Fixed(len, logical) => self.bytes(name, *len, *logical),
             Definition::Enum { symbols, .. } => {
                 let symbol = symbols.get_index(self.size()?).ok_or_else(|| invalid("unknown enum symbol"))?;
                 self.quote(symbol)
@@ -76,7 +117,7 @@ impl<'a> Decoder<'a> {
                 for (nth, (name, field)) in fields.iter().enumerate() {
                     // Valid names need no escaping.
                     self.out.extend([if nth == 0 { "\"" } else { ",\"" }, name, "\":"]);
-                    self.value(&field.kind, depth).map_err(|error| error.in_field(name))?;
+                    self.member(name, &field.kind, depth).map_err(|error| error.in_field(name))?;
                 }
                 self.push("}")
             }
@@ -86,7 +127,7 @@ impl<'a> Decoder<'a> {
     fn blocks(
         &mut self,
         [open, close]: [&str; 2],
-        item: impl Fn(&mut Self) -> SchemaResult<()>,
+        mut item: impl FnMut(&mut Self) -> SchemaResult<()>,
     ) -> SchemaResult<()> {
         self.push(open)?;
         let mut separator = "";
@@ -105,18 +146,25 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn text(&mut self) -> SchemaResult<()> {
-        let bytes = self.size().and_then(|len| self.take(len))?;
-        self.quote(str::from_utf8(bytes).map_err(invalid)?)
+    fn text(&mut self) -> SchemaResult<&'a str> {
+        let text = str::from_utf8(self.size().and_then(|len| self.take(len))?).map_err(invalid)?;
+        self.quote(text).map(|()| text)
     }
 
     /// As in Avro's own JSON encoding, each byte becomes the character with its number.
-    fn bytes(&mut self, len: usize, logical: Option<LogicalType>) -> SchemaResult<()> {
+    fn bytes(&mut self, name: &str, len: usize, logical: Option<LogicalType>) -> SchemaResult<()> {
         let bytes = self.take(len)?;
-        match logical.and_then(|it| it.of_bytes(bytes)) {
-            Some(json) => self.push(&json),
-            None => self.quote(&String::from_iter(bytes.iter().copied().map(char::from))),
+        if let Some(json) = logical.and_then(|it| it.of_bytes(bytes)) {
+            return self.push(&json);
         }
+        let text = String::from_iter(bytes.iter().copied().map(char::from));
+        if let Some(types) = &mut self.types {
+            types.note(name);
+            if logical.is_some_and(|it| it == LogicalType::Uuid && it.to_bytes(&text, None).is_some()) {
+                types.lacks("it has a UUID as text in the place of its 16 bytes");
+            }
+        }
+        self.quote(&text)
     }
 
     /// JSON has no infinity.

@@ -1,7 +1,11 @@
 //! Encodes JSON as Avro. Values stay text until their type is known, so that decimals keep all their digits.
 
 use super::{AvroSchema, AvroType, Definition, LogicalType};
-use crate::{MAX_VALUE_DEPTH, SchemaError, SchemaResult, TOO_DEEP, invalid};
+use crate::parsed::check_numbers;
+use crate::value_types::{ValuePath, simple_name};
+use crate::{
+    EncodedValue, MAX_VALUE_DEPTH, SchemaError, SchemaResult, TOO_DEEP, TypedEncoder, ValueTypes, invalid,
+};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -11,29 +15,123 @@ use storage::varint::put_zigzag;
 /// The JSON that one value may cause to be read. Defaults and the branches of unions multiply it.
 const MAX_READ_BYTES: usize = 256 << 20;
 const MIN_CHARGE: usize = 64;
+const BYTES_FORM: &str = "a string with one character for each byte";
+/// Avro promotes each of them to those after it.
+const NUMBERS: [&str; 4] = ["int", "long", "float", "double"];
 
 type Members<'a> = BTreeMap<String, &'a RawValue>;
 
+/// The origin of a JSON text.
+#[derive(Clone, Copy)]
+enum Input<'a> {
+    Plain,
+    Export(&'a ValueTypes),
+    /// The default of a field, in which bytes have no logical type.
+    Default,
+}
+
 struct Encoder<'a> {
     schema: &'a AvroSchema,
-    out: &'a mut Vec<u8>,
+    input: Input<'a>,
+    path: ValuePath,
+    out: Vec<u8>,
     read_bytes: usize,
+    /// Two branches that a value fits. It is an error only if the enclosing unions keep their branches.
+    ambiguity: Option<[&'a str; 2]>,
 }
 
 impl AvroSchema {
-    pub fn encode(&self, json: &str, out: &mut Vec<u8>) -> SchemaResult<()> {
+    pub fn into_encoder(self, name: Option<&str>) -> SchemaResult<TypedEncoder> {
+        let chosen = name.map(|name| self.branch(self.root_types(), name, "")).transpose()?;
+        Ok(Box::new(move |json, types| {
+            let content = self.encode(json, chosen, types)?;
+            if types.is_some() {
+                check_numbers(json, &self.decode(&content)?)?;
+            }
+            Ok(EncodedValue { index: vec![], content })
+        }))
+    }
+
+    pub fn needs_types(&self, json: &str, types: &ValueTypes) -> bool {
+        (matches!(self.root, AvroType::Union(_)) || !types.fields.is_empty())
+            && self
+                .encode(json, None, None)
+                .is_ok_and(|plain| self.encode(json, None, Some(types)) != Ok(plain))
+    }
+
+    /// `chosen` is a position in the root types.
+    fn encode(&self, json: &str, chosen: Option<usize>, types: Option<&ValueTypes>) -> SchemaResult<Vec<u8>> {
         let json: &RawValue =
             serde_json::from_str(json).map_err(|error| invalid(format!("malformed JSON: {error}")))?;
-        if self.root == AvroType::Bytes {
-            return bytes(json.get(), None, None).map(|bytes| out.extend(bytes));
+        let (json, roots) = (json.get(), self.root_types());
+        let exported =
+            types.and_then(|it| it.name.as_deref()).map(|name| self.branch(roots, name, json)).transpose()?;
+        if let Some((exported, chosen)) = exported.zip(chosen).filter(|(exported, chosen)| exported != chosen)
+        {
+            let [exported, chosen] = [exported, chosen].map(|it| self.name_of(&roots[it]));
+            return Err(invalid(format!("its type is {exported}, not {chosen}")));
         }
-        Encoder { schema: self, out, read_bytes: 0 }.value(&self.root, json.get(), MAX_VALUE_DEPTH)
+        if self.root == AvroType::Bytes {
+            return plain_bytes(json).ok_or_else(|| expected(BYTES_FORM, json));
+        }
+        let input = types.map_or(Input::Plain, Input::Export);
+        let mut encoder = Encoder {
+            schema: self,
+            input,
+            path: ValuePath::default(),
+            out: vec![],
+            read_bytes: 0,
+            ambiguity: None,
+        };
+        match exported.or(chosen).filter(|_| matches!(self.root, AvroType::Union(_))) {
+            Some(index) => encoder.known_branch(roots, index, json, MAX_VALUE_DEPTH - 1)?,
+            None => encoder.value(&self.root, json, MAX_VALUE_DEPTH)?,
+        }
+        let Some([first, second]) = encoder.ambiguity else { return Ok(encoder.out) };
+        Err(invalid(format!(
+            "it is ambiguous, because both {first} and {second} of a union fit; name one, as in {{\"{second}\": …}}, \
+             or import the output of drave consume --decode --output json"
+        )))
+    }
+
+    /// The position of the type with this name, or else of the one that Avro's rules would read it as.
+    fn branch(&self, kinds: &[AvroType], wanted: &str, json: &str) -> SchemaResult<usize> {
+        let rank = |name| NUMBERS.iter().position(|it| *it == name);
+        let distance = |kind| match (kind, self.name_of(kind)) {
+            (_, name) if name == wanted => Some(0),
+            (&AvroType::Named(place), _) if self.named[place].aliases.contains(wanted) => Some(1),
+            (AvroType::Named(_), name) => (simple_name(name) == simple_name(wanted)).then_some(2),
+            (_, "string" | "bytes") => {
+                (json.is_ascii() && ["string", "bytes"].contains(&wanted)).then_some(2)
+            }
+            (_, name) => rank(name)?.checked_sub(rank(wanted)?),
+        };
+        let mut found =
+            Vec::from_iter(kinds.iter().zip(0..).filter_map(|(it, nth)| Some((distance(it)?, nth))));
+        found.sort_unstable();
+        match found[..] {
+            [(best, nth), ref rest @ ..] if rest.iter().all(|other| other.0 > best) => Ok(nth),
+            _ => {
+                let names = Vec::from_iter(kinds.iter().map(|it| self.name_of(it))).join(", ");
+                Err(invalid(format!("the schema has no type {wanted} here, only {names}")))
+            }
+        }
     }
 }
 
-impl Encoder<'_> {
-    fn value(&mut self, kind: &AvroType, json: &str, depth: usize) -> SchemaResult<()> {
-        self.read_bytes += json.len().max(MIN_CHARGE);
+impl<'a> Encoder<'a> {
+    /// The type that an export gives for the current value.
+    fn exported_type(&self) -> Option<&'a str> {
+        let Input::Export(types) = self.input else { return None };
+        if self.path.0.is_empty() {
+            types.name.as_deref()
+        } else {
+            types.fields.get(&self.path.0).map(|it| &**it)
+        }
+    }
+
+    fn value(&mut self, kind: &'a AvroType, json: &str, depth: usize) -> SchemaResult<()> {
+        self.read_bytes += json.len().max(MIN_CHARGE) + self.path.0.len();
         let depth = depth
             .checked_sub(1)
             .filter(|_| self.read_bytes < MAX_READ_BYTES)
@@ -48,22 +146,24 @@ impl Encoder<'_> {
                 let number =
                     number.filter(|it| *kind.stored() == AvroType::Long || i32::try_from(*it).is_ok());
                 put_zigzag(
-                    self.out,
+                    &mut self.out,
                     number.ok_or_else(|| expected(logical.map_or(name, |it| it.form()), json))?,
                 );
             }
             AvroType::Float => self.out.extend(float::<f32>(json, name)?.to_le_bytes()),
             AvroType::Double => self.out.extend(float::<f64>(json, name)?.to_le_bytes()),
-            AvroType::Bytes => self.sized(&bytes(json, logical, None)?),
+            AvroType::Bytes => self.sized(&self.bytes(json, logical, None)?),
             AvroType::Text => self.sized(parse::<String>(json, name)?.as_bytes()),
             AvroType::Array(kind) => {
                 let items: Vec<&RawValue> = parse(json, name)?;
-                self.block(items.iter(), |it, item| it.value(kind, item.get(), depth))?;
+                self.block(items.iter().enumerate(), |it, (nth, item)| {
+                    it.member(&nth.to_string(), kind, item.get(), depth)
+                })?;
             }
             AvroType::Map(kind) => {
                 self.block(parse::<Members<'_>>(json, name)?.iter(), |it, (key, value)| {
                     it.sized(key.as_bytes());
-                    it.value(kind, value.get(), depth).map_err(|error| error.in_field(key))
+                    it.member(key, kind, value.get(), depth).map_err(|error| error.in_field(key))
                 })?
             }
             AvroType::Union(branches) => self.union(branches, json, depth)?,
@@ -72,33 +172,157 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Takes the first branch that fits, but those that round last. Avro's
-    /// own JSON encoding, `{"branch": value}`, selects one.
-    fn union(&mut self, branches: &[AvroType], json: &str, depth: usize) -> SchemaResult<()> {
-        let (schema, len, mut error) = (self.schema, self.out.len(), None);
-        let wrapper =
-            parse::<Members<'_>>(json, "").ok().filter(|members| members.len() == 1).unwrap_or_default();
-        let named = (0..).zip(branches).filter_map(|it| Some((it, wrapper.get(schema.name_of(it.1))?.get())));
-        let mut plain = Vec::from_iter((0..).zip(branches));
-        plain.sort_by_key(|(_, branch)| {
-            [AvroType::Double, AvroType::Float].iter().position(|it| it == *branch)
-        });
-        for ((index, branch), json) in named.chain(plain.into_iter().map(|it| (it, json))) {
-            put_zigzag(self.out, index);
-            let Err(reason) = self.value(branch, json, depth) else { return Ok(()) };
+    fn member(&mut self, name: &str, kind: &'a AvroType, json: &str, depth: usize) -> SchemaResult<()> {
+        self.path.enter(name);
+        let outcome = match self.exported_type() {
+            Some(exported) if !matches!(kind, AvroType::Union(_)) => {
+                self.schema.branch(std::slice::from_ref(kind), exported, json).map(drop)
+            }
+            _ => Ok(()),
+        };
+        let outcome = outcome.and_then(|()| self.value(kind, json, depth));
+        self.path.leave();
+        outcome
+    }
+
+    /// Writes nothing if the branch does not fit.
+    fn branch(
+        &mut self,
+        branches: &'a [AvroType],
+        index: usize,
+        json: &str,
+        depth: usize,
+    ) -> SchemaResult<()> {
+        let (len, ambiguity) = (self.out.len(), self.ambiguity);
+        put_zigzag(&mut self.out, index as i64);
+        self.value(&branches[index], json, depth).inspect_err(|_| {
             self.out.truncate(len);
-            error = error.or(Some(reason).filter(|_| *branch != AvroType::Null));
+            self.ambiguity = ambiguity;
+        })
+    }
+
+    /// The JSON may name the branch too.
+    fn known_branch(
+        &mut self,
+        branches: &'a [AvroType],
+        index: usize,
+        json: &str,
+        depth: usize,
+    ) -> SchemaResult<()> {
+        self.branch(branches, index, json, depth).or_else(|error| {
+            let members = parse::<Members<'_>>(json, "").unwrap_or_default();
+            let inner = members.get(self.schema.name_of(&branches[index])).filter(|_| members.len() == 1);
+            self.branch(branches, index, inner.ok_or(error)?.get(), depth)
+        })
+    }
+
+    /// Takes the branch that an export names, or that Avro's own JSON encoding, `{"branch": value}`, selects.
+    /// Otherwise it takes the first one that fits, but those that round last.
+    fn union(&mut self, branches: &'a [AvroType], json: &str, depth: usize) -> SchemaResult<()> {
+        let schema = self.schema;
+        // A value may have been set to null after its export.
+        if let Some(name) = self.exported_type().filter(|_| json != "null") {
+            return self.known_branch(branches, schema.branch(branches, name, json)?, json, depth);
+        }
+        let members = parse::<Members<'_>>(json, "").unwrap_or_default();
+        let mut plain = Vec::from_iter((0..branches.len()).map(|nth| (nth, None)));
+        let last: &[AvroType] = match self.input {
+            Input::Plain => &[AvroType::Double, AvroType::Float],
+            // An export names all bytes.
+            Input::Export(_) => &[AvroType::Double, AvroType::Float, AvroType::Bytes],
+            Input::Default => &[],
+        };
+        plain.sort_by_key(|(nth, _)| last.iter().position(|it| *it == branches[*nth]));
+        let selected =
+            branches.iter().position(|it| members.len() == 1 && members.contains_key(schema.name_of(it)));
+        let selected = selected.map(|nth| (nth, Some(members[schema.name_of(&branches[nth])].get())));
+        let at = if matches!(self.input, Input::Plain) { 0 } else { plain.len() };
+        plain.splice(at..at, selected);
+        let (mut candidates, mut error) = (plain.into_iter(), None);
+        while let Some((nth, inner)) = candidates.next() {
+            match self.branch(branches, nth, inner.unwrap_or(json), depth) {
+                Ok(()) if inner.is_some() => return Ok(()),
+                Ok(()) => {
+                    let mut rivals = candidates.filter(|it| it.1.is_none()).map(|it| &branches[it.0]);
+                    let rival =
+                        rivals.find(|it| self.is_rival(&branches[nth], it, (json, members.len()), depth));
+                    self.ambiguity =
+                        rival.map(|it| [&branches[nth], it].map(|it| schema.name_of(it))).or(self.ambiguity);
+                    return Ok(());
+                }
+                Err(reason) => error = error.or(Some(reason).filter(|_| branches[nth] != AvroType::Null)),
+            }
         }
         Err(error.unwrap_or_else(|| expected("null", json)))
     }
 
-    fn named(&mut self, definition: &Definition, name: &str, json: &str, depth: usize) -> SchemaResult<()> {
+    /// Whether the JSON, which has `members` and fits `first`, may well be a decoded value of `other`. Plain input
+    /// relies on the order of the branches, unless the choice is between two records.
+    fn is_rival(
+        &mut self,
+        first: &AvroType,
+        other: &'a AvroType,
+        (json, members): (&str, usize),
+        depth: usize,
+    ) -> bool {
+        let fields = |kind: &AvroType| match kind {
+            AvroType::Named(place) => match &self.schema.named[*place].definition {
+                Definition::Record(fields) => Some(fields.len()),
+                _ => None,
+            },
+            _ => None,
+        };
+        let is_possible = match (self.input, other) {
+            (Input::Default, _) => false,
+            (Input::Plain, _) => fields(first).is_some() && fields(other) == Some(members),
+            (Input::Export(_), AvroType::Float | AvroType::Double) => json.parse::<i64>().is_err(),
+            (Input::Export(_), _) => *other != AvroType::Bytes,
+        };
+        let (len, ambiguity) = (self.out.len(), self.ambiguity);
+        let fits = is_possible && self.value(other, json, depth).is_ok();
+        self.out.truncate(len);
+        self.ambiguity = ambiguity;
+        fits
+    }
+
+    fn bytes(&self, json: &str, logical: Option<LogicalType>, len: Option<usize>) -> SchemaResult<Vec<u8>> {
+        let fits = |bytes: &Vec<u8>| len.is_none_or(|len| bytes.len() == len);
+        let plain = || plain_bytes(json).filter(fits);
+        let is_text = json.starts_with('"');
+        // The digits in "1.50" must not be taken for bytes.
+        let is_printable = json.is_ascii() && !json.contains('\\');
+        let (bytes, form) = match (logical, self.input, self.exported_type()) {
+            (_, Input::Default, _) if plain().is_some() => (plain(), BYTES_FORM),
+            (Some(decimal @ LogicalType::Decimal { .. }), _, Some(_)) if is_text && is_printable => {
+                (None, decimal.form())
+            }
+            (Some(decimal @ LogicalType::Decimal { .. }), ..) if is_printable => {
+                (decimal.to_bytes(json, len), decimal.form())
+            }
+            (Some(uuid @ LogicalType::Uuid), ..) => (uuid.to_bytes(json, len).or_else(plain), uuid.form()),
+            // Avro reads a string as its bytes in UTF-8.
+            (_, Input::Export(_), None) if !json.is_ascii() => (None, "bytes"),
+            _ => (plain(), BYTES_FORM),
+        };
+        bytes.filter(fits).ok_or_else(|| expected(form, json))
+    }
+
+    fn named(
+        &mut self,
+        definition: &'a Definition,
+        name: &str,
+        json: &str,
+        depth: usize,
+    ) -> SchemaResult<()> {
         match definition {
-            Definition::Fixed(len, logical) => self.out.extend(bytes(json, *logical, Some(*len))?),
+            Definition::Fixed(len, logical) => {
+                let bytes = self.bytes(json, *logical, Some(*len))?;
+                self.out.extend(bytes);
+            }
             Definition::Enum { symbols, .. } => {
                 let index = symbols.get_index_of(&parse::<String>(json, name)?);
                 put_zigzag(
-                    self.out,
+                    &mut self.out,
                     index.ok_or_else(|| expected(&format!("a symbol of {name}"), json))? as i64,
                 );
             }
@@ -108,10 +332,17 @@ impl Encoder<'_> {
                     return Err(invalid(format!("{name} has no such field")).in_field(unknown));
                 }
                 for (name, field) in fields {
-                    let json = members.get(name).map(|json| json.get()).or(field.default.as_deref());
-                    let json = json.ok_or_else(|| invalid("it is missing, and has no default"));
-                    json.and_then(|json| self.value(&field.kind, json, depth))
-                        .map_err(|it| it.in_field(name))?;
+                    let outcome = match (members.get(name), &field.default) {
+                        (Some(json), _) => self.member(name, &field.kind, json.get(), depth),
+                        (None, Some(default)) => {
+                            let input = std::mem::replace(&mut self.input, Input::Default);
+                            let outcome = self.value(&field.kind, default, depth);
+                            self.input = input;
+                            outcome
+                        }
+                        (None, None) => Err(invalid("it is missing, and has no default")),
+                    };
+                    outcome.map_err(|it| it.in_field(name))?;
                 }
             }
         }
@@ -124,29 +355,19 @@ impl Encoder<'_> {
         write: impl Fn(&mut Self, T) -> SchemaResult<()>,
     ) -> SchemaResult<()> {
         if items.len() > 0 {
-            put_zigzag(self.out, items.len() as i64);
+            put_zigzag(&mut self.out, items.len() as i64);
         }
         items.try_for_each(|item| write(self, item)).map(|()| self.out.push(0))
     }
 
     fn sized(&mut self, bytes: &[u8]) {
-        put_zigzag(self.out, bytes.len() as i64);
+        put_zigzag(&mut self.out, bytes.len() as i64);
         self.out.extend(bytes);
     }
 }
 
-fn bytes(json: &str, logical: Option<LogicalType>, len: Option<usize>) -> SchemaResult<Vec<u8>> {
-    let plain = || parse::<String>(json, "").ok()?.chars().map(|c| u8::try_from(c).ok()).collect();
-    // The digits in "1.50" must not be taken for bytes. Defaults of decimals are bytes, though.
-    let is_printable = json.is_ascii() && !json.contains('\\');
-    let (bytes, form) = match logical {
-        Some(decimal @ LogicalType::Decimal { .. }) if is_printable => {
-            (decimal.to_bytes(json, len), decimal.form())
-        }
-        Some(uuid @ LogicalType::Uuid) => (uuid.to_bytes(json, len).or_else(plain), uuid.form()),
-        _ => (plain(), "a string with one character for each byte"),
-    };
-    bytes.filter(|bytes| len.is_none_or(|len| bytes.len() == len)).ok_or_else(|| expected(form, json))
+fn plain_bytes(json: &str) -> Option<Vec<u8>> {
+    parse::<String>(json, "").ok()?.chars().map(|c| u8::try_from(c).ok()).collect()
 }
 
 /// Only infinity and NaN are strings.

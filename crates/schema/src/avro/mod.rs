@@ -87,6 +87,19 @@ impl AvroSchema {
         }
     }
 
+    /// The branches of a union, or else the type itself.
+    fn root_types(&self) -> &[AvroType] {
+        if let AvroType::Union(branches) = &self.root { branches } else { std::slice::from_ref(&self.root) }
+    }
+
+    pub fn type_names(&self) -> Vec<String> {
+        self.root_types()
+            .iter()
+            .filter(|it| **it != AvroType::Null)
+            .map(|it| self.name_of(it).into())
+            .collect()
+    }
+
     pub fn has_field(&self, name: &str) -> bool {
         let AvroType::Named(place) = self.root else { return false };
         matches!(&self.named[place].definition, Definition::Record(fields) if fields.contains_key(name))

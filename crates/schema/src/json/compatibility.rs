@@ -48,8 +48,8 @@ fn shapes(reader: &Shape<'_>, writer: &Shape<'_>, cx: &mut SchemaComparison) {
         (Whole(reader), Whole(writer)) => compare(*reader, *writer, cx),
         (Whole(reader), _) => cx.within("", |cx| shapes(&split(*reader, cx), writer, cx)),
         (_, Whole(writer)) => cx.within("", |cx| shapes(reader, &split(*writer, cx), cx)),
-        (Combined(read, reader), Combined(written, writer)) => {
-            combined((read, reader), (written, writer), cx)
+        (Combined(read, readers), Combined(written, writers)) => {
+            combined((read, readers), (written, writers), [reader, writer], cx)
         }
         (Combined(how, parts), _)
             if (parts.len() == 1 || *how != "allOf") && parts.iter().any(|it| reads(it, writer)) => {}
@@ -128,14 +128,24 @@ fn divides((read, written): (&Value, &Value)) -> bool {
 fn combined(
     (read, reader): (&str, &[Shape<'_>]),
     (written, writer): (&str, &[Shape<'_>]),
+    wholes: [&Shape<'_>; 2],
     cx: &mut SchemaComparison,
 ) {
+    let refuse_keyword = |kind, cx: &mut SchemaComparison| {
+        let [read, written] = wholes.map(Shape::name);
+        cx.report(
+            kind,
+            format_args!(
+                "{read} cannot read {written}, because only keywords are compared; add a new property instead"
+            ),
+        );
+    };
     let is_wider = read == written
         || read == "anyOf"
         || writer.len() == 1 && (reader.len() == 1 || read == "oneOf")
         || reader.len() == 1 && written == "allOf";
     if !is_wider {
-        cx.report("COMBINED_TYPE_CHANGED", format_args!("{read} cannot read {written}; keep the keyword"));
+        refuse_keyword("COMBINED_TYPE_CHANGED", cx);
     } else if read == "allOf" && reader.len() > writer.len() {
         if reader.iter().all(|read| writer.iter().any(|written| cx.passes(|cx| shapes(read, written, cx)))) {
             return;
@@ -150,6 +160,9 @@ fn combined(
             format_args!("the reader has fewer alternatives; keep them as they were"),
         );
     } else if count_pairs(reader, writer, cx) < reader.len().min(writer.len()) {
+        if read != written && written == "allOf" {
+            return refuse_keyword("COMBINED_TYPE_SUBSCHEMAS_CHANGED", cx);
+        }
         cx.report(
             "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
             format_args!("a part has no compatible counterpart; keep it as it was"),

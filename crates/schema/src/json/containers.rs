@@ -29,6 +29,9 @@ pub(super) fn objects(reader: Subschema<'_>, writer: Subschema<'_>, cx: &mut Sch
         });
     }
     dependencies(reader, writer, cx);
+    if !cx.skips_maps {
+        maps(reader, writer, cx);
+    }
     if cx.is_lenient {
         return;
     }
@@ -48,8 +51,23 @@ pub(super) fn objects(reader: Subschema<'_>, writer: Subschema<'_>, cx: &mut Sch
     if !cx.passes(|cx| compare(read, written, cx)) {
         cx.report(
             "ADDITIONAL_PROPERTIES_NARROWED",
-            format_args!("the reader's additionalProperties is stricter; keep it as it was, {LENIENT}"),
+            format_args!("the reader's additionalProperties is stricter; keep it as it was"),
         );
+    }
+}
+
+/// The values of a map are no undeclared properties, so they count under the lenient policy too.
+fn maps(reader: Subschema<'_>, writer: Subschema<'_>, cx: &mut SchemaComparison) {
+    for (pattern, read) in reader.members("patternProperties") {
+        let written = writer.value["patternProperties"].get(pattern);
+        cx.within(pattern, |cx| written.into_iter().for_each(|it| compare(read, writer.with(it), cx)));
+    }
+    let [read, written] = [reader, writer].map(other_properties);
+    let has_members = |value: &Value| value.as_object().is_some_and(|members| !members.is_empty());
+    let is_map =
+        has_members(written.value) || has_members(read.value) && !has_members(&writer.value["properties"]);
+    if cx.is_lenient && is_map {
+        cx.within("*", |cx| compare(read, written, cx));
     }
 }
 

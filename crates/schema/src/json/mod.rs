@@ -7,7 +7,7 @@ mod shape;
 
 use crate::ordered_json::OrderedJson;
 use crate::parsed::TextForm;
-use crate::{SchemaResult, ValueEncoder, invalid};
+use crate::{EncodedValue, SchemaResult, TypedEncoder, invalid};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -153,7 +153,7 @@ impl JsonSchema {
         Ok(json.get().replace(['\n', '\r'], ""))
     }
 
-    pub fn into_encoder(mut self) -> SchemaResult<ValueEncoder> {
+    pub fn into_encoder(mut self) -> SchemaResult<TypedEncoder> {
         self.documents.iter_mut().for_each(|(_, document)| adapt_to_validator(document));
         let (mut compiler, mut compiled) = (boon::Compiler::new(), boon::Schemas::new());
         compiler.set_default_draft(boon::Draft::V7);
@@ -163,14 +163,13 @@ impl JsonSchema {
             compiler.add_resource(url.as_str(), self.documents[*document].1.clone()).map_err(invalid)?;
         }
         let root = compiler.compile(BASE, &mut compiled).map_err(|error| invalid(format!("{error:#}")))?;
-        Ok(Box::new(move |json, out| {
+        Ok(Box::new(move |json, _| {
             let value =
                 serde_json::from_str(json).map_err(|error| invalid(format!("malformed JSON: {error}")))?;
             compiled
                 .validate(&value, root)
                 .map_err(|error| invalid(error.causes.first().unwrap_or(&error)))?;
-            out.extend(json.trim().as_bytes());
-            Ok(())
+            Ok(EncodedValue { index: vec![], content: json.trim().into() })
         }))
     }
 }

@@ -121,16 +121,23 @@ impl<'a> Subschema<'a> {
 }
 
 impl Shape<'_> {
-    pub fn name(&self) -> &str {
-        match self {
-            Shape::Anything | Shape::Whole(_) => "any value",
+    /// In the schema's own keywords.
+    pub fn name(&self) -> String {
+        let name = match self {
+            Shape::Anything => "any value",
+            Shape::Whole(_) => "$ref",
             Shape::Nothing => "false",
             Shape::Values(_) => "enum",
             Shape::Not(_) => "not",
             Shape::Conditional => "if",
             Shape::Typed(name, _) => name,
-            Shape::Combined(name, _) => name,
-        }
+            Shape::Combined(name, parts) if parts.iter().all(|it| matches!(it, Shape::Whole(_))) => name,
+            Shape::Combined(name, parts) => {
+                let names = Vec::from_iter(parts.iter().map(Shape::name));
+                return names.join(if *name == "allOf" { " and " } else { " or " });
+            }
+        };
+        name.into()
     }
 
     /// The work to split it.

@@ -6,9 +6,9 @@ use super::identity::SubmittedSchema;
 use super::read::{unknown_version, version_number};
 use super::routes::{RegistryCall, reply};
 use super::state::StoredVersion;
-use crate::SchemaSource;
 use crate::comparison::SchemaComparison;
 use crate::parsed::TextForm;
+use crate::{SchemaSource, SchemaType};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -28,7 +28,15 @@ impl RegistryCall<'_> {
             let live = Vec::from_iter(self.state.live_versions(subject));
             self.find_equal(&live, &schema).ok_or(error)?;
         }
-        let findings = self.incompatibilities(subject, &schema, &earlier)?;
+        let mut findings = self.incompatibilities(subject, &schema, &earlier, false)?;
+        // A build that checks its registered schema must not fail for a rule that came after the registration.
+        if !findings.is_empty()
+            && wanted.is_none()
+            && schema.source.kind == SchemaType::Json
+            && self.find_equal(&earlier, &schema).is_some()
+        {
+            findings = self.incompatibilities(subject, &schema, &earlier, true)?;
+        }
         let mut body = json!({"is_compatible": findings.is_empty()});
         if self.flag("verbose") {
             body["messages"] = findings.into();
@@ -42,6 +50,7 @@ impl RegistryCall<'_> {
         subject: &str,
         new: &SubmittedSchema,
         earlier: &[StoredVersion],
+        is_registered: bool,
     ) -> RegistryResult<Vec<String>> {
         let (level, group) = (self.level(subject), self.setting(subject, "compatibilityGroup").as_str());
         let peers = earlier.iter().rev().map(|it| (it.number, self.state.source(*it)));
@@ -53,6 +62,7 @@ impl RegistryCall<'_> {
             findings = check_reserved(new, peers.peek().map(|(_, latest)| *latest));
         }
         cx.is_lenient = self.setting(subject, "compatibilityPolicy") == "LENIENT";
+        cx.skips_maps = is_registered;
         let count = if level.ends_with("_TRANSITIVE") { usize::MAX } else { usize::from(level != "NONE") };
         for (number, source) in peers.take(count) {
             self.begin_slow_work()?;

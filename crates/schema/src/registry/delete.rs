@@ -90,7 +90,7 @@ impl RegistryCall<'_> {
         for id in BTreeSet::from_iter(versions.iter().map(|version| version.id)) {
             let schema = &self.state.schemas[&id];
             if schema.uses.iter().all(|(name, number)| &**name == subject && numbers.contains(number)) {
-                self.records.push(retirement(id, schema.guid));
+                self.records.push(retirement(id, schema.guid, Some(self.state.context_of(&schema.source))));
             }
         }
         for number in numbers {

@@ -4,9 +4,12 @@ use super::RegistryCode::NotPermitted;
 use super::SubjectPermission::AlterConfigs;
 use super::records::retirement;
 use super::routes::{RegistryCall, reply};
-use super::{RegistryResult, RegistryState};
+use super::{ID_PLACEHOLDER, RegistryResult, RegistryState};
+use crate::SchemaSource;
+use md5::{Digest, Md5};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
 
 /// After a restore, a failover or an import, the source may have assigned ids that were not copied.
 const SKIPPED_IDS: i32 = 1000;
@@ -23,14 +26,14 @@ impl RegistryCall<'_> {
         if previous == i32::MAX {
             // The retirement keeps later registrations out of the highest ids too.
             let end = new_copy.filter(|_| state.max_id < i32::MAX);
-            self.records.extend(end.map(|guid| retirement(i32::MAX, guid)));
+            self.records.extend(end.map(|guid| retirement(i32::MAX, guid, None)));
             let (start, width) = state.widest_gap();
             if width <= skipped {
                 return Err(NotPermitted.because("The registry has no schema id left"));
             }
             previous = start + skipped;
         }
-        self.records.extend(new_copy.map(|guid| retirement(previous, guid)));
+        self.records.extend(new_copy.map(|guid| retirement(previous, guid, None)));
         Ok(previous + 1)
     }
 
@@ -45,6 +48,33 @@ impl RegistryCall<'_> {
 impl RegistryState {
     pub(super) fn has_used(&self, id: i32) -> bool {
         self.schemas.contains_key(&id) || self.retired.contains_key(&id) || self.aborted.contains_key(&id)
+    }
+
+    /// Whether an id that was retired with the GUID of this schema stood for this schema, and is free for it. A
+    /// reference names only a version, which may have been deleted and registered with another content since.
+    pub(super) fn was_id_of(&self, id: i32, source: &SchemaSource) -> bool {
+        let is_same = |context: &Uuid| *context == self.context_of(source);
+        !self.schemas.contains_key(&id)
+            && source.text != ID_PLACEHOLDER
+            && self.retired_contexts.get(&id).map_or(source.references.is_empty(), is_same)
+    }
+
+    /// The id in use that a retired id stands for. Releases up to 0.6.0 gave a returning schema a new id.
+    pub(super) fn successor(&self, id: i32) -> Option<i32> {
+        self.ids_by_guid(*self.retired.get(&id)?).find(|new| self.was_id_of(id, &self.schemas[new].source))
+    }
+
+    pub(super) fn context_of(&self, source: &SchemaSource) -> Uuid {
+        let (mut hash, mut seen, mut waiting) =
+            (Md5::new_with_prefix(source.kind.name()), BTreeSet::new(), vec![source]);
+        while let Some(source) = waiting.pop() {
+            for version in source.references.iter().filter_map(|it| self.version(&it.subject, it.version)) {
+                let schema = &self.schemas[&version.id];
+                hash.update(schema.guid);
+                waiting.extend(seen.insert(schema.guid).then_some(&schema.source));
+            }
+        }
+        Uuid::from_bytes(hash.finalize().into())
     }
 
     /// The id before a run of ids that were never used, and the length of that run.

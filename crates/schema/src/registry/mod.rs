@@ -33,6 +33,8 @@ pub const SCHEMAS_TOPIC: &str = "_schemas";
 pub const REGISTRY_CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// With this header, a client accepts response fields that it does not know.
 pub const NEW_FIELDS_HEADER: &str = "confluent-accept-unknown-properties";
+/// An import reserves an id by registering and deleting this schema. The id's records have another one.
+pub const ID_PLACEHOLDER: &str = r#"{"type":"fixed","name":"Retired","size":1}"#;
 pub const MAX_BODY_BYTES: usize = 4 << 20;
 
 type RegistryResult<T> = Result<T, RegistryError>;

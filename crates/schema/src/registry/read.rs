@@ -29,8 +29,10 @@ impl<'a> RegistryCall<'a> {
     pub fn by_id(&self, id: Option<i32>, rest: &[&str]) -> RegistryResult<String> {
         // In a context, the same id names another schema.
         self.parameters("subject").try_for_each(check_context)?;
-        let (&id, schema) =
-            id.and_then(|id| self.state.schemas.get_key_value(&id)).ok_or_else(unknown_schema)?;
+        let schemas = &self.state.schemas;
+        let find =
+            |id| schemas.get_key_value(&id).or_else(|| schemas.get_key_value(&self.state.successor(id)?));
+        let (&id, schema) = id.and_then(find).ok_or_else(unknown_schema)?;
         if !self.may_read_id(id) {
             return Err(Forbidden.because(format!(
                 "Schema {id} requires the Read permission on the topic of one of its subjects"

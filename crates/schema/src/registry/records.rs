@@ -45,6 +45,9 @@ pub(super) struct RetiredId {
     /// No other schema was served under this id when the record was written. Release 0.4.0 did not ensure that.
     #[serde(default)]
     pub exclusive: bool,
+    /// The hash of the schema's format and of its references' contents, which the GUID omits. Since release 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub context: Option<Uuid>,
 }
 
 /// The highest id that an import has brought. Its source may have assigned the next ones since.
@@ -201,11 +204,12 @@ impl RecordKey {
 }
 
 /// The id must not be in use once the records of the same change are applied.
-pub(super) fn retirement(id: i32, guid: Uuid) -> SchemaRecord {
+pub(super) fn retirement(id: i32, guid: Uuid, context: Option<Uuid>) -> SchemaRecord {
     RecordKey::new(NOOP, Some(&format!("{RETIRED_PREFIX}{id}"))).with(&RetiredId {
         id,
         guid,
         exclusive: true,
+        context,
     })
 }
 

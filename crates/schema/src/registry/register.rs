@@ -134,7 +134,7 @@ impl RegistryCall<'_> {
         schema.check_new()?;
         let state = self.state;
         let findings =
-            self.incompatibilities(subject, &schema, &Vec::from_iter(state.live_versions(subject)))?;
+            self.incompatibilities(subject, &schema, &Vec::from_iter(state.live_versions(subject)), false)?;
         if !findings.is_empty() {
             return Err(Incompatible.because(format!(
                 "The schema is incompatible with subject '{subject}': {}",
@@ -143,7 +143,11 @@ impl RegistryCall<'_> {
         }
         let guid = schema.source.guid();
         let known = state.ids_by_guid(guid).find(|id| served(&state.schemas[id].source) == schema.source);
-        let Some(id) = known else { return Ok((self.new_id()?, (guid, schema.source))) };
+        let Some(id) = known else {
+            let former =
+                state.retired.iter().rfind(|(id, it)| **it == guid && state.was_id_of(**id, &schema.source));
+            return Ok((former.map_or_else(|| self.new_id(), |(id, _)| Ok(*id))?, (guid, schema.source)));
+        };
         for StoredVersion { number, .. } in state.versions(subject).filter(|it| it.is_deleted && it.id == id)
         {
             if state.referrers(subject, number..=number).next().is_none() {

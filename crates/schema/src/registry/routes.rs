@@ -83,7 +83,7 @@ impl RegistryState {
                 } else {
                     MAX_LATE_RETIREMENTS
                 });
-                call.records.extend(late.map(|&id| retirement(id, self.retired[&id])));
+                call.records.extend(late.map(|&id| retirement(id, self.retired[&id], None)));
                 (RegistryResponse { status: 200, body }, call.records)
             }
             Err(error) => (error.into(), vec![]),

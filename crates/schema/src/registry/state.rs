@@ -22,8 +22,10 @@ pub struct RegistryState {
     pub(super) subjects: BTreeMap<Arc<str>, BTreeMap<i32, StoredVersion>>,
     /// The values of the CONFIG, MODE and DELETE_SUBJECT records.
     settings: BTreeMap<RecordKey, SubjectSettings>,
-    /// The last schema of each id that has been out of use. An import may have put the id back into use.
+    /// The last schema of each id that has been out of use. The id is in use again if that schema has returned.
     pub(super) retired: BTreeMap<i32, Uuid>,
+    /// See [`RetiredId::context`].
+    pub(super) retired_contexts: BTreeMap<i32, Uuid>,
     /// Another registry has deleted them, so they have no record of their retirement yet. None of them is in use.
     pub(super) unrecorded: BTreeSet<i32>,
     /// The ids that only aborted records have, and that have no record of their retirement yet.
@@ -99,12 +101,12 @@ impl RegistryState {
 
     /// The records that keep such ids in use after compaction has removed the aborted records, the highest id first.
     pub fn aborted_retirements(&self) -> impl Iterator<Item = SchemaRecord> {
-        self.aborted.iter().rev().map(|(&id, &guid)| retirement(id, guid))
+        self.aborted.iter().rev().map(|(&id, &guid)| retirement(id, guid, None))
     }
 
     /// For a copy of a registry that was made through its API.
     pub fn apply_retired(&mut self, id: i32, guid: Uuid) {
-        self.retire(RetiredId { id, guid, exclusive: false });
+        self.retire(RetiredId { id, guid, exclusive: false, context: None });
     }
 
     fn try_apply(&mut self, key: RecordKey, value: RecordValue) -> Option<()> {
@@ -153,13 +155,15 @@ impl RegistryState {
         }
     }
 
-    fn retire(&mut self, RetiredId { id, guid, exclusive }: RetiredId) {
+    fn retire(&mut self, RetiredId { id, guid, exclusive, context }: RetiredId) {
         // Compaction has removed the id's own schema, and left a record that was skipped because it conflicted with it.
         let other = self.schemas.get(&id).filter(|schema| exclusive && schema.guid != guid);
         for (subject, number) in other.map_or(vec![], |schema| schema.uses.clone()) {
             self.remove_version(&subject, number);
         }
         self.retired.insert(id, guid);
+        self.retired_contexts.remove(&id);
+        self.retired_contexts.extend(context.map(|context| (id, context)));
         self.unrecorded.remove(&id);
         self.aborted.remove(&id);
         self.max_id = self.max_id.max(id);
@@ -228,6 +232,7 @@ impl RegistryState {
         if uses.is_empty() {
             if self.retired.insert(id, *guid) != Some(*guid) {
                 self.unrecorded.insert(id);
+                self.retired_contexts.remove(&id);
             }
             for guid in self.aliases.remove(&id).into_iter().chain([*guid]) {
                 self.guids.remove(&(guid.as_u64_pair(), id));

@@ -100,3 +100,41 @@ fn json_schema() {
         ],
     );
 }
+
+#[test]
+fn the_lenient_policy_compares_maps() {
+    let map = |values: &str| format!("'additionalProperties':{values}");
+    let (integers, strings) = (map("{'type':'integer'}"), map("{'type':'string'}"));
+    let (optional, required) =
+        (map("{'properties':{'a':{}}}"), map("{'properties':{'a':{}},'required':['a']}"));
+    let patterns = |name| format!("'patternProperties':{{'^a':{{'type':'{name}'}}}}");
+    for (reader, writer, expected) in [
+        (&strings, &integers, "TYPE_CHANGED at *"),
+        (&required, &optional, "REQUIRED_ATTRIBUTE_ADDED at *.a"),
+        (&integers, &map("true"), "TYPE_CHANGED at *"),
+        (&map("false"), &integers, "TYPE_CHANGED at *"),
+        (&patterns("string"), &patterns("integer"), "TYPE_CHANGED at ^a"),
+        (&map("{'type':'number'}"), &integers, ""),
+        (&optional, &map("{'type':'object'}"), ""),
+        (&map("false"), &"'properties':{'a':{}}".into(), ""),
+    ] {
+        let [read, written] =
+            [reader, writer].map(|it| parse(SchemaType::Json, &format!("{{{it}}}").replace('\'', "\"")));
+        let mut cx = SchemaComparison::default();
+        cx.is_lenient = true;
+        read.check_reads(&written, &mut cx);
+        let found = cx.take_findings().concat();
+        assert!(
+            found.starts_with(expected) && found.is_empty() == expected.is_empty(),
+            "{reader}, {writer}: {found}"
+        );
+    }
+}
+
+#[test]
+fn a_finding_names_only_keywords_of_the_schemas() {
+    let state = r#"{"type":"string","enum":["new"]}"#;
+    let optional = format!(r#"{{"anyOf":[{state},{{"type":"null"}}]}}"#);
+    let found = compare(SchemaType::Json, &optional, state).take_findings().concat();
+    assert!(found.contains("anyOf cannot read enum and string") && !found.contains("allOf"), "{found}");
+}

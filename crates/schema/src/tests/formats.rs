@@ -78,6 +78,31 @@ fn a_value_that_does_not_fit_is_refused_with_its_field() {
 }
 
 #[test]
+fn a_default_has_bytes_and_the_first_branch() {
+    let decimal = r#""logicalType":"decimal","precision":4,"scale":2"#;
+    let bytes = format!(r#"{{"type":"bytes",{decimal}}}"#);
+    for (kind, default, expected) in [
+        (bytes.clone(), r#""2""#, &[2, b'2'][..]),
+        (bytes.clone(), r#""d""#, &[2, b'd']),
+        (bytes.clone(), "0.5", &[2, b'2']),
+        (format!(r#"{{"type":"fixed","name":"F","size":2,{decimal}}}"#), r#""12""#, b"12"),
+        (format!(r#"[{bytes},"null"]"#), r#""2""#, &[0, 2, b'2']),
+        (format!(r#"{{"type":"array","items":{bytes}}}"#), r#"["2"]"#, &[2, 2, b'2', 0]),
+        (
+            format!(r#"{{"type":"record","name":"I","fields":[{{"name":"a","type":{bytes}}}]}}"#),
+            r#"{"a":"2"}"#,
+            &[2, b'2'],
+        ),
+        (r#"["float","long"]"#.into(), "0", &[0; 5]),
+    ] {
+        let schema = format!(
+            r#"{{"type":"record","name":"R","fields":[{{"name":"f","type":{kind},"default":{default}}}]}}"#
+        );
+        assert_eq!(encode(Avro, &schema, None, "{}").unwrap(), expected, "{kind}");
+    }
+}
+
+#[test]
 fn a_protobuf_value_names_its_message_by_position() {
     let (schema, json) = (parse(Protobuf, PROTOBUF_ORDER), r#"{"sizes":[-1]}"#);
     assert_eq!(encode(Protobuf, PROTOBUF_ORDER, Some("shop.Order.Line"), json).unwrap(), [4, 0, 0, 10, 1, 1]);

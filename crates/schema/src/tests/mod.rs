@@ -1,4 +1,5 @@
 mod compatibility;
+mod exports;
 mod formats;
 mod limits;
 mod real_files;

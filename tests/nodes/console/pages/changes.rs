@@ -150,6 +150,28 @@ fn schemas_are_registered_compared_and_used_for_records() {
 
 #[test]
 #[ignore = "slow, needs Chromium"]
+fn the_editor_chooses_a_message_and_the_list_names_it() {
+    let site = Site::of(super::with_console(1, &[REGISTRY]));
+    let user = User::of(&site.cluster.bootstrap());
+    site.drave("topic create events");
+    shell(
+        &user,
+        "echo 'message Paid {} message Cancelled {}' | drave schema add events-value - --format protobuf",
+    );
+    site.go("topics/events/produce");
+    site.browser.wait_for("Type of the value");
+    site.browser.click("//select[@name='message']/option[@value='Cancelled']");
+    site.browser.script("document.querySelector('textarea').value = '{}'");
+    site.browser.choose("Show the plan");
+    site.confirm("at offset 0");
+    site.go("topics/events");
+    site.browser.wait_for("Cancelled");
+    site.browser.choose("0");
+    site.browser.wait_for("version 1 of events-value");
+}
+
+#[test]
+#[ignore = "slow, needs Chromium"]
 fn an_avro_key_is_labelled_and_deleted_in_its_partition() {
     let site = Site::of(super::with_console(1, &[REGISTRY]));
     let user = User::of(&site.cluster.bootstrap());

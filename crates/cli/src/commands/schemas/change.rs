@@ -58,7 +58,7 @@ pub struct SubjectSettingArgs {
 pub struct SchemaDeletionArgs {
     /// A subject with all its versions, or subject@version
     schema: String,
-    /// Deletes permanently, so that records with this schema can no longer be decoded
+    /// Deletes permanently, so that records with this schema cannot be decoded until it is restored
     #[arg(long)]
     permanent: bool,
     /// Skips the confirmation prompt
@@ -225,12 +225,16 @@ impl SchemaDeletionArgs {
                 )
             }
         };
-        let effect = if self.permanent {
-            "can no longer be decoded"
+        let question = if self.permanent {
+            format!(
+                "Delete {what} permanently? The registry keeps no copy, and does not check whether records use it. \
+                 Unless another subject has the same schema, such records cannot be decoded until you restore it: \
+                 save it first with drave schema export."
+            )
         } else {
-            "can still be decoded, but fail schema validation"
+            format!("Delete {what}? Records that use it can still be decoded, but fail schema validation.")
         };
-        screen.confirm(&visible(&format!("Delete {what}? Records that use it {effect}.")), self.yes)?;
+        screen.confirm(&visible(&question), self.yes)?;
         match registry.call("DELETE", target.clone(), Value::Null).await {
             Err(CommandError::Registry(it))
                 if it.is(RegistryCode::SubjectSoftDeleted) || it.is(RegistryCode::VersionSoftDeleted) => {}

@@ -9,7 +9,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
 use crate::terminal::screen::Screen;
 use common::types::counted;
-use schema::registry::RegistryCode;
+use schema::registry::{ID_PLACEHOLDER, RegistryCode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -138,8 +138,7 @@ async fn abandon(
 
 /// Old records may still carry this id or a lower one. The API can only reserve an id by using it.
 async fn retire(registry: &mut RegistryClient<'_>, id: i64) -> Result<(), CommandError> {
-    let placeholder =
-        json!({"id": id, "version": id, "schema": r#"{"type":"fixed","name":"Retired","size":1}"#});
+    let placeholder = json!({"id": id, "version": id, "schema": ID_PLACEHOLDER});
     match registry.call("POST", format!("{PLACEHOLDER_SUBJECT}/versions"), placeholder).await {
         // The id is taken already.
         Err(CommandError::Registry(error)) if error.is(RegistryCode::NotPermitted) => return Ok(()),

@@ -43,6 +43,9 @@ enum SchemaAction {
     Show {
         /// A subject, subject@version, an id or a GUID
         schema: SchemaName,
+        /// Lists its Protobuf messages or Avro union branches instead, as drave produce --message takes them
+        #[arg(long)]
+        types: bool,
     },
     /// Registers a schema as the next version of a subject
     Add(NewSchemaArgs),
@@ -108,7 +111,10 @@ impl SchemaAction {
                 Ok(screen.show(show::deleted_subjects(registry).await?)?)
             }
             SchemaAction::List { .. } => Ok(screen.show(show::subjects(registry).await?)?),
-            SchemaAction::Show { schema } => show::schema(registry.find(&schema).await?, screen),
+            SchemaAction::Show { schema, types: true } => {
+                Ok(screen.show(show::types(registry, &schema).await?)?)
+            }
+            SchemaAction::Show { schema, .. } => show::schema(registry.find(&schema).await?, screen),
             SchemaAction::Diff { schema, newer } => {
                 show::difference(registry, &schema, newer.as_ref(), screen).await
             }

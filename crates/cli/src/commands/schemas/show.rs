@@ -106,6 +106,12 @@ pub fn schema(found: SubjectVersion, screen: &mut Screen) -> Result<(), CommandE
     }
 }
 
+pub async fn types(registry: &mut RegistryClient<'_>, name: &SchemaName) -> Result<Table, CommandError> {
+    let (found, mut table) = (registry.find(name).await?, Table::new(&["type"]));
+    registry.parse(found).await?.type_names().into_iter().for_each(|name| table.push([json!(name)]));
+    Ok(table)
+}
+
 pub async fn difference(
     registry: &mut RegistryClient<'_>,
     first: &SchemaName,

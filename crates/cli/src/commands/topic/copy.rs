@@ -355,8 +355,10 @@ impl RecordSink for TopicWriter {
         if self.warns_of_schema_ids && records.iter().any(has_id) {
             self.warns_of_schema_ids = false;
             warn(
-                "warning: the records seem to contain schema ids, which another registry would misread; copy the \
-                 schemas too, with drave schema export and import",
+                "warning: the records seem to contain schema ids, which another registry would misread; if the \
+                 target's registry is empty, fill it with drave schema export and import; if it has other ids, add \
+                 the schemas there, and instead of a copy, pipe drave consume --decode --output json into drave \
+                 produce --encode",
             );
         }
         let placed: Vec<_> = records.iter().map(|record| (self.target_of(record), *record)).collect();

@@ -3,7 +3,9 @@
 use super::RecordSink;
 use crate::terminal::error::CommandError;
 use crate::terminal::record_format::RecordFormat;
+use crate::terminal::record_lines::PartTypes;
 use client::ConsumedRecord;
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IsTerminal, Write, stdout};
 use std::sync::mpsc;
 use tokio::sync::oneshot;
@@ -15,6 +17,8 @@ pub struct Printer {
     is_terminal: bool,
     /// For an uncommitted export: its import would commit aborted records.
     pub warns_of_transactions: bool,
+    /// The types of the next records, if they are decoded.
+    types: VecDeque<PartTypes>,
     buffer: Vec<u8>,
     writer: mpsc::Sender<(Vec<u8>, oneshot::Sender<io::Result<()>>)>,
 }
@@ -33,6 +37,7 @@ impl Printer {
             skips_unreadable,
             is_terminal: stdout().is_terminal(),
             warns_of_transactions: false,
+            types: VecDeque::new(),
             buffer: vec![],
             writer,
         })
@@ -40,8 +45,8 @@ impl Printer {
 
     /// Buffers a record. Returns false if it is skipped.
     pub fn push(&mut self, record: &ConsumedRecord) -> io::Result<bool> {
-        let len = self.buffer.len();
-        let Err(error) = self.format.write(record, self.is_terminal, &mut self.buffer) else {
+        let (len, types) = (self.buffer.len(), self.types.pop_front().unwrap_or_default());
+        let Err(error) = self.format.write(record, &types, self.is_terminal, &mut self.buffer) else {
             return Ok(true);
         };
         self.buffer.truncate(len);
@@ -62,6 +67,10 @@ impl Printer {
 
 impl RecordSink for Printer {
     const TAKES_DECODED: bool = true;
+
+    fn expect_types(&mut self, types: PartTypes) {
+        self.types.push_back(types);
+    }
 
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
         if self.warns_of_transactions && records.iter().any(|record| record.is_transactional) {

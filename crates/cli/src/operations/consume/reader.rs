@@ -395,8 +395,9 @@ impl Consumption<'_> {
                 _ if !is_in_time => {}
                 None => found.extend(self.selection.filter.finds(record).then_some(Cow::Borrowed(record))),
                 Some(decoder) => {
-                    let selected =
-                        stop.cancel(select_decoded::<S>(self.cluster, decoder, self.selection, record)).await;
+                    let selected = stop
+                        .cancel(select_decoded(self.cluster, decoder, self.selection, record, sink))
+                        .await;
                     decoding =
                         selected.unwrap_or(Err(CommandError::Interrupted)).map(|record| found.extend(record));
                 }

@@ -1,6 +1,6 @@
 //! `drave consume --share`: prints records that a share group delivers, and acknowledges them.
 
-use super::{Printer, closed_output};
+use super::{Printer, RecordSink, closed_output};
 use crate::operations::schemas::decoder::RecordDecoder;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
@@ -153,10 +153,12 @@ impl SharedConsumption<'_> {
         let left = self.selection.count.map_or(usize::MAX, |limit| (limit - self.count) as usize);
         if let Some(decoder) = self.selection.decoder {
             for shared in received.iter_mut().take(left) {
-                shared.record = stop
+                let (record, types) = stop
                     .cancel(decoder.decoded(self.cluster, &shared.record))
                     .await
                     .ok_or(CommandError::Interrupted)??;
+                shared.record = record;
+                printer.expect_types(types);
             }
         }
         let mut printed = vec![];

@@ -1,6 +1,7 @@
 //! Parses the lines that `drave consume --output json` prints.
 
 use crate::terminal::record_lines::InputRecord;
+use schema::ValueTypes;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -23,6 +24,8 @@ struct ExportedRecord {
     headers: Option<Vec<ExportedHeader>>,
     #[serde(rename = "deliveries")]
     _deliveries: Option<i16>,
+    key_schema: Option<Box<ValueTypes>>,
+    value_schema: Option<Box<ValueTypes>>,
 }
 
 #[derive(Deserialize)]
@@ -81,6 +84,7 @@ pub fn parse(line: &[u8]) -> Result<InputRecord, String> {
         headers: record.headers.into_iter().flatten().map(header).collect::<Result<_, String>>()?,
         timestamp: record.timestamp,
         partition: record.partition.map(|index| index as usize),
+        types: [record.key_schema, record.value_schema],
     })
 }
 

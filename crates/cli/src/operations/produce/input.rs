@@ -1,7 +1,7 @@
 //! Reads the input in a separate thread, so that waiting for a line does not block signals.
 
 use super::exported;
-use crate::operations::schemas::encoder::PartEncoder;
+use crate::operations::schemas::encoder::{PartEncoder, encode_record};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
 use crate::terminal::record_lines::{InputRecord, LineFormat, line_end, read_line, skip_mark};
@@ -77,7 +77,7 @@ impl InputReader {
             match self.read(&mut input, &mut number) {
                 Ok(Some(mut record)) => {
                     let blanks = self.blank_length(&record);
-                    match self.encoders.iter().try_for_each(|encoder| encoder.apply(&mut record)) {
+                    match encode_record(&self.encoders, &mut record) {
                         // A blank line is no JSON value, but spaces can be a string without its quotes.
                         outcome if blanks.is_some_and(|length| length == 0 || outcome.is_err()) => {}
                         Err(error) => break Err(error),

@@ -3,13 +3,15 @@
 use super::registry::{RegistryClient, SchemaName};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{visible, warn};
+use crate::terminal::record_format::RecordFormat;
+use crate::terminal::record_lines::PartTypes;
 use client::{ClusterClient, ConsumedRecord};
 use schema::registry::RegistryCode;
-use schema::{ParsedSchema, SchemaType};
+use schema::{ParsedSchema, SchemaType, SubjectVersion, ValueTypes};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use storage::schema_id::{FramedContent, RecordPart, SchemaId};
 use storage::sync::Mutex;
@@ -17,6 +19,8 @@ use tokio::time::Instant;
 use transport::http::HttpClient;
 
 const MAX_WARNINGS: u64 = 20;
+/// Subjects that are kept for one schema, and types that one description lists.
+const MAX_LISTED: usize = 20;
 /// For the texts of the schemas in memory, and the reasons for missing ones. One schema has at most half of it.
 const MAX_KNOWN_BYTES: usize = 16 << 20;
 /// An id without a schema is looked up again after this time.
@@ -33,12 +37,24 @@ pub struct RecordDecoder {
     known: Mutex<BTreeMap<SchemaId, KnownSchema>>,
     /// Of keys, and of values.
     failures: [AtomicU64; 2],
+    /// The format in which the records are printed, if that output could be imported.
+    pub(crate) export_format: Option<RecordFormat>,
+    has_warned_of_types: AtomicBool,
+}
+
+/// The type and the schema of a key or value, for people.
+pub struct ContentOrigin {
+    /// The name of its type, or else of the first branch of a union in it, if the topic's records can have others.
+    pub variant: Option<String>,
+    pub description: String,
 }
 
 struct KnownSchema {
     /// The error is a reason for the user.
     schema: Result<Arc<ParsedSchema>, String>,
     format: Option<SchemaType>,
+    /// The subjects and versions. Only the console reads them.
+    uses: Vec<(String, i32)>,
     read_at: Instant,
 }
 
@@ -96,8 +112,23 @@ impl RecordDecoder {
         };
         // The registry chooses the length of its messages.
         let schema = schema.map_err(|why: String| format!("{why:.1000}"));
-        self.remember(id, KnownSchema { schema, format, read_at: Instant::now() });
+        self.remember(id, KnownSchema { schema, format, uses: vec![], read_at: Instant::now() });
         outcome
+    }
+
+    /// Another registry may lack this request, and none has it for a GUID. The id then stands alone.
+    pub(crate) async fn load_uses(&self, cluster: &mut ClusterClient, id: SchemaId) {
+        if matches!(id, SchemaId::Guid(_)) || self.schema(id).is_err() {
+            return;
+        }
+        let mut registry = RegistryClient::new(self.http.as_ref(), cluster);
+        let uses =
+            registry.get::<Vec<SubjectVersion>>(format!("/schemas/ids/{id}/versions?deleted=true")).await;
+        let uses =
+            uses.into_iter().flatten().filter_map(|it| Some((format!("{:.300}", it.subject?), it.version?)));
+        if let Some(known) = self.known.lock().get_mut(&id) {
+            known.uses = uses.take(MAX_LISTED).collect();
+        }
     }
 
     fn remember(&self, id: SchemaId, new: KnownSchema) {
@@ -128,14 +159,37 @@ impl RecordDecoder {
         }
     }
 
+    fn schema(&self, id: SchemaId) -> Result<Arc<ParsedSchema>, String> {
+        let schema = self.known.lock().get(&id).map(|known| known.schema.clone());
+        schema
+            .unwrap_or_else(|| Err("it has not been read from the registry yet; search again".into()))
+            .map_err(|why| format!("schema {id}: {why}"))
+    }
+
     /// Returns JSON, or the reason why the content cannot be decoded.
     pub fn decode(&self, FramedContent { id, suffix, content }: FramedContent<'_>) -> Result<String, String> {
-        let schema = self.known.lock().get(&id).map(|known| known.schema.clone());
-        let schema =
-            schema.unwrap_or_else(|| Err("it has not been read from the registry yet; search again".into()));
-        schema
-            .and_then(|it| it.decode(suffix, content).map_err(|error| error.to_string()))
-            .map_err(|why| format!("schema {id}: {why}"))
+        self.schema(id)?.decode(suffix, content).map_err(|why| format!("schema {id}: {why}"))
+    }
+
+    /// Names only `subject`, which is that of the record's topic. The user may not be allowed to see the others.
+    pub fn origin(
+        &self,
+        FramedContent { id, suffix, content }: FramedContent<'_>,
+        subject: &str,
+    ) -> Option<ContentOrigin> {
+        let schema = self.schema(id).ok()?;
+        let ValueTypes { name, fields, incomplete, .. } = schema.decode_typed(suffix, content).ok()?.1;
+        let version = self.known.lock().get(&id)?.uses.iter().rfind(|it| it.0 == subject).map(|it| it.1);
+        let mut parts = Vec::from_iter(name.iter().map(|name| format!("Type {name}")));
+        parts.extend(version.map(|number| format!("version {number} of {subject}")));
+        parts.push(format!("schema {id}"));
+        parts.extend(fields.iter().take(MAX_LISTED).map(|(path, name)| format!("{path:.200} is {name}")));
+        parts.extend((fields.len() > MAX_LISTED).then(|| "…".into()));
+        parts.extend(incomplete.map(|why| format!("not shown in full, because {why}")));
+        let variant = name.filter(|_| version.is_none() || schema.type_names().len() > 1);
+        let variant = variant.or_else(|| fields.into_values().find(|name| name != "bytes"));
+        let variant = variant.and_then(|name| name.rsplit('.').next().map(Into::into));
+        Some(ContentOrigin { variant, description: parts.join(" · ") })
     }
 
     /// A part that cannot be decoded stays as it is, with a warning.
@@ -143,8 +197,8 @@ impl RecordDecoder {
         &self,
         cluster: &mut ClusterClient,
         record: &ConsumedRecord,
-    ) -> Result<ConsumedRecord, CommandError> {
-        let mut decoded = record.clone();
+    ) -> Result<(ConsumedRecord, PartTypes), CommandError> {
+        let (mut decoded, mut types) = (record.clone(), PartTypes::default());
         let group_records = self.group_records.filter(|_| record.topic == "__consumer_offsets");
         let texts = group_records.and_then(|decode| decode(record.key.as_ref()?, record.value.as_deref()));
         for (part, bytes) in RecordPart::BOTH.into_iter().zip([&mut decoded.key, &mut decoded.value]) {
@@ -157,7 +211,7 @@ impl RecordDecoder {
                     if self.lacks(framed.id) {
                         Box::pin(self.load(cluster, framed.id)).await?;
                     }
-                    self.decode(framed)
+                    self.decode_for_output(record, part, framed, &mut types[part as usize])
                 }
                 None if part == RecordPart::Key || str::from_utf8(bytes).is_ok() => continue,
                 None => Err("it has no schema id".into()),
@@ -171,7 +225,38 @@ impl RecordDecoder {
                 Err(why) => self.report(record, part, &why),
             }
         }
-        Ok(decoded)
+        Ok((decoded, types))
+    }
+
+    /// Sets `exported` for JSON output. Other formats have no place for the types, and get a warning if they need them.
+    fn decode_for_output(
+        &self,
+        ConsumedRecord { topic, partition, offset, .. }: &ConsumedRecord,
+        part: RecordPart,
+        framed @ FramedContent { id, suffix, content }: FramedContent<'_>,
+        exported: &mut Option<Box<ValueTypes>>,
+    ) -> Result<String, String> {
+        let is_json = self.export_format == Some(RecordFormat::Json);
+        let is_printed = self.export_format.as_ref().is_some_and(|format| format.prints(part));
+        if !is_printed || self.has_warned_of_types.load(Ordering::Relaxed) {
+            return self.decode(framed);
+        }
+        *exported = is_json.then(|| ValueTypes::undecoded().into());
+        let schema = self.schema(id)?;
+        let (json, mut types) =
+            schema.decode_typed(suffix, content).map_err(|why| format!("schema {id}: {why}"))?;
+        if is_json {
+            types.id = if let SchemaId::Number(id) = id { id.into() } else { id.to_string().into() };
+            *exported = Some(types.into());
+        } else if schema.needs_types(&json, &types) {
+            self.has_warned_of_types.store(true, Ordering::Relaxed);
+            warn(&format!(
+                "warning: this format omits types, so drave produce --encode cannot restore the {} of \
+                 {topic}:{partition}:{offset} from it; to import records, use --output json",
+                part.name()
+            ));
+        }
+        Ok(json)
     }
 
     fn report(
@@ -219,7 +304,12 @@ mod tests {
         for id in (1..10).map(SchemaId::Number) {
             decoder.remember(
                 id,
-                KnownSchema { schema: Ok(large.clone()), format: None, read_at: Instant::now() },
+                KnownSchema {
+                    schema: Ok(large.clone()),
+                    format: None,
+                    uses: vec![],
+                    read_at: Instant::now(),
+                },
             );
             assert!(!decoder.lacks(id));
             assert!(decoder.known.lock().values().map(KnownSchema::bytes).sum::<usize>() <= MAX_KNOWN_BYTES);

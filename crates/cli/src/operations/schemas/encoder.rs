@@ -9,7 +9,7 @@ use crate::terminal::record_lines::InputRecord;
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::ClusterClient;
-use schema::{SchemaType, ValueEncoder};
+use schema::{EncodedValue, SchemaType, TypedEncoder};
 use serde_json::Value;
 use std::time::Duration;
 use storage::schema_id::{RecordPart, SchemaId};
@@ -33,9 +33,12 @@ pub struct EncodeArgs {
     /// Encodes keys with this schema
     #[arg(long, value_name = "schema")]
     key_schema: Option<SchemaName>,
-    /// The Protobuf message type of the values. Defaults to the first one in the schema
+    /// The Protobuf message or Avro union branch of the values. Defaults to the type in an export, or to the first one
     #[arg(long, value_name = "name")]
     message: Option<String>,
+    /// The Protobuf message or Avro union branch of the keys
+    #[arg(long, value_name = "name")]
+    key_message: Option<String>,
     /// Puts the schema's GUID into a header, instead of its id in front of the key or value
     #[arg(long)]
     id_in_header: bool,
@@ -45,10 +48,9 @@ pub struct EncodeArgs {
 
 pub struct PartEncoder {
     part: RecordPart,
-    /// With the message index of Protobuf.
     id: Vec<u8>,
     is_id_in_header: bool,
-    encode: ValueEncoder,
+    encode: TypedEncoder,
 }
 
 impl EncodeArgs {
@@ -68,6 +70,9 @@ impl EncodeArgs {
                         .await?,
                 );
             }
+        }
+        if self.key_message.is_some() && self.schema(RecordPart::Key, topic).is_none() {
+            return Err(CommandError::Usage("--key-message needs --encode-key or --key-schema".into()));
         }
         if encoders.is_empty()
             && (self.message.is_some() || self.id_in_header || self.registry.registry.is_some())
@@ -136,23 +141,23 @@ impl EncodeArgs {
         };
         let id = id
             .ok_or_else(|| CommandError::Refused("this registry has no GUIDs: omit --id-in-header".into()))?;
-        let message = self.message.as_deref().filter(|_| part == RecordPart::Value);
-        let encoder = registry.parse(found).await?.into_encoder(message);
-        let (index, encode) = encoder.map_err(|error| CommandError::Refused(visible(&error.to_string())))?;
-        Ok(PartEncoder {
-            part,
-            id: [id.encode(), index].concat(),
-            is_id_in_header: self.id_in_header,
-            encode,
-        })
+        let message = [&self.key_message, &self.message][part as usize].as_deref();
+        let encode = registry.parse(found).await?.into_typed_encoder(message);
+        let encode = encode.map_err(|error| CommandError::Refused(visible(&error.to_string())))?;
+        Ok(PartEncoder { part, id: id.encode(), is_id_in_header: self.id_in_header, encode })
     }
 }
 
+fn encode_option(part: RecordPart) -> &'static str {
+    ["--encode-key", "--encode"][part as usize]
+}
+
 fn plain_warning(part: RecordPart, subject: &str, screen: &Screen) -> RecordWarning {
-    let (option, applies): (_, fn(&InputRecord) -> bool) = match part {
-        RecordPart::Key => ("--encode-key", |record| is_plain(record, RecordPart::Key)),
-        RecordPart::Value => ("--encode", |record| is_plain(record, RecordPart::Value)),
+    let applies: fn(&InputRecord) -> bool = match part {
+        RecordPart::Key => |record| is_plain(record, RecordPart::Key),
+        RecordPart::Value => |record| is_plain(record, RecordPart::Value),
     };
+    let option = encode_option(part);
     let remedy = match screen {
         Screen::Terminal(_) => format!("add {option}"),
         Screen::Page(_) => format!("choose \"Encode\", or use `drave produce {option}`"),
@@ -171,36 +176,62 @@ fn is_plain(record: &InputRecord, part: RecordPart) -> bool {
     bytes.as_ref().is_some_and(|bytes| part.split(bytes, record.headers()).is_none())
 }
 
+/// Refuses to encode only one of the parts that an export has decoded, because the other would remain JSON.
+pub(crate) fn encode_record(encoders: &[PartEncoder], record: &mut InputRecord) -> Result<(), CommandError> {
+    for part in RecordPart::BOTH.into_iter().filter(|_| !encoders.is_empty()) {
+        let was_decoded = record.types[part as usize].as_ref().is_some_and(|it| !it.id.is_null());
+        match encoders.iter().find(|it| it.part == part) {
+            Some(encoder) => encoder.apply(record)?,
+            None if was_decoded => {
+                let (name, option) = (part.name(), encode_option(part));
+                return Err(CommandError::Refused(format!(
+                    "the {name} had a schema too: add {option}, or remove {name}_schema to store it as JSON"
+                )));
+            }
+            None => {}
+        }
+    }
+    Ok(())
+}
+
 impl PartEncoder {
     /// A null key or value stays null.
-    pub(crate) fn apply(&self, record: &mut InputRecord) -> Result<(), CommandError> {
+    fn apply(&self, record: &mut InputRecord) -> Result<(), CommandError> {
+        let (name, types) = (self.part.name(), record.types[self.part as usize].take());
+        let is_plain = is_plain(record, self.part);
         let Some(bytes) = (if self.part == RecordPart::Key { &mut record.key } else { &mut record.value })
         else {
             return Ok(());
         };
         let refused = |why: String| {
-            CommandError::Refused(format!(
-                "the {} does not match its schema: {}",
-                self.part.name(),
-                visible(&why)
+            let refusal =
+                CommandError::Refused(format!("the {name} does not match its schema: {}", visible(&why)));
+            if types.as_ref().is_none_or(|it| it.id.is_null()) {
+                return refusal;
+            }
+            refusal.with_advice(format!(
+                "name another schema with --{name}-schema, or remove {name}_schema from the line to allow a change"
             ))
         };
         let text = str::from_utf8(bytes).map_err(|error| refused(error.to_string()))?;
-        let encode = |json: &str| {
-            let mut out = if self.is_id_in_header { vec![] } else { self.id.clone() };
-            (self.encode)(json, &mut out).map(|()| out)
-        };
-        // A string needs no quotes, unless it could be a mistyped object.
+        let encode = |json: &str| (self.encode)(json, types.as_deref());
+        // A string needs no quotes, unless it could be a mistyped object, or is encoded already or was decoded.
         let as_string = || {
-            encode(&Value::from(text).to_string())
-                .ok()
-                .filter(|_| !text.trim_start().starts_with(['{', '[', '"']))
+            let is_text = is_plain && !text.trim_start().starts_with(['{', '[', '"']);
+            let is_edited = || serde_json::from_str::<Value>(text).is_err();
+            (is_text && (types.is_none() || is_edited()))
+                .then(|| encode(&Value::from(text).to_string()).ok())?
         };
-        *bytes = encode(text).or_else(|error| as_string().ok_or_else(|| refused(error.to_string())))?;
+        let EncodedValue { index, content } =
+            encode(text).or_else(|error| as_string().ok_or_else(|| refused(error.to_string())))?;
+        let id = [&self.id[..], &index].concat();
         record.headers.retain(|(name, _)| name != self.part.header());
-        record
-            .headers
-            .extend(self.is_id_in_header.then(|| (self.part.header().into(), Some(self.id.clone()))));
+        if self.is_id_in_header {
+            *bytes = content;
+            record.headers.push((self.part.header().into(), Some(id)));
+        } else {
+            *bytes = [id, content].concat();
+        }
         Ok(())
     }
 }

@@ -257,3 +257,83 @@ fn only_a_comparison_is_left_to_the_slow_path() {
         assert_eq!(registry.state.respond_quickly(&request, &context), expected, "{target} {kind}");
     }
 }
+
+#[test]
+fn a_deleted_schema_returns_with_its_id() {
+    let mut registry = Registry::default();
+    for (subject, id) in [("a", 1), ("b", 1)] {
+        registry.play(&format!(
+            r#"POST /subjects/{subject}/versions int => {{"id":{id}}}
+            POST /subjects/other/versions long => {{"id":2}}
+            compact
+            GET /schemas/ids/1 => int
+            DELETE /subjects/{subject} => [1]
+            DELETE /subjects/{subject}?permanent=true => [1]
+            compact
+            GET /schemas/ids/1 => 40403"#
+        ));
+    }
+    let placeholder = json!({"schema": ID_PLACEHOLDER});
+    registry.play(&format!(
+        r#"POST /subjects/p/versions {placeholder} => {{"id":3}}
+        DELETE /subjects/p => [1]
+        DELETE /subjects/p?permanent=true => [1]
+        POST /subjects/p/versions {placeholder} => {{"id":4}}
+        GET /schemas/ids/3 => 40403"#
+    ));
+}
+
+#[test]
+fn an_id_does_not_return_if_a_reference_has_changed() {
+    let mut registry = Registry::default();
+    for (size, ids) in [(1, [1, 2, 3]), (2, [4, 5, 6]), (1, [1, 2, 3])] {
+        for (line, id) in
+            WITH_REFERENCES.replace(r#"size\":1"#, &format!(r#"size\":{size}"#)).lines().zip(ids)
+        {
+            registry.play(&format!("{} => :{id}}}", line.split_once(" => ").unwrap().0));
+        }
+        for subject in ["t-value", "cities", "city"] {
+            registry.play(&format!(
+                "DELETE /subjects/{subject} => 1\nDELETE /subjects/{subject}?permanent=true => 1"
+            ));
+        }
+        registry.compact_and_restart();
+    }
+}
+
+#[test]
+fn an_id_resolves_if_an_earlier_release_has_given_its_schema_another_one() {
+    let (mut registry, guid) =
+        (Registry::default(), crate::SchemaSource { text: r#""int""#.into(), ..Default::default() }.guid());
+    let retirement = json!({"id": 1, "guid": guid, "exclusive": true}).to_string();
+    registry.write(json!({"keytype": "NOOP", "subject": "drave.retired.id.1"}), Some(&retirement));
+    registry.write(
+        json!({"keytype": "SCHEMA", "subject": "a", "version": 1}),
+        Some(r#"{"id":2,"schema":"\"int\""}"#),
+    );
+    registry.play("GET /schemas/ids/1 => int\nPOST /subjects/b/versions int => :2}");
+}
+
+#[test]
+fn a_map_that_an_earlier_release_did_not_compare_stays_registered() {
+    let body = |values: &str, title: &str| {
+        let schema = json!({"title": title, "additionalProperties": {"type": values}});
+        json!({"schemaType": "JSON", "schema": schema.to_string()})
+    };
+    let (first, second, third) = (body("integer", "a"), body("string", "a"), body("string", "b"));
+    Registry::default().play(&format!(
+        r#"PUT /config/a {{"compatibility":"NONE","compatibilityPolicy":"LENIENT"}} => NONE
+        POST /subjects/a/versions {first} => {{"id":1}}
+        POST /subjects/a/versions {second} => {{"id":2}}
+        PUT /config/a {{"compatibility":"FULL_TRANSITIVE"}} => FULL
+        compact
+        POST /subjects/a {second} => "id":2
+        POST /subjects/a/versions {first} => {{"id":1}}
+        POST /subjects/a/versions {second} => {{"id":2}}
+        POST /compatibility/subjects/a/versions {second} => true
+        POST /compatibility/subjects/a/versions/1 {second} => false
+        POST /subjects/a/versions {third} => version 1
+        DELETE /subjects/a/versions/1 => 1
+        POST /subjects/a/versions {third} => {{"id":3}}"#
+    ));
+}
