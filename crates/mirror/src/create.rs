@@ -148,10 +148,11 @@ impl Mirror {
         if !forked.is_empty() {
             let plan;
             (scope, plan) = self.plan_return(source, scope, forked, findings).await?;
-            let text = "the source's records, settings and offsets replace the listed ones here. If this cluster has kept serving, as in a drill, run drave mirror rejoin at the source instead";
+            let text = "the source's records, settings and offsets replace the listed ones at the target. If this cluster has kept serving, as in a drill, run drave mirror rejoin at the source instead";
             findings.note(text.into(), "failback");
             if !options.copies_acls && self.services.broker.config.security.authorizer.is_some() {
-                let text = "without --acls, permissions that were revoked at the source stay in force here";
+                let text =
+                    "without --acls, permissions that were revoked at the source stay in force at the target";
                 findings.note(text.into(), "warning");
             }
             report.differences.extend(plan.differences);

@@ -68,7 +68,7 @@ pub(super) enum CopyFailure {
     #[error("the source sends unreadable records: {0}")]
     Malformed(BatchError),
     #[error(
-        "the source may have removed the marker of the transaction at offset {0}; delete the topic here to copy it again"
+        "the source may have removed the marker of the transaction at offset {0}; delete the topic at the target to copy it again"
     )]
     Undecided(Offset),
 }

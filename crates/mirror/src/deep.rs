@@ -121,7 +121,7 @@ impl PartitionComparison<'_> {
         let mismatches = self.mismatches.into_iter().map(|(mismatch, (count, offsets))| {
             let ((effect, kind, what), first, last) = (mismatch.describe(), offsets.start, offsets.end - 1);
             let detail = format!(
-                "{what}: {count} from offset {first} to {last}; for an exact copy, delete the topic here"
+                "{what}: {count} from offset {first} to {last}; for an exact copy, delete the topic at the target"
             );
             MirrorDifference::new(effect, kind, subject, detail)
         });

@@ -135,7 +135,7 @@ impl Mirror {
                 to_copy += (source.end - source.start.max(kept)).max(0);
             }
             if !is_copy && removes_more(rules, own_rules) && self.image().configs.is_protected(name) {
-                findings.topic_failed(name, "the source's shorter retention or its compaction would apply here; change it there, or set drave.deletion.protection=false".into());
+                findings.topic_failed(name, "the source's shorter retention or its compaction would apply at the target; change it at the source, or set drave.deletion.protection=false".into());
             }
             plan.topics.push(PlannedCopy { topic: name.clone(), partitions, to_copy, to_discard });
         }
@@ -163,10 +163,12 @@ impl Mirror {
         };
         if cut.is_some_and(|cut| !is_on_disk(cut)) {
             Some(
-                "a tiered topic whose records leave the disk cannot be truncated; save those that exist only here, then delete the topic here",
+                "a tiered topic whose records leave the disk cannot be truncated; save those that exist only at the target, then delete the topic there",
             )
         } else if discarded > 0 && image.configs.is_protected(&topic.name) {
-            Some("discarding records, even to copy them again, requires drave.deletion.protection=false here")
+            Some(
+                "discarding records, even to copy them again, requires drave.deletion.protection=false at the target",
+            )
         } else {
             None
         }

@@ -32,7 +32,9 @@ pub(crate) enum MirrorError {
     SourceResponds(ErrorCode),
     #[error("the source no longer contains it; the copy stays until you delete it or fail over")]
     OriginalDeleted,
-    #[error("the source topic was deleted and created again; delete the topic here to copy the new one")]
+    #[error(
+        "the source topic was deleted and created again; delete the topic at the target to copy the new one"
+    )]
     OriginalReplaced,
     #[error("the source's leader epoch has decreased: the topic was created again, or restored")]
     EpochDecreased,
@@ -60,11 +62,11 @@ pub(crate) enum MirrorError {
     Deleted(String),
     #[error("{0} is offline")]
     Offline(String),
-    #[error("{0} is offline here, or has too few in-sync replicas: see drave status")]
+    #[error("{0} is offline at the target, or has too few in-sync replicas: see drave status")]
     Unsettled(String),
-    #[error("its leader here runs an earlier release; upgrade it")]
+    #[error("its leader at the target runs an earlier release; upgrade it")]
     OldLeader,
-    #[error("it cannot be read here ({0}); see drave status")]
+    #[error("it cannot be read at the target ({0}); see drave status")]
     Unreadable(ErrorCode),
     #[error(
         "the open transactions of this cluster cannot be aborted ({0}): see drave status, and repeat the command"
@@ -72,9 +74,9 @@ pub(crate) enum MirrorError {
     OpenTransactions(ErrorCode),
     #[error("group {group}: its offsets cannot be replaced: {cause}")]
     OffsetsKept { group: String, cause: StepError },
-    #[error("it has settings of its own here, and may serve another application")]
+    #[error("it has settings of its own at the target, and may serve another application")]
     LocalGroup,
-    #[error("{key} cannot follow while it has members here; stop them", key = SHARE_ORDER)]
+    #[error("{key} cannot follow while it has members at the target; stop them", key = SHARE_ORDER)]
     OrderInUse,
     #[error("{key} cannot follow, because its members are unknown: {0}", key = SHARE_ORDER)]
     UnknownMembers(StepError),
@@ -109,7 +111,7 @@ pub(crate) enum MirrorError {
     #[error("the mirror is paused: run drave mirror resume {0}")]
     Paused(String),
     #[error(
-        "mirror {0} has ended, because its topics are writable. To follow the source again, run drave mirror rejoin {0}; to stay here, run drave mirror delete {0}, or let the source fail back"
+        "mirror {0} has ended, because its topics are writable. To follow the source again, run drave mirror rejoin {0}; to stay at the target, run drave mirror delete {0}, or let the source fail back"
     )]
     Ended(String),
     #[error("a failback or rejoin is unfinished: repeat it, or undo it with drave mirror resume {0}")]

@@ -54,20 +54,20 @@ impl Mirror {
                     continue;
                 }
                 None if own.is_some_and(|link| link.state.is_writable()) => {
-                    "this cluster was promoted from the source; to keep the source's records, use drave mirror rejoin here; to keep this cluster's, fail back in the other direction"
+                    "the target was promoted from the source; to keep the source's records, use drave mirror rejoin at the target; to keep the target's, fail back in the other direction"
                 }
-                None => "it exists here; delete it, or use --exclude-topic",
+                None => "it exists at the target; delete it, or use --exclude-topic",
                 Some(copy) if !copy.link.state.is_writable() => {
-                    "the source still mirrors it from here; promote it there, or use --exclude-topic"
+                    "the source still mirrors it from the target; promote it at the source, or use --exclude-topic"
                 }
                 Some(copy) if own.is_some_and(|link| link.since > copy.link.since) => {
-                    "this cluster has mirrored it since; use drave mirror rejoin here, or fail back in the other direction"
+                    "the target has mirrored it since; use drave mirror rejoin there, or fail back in the other direction"
                 }
                 Some(_) if !is_failback => {
-                    "it exists here, and the source was promoted from it; to keep the source's records, use --failback; to keep this cluster's, run drave mirror rejoin there"
+                    "it exists at the target, and the source was promoted from it; to keep the source's records, use --failback; to keep the target's, run drave mirror rejoin at the source"
                 }
                 Some(copy) if copy.partition_count < local.partition_count() => {
-                    "it has more partitions here; add them at the source"
+                    "it has more partitions at the target; add them at the source"
                 }
                 Some(copy) => {
                     forked.push(ForkedTopic { local: local.clone(), link: copy.link, is_copy: false });

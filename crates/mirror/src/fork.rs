@@ -135,12 +135,12 @@ impl Discard {
     pub fn describe(&self, label: &str) -> Differences {
         use DifferenceEffect::{ChangesBehaviour, LosesRecords};
         let ranges = [
-            (&self.head, "were deleted at the source, and are discarded here too"),
+            (&self.head, "were deleted at the source, and are discarded at the target too"),
             (
                 &self.aborted,
-                "contain transactions that the failover aborted; their records are lost even if they committed here",
+                "contain transactions that the failover aborted; their records are lost even if they committed at the target",
             ),
-            (&self.tail, "exist only here, and are discarded"),
+            (&self.tail, "exist only at the target, and are discarded"),
         ];
         let lost = ranges.into_iter().filter(|(range, _)| !range.is_empty());
         let mut found = Vec::from_iter(lost.map(|(range, text)| {

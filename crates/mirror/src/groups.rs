@@ -204,8 +204,7 @@ impl Mirror {
         for (group, error) in self.write_changes(&changes, &mut memory).await {
             match error {
                 StepError::HasMembers if state == MirrorState::Promoting && copies_any(&changes, &group) => {
-                    let why =
-                        "it is in use here, so its final offsets cannot be stored; stop its members here";
+                    let why = "it is in use at the target, so its final offsets cannot be stored; stop its members there";
                     findings.group_failed(&group, why.into());
                 }
                 StepError::HasMembers => _ = kept.insert(group),
@@ -320,7 +319,8 @@ fn copies_any(changes: &PositionChanges, group: &str) -> bool {
 fn note_kept(groups: BTreeSet<String>, findings: &mut SyncFindings) {
     for group in groups {
         findings.note(
-            "it is in use here, and keeps its own offsets; compare them with drave group show".into(),
+            "it is in use at the target, and keeps its own offsets; compare them with drave group show"
+                .into(),
             &format!("group {group}"),
         );
     }

@@ -191,7 +191,7 @@ impl LogState {
             }
             if own.partitions.len() < original.partitions.len() {
                 let detail = format!(
-                    "it has {} here and {} at the source",
+                    "it has {} at the target and {} at the source",
                     counted(own.partitions.len(), "partition"),
                     original.partitions.len()
                 );
@@ -269,7 +269,7 @@ fn records(effect: DifferenceEffect, label: &str, detail: impl Into<String>) -> 
 
 /// The differences that this cluster knows without the source.
 pub(super) fn known_here(label: &str, log: Option<&MirrorPosition>, stored: &PartitionMirror) -> Differences {
-    let Some(log) = log else { return vec![records(LosesRecords, label, "it has no leader here")] };
+    let Some(log) = log else { return vec![records(LosesRecords, label, "it has no leader at the target")] };
     let mut found = Vec::from_iter(
         log.stopped_by.iter().map(|why| records(LosesRecords, label, format!("it has stopped: {why}"))),
     );
@@ -282,7 +282,7 @@ pub(super) fn known_here(label: &str, log: Option<&MirrorPosition>, stored: &Par
         found.push(records(if log.start < lost.start { ChangesBehaviour } else { Warning }, label, detail));
     }
     if stored.may_lack_tombstones {
-        let detail = "the mirror lagged by more than delete.retention.ms, and may lack tombstones; delete the topic here to copy it again";
+        let detail = "the mirror lagged by more than delete.retention.ms, and may lack tombstones; delete the topic at the target to copy it again";
         found.push(records(ExposesRecords, label, detail));
     }
     for (producer, offset) in &log.open_transactions {
@@ -323,7 +323,7 @@ fn compare_removed(
     (local, own_rules): (&MirrorPosition, Option<LogCleanup>),
     stored: &PartitionMirror,
 ) -> Option<MirrorDifference> {
-    const REMEDY: &str = "delete the topic here to copy it again, or fail over";
+    const REMEDY: &str = "delete the topic at the target to copy it again, or fail over";
     let kept_from = local.start.max(local.retained_from.unwrap_or(0));
     let keeps_gap = stored.lost.as_ref().is_some_and(|lost| local.start < lost.start);
     if rules.unwrap_or_default().misses_start(source, local) {
@@ -343,7 +343,7 @@ fn compare_removed(
         && !own_rules.is_some_and(|it| it.deletes_finished_records)
     {
         let detail = format!(
-            "the source has deleted its records up to offset {}, which are still here",
+            "the source has deleted its records up to offset {}, which are still at the target",
             source.start - 1
         );
         let remedy = if keeps_gap { format!("; {REMEDY}") } else { String::new() };

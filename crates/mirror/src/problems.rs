@@ -32,7 +32,8 @@ pub fn problems(services: &MirrorServices) -> Vec<Problem> {
         found.extend(recent.map(|(index, state)| {
             let summary =
                 format!("mirror {}, {}-{index}: {}", link.mirror, topic.name, state.losses().join("; "));
-            let remedy = "raise the retention at the source; for an exact copy, delete the topic here";
+            let remedy =
+                "raise the retention at the source; for an exact copy, delete the topic at the target";
             Problem::new(summary, "the copy differs from the source", remedy).topic(&topic.name).warning()
         }));
     }
@@ -168,10 +169,10 @@ pub(super) fn late_topics(image: &MetadataImage, mirror: &str, findings: &SyncFi
 fn late_remedy(image: &MetadataImage, mirror: &str, is_promoted: bool) -> String {
     let last_step = match image.mirrors.get(mirror) {
         _ if is_promoted => "",
-        Some(it) if it.options.copies_acls => "run drave mirror create --failback --acls there, or ",
-        _ => "run drave mirror create --failback there, or ",
+        Some(it) if it.options.copies_acls => "run drave mirror create --failback --acls at the source, or ",
+        _ => "run drave mirror create --failback at the source, or ",
     };
     format!(
-        "to stay here, stop the source's producers and schedules, save the records that you need, then {last_step}run `drave mirror delete {mirror}` here; to follow the source again, as after a drill, run `drave mirror rejoin {mirror}`"
+        "to stay at the target, stop the source's producers and schedules, save the records that you need, then {last_step}run `drave mirror delete {mirror}` at the target; to follow the source again, as after a drill, run `drave mirror rejoin {mirror}`"
     )
 }

@@ -36,11 +36,11 @@ impl Mirror {
             all.keys().filter(|name| chosen.matches(name) && definition.promoted_topics.contains(*name))
         {
             if image.topics.by_name(name).is_none() {
-                findings.note("it was deleted here, and is copied again".into(), name);
+                findings.note("it was deleted at the target, and is copied again".into(), name);
             }
         }
         if !forked.is_empty() {
-            let text = "their offsets here are replaced by those of the source; settings and ACLs that you changed here stay";
+            let text = "their offsets at the target are replaced by those of the source; settings and ACLs that you changed at the target stay";
             findings.note(text.into(), "groups");
         }
         (report.plan, report.differences) = (plan.topics, plan.differences);
@@ -106,20 +106,20 @@ fn obstacle(
     copy: Option<&TopicMirror>,
 ) -> Option<&'static str> {
     match (source.filter(|topic| topic.error.is_none()), copy) {
-        (None, _) => {
-            Some("the source no longer contains it; delete it here, or choose the other topics with --topic")
-        }
+        (None, _) => Some(
+            "the source no longer contains it; delete it at the target, or choose the other topics with --topic",
+        ),
         (Some(topic), _) if link.is_replaced_by(topic.id) => {
-            Some("the source topic was created again; delete it here to copy the new one")
+            Some("the source topic was created again; delete it at the target to copy the new one")
         }
         (_, Some(copy)) if !copy.state.is_writable() => {
-            Some("the source has failed back, and follows this cluster; promote it there first")
+            Some("the source has failed back, and follows this cluster; promote it at the source first")
         }
         (_, Some(copy)) if copy.since > link.since => {
-            Some("the source has followed this cluster since; use drave mirror create --failback here")
+            Some("the source has followed the target since; use drave mirror create --failback at the target")
         }
         (Some(topic), _) if topic.leaders.len() < partitions as usize => {
-            Some("it has more partitions here; delete it here to copy it again")
+            Some("it has more partitions at the target; delete it at the target to copy it again")
         }
         _ => None,
     }

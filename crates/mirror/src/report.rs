@@ -81,7 +81,7 @@ fn with_status(
     let (status, is_paused) =
         (copied.status.lock(), image.mirrors.get(&link.mirror).is_some_and(|it| it.is_paused));
     let diverged = link.partition(at.partition).diverged_at.map(|offset| {
-        format!("the source was truncated below offset {offset}; fail over to keep this copy, or delete the topic here to copy it again")
+        format!("the source was truncated below offset {offset}; fail over to keep this copy, or delete the topic at the target to copy it again")
     });
     let now = services.broker.clock.now().wall;
     MirrorPosition {

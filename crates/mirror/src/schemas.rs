@@ -85,7 +85,8 @@ impl SchemaState {
         if !registry.is_enabled() {
             return Ok(SchemaState::Unknown("this cluster has no built-in registry".into()));
         }
-        let unknown = |code| SchemaState::Unknown(format!("{SCHEMAS_TOPIC} is unavailable here ({code})"));
+        let unknown =
+            |code| SchemaState::Unknown(format!("{SCHEMAS_TOPIC} is unavailable at the target ({code})"));
         Ok(registry.ids().await.map_or_else(unknown, SchemaState::Known))
     }
 
@@ -110,7 +111,7 @@ impl SchemaState {
         let differing = theirs.iter().filter(|(id, guid)| own.get(id) != Some(guid)).map(|(id, _)| *id);
         let (other, missing): (Vec<_>, Vec<_>) = differing.partition(|id| own.contains_key(id));
         let all = [
-            (other, "name other schemas here than at the source", "decode their records wrongly"),
+            (other, "name other schemas at the target than at the source", "decode their records wrongly"),
             (missing, "exist only at the source", "cannot decode their records"),
         ];
         let all = all.into_iter().filter(|(ids, ..)| !ids.is_empty()).map(|(ids, what, effect)| {
@@ -215,7 +216,7 @@ mod tests {
             (
                 known(&[(1, 1)]),
                 known(&[(1, 2)]),
-                Some((ChangesBehaviour, "other schemas here than at the source (1)")),
+                Some((ChangesBehaviour, "other schemas at the target than at the source (1)")),
             ),
             (known(&many), known(&[(1, 1)]), Some((ChangesBehaviour, "source (2, 3, 4, 5, 6 and 2 more)"))),
             (known(&[(1, 1)]), unknown(), Some((Warning, "not compared: why"))),

@@ -34,11 +34,11 @@ impl Mirror {
                 _ if !topic.is_read_only() || !chosen.matches(&topic.name) => continue,
                 None => (
                     ExposesRecords,
-                    "the source no longer contains it, or hides it; delete it here, or fail over",
+                    "the source no longer contains it, or hides it; delete it at the target, or fail over",
                 ),
                 Some(original) if link.is_replaced_by(original.id) => (
                     LosesRecords,
-                    "the source topic was deleted and created again; delete it here to copy the new one",
+                    "the source topic was deleted and created again; delete it at the target to copy the new one",
                 ),
                 Some(original) => {
                     shared.insert(topic.name.clone(), original);
@@ -53,7 +53,7 @@ impl Mirror {
                 found.push(difference(
                     Warning,
                     name,
-                    "it was promoted and then deleted here; drave mirror rejoin copies it again",
+                    "it was promoted and then deleted at the target; drave mirror rejoin copies it again",
                 ));
             } else if !self.is_selected(&names, name, topic) {
                 unselected.extend(image.topics.by_name(name).is_none().then(|| name.clone()));
@@ -61,7 +61,7 @@ impl Mirror {
                 found.push(difference(
                     LosesRecords,
                     name,
-                    "another topic with that name exists here; delete or exclude it",
+                    "another topic with that name exists at the target; delete or exclude it",
                 ));
             } else {
                 found.push(
@@ -124,7 +124,7 @@ impl Mirror {
             let text = match [&before, &after].map(|names| self.is_selected(names, name, topic)) {
                 [false, true] if !is_copied => "these topics start following",
                 [true, false] if is_copied => {
-                    "these topics are no longer selected, but follow until you delete them here"
+                    "these topics are no longer selected, but follow until you delete them at the target"
                 }
                 [true, false] => "these topics are no longer selected",
                 _ => continue,

@@ -160,7 +160,8 @@ impl Mirror {
         for (name, topic) in topics.iter().filter(|(name, _)| image.topics.by_name(name).is_none()) {
             if definition.promoted_topics.contains(name) {
                 findings.note(
-                    "it was promoted and then deleted here; drave mirror rejoin copies it again".into(),
+                    "it was promoted and then deleted at the target; drave mirror rejoin copies it again"
+                        .into(),
                     name,
                 );
             } else if definition.has_ended && self.is_selected(&names, name, topic) {

@@ -98,7 +98,7 @@ impl Mirror {
             if is_wanted && local.is_some() {
                 findings.topic_failed(
                     name,
-                    "another topic with that name exists here; delete or exclude it".into(),
+                    "another topic with that name exists at the target; delete or exclude it".into(),
                 );
             }
             is_wanted && local.is_none()

@@ -51,7 +51,7 @@ fn a_promotion_waits_for_producers_members_and_the_throttle() {
         .for_each(|topic| _ = old.drave(&format!("topic create {topic}")).ok());
     new.drave("topic create skipped").ok();
     let create = format!("mirror create m --from-bootstrap {} --yes", old.address);
-    new.refused(&create, "skipped: it exists here");
+    new.refused(&create, "skipped: it exists at the target");
     old.refused(&create, "this cluster");
     new.drave(&format!("{create} --exclude-topic skip.*")).ok();
     let start =
@@ -86,8 +86,8 @@ fn a_promotion_waits_for_members_here_that_would_miss_their_final_offsets() {
     old.values("late --group app");
     new.follow(&old);
     new.await_copy(&old, "late");
-    new.refused("mirror promote m", "app: it is in use here");
-    new.refused("mirror promote m --yes", "stop its members here");
+    new.refused("mirror promote m", "app: it is in use at the target");
+    new.refused("mirror promote m --yes", "stop its members there");
     member.terminate();
     new.drave("mirror promote m --yes").ok();
     assert_eq!(new.values("late --group app"), "");

@@ -47,7 +47,7 @@ fn resets_and_deletions_follow_after_a_restart_unless_the_group_has_moved() {
     new.follow(&old);
     ["reset", "deleted", "moved", "workers"].iter().for_each(|group| await_offset(&new, group, "t", 4));
     new.drave("group seek moved --to 2 --yes").ok();
-    new.await_text("mirror show m -o json", "group moved: it is in use here");
+    new.await_text("mirror show m -o json", "group moved: it is in use at the target");
     destination.kill9();
     for command in ["seek reset --to 1", "seek workers --to 3", "delete deleted", "delete moved"] {
         old.drave(&format!("group {command} --yes")).ok();

@@ -126,7 +126,9 @@ fn schema_ids_are_compared_if_their_topic_is_not_mirrored() {
     add(&old, "price", r#""long""#);
     assert!(new.drave("mirror verify m").out.contains("exist only at the source (2)"));
     add(&new, "age", r#""string""#);
-    assert!(new.drave("mirror verify m").out.contains("name other schemas here than at the source (2)"));
+    assert!(
+        new.drave("mirror verify m").out.contains("name other schemas at the target than at the source (2)")
+    );
 }
 
 #[test]
@@ -137,5 +139,5 @@ fn a_deep_verification_names_the_offsets_of_other_records() {
     new.follow(&old);
     super::traps::replace_tail(&mut source, &old, &new);
     let output = new.drave("mirror verify m --deep");
-    assert!(output.out.contains("records have other values here: 2 from offset 2 to 3"), "{output}");
+    assert!(output.out.contains("records have other values at the target: 2 from offset 2 to 3"), "{output}");
 }

@@ -47,7 +47,7 @@ fn the_order_of_a_group_follows_only_while_it_has_no_members_here() {
     let mut member = Running::start(&mut command, &new.home.path().join("log"));
     new.await_text("group list", "Stable");
     old.drave("config set group workers drave.share.order=key").ok();
-    new.await_text("mirror show m", "drave.share.order cannot follow while it has members here");
+    new.await_text("mirror show m", "drave.share.order cannot follow while it has members at the target");
     assert!(!new.drave("config show group workers").ok().contains("drave.share.order"));
     member.terminate();
     new.await_text("config show group workers", "drave.share.order\tkey");

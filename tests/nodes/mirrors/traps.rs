@@ -79,7 +79,7 @@ fn a_group_that_has_moved_keeps_its_offsets() {
     ["moved", "reset"].iter().for_each(|group| new.await_text(&format!("group show {group}"), "t\t0\t2\t"));
     assert_eq!(new.values("t --group moved"), "2 3");
     old.drave("group seek reset --to 1 --yes").ok();
-    assert!(new.drave("mirror promote m --yes").err.contains("group moved: it is in use here"));
+    assert!(new.drave("mirror promote m --yes").err.contains("group moved: it is in use at the target"));
     assert_eq!([new.values("t --group moved"), new.values("t --group reset")], ["", "1 2 3"]);
 }
 
@@ -106,7 +106,7 @@ fn deleted_records_follow_unless_the_source_has_overtaken_the_mirror() {
         new.await_text("status", &format!("from offset 5 to {}", start - 1));
         assert_eq!(new.values("t"), expected);
     }
-    new.refused("mirror promote m --yes", "up to offset 11, which are still here");
+    new.refused("mirror promote m --yes", "up to offset 11, which are still at the target");
     new.drave("mirror failover m --yes").ok();
     new.drave("check").ok();
 }

@@ -88,14 +88,14 @@ impl AccessState {
             (Ok(None), None, _) => return vec![],
             (Ok(Some(_)), None, _) => (
                 if copy.is_some() { ExposesRecords } else { Warning },
-                "the source enforces ACLs, but this cluster has no authorizer; set authorizer.class.name here".into(),
+                "the source enforces ACLs, but the target has no authorizer; set its authorizer.class.name".into(),
             ),
             (Ok(None), Some(_), _) => (
                 if copy.is_some() { ChangesBehaviour } else { Warning },
-                "this cluster enforces ACLs, but the source has no authorizer; check that its clients have ACLs here".into(),
+                "the target enforces ACLs, but the source has no authorizer; check that the clients have ACLs at the target".into(),
             ),
             (Err(why), _, Some(_)) => (Warning, format!("they cannot be compared: {why}")),
-            (_, _, None) => (Warning, "they are not mirrored; use --acls, or add them here".into()),
+            (_, _, None) => (Warning, "they are not mirrored; use --acls, or add them at the target".into()),
         };
         vec![MirrorDifference::new(effect, DifferenceKind::Acl, "ACLs", detail)]
     }
@@ -142,12 +142,14 @@ impl AclComparison<'_> {
         Some(match (is_at_source, is_lag) {
             (true, _) if is_denial(acl) => (ExposesRecords, "only the source has", is_lag),
             (true, true) => (ChangesBehaviour, "only the source has", true),
-            (true, false) => (ChangesBehaviour, "deleted here, but not at the source", false),
+            (true, false) => (ChangesBehaviour, "deleted at the target, but not at the source", false),
             (false, true) if is_compared && !is_denial(acl) => {
                 (ExposesRecords, "only this cluster has", true)
             }
             (false, true) => (ChangesBehaviour, "only this cluster has", true),
-            (false, false) => (Warning, "added here, and kept although the source lacks them", false),
+            (false, false) => {
+                (Warning, "added at the target, and kept although the source lacks them", false)
+            }
         })
     }
 }
@@ -163,7 +165,6 @@ fn missing_users(source: &AccessState, local: &AccessState) -> Option<MirrorDiff
         ));
     };
     let missing = Vec::from_iter(theirs.difference(own).cloned());
-    let detail =
-        "only the source has SCRAM credentials for this user, who cannot log in here; run drave user set";
+    let detail = "only the source has SCRAM credentials for this user, who cannot log in at the target; run drave user set";
     (!missing.is_empty()).then(|| warning(&abridged(&missing), detail))
 }

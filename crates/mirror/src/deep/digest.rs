@@ -142,14 +142,20 @@ impl Mismatch {
         use DifferenceKind::{Records, Transaction};
         match self {
             Mismatch::Missing => (LosesRecords, Records, "records exist only at the source".into()),
-            Mismatch::Extra => (ExposesRecords, Records, "records exist only here".into()),
-            Mismatch::AbortedHere => {
-                (LosesRecords, Transaction, "records are aborted here and committed at the source".into())
+            Mismatch::Extra => (ExposesRecords, Records, "records exist only at the target".into()),
+            Mismatch::AbortedHere => (
+                LosesRecords,
+                Transaction,
+                "records are aborted at the target and committed at the source".into(),
+            ),
+            Mismatch::AbortedAtSource => (
+                ExposesRecords,
+                Transaction,
+                "records are committed at the target and aborted at the source".into(),
+            ),
+            Mismatch::Differs(part) => {
+                (LosesRecords, Records, format!("records have other {part} at the target"))
             }
-            Mismatch::AbortedAtSource => {
-                (ExposesRecords, Transaction, "records are committed here and aborted at the source".into())
-            }
-            Mismatch::Differs(part) => (LosesRecords, Records, format!("records have other {part} here")),
         }
     }
 }

@@ -49,20 +49,26 @@ impl Deviation {
     /// The effect, whether the mirror removes it, and the detail, which omits the ever-changing offsets.
     fn describe(self) -> (DifferenceEffect, bool, &'static str) {
         match self {
-            Deviation::CopyAhead => (SkipsRecords, true, "its offset here is ahead of the source's"),
-            Deviation::CopyBehind => (RepeatsRecords, true, "offsets here are behind the source's"),
+            Deviation::CopyAhead => (SkipsRecords, true, "its offset at the target is ahead of the source's"),
+            Deviation::CopyBehind => (RepeatsRecords, true, "offsets at the target are behind the source's"),
             Deviation::Missing => (
                 ChangesBehaviour,
                 true,
                 "offsets exist only at the source; without them, auto.offset.reset=latest skips records",
             ),
-            Deviation::Removed => (ChangesBehaviour, true, "offsets that the source lacks are removed here"),
-            Deviation::OwnAhead => (ChangesBehaviour, false, "it has read further here than at the source"),
-            Deviation::OwnBehind => (RepeatsRecords, false, "its own offset here is behind the source's"),
+            Deviation::Removed => {
+                (ChangesBehaviour, true, "offsets that the source lacks are removed at the target")
+            }
+            Deviation::OwnAhead => {
+                (ChangesBehaviour, false, "it has read further at the target than at the source")
+            }
+            Deviation::OwnBehind => {
+                (RepeatsRecords, false, "its own offset at the target is behind the source's")
+            }
             Deviation::OnlyHere => (
                 Warning,
                 false,
-                "offsets exist only here; if no consumer needs them, remove them with drave group delete",
+                "offsets exist only at the target; if no consumer needs them, remove them with drave group delete",
             ),
         }
     }
@@ -121,14 +127,14 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
     for (group, backlog) in backlogs {
         found.extend(share_differences(group, backlog, local.given_up.get(group).copied().unwrap_or(0)));
         if backlog.values().any(|partition| partition.history.is_none()) {
-            let detail = "the source reports no delivery counts and earlier failures; here the counts restart, and the \
+            let detail = "the source reports no delivery counts and earlier failures; at the target, the counts restart, and the \
                 failures cannot be redriven";
             warn(DifferenceKind::ShareState, group, detail.into());
         }
     }
     for (group, count) in local.redriven.iter().filter(|(_, count)| **count > 0) {
         let detail = format!(
-            "{} only here, and will be dropped; let the group finish first",
+            "{} only at the target, and will be dropped; let the group finish first",
             counted(count, "redriven record waits|redriven records wait")
         );
         found.push(MirrorDifference::new(SkipsRecords, DifferenceKind::ShareState, group, detail));
@@ -190,14 +196,14 @@ fn share_differences(
             Warning,
             finished,
             format!(
-                "up to {} delivered again here, unless it drains its topics first",
-                counted(finished, "finished record is|finished records are")
+                "up to {} delivered again at the target, unless it drains its topics first",
+                counted(finished, "settled record is|settled records are")
             ),
         ),
         (
             Warning,
             attempted,
-            format!("the delivery counts of {} restart here", counted(attempted, "waiting record")),
+            format!("the delivery counts of {} restart at the target", counted(attempted, "waiting record")),
         ),
         (
             Warning,

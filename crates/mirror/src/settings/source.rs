@@ -114,9 +114,9 @@ impl Mirror {
     }
 }
 
-const OWNER_COPIES: &str = "its schedule or dead letters have the mirror's owner as their principal here; run drave feature upgrade to let the source's principal follow";
-const COPIES_WAIT: &str = "its schedule or dead letters have no principal here, because the source names none, or the mirror has no --acls and its owner may not make these copies; they wait until an authorized user sets their target again here";
-const COPIES_UNCHECKED: &str = "the source names no principal for its schedule or dead letters; set their target again here before you enable an authorizer";
+const OWNER_COPIES: &str = "its schedule or dead letters have the mirror's owner as their principal at the target; run drave feature upgrade to let the source's principal follow";
+const COPIES_WAIT: &str = "its schedule or dead letters have no principal at the target, because the source names none, or the mirror has no --acls and its owner may not make these copies; they wait until an authorized user sets their target topic again in this cluster";
+const COPIES_UNCHECKED: &str = "the source names no principal for its schedule or dead letters; set their target topic again in this cluster before you enable an authorizer";
 
 #[cfg(test)]
 pub(super) mod tests {

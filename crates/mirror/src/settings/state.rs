@@ -206,7 +206,7 @@ impl SettingsState {
                     "dead-letter topic"
                 };
                 let detail = format!(
-                    "its {what} {target} stays read-only here, which blocks deliveries; promote it too"
+                    "its {what} {target} stays read-only in this cluster, which blocks deliveries; promote it too"
                 );
                 add(ChangesBehaviour, kind, detail, false);
             }
@@ -240,9 +240,12 @@ impl Settings {
                 // To see a filter takes the DescribeConfigs permission.
                 SHARE_FILTER if theirs.is_some() && own.is_some() => format!("{key} differs"),
                 SHARE_FILTER => {
-                    format!("{key} is set only {}", if own.is_some() { "here" } else { "at the source" })
+                    format!(
+                        "{key} is set only {}",
+                        if own.is_some() { "at the target" } else { "at the source" }
+                    )
                 }
-                _ => format!("{key} is {} here and {} at the source", shown(own), shown(theirs)),
+                _ => format!("{key} is {} at the target and {} at the source", shown(own), shown(theirs)),
             };
             if source.omitted.contains_key(key) || omitted.contains_key(key) {
                 add(Warning, format!("{detail}; a mirror does not copy it"), false);
@@ -263,7 +266,7 @@ impl Settings {
         let names = |values| btree_set(principals::stored(values).map(|it| it.principal));
         let [theirs, own, last] = [&source.values, &self.values, &self.last].map(only_principals);
         let is_lag = merge(Some(&theirs), Some(&own), Some(&last)) == MergeStep::Follow;
-        let detail = "its schedule or dead letters have another principal here than at the source";
+        let detail = "its schedule or dead letters have another principal at the target than at the source";
         // A user who sets the target again here takes over on purpose.
         let effect = if is_lag { ChangesBehaviour } else { Warning };
         (names(&source.values) != names(&self.values)).then_some((effect, detail, is_lag))
@@ -278,7 +281,7 @@ impl Mirror {
         topics: &SourceTopics,
         options: &MirrorOptions,
     ) -> MirrorResult<Differences> {
-        const WITHOUT_ACLS: &str = "without --acls, the principal of its schedule or dead letters follows only if you may read the records and write to their target here";
+        const WITHOUT_ACLS: &str = "without --acls, the principal of its schedule or dead letters follows only if you may read the records and write to their target topic in this cluster";
         let is_limited = !options.copies_acls && self.services.broker.config.security.authorizer.is_some();
         let mut found = Aggregated::new();
         for (resource, it) in SettingsState::read(self, source, topics, options).await?.resources {

@@ -3,7 +3,7 @@
 use crate::terminal::output::{Table, bytes, visible};
 use common::mirror::*;
 
-const NO_LEADER: &str = "its leader here is not responding";
+const NO_LEADER: &str = "its leader at the target is not responding";
 
 pub fn each(topic: &MirroredTopic) -> impl Iterator<Item = (&MirroredTopic, i32, Option<&MirrorPosition>)> {
     (0..topic.partition_count).map(move |index| (topic, index, topic.positions.get(&index)))
