@@ -100,10 +100,7 @@ impl ObservedQueue {
             format!("group {slowest} has")
         };
         let problem = Problem::new(
-            format!(
-                "queue {topic}-{partition} is full: {cause} {}",
-                counted(unfinished, "unfinished record")
-            ),
+            format!("queue {topic}-{partition} is full: {cause} {}", counted(unfinished, "unsettled record")),
             "producers are blocked, and fail when their delivery timeout expires",
             format!(
                 "start or fix the consumers (see `drave group show {}`), or raise the limit: `drave topic \

@@ -82,7 +82,7 @@ pub(super) const METRICS: &[Metric] = &[
     ),
     gauge(
         MetricName::Plain("drave_backup_last_complete_timestamp_seconds"),
-        "The start of the last successful backup. Reported by the broker that takes the backups.",
+        "The start of the last complete backup. Reported by the broker that takes the backups.",
         |at, out| backups(at, out, |all| Some(all.last_complete? / 1000)),
     ),
     gauge(

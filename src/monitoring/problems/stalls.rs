@@ -60,9 +60,9 @@ fn hanging_transactions(node: &BrokerContext, stalls: &mut Stalls) -> Vec<Proble
             ),
             "read_committed consumers cannot advance past the last stable offset",
             format!(
-                "start the missing nodes; if Apache Kafka's kafka-transactions.sh find-hanging then lists \
-                 the transaction, run that tool with: abort --topic {topic} --partition {partition} \
-                 --start-offset {offset}"
+                "start the missing nodes; if Apache Kafka's `kafka-transactions.sh find-hanging` then lists \
+                 the transaction, run that tool with `abort --topic {topic} --partition {partition} \
+                 --start-offset {offset}`"
             ),
         );
         Some(problem.topic(topic))

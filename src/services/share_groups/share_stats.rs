@@ -111,7 +111,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
                 format!("{subject}: member {member} acquires records but acknowledges none"),
                 "the member is paused, and its records are delivered to other members",
                 format!(
-                    "restart the consumer; kafka-share-groups.sh --describe --members --group {} shows its \
+                    "restart the consumer; `kafka-share-groups.sh --describe --members --group {}` shows its \
                      host",
                     shell_word(&group)
                 ),
@@ -157,7 +157,7 @@ fn expired_locks(subject: &str, group: &str, topic: &str, count: i64) -> Problem
 
 fn slow_member(subject: &str, group: &str, topic: &str, member: &str) -> Problem {
     Problem::new(
-        format!("{subject}: member {member} has used half of its lock without finishing a job"),
+        format!("{subject}: member {member} has used half of its lock without settling a job"),
         "no other worker receives these jobs until the lock expires",
         format!(
             "restart the worker if it hangs, or if it sleeps while subscribed; if its jobs take this long, lengthen \
@@ -174,14 +174,14 @@ fn stalled(subject: &str, stall: Stall) -> Problem {
             format!(
                 "{subject} has reached its in-flight limit; the oldest incomplete record is at offset {oldest}"
             ),
-            "later records are not delivered until earlier ones are complete",
+            "later records are not delivered until earlier ones are settled",
             "fix the consumers or the records that they retry, or raise share.partition.max.record.locks",
         ),
         Stall::Retries { oldest } => Problem::new(
             format!(
                 "{subject} has too many records that await a retry or are hidden; the oldest is at offset {oldest}"
             ),
-            "later records are not delivered until some of these are complete",
+            "later records are not delivered until some of these are settled",
             "fix the cause of the failures, let the consumers reject these records, or add partitions",
         ),
         Stall::Key { head, behind } => Problem::new(
