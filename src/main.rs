@@ -7,7 +7,10 @@ mod logging;
 mod signals;
 mod systemd;
 
-use cli::{CommandError, DevArgs, KafkaTool, Program, ProgramCommand, kafka_tool, unknown_word};
+use cli::{
+    CommandError, DevArgs, KafkaTool, Program, ProgramCommand, fitted_message, kafka_tool,
+    print_parser_answer, unknown_word,
+};
 use common::audit;
 use config::{Args, Loaded};
 use dev::DevOptions;
@@ -88,7 +91,7 @@ fn run_program() -> ExitCode {
             }
         }
         // Help and version go to stdout, which may be a pager.
-        Err(answer) => answer.exit(),
+        Err(answer) => print_answer(&answer),
     }
 }
 
@@ -114,7 +117,9 @@ fn run_dev(args: DevArgs) -> ExitCode {
 }
 
 fn command_failed(error: &CommandError) -> ExitCode {
-    failed(error);
+    if !matches!(error, CommandError::Reported) {
+        failed(error);
+    }
     ExitCode::from(error.exit_code())
 }
 
@@ -187,11 +192,17 @@ fn report_bug(panic: &PanicHookInfo) {
     logging::finish();
 }
 
-/// The exit code is that of clap.
+/// The journal needs a level before each line.
 fn report_usage_error(answer: &clap::Error) -> ExitCode {
-    let text = answer.render();
-    let text = if has_colours() { text.ansi().to_string() } else { text.to_string() };
-    write_error(&text);
+    if stderr().is_terminal() {
+        return print_answer(answer);
+    }
+    write_error(&answer.render().to_string());
+    ExitCode::from(answer.exit_code() as u8)
+}
+
+fn print_answer(answer: &clap::Error) -> ExitCode {
+    print_parser_answer(answer);
     ExitCode::from(answer.exit_code() as u8)
 }
 
@@ -204,7 +215,7 @@ fn probe(at: &config::HostPort) -> ExitCode {
 }
 
 fn failed(line: &dyn std::fmt::Display) -> ExitCode {
-    write_error(&format!("drave: {line}\n"));
+    write_error(&fitted_message(&format!("drave: {line}\n")));
     ExitCode::FAILURE
 }
 

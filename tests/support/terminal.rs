@@ -23,9 +23,13 @@ pub struct Terminal {
 
 impl Terminal {
     /// Consumes `command`, which would otherwise keep the terminal open after the program has ended.
-    pub fn start(mut command: Command) -> Terminal {
+    /// With 0 `columns`, the terminal does not know its width.
+    pub fn start(mut command: Command, columns: u16) -> Terminal {
         let name = format!("{command:?}");
         let (keyboard, device) = open();
+        let size = libc::winsize { ws_row: 0, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
+        // SAFETY: the descriptor is open, and this request only reads the size.
+        assert_eq!(unsafe { libc::ioctl(device.as_raw_fd(), libc::TIOCSWINSZ, &size) }, 0);
         command.stdin(device.try_clone().unwrap()).stdout(device.try_clone().unwrap()).stderr(device);
         let (mut output, (sender, screen)) = (keyboard.try_clone().unwrap(), channel());
         std::thread::spawn(move || {

@@ -29,6 +29,7 @@ pub use program::dev::DevArgs;
 pub use program::unknown_word::unknown_word;
 pub use program::{Program, ProgramCommand};
 pub use terminal::error::CommandError;
+pub use terminal::output::{fitted_message, print_parser_answer};
 
 // Released paths.
 pub use client::{

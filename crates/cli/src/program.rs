@@ -3,6 +3,7 @@
 pub mod completion;
 pub mod dev;
 mod examples;
+mod help;
 mod manual;
 pub mod unknown_word;
 
@@ -10,7 +11,7 @@ use crate::commands::check::MetadataLogCheck;
 use crate::operations::schemas::decoder::GroupRecordDecoder;
 use crate::terminal::error::CommandError;
 use crate::{commands, kafka, terminal};
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use config::Args;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -43,7 +44,7 @@ pub enum ProgramCommand {
     Topic(commands::topic::TopicArgs),
     /// Lists, shows and deletes consumer groups and share groups, and resets their offsets
     Group(commands::group::GroupArgs),
-    /// Lists and creates work queues with retries and a dead-letter topic
+    /// Lists, shows, creates and deletes work queues with retries and dead letters
     Queue(commands::queue::QueueArgs),
     /// Consumes records from topics and prints them
     Consume(commands::consume::ConsumeArgs),
@@ -140,7 +141,9 @@ impl Program {
         if command > 1 && command < words.len() && unknown_word::unknown_word(words[1].as_ref()).is_some() {
             words.truncate(2);
         }
-        Program::try_parse_from(words)
+        let mut program = help::with_groups(Program::command()).term_width(terminal::output::help_width());
+        let matches = program.try_get_matches_from_mut(words)?;
+        Program::from_arg_matches(&matches).map_err(|error| error.format(&mut program))
     }
 }
 

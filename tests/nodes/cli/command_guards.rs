@@ -123,3 +123,15 @@ fn plans_name_the_dependents_of_a_queue_and_a_redrive_the_forgotten_dead_letters
     create();
     user.refused("group redrive workers --all", "1 dead letter was not redriven");
 }
+
+#[test]
+fn the_plan_for_an_emptied_topic_names_no_unread_records() {
+    let (_broker, user) = start();
+    user.drave("topic create jobs").ok();
+    produce(&user, "job\n");
+    user.drave("group seek readers --topic jobs --to start --create consumer --yes").ok();
+    user.await_text("topic delete jobs", "groups with unread records in jobs: readers");
+    user.drave("topic empty jobs --yes").ok();
+    let plan = user.drave("topic delete jobs").failed();
+    assert!(plan.contains("0 records") && !plan.contains("unread"), "{plan}");
+}

@@ -18,6 +18,25 @@ fn the_documented_commands_work() {
 }
 
 #[test]
+fn tables_plans_prompts_errors_and_help_fit_the_terminal() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    let queue = "mails-to-the-customers-of-the-shop";
+    for (line, text) in [
+        (format!("drave queue create {queue} --group mailers"), "retries a failing job"),
+        (format!("drave queue show {queue}"), queue),
+        (format!("drave queue delete {queue}"), "[y/N]"),
+        (format!("drave topic show {queue} {queue}.and.a.much.longer.name.of.a.topic"), "not exist"),
+        ("drave status".into(), "healthy"),
+        ("NO_COLOR=1 drave --help".into(), "FIND PROBLEMS"),
+        ("NO_COLOR=1 drave topic set".into(), "Usage:"),
+    ] {
+        let output = user.in_80_columns(&line);
+        assert!(output.out.contains(text), "{output}");
+    }
+}
+
+#[test]
 fn exit_codes_tell_the_kind_of_a_failure() {
     let broker = Broker::start(&[]);
     let user = User::of(&broker.address());
@@ -78,7 +97,8 @@ fn partitions_move_to_a_new_node_and_away_from_an_old_one() {
     assert!(user.drave("partition balance --yes").ok().is_empty(), "nothing has to move");
     let new = cluster.join(BROKER);
     assert_eq!(user.drave("partition balance").status.code(), Some(2), "it needs --yes");
-    user.drave("partition balance --yes").ok();
+    let balanced = user.drave("partition balance --yes");
+    assert!(balanced.err.lines().last().is_some_and(|line| line.starts_with("reassigned ")), "{balanced}");
     assert_eq!(replicas(&user), [4, 4, 4]);
     cluster.node(new).terminate();
     let nodes = || user.drave("node list").ok();

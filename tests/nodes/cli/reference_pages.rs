@@ -4,6 +4,7 @@ use crate::fixtures::http::get;
 use crate::support::broker::{Broker, this_build};
 use crate::support::port::Port;
 use crate::support::process::run;
+use clap::CommandFactory;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,8 @@ const BEGIN: &str = "<!-- written by `DRAVE_BLESS=1 cargo test --test nodes refe
 const END: &str = "<!-- /written -->\n";
 /// The section of the help that most commands share. The page lists it once.
 const SHARED_OPTIONS: &str = "Cluster and output";
+/// A width at which no line of the help is wrapped.
+const UNWRAPPED: &str = "1000";
 /// The help indents a description by this much if it begins on a line of its own.
 const DESCRIPTION_INDENT: usize = 10;
 
@@ -52,7 +55,8 @@ struct Entry {
 
 impl Help {
     fn of(words: &[&str]) -> Help {
-        let text = run(Command::new(this_build()).args(words).arg("--help"), b"").ok();
+        let text =
+            run(Command::new(this_build()).args(words).arg("--help").env("COLUMNS", UNWRAPPED), b"").ok();
         let (about, rest) = text.split_once("Usage: ").expect("the help has a usage line");
         let (usage, rest) = rest.split_once("\n\n").expect("the help lists options");
         let usage = usage.lines().map(|line| line.trim().to_owned()).collect();
@@ -102,7 +106,7 @@ fn escape(text: &str) -> String {
 }
 
 /// The sections of a command and of all its subcommands.
-fn sections(words: &[&str]) -> String {
+fn sections(command: &clap::Command, words: &[&str]) -> String {
     let help = Help::of(words);
     let mut text = format!(
         "\n{} {}\n\n{}\n\n```text\n{}\n```\n{}",
@@ -115,8 +119,8 @@ fn sections(words: &[&str]) -> String {
     if !help.notes.is_empty() {
         text += &format!("\n```text\n{}```\n", help.notes);
     }
-    for command in help.entries.iter().filter(|entry| entry.section == "Commands") {
-        text += &sections(&[words, &[command.name.as_str()]].concat());
+    for command in command.get_subcommands().filter(|command| !command.is_hide_set()) {
+        text += &sections(command, &[words, &[command.get_name()]].concat());
     }
     text
 }
@@ -124,7 +128,7 @@ fn sections(words: &[&str]) -> String {
 #[test]
 fn the_commands_page_lists_every_command_and_option() {
     let shared = Help::of(&["topic"]).table(|section| section == SHARED_OPTIONS);
-    let commands = sections(&[]);
+    let commands = sections(&cli::Program::command(), &[]);
     assert!(shared.contains("--bootstrap") && commands.contains("### drave topic create\n"));
     check("commands.md", &format!("## {SHARED_OPTIONS}\n{shared}{commands}"));
 }

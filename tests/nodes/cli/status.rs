@@ -22,6 +22,9 @@ fn a_missing_node_is_a_problem_until_it_is_back() {
     assert_eq!(user.drave("status -o json").status.code(), Some(1));
     let listed = user.drave("status").out;
     assert!(listed.contains("replacement node") && !listed.contains("drain"), "{listed}");
+    let shown = user.in_80_columns("drave status");
+    assert!(shown.out.starts_with("unhealthy: ") && shown.status.code() == Some(1), "{shown}");
+    assert_eq!(shown.out.matches("node 3").count(), 1, "{shown}");
     cluster.node(3).restart();
     user.wait_for("status");
 }

@@ -3,7 +3,7 @@
 use crate::operations::contexts::{current, existing, folder, path_of};
 use crate::operations::target::{BOOTSTRAP_VARIABLE, CONTEXT_VARIABLE, ClusterArgs, variable};
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{Table, stderr, warn};
+use crate::terminal::output::{Table, tell, warn};
 use clap::{Args, Subcommand};
 use config::ClientConfig;
 use std::fs::{self, OpenOptions};
@@ -74,7 +74,7 @@ fn choose(name: &str) -> Result<(), CommandError> {
             "warning: context {name} is now the current one, but commands in this shell use {variable}={value}; \
              to use the context, run: unset {variable}"
         )),
-        None => writeln!(stderr(), "commands without --bootstrap now use context {name}")?,
+        None => tell(&format!("commands without --bootstrap now use context {name}"))?,
     }
     Ok(())
 }

@@ -3,7 +3,8 @@
 use crate::operations::target::ClusterArgs;
 use crate::operations::{features, health, nodes, settings, topics};
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{Table, stderr};
+use crate::terminal::layout::UNLIMITED;
+use crate::terminal::output::{Table, tell};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use client::{ClusterClient, ConfigOwner, Destination};
@@ -51,7 +52,7 @@ impl DebugArgs {
         let archive = compress(Compression::from(Codec::Gzip), Bytes::from(bundle.archive.into_inner()?));
         create(&file)?.write_all(&archive.map_err(io::Error::other)?)?;
         let file = file.display();
-        writeln!(stderr(), "{file} contains topic, user and host names: review it before sharing it")?;
+        tell(&format!("{file} contains topic, user and host names: review it before sharing it"))?;
         match bundle.missing.first() {
             Some(first) => Err(CommandError::Refused(format!(
                 "{file} was written, but {} of its reports failed, including {first}",
@@ -80,7 +81,10 @@ struct Bundle {
 
 impl Bundle {
     async fn add_cluster(&mut self, cluster: &mut ClusterClient) -> io::Result<()> {
-        self.add_table("problems.txt", health::problems(cluster).await.map(|found| health::table(&found)))?;
+        self.add(
+            "problems.txt",
+            health::problems(cluster).await.map(|found| health::report(&found, UNLIMITED)),
+        )?;
         self.add_table("nodes.txt", nodes::list(cluster).await)?;
         let features = cluster.features(Destination::Any).await;
         self.add_table("features.txt", features.map(|found| features::table(found.features)))?;

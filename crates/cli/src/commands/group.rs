@@ -378,5 +378,8 @@ async fn show_shared(
             since,
         ]);
     }
+    if screen.prints_tables() {
+        table.clear_remarks();
+    }
     Ok(table)
 }

@@ -121,7 +121,8 @@ impl PartitionArgs {
             PartitionAction::Watch => {
                 screen.need_terminal()?;
                 screen.on_interrupt("the reassignment continues in the background");
-                watch(cluster, |_| true).await
+                watch(cluster, |_| true).await?;
+                Ok(screen.tell("no reassignment is in progress".into())?)
             }
             PartitionAction::Moving => Ok(screen.show(moving(cluster).await?)?),
             PartitionAction::AcceptLoss { topic, partition, force, yes } => {

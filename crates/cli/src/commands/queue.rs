@@ -79,7 +79,7 @@ struct QueueOptions {
     /// The age at which a job is dead-lettered instead of delivered, such as 1h. By default, jobs never expire
     #[arg(long, value_name = "DURATION", value_parser = time_to_live)]
     ttl: Option<Duration>,
-    /// The number of incomplete jobs per partition at which producers must wait. Unlimited by default
+    /// The number of unsettled jobs per partition at which producers must wait. Unlimited by default
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
     max_records: Option<i64>,
     /// The backlog per partition at which producers must wait, such as 10GiB. Unlimited by default

@@ -3,16 +3,16 @@
 mod delays;
 
 use crate::operations::backups::{status_figures, status_lines};
-use crate::operations::health::{StatusRow, problems, survey, table};
+use crate::operations::health::{StatusRow, problems, report, survey, table};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::visible;
+use crate::terminal::output::{OutputFormat, stdout, tell, visible};
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::ClusterClient;
 use delays::delays;
-use std::io::{Write, stderr};
+use std::io::Write;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -46,14 +46,21 @@ impl StatusArgs {
             }
             sleep(INTERVAL).await;
         };
-        tiers.iter().try_for_each(|line| writeln!(stderr(), "{line}"))?;
-        if found.is_empty() {
-            return Ok(writeln!(stderr(), "no problems found")?);
-        }
-        let printed = table(&found).print(self.cluster.output);
-        match found.iter().filter(|problem| !problem.is_warning()).count() {
-            0 => Ok(printed.and_then(|()| writeln!(stderr(), "warnings: {}", found.len()))?),
-            // The problems decide the exit status, even if the reader has closed the pipe.
+        let errors = found.iter().filter(|problem| !problem.is_warning()).count();
+        let notes = || tiers.iter().try_for_each(|line| tell(line));
+        let is_report = OutputFormat::or_default(self.cluster.output) == OutputFormat::Table;
+        let printed = if is_report {
+            let gap = if found.is_empty() || tiers.is_empty() { "" } else { "\n" };
+            write!(stdout(), "{}{gap}", report(&found, stdout().width())).and_then(|()| notes())
+        } else {
+            notes().and_then(|()| table(&found).print(self.cluster.output))
+        };
+        // The problems decide the exit status, even if the output has failed.
+        match errors {
+            0 if is_report => Ok(printed?),
+            0 if found.is_empty() => Ok(printed.and_then(|()| tell("no problems found"))?),
+            0 => Ok(printed.and_then(|()| tell(&format!("warnings: {}", found.len())))?),
+            _ if is_report && stdout().is_terminal() => Err(CommandError::Reported),
             count => Err(CommandError::Refused(format!("problems: {count}"))),
         }
     }

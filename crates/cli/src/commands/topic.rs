@@ -13,7 +13,7 @@ use crate::operations::settings::SettingChanges;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topics::dependents::TopicDependents;
 use crate::operations::topics::{
-    TIMEOUT_MS, add_partitions, contents, creatable, create, delete, read_only_notes, show,
+    TIMEOUT_MS, add_partitions, contents, creatable, create, delete, read_only_notes, record_count, show,
 };
 use crate::terminal::arguments::topic_id;
 use crate::terminal::error::CommandError;
@@ -403,8 +403,9 @@ async fn plan(
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
     let dependents = TopicDependents::find(cluster, &names).await;
     for topic in topics {
-        screen.tell(contents(cluster, topic).await)?;
-        for warning in dependents.warnings(cluster, &topic.name).await {
+        let count = record_count(cluster, topic).await;
+        screen.tell(contents(topic, count))?;
+        for warning in dependents.warnings(cluster, &topic.name, count == Some(0)).await {
             screen.warn(format!("warning: {warning}"))?;
         }
     }

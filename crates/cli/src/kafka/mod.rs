@@ -32,7 +32,7 @@ mod topics;
 pub use links::create_links;
 
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{stderr, stdout};
+use crate::terminal::output::{help_width, print_parser_answer, stderr, stdout};
 use crate::terminal::stop_signals::report_interrupts;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Parser};
@@ -106,8 +106,7 @@ fn run<T: ToolOptions>(args: Vec<OsString>) -> Result<(), ToolFailed> {
     let options = match parse::<T>(T::prepared(args)) {
         Ok(options) => options,
         Err(answer) => {
-            // Nothing can be done if the output is closed.
-            let _ = answer.print();
+            print_parser_answer(&answer);
             return if answer.use_stderr() { Err(ToolFailed) } else { Ok(()) };
         }
     };
@@ -150,7 +149,7 @@ const TO_CONTROLLERS: (&str, &str) =
 
 /// Every tool has `--version` and `--help`.
 fn parse<T: ToolOptions>(args: Vec<OsString>) -> Result<T, clap::Error> {
-    let mut command = T::command().version(env!("CARGO_PKG_VERSION"));
+    let mut command = T::command().version(env!("CARGO_PKG_VERSION")).term_width(help_width());
     command = command.args(T::WITHOUT_EFFECT.iter().copied().map(arg_without_effect));
     let parsed = command.try_get_matches_from_mut(args).and_then(|matches| T::from_arg_matches(&matches));
     parsed.map_err(|error| {

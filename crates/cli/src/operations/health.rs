@@ -4,7 +4,7 @@ mod damage;
 mod row;
 
 pub use damage::NodeDamage;
-pub use row::{StatusRow, table};
+pub use row::{StatusRow, report, table};
 
 use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
@@ -21,8 +21,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use transport::wire::tagged;
 
-/// The most partitions that a problem names.
-const NAMED: usize = 3;
+/// The most topics that a problem names.
+const NAMED: usize = 10;
 /// A disk is nearly full if clients may write less than this share of it.
 const NEARLY_FULL: u64 = 10;
 /// Fewer nodes cannot tolerate a failure.
@@ -34,28 +34,42 @@ const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
 const RELEASE_FEATURES: &[&str] = &["drave.version", "metadata.version"];
 
 /// The result of the requests to one node.
+#[derive(Default)]
 struct NodeReport {
+    /// The node has not responded, and `problems` says so.
+    is_absent: bool,
     problems: Vec<StatusRow>,
     clock_ahead_ms: Option<i64>,
     tiers: Option<String>,
 }
 
+/// The problems for people, without repetitions.
 pub async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
-    Ok(survey(cluster).await?.0)
+    Ok(survey(cluster).await?.0.into_iter().filter(|row| !row.is_repetition).collect())
 }
 
 /// The problems, and a line for each node that leads tiered partitions.
 pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<String>), ClientError> {
     let mut problems = duplicate_addresses(cluster);
-    problems.extend(missing_replicas(cluster).await?);
-    let (mut clocks, mut tiers) = (vec![], vec![]);
+    let (missing, mut effects) = missing_nodes_and_replicas(cluster).await?;
+    problems.extend(missing);
+    let (mut clocks, mut tiers, mut absent) = (vec![], vec![], vec![]);
     for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
         let report = check_node(cluster, node).await?;
-        problems.extend(report.problems);
+        if !report.is_absent {
+            effects.extend(report.problems);
+        } else if !problems.iter().any(|row| row.problem == missing_node(node, false).problem) {
+            absent.push(node);
+            problems.extend(report.problems);
+        }
         tiers.extend(report.tiers);
         clocks.extend(report.clock_ahead_ms.map(|ahead_ms| (ahead_ms, node)));
     }
+    problems.extend(effects);
     problems.extend(controller_problems(cluster, clocks.last().map(|(_, node)| *node)).await);
+    for row in &mut problems {
+        row.is_repetition = absent.iter().any(|node| repeats_absence(row, *node));
+    }
     problems.extend(different_clocks(&clocks));
     // The requests above have connected to all of them.
     let now = Clock::wall();
@@ -67,6 +81,11 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
     }
     problems.extend(low_levels(cluster).await?);
     Ok((merged(problems), tiers))
+}
+
+/// Whether the row only says that others cannot reach the node either. Failed links have no subject.
+fn repeats_absence(row: &StatusRow, node: i32) -> bool {
+    row.problem == silent_voter(node) || row.problem.contains(&format!(" cannot reach node {node} at "))
 }
 
 /// The problems of the nodes that are only controllers, from a broker that has just responded.
@@ -117,27 +136,28 @@ fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
 
 /// The time limit is for all requests: a node can begin to hang after any of them.
 async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
-    let problem = match timeout(MAX_RESPONSE_TIME, ask_node(cluster, node)).await {
-        Err(_) => silent_node(node),
+    let (problem, is_absent) = match timeout(MAX_RESPONSE_TIME, ask_node(cluster, node)).await {
+        Err(_) => (silent_node(node), true),
         // The other nodes do not know it yet.
-        Ok(Err(error)) if error.is_outage() => unreachable_node(node, &error),
+        Ok(Err(error)) if error.is_outage() => (unreachable_node(node, &error), true),
         Ok(Err(error)) if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => {
-            unchecked_node(node, &error)
+            (unchecked_node(node, &error), false)
         }
         Ok(report) => return report,
     };
-    Ok(NodeReport { problems: vec![problem], clock_ahead_ms: None, tiers: None })
+    Ok(NodeReport { is_absent, problems: vec![problem], ..NodeReport::default() })
 }
 
 async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
     if let Some(wrong) = wrong_address(cluster, node).await? {
-        return Ok(NodeReport { problems: vec![wrong], clock_ahead_ms: None, tiers: None });
+        return Ok(NodeReport { problems: vec![wrong], ..NodeReport::default() });
     }
     let dirs = cluster.log_dirs(node).await?;
     let mut problems: Vec<StatusRow> = dirs.iter().filter_map(|dir| disk_problem(node, dir)).collect();
     let report = report_if_any(cluster, node, tagged::PROBLEMS).await?.unwrap_or_default();
     problems.extend(report.lines().filter_map(StatusRow::parse));
     Ok(NodeReport {
+        is_absent: false,
         problems,
         clock_ahead_ms: cluster.clock_ahead(node).await?,
         tiers: tier_summary(node, &dirs),
@@ -169,6 +189,13 @@ async fn report_if_any(
 
 /// Missing nodes, and replicas that are not in sync. While there are some, no other node should stop.
 pub async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
+    let (nodes, replicas) = missing_nodes_and_replicas(cluster).await?;
+    Ok([nodes, replicas].concat())
+}
+
+async fn missing_nodes_and_replicas(
+    cluster: &mut ClusterClient,
+) -> Result<(Vec<StatusRow>, Vec<StatusRow>), ClientError> {
     let fenced = cluster.fenced_brokers().await?;
     let topics = cluster.all_topics().await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -177,11 +204,11 @@ pub async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<StatusR
     let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().collect();
     serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
     let is_spare = serving.len() >= needed;
-    let mut problems = missing_controllers(cluster, &fenced).await?;
-    problems.extend(fenced.iter().map(|broker| missing_node(broker.id, is_spare)));
-    problems.extend(offline_partitions(&serving, &topics));
-    problems.extend(partitions_out_of_sync(cluster, &topics).await?);
-    Ok(problems)
+    let mut nodes = missing_controllers(cluster, &fenced).await?;
+    nodes.extend(fenced.iter().map(|broker| missing_node(broker.id, is_spare)));
+    let mut replicas = Vec::from_iter(offline_partitions(&serving, &topics));
+    replicas.extend(partitions_out_of_sync(cluster, &topics).await?);
+    Ok((nodes, replicas))
 }
 
 /// `is_spare`: the other nodes can take over its replicas.
@@ -197,7 +224,8 @@ fn missing_node(node: i32, is_spare: bool) -> StatusRow {
 
 fn unreachable_node(node: i32, error: &ClientError) -> StatusRow {
     let mut row = missing_node(node, false);
-    row.remedy += &format!("; if it is running, check its advertised.listeners ({error})");
+    row.consequence += &format!(", and requests to its advertised address fail ({error})");
+    row.remedy += "; stopping a node that stays unreachable moves leadership to other nodes";
     row
 }
 
@@ -218,6 +246,10 @@ fn silent_node(node: i32) -> StatusRow {
         remedy: "check the node's log; stopping the node moves leadership to other nodes".into(),
         ..StatusRow::default()
     }
+}
+
+fn silent_voter(node: i32) -> String {
+    format!("controller {node} is not responding")
 }
 
 /// Voters that do not follow the metadata log.
@@ -273,7 +305,7 @@ async fn missing_controllers(
         "the metadata quorum tolerates fewer additional failures"
     };
     let problem = |node: i32| StatusRow {
-        problem: format!("controller {node} is not responding"),
+        problem: silent_voter(node),
         consequence: consequence.into(),
         remedy: "start the controller".into(),
         subject: Some(ProblemSubject::Voter { node }),
@@ -333,7 +365,7 @@ async fn partitions_out_of_sync(
         // The copy that will replace an in-sync replica is not missing.
         let moving = cluster.visible_moves().await;
         above.retain(|(topic, partition)| {
-            let ongoing = moving.get(&(topic.to_string(), partition.index));
+            let ongoing = moving.get(&(topic.name.clone(), partition.index));
             let replacements = ongoing.map_or(0, |it| it.adding.len().min(it.removing.len()));
             partition.isr.len() + replacements < partition.replicas.len()
         });
@@ -344,7 +376,10 @@ async fn partitions_out_of_sync(
     Ok([refused, accepted].into_iter().flatten().collect())
 }
 
-fn out_of_sync(partitions: &[(&str, &ClusterPartition)], consequence: &'static str) -> Option<StatusRow> {
+fn out_of_sync(
+    partitions: &[(&ClusterTopic, &ClusterPartition)],
+    consequence: &'static str,
+) -> Option<StatusRow> {
     let problem = format!("under-replicated partitions: {}", names(partitions)?);
     let remedy = "start any stopped nodes, or wait for their replicas to catch up".into();
     Some(StatusRow { problem, consequence: consequence.into(), remedy, ..StatusRow::default() })
@@ -431,25 +466,25 @@ async fn low_levels(cluster: &mut ClusterClient) -> Result<Option<StatusRow>, Cl
 fn select(
     topics: &[ClusterTopic],
     is_wanted: impl Fn(&ClusterTopic, &ClusterPartition) -> bool,
-) -> Vec<(&str, &ClusterPartition)> {
+) -> Vec<(&ClusterTopic, &ClusterPartition)> {
     let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |found| (topic, found)));
-    let wanted = partitions.filter(|(topic, found)| is_wanted(topic, found));
-    wanted.map(|(topic, found)| (&*topic.name, found)).collect()
+    partitions.filter(|(topic, found)| is_wanted(topic, found)).collect()
 }
 
-/// The first of these partitions, and the number of the others. `None` if there is none.
-pub fn names(partitions: &[(&str, &ClusterPartition)]) -> Option<String> {
-    let first: Vec<String> = partitions
-        .iter()
-        .take(NAMED)
-        .map(|(topic, partition)| format!("{topic}-{}", partition.index))
-        .collect();
-    let others = partitions.len() - first.len();
-    let first = first.join(", ");
-    match (partitions.is_empty(), others) {
-        (true, _) => None,
-        (false, 0) => Some(first),
-        (false, others) => Some(format!("{first} and {}", counted(others, "other"))),
+/// The topics of these partitions with their counts, those of users first. The partitions of a topic must be adjacent.
+/// `None` if there is none.
+pub fn names(partitions: &[(&ClusterTopic, &ClusterPartition)]) -> Option<String> {
+    let topics = partitions.chunk_by(|(a, _), (b, _)| a.name == b.name);
+    let (internal, own): (Vec<_>, Vec<_>) =
+        topics.partition(|found| found[0].0.is_internal || found[0].0.name.starts_with('_'));
+    let named = own.iter().chain(&internal).take(NAMED).map(|found| match found {
+        [(topic, partition)] => format!("{}-{}", topic.name, partition.index),
+        _ => format!("{} ({} of {})", found[0].0.name, found.len(), found[0].0.partitions.len()),
+    });
+    let named = Vec::from_iter(named).join(", ");
+    match own.iter().chain(&internal).skip(NAMED).map(|found| found.len()).sum() {
+        0 => (!named.is_empty()).then_some(named),
+        others => Some(format!("{named} and {}", counted(others, "in another topic|in other topics"))),
     }
 }
 

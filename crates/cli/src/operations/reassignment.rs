@@ -36,7 +36,8 @@ pub async fn move_partitions(
     let own = BTreeSet::from_iter(&moved);
     watch(cluster, |place| own.contains(place)).await?;
     verify(cluster, moves, drained).await?;
-    Ok(cluster.elect_preferred_leaders(Some(&moved)).await?)
+    cluster.elect_preferred_leaders(Some(&moved)).await?;
+    Ok(screen.tell(format!("reassigned {}", counted(moved.len(), "partition")))?)
 }
 
 pub async fn elect_when_moved(

@@ -2,13 +2,12 @@
 
 use super::contexts;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{OutputFormat, stderr, warn};
+use crate::terminal::output::{OutputFormat, tell, warn};
 use crate::terminal::screen::name_cluster;
 use clap::Args;
 use client::{ClientError, ClusterClient};
 use config::ClientConfig;
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -104,7 +103,7 @@ impl ClusterArgs {
             match ClusterClient::connect(config).await {
                 Err(error @ ClientError::NotListening { .. }) if begun.elapsed() < START_TIME => {
                     if !is_told && begun.elapsed() > SILENT_TIME {
-                        writeln!(stderr(), "drave: {error}; waiting in case the server is starting")?;
+                        tell(&format!("drave: {error}; waiting in case the server is starting"))?;
                         is_told = true;
                     }
                     sleep(RETRY_INTERVAL).await;

@@ -37,13 +37,13 @@ pub async fn add_partitions(
     })
 }
 
+/// `None` while a partition is offline or corrupt, which does not prevent a deletion.
+pub async fn record_count(cluster: &mut ClusterClient, topic: &ClusterTopic) -> Option<i64> {
+    records_before(cluster, &topic.leaders().ok()?, OffsetAt::End).await.ok()
+}
+
 /// `orders: 2 partitions, 3 records`
-pub async fn contents(cluster: &mut ClusterClient, topic: &ClusterTopic) -> String {
-    // A topic can be deleted while a partition is offline or corrupt.
-    let count = match topic.leaders() {
-        Ok(leaders) => records_before(cluster, &leaders, OffsetAt::End).await.ok(),
-        Err(_) => None,
-    };
+pub fn contents(topic: &ClusterTopic, count: Option<i64>) -> String {
     let records = count.map_or("an unknown number of records".to_owned(), |count| counted(count, "record"));
     format!("{}: {}, {records}", topic.name, counted(topic.partitions.len(), "partition"))
 }

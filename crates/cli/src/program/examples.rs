@@ -63,9 +63,9 @@ const EXAMPLES: &[&str] = &[
     "drave feature upgrade",
     "drave import /var/lib/kafka/data --topic orders",
     "drave debug bundle report.tar.gz",
-    "drave context add staging --bootstrap staging1:9092 --command-config staging.properties",
-    "drave context use staging",
-    "drave context remove staging",
+    "drave context add qa --bootstrap qa1:9092 --command-config qa.properties",
+    "drave context use qa",
+    "drave context remove qa",
     "drave manual /usr/local/share/man/man1",
     "drave links /usr/local/bin",
 ];

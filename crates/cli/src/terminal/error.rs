@@ -21,7 +21,7 @@ pub enum CommandError {
     /// A page of the console shows the plan of a change, which has not begun.
     #[error("nothing was changed: the plan was not confirmed")]
     Unconfirmed,
-    /// One of Kafka's tools has printed the errors among its results.
+    /// The command has printed the errors among its results.
     #[error("the errors reported on standard output")]
     Reported,
     #[error("interrupted")]

@@ -5,6 +5,7 @@ pub mod duration;
 pub mod error;
 pub mod interruption;
 pub mod java_type;
+pub mod layout;
 pub mod local_time;
 pub mod output;
 pub mod progress;

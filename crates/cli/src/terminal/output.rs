@@ -1,12 +1,15 @@
 //! Results as tables for people, and as lines for programs.
 
 use super::duration::duration_text;
+use super::layout::{self, TableCell, UNLIMITED};
 use chrono::{DateTime, SecondsFormat};
 use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
-use unicode_width::UnicodeWidthStr;
+
+/// The width of help that no terminal shows.
+const HELP_WIDTH: usize = 80;
 
 static STDOUT_CLOSED: AtomicBool = AtomicBool::new(false);
 
@@ -26,9 +29,36 @@ pub fn stderr() -> StandardStream {
     StandardStream::Error
 }
 
+/// Prints a message that is no result.
+pub fn tell(message: &str) -> io::Result<()> {
+    writeln!(stderr(), "{}", fitted_message(message))
+}
+
+/// Wraps a message if standard error is a terminal.
+pub fn fitted_message(message: &str) -> String {
+    layout::message(message, stderr().width())
+}
+
+/// The width of help pages. A pager usually shows them in the terminal of standard error.
+pub fn help_width() -> usize {
+    let variable = || std::env::var("COLUMNS").ok()?.parse().ok().filter(|columns| *columns > 0);
+    stdout().columns().or_else(variable).or_else(|| stderr().columns()).unwrap_or(HELP_WIDTH)
+}
+
+/// Prints the help, the version or the usage error with which clap has answered a command line.
+pub fn print_parser_answer(answer: &clap::Error) {
+    let text = answer.render().ansi().to_string();
+    // Nothing can be done if the output is closed.
+    let _ = if answer.use_stderr() {
+        anstream::stderr().write_all(layout::help(&text, stderr().width()).as_bytes())
+    } else {
+        anstream::stdout().write_all(layout::help(&text, help_width()).as_bytes())
+    };
+}
+
 /// Prints a warning. The command continues even if it cannot be printed.
 pub fn warn(message: &str) {
-    let _ = writeln!(stderr(), "drave: {message}");
+    let _ = tell(&format!("drave: {message}"));
 }
 
 /// Whether output has been discarded, so that a command that would print for ever can end.
@@ -42,6 +72,18 @@ impl StandardStream {
             StandardStream::Out => io::stdout().is_terminal(),
             StandardStream::Error => io::stderr().is_terminal(),
         }
+    }
+
+    /// The columns that a line may fill.
+    pub fn width(self) -> usize {
+        self.columns().unwrap_or(UNLIMITED)
+    }
+
+    fn columns(self) -> Option<usize> {
+        layout::terminal_width(match self {
+            StandardStream::Out => libc::STDOUT_FILENO,
+            StandardStream::Error => libc::STDERR_FILENO,
+        })
     }
 
     fn unless_closed(self, action: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
@@ -77,6 +119,13 @@ pub enum OutputFormat {
     Tabs,
     /// One JSON object per line
     Json,
+}
+
+impl OutputFormat {
+    /// By default, a terminal gets a table, and another reader gets tabs.
+    pub fn or_default(format: Option<OutputFormat>) -> OutputFormat {
+        format.unwrap_or(if stdout().is_terminal() { OutputFormat::Table } else { OutputFormat::Tabs })
+    }
 }
 
 /// Rows with named columns. The unit of a column can stand at the end of its name, `_bytes` or `_ms`: people see
@@ -126,6 +175,12 @@ impl Table {
         })
     }
 
+    /// Removes the remarks from a table whose heading sums them up.
+    pub fn clear_remarks(&mut self) {
+        let first = self.columns.len() - self.remarks;
+        self.rows.iter_mut().for_each(|row| row[first..].fill(Value::Null));
+    }
+
     pub fn add_heading(&mut self, line: String) {
         self.heading.push(line);
     }
@@ -140,11 +195,9 @@ impl Table {
         self.rows.push(row);
     }
 
-    /// By default, a terminal gets a table, and another reader gets tabs.
     pub fn print(&self, format: Option<OutputFormat>) -> io::Result<()> {
         let mut out = stdout();
-        let default = if io::stdout().is_terminal() { OutputFormat::Table } else { OutputFormat::Tabs };
-        self.write(format.unwrap_or(default), &mut out)?;
+        self.write(OutputFormat::or_default(format), out.width(), &mut out)?;
         out.flush()
     }
 
@@ -161,13 +214,14 @@ impl Table {
     /// The table for people.
     pub fn to_text(&self) -> io::Result<String> {
         let mut out = vec![];
-        self.write(OutputFormat::Table, &mut out)?;
+        self.write(OutputFormat::Table, UNLIMITED, &mut out)?;
         Ok(String::from_utf8_lossy(&out).into_owned())
     }
 
-    pub(super) fn write(&self, format: OutputFormat, out: &mut impl Write) -> io::Result<()> {
+    /// Only the format for people keeps to `width`.
+    pub(super) fn write(&self, format: OutputFormat, width: usize, out: &mut dyn Write) -> io::Result<()> {
         if let Some(table) = self.without_remark(format) {
-            return table.write(format, out);
+            return table.write(format, width, out);
         }
         let rows = || self.rows.iter().map(|row| row.iter().map(text).collect::<Vec<_>>());
         match format {
@@ -176,28 +230,19 @@ impl Table {
                 self.rows.iter().try_for_each(|row| writeln!(out, "{}", object(self.columns, row)))
             }
             OutputFormat::Table => {
-                self.heading.iter().try_for_each(|line| writeln!(out, "{}", visible(line)))?;
-                let name = |column: &&str| without_unit(column).replace('_', " ").to_uppercase();
-                let header = self.columns.iter().map(name).collect();
+                for line in &self.heading {
+                    writeln!(out, "{}", layout::message(&visible(line), width))?;
+                }
+                let names =
+                    Vec::from_iter(self.columns.iter().map(|name| without_unit(name).replace('_', " ")));
                 let rows = self.rows.iter().map(|row| {
                     let cells = self.columns.iter().zip(row);
                     cells.map(|(column, value)| with_unit(column, value)).collect()
                 });
-                let lines: Vec<Vec<String>> = [header].into_iter().chain(rows).collect();
-                let width = |column: usize| lines.iter().map(|line| line[column].width()).max().unwrap_or(0);
-                let widths: Vec<usize> = (0..self.columns.len()).map(width).collect();
-                lines.iter().try_for_each(|line| {
-                    let cells = line.iter().zip(&widths).map(|(cell, width)| padded(cell, *width));
-                    writeln!(out, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())
-                })
+                out.write_all(layout::table(&names, &Vec::from_iter(rows), width).as_bytes())
             }
         }
     }
-}
-
-/// Fills `width` columns of a terminal. `format!` would count characters, and a Chinese one takes two columns.
-fn padded(text: &str, width: usize) -> String {
-    text.to_owned() + &" ".repeat(width.saturating_sub(text.width()))
 }
 
 /// Puts the next output at the top of a terminal.
@@ -217,14 +262,15 @@ fn without_unit(column: &str) -> &str {
 }
 
 /// A value for people.
-fn with_unit(column: &str, value: &Value) -> String {
-    match value.as_u64() {
+fn with_unit(column: &str, value: &Value) -> TableCell {
+    Some(match value.as_u64() {
+        None if value.is_null() => return None,
         Some(count) if column.ends_with("_bytes") => bytes(count),
         Some(ms) if column.ends_with("_ms") => duration_text(ms),
         Some(_) if column == "due" => value.as_i64().and_then(time_text).unwrap_or_else(|| text(value)),
         None if column.ends_with("_ms") && value.is_f64() => format!("{value}ms"),
         _ => text(value),
-    }
+    })
 }
 
 /// A timestamp in UTC, to the second.
@@ -310,7 +356,7 @@ mod tests {
 
     fn written(table: &Table, format: OutputFormat) -> String {
         let mut out = vec![];
-        table.write(format, &mut out).unwrap();
+        table.write(format, UNLIMITED, &mut out).unwrap();
         String::from_utf8(out).unwrap()
     }
 

@@ -1,6 +1,7 @@
 //! The progress of a long operation: one line on a terminal, otherwise a line every ten seconds.
 
-use super::output::{bytes, stderr};
+use super::layout::one_line;
+use super::output::{bytes, stderr, tell};
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ impl Progress {
     pub fn begin(hint: &str) -> io::Result<Progress> {
         let progress = Progress::without_hint();
         if progress.is_terminal {
-            writeln!(stderr(), "{hint}")?;
+            tell(hint)?;
         }
         Ok(progress)
     }
@@ -37,7 +38,7 @@ impl Progress {
 
     pub fn show_line(&mut self, line: &str) -> io::Result<()> {
         if self.is_terminal {
-            write!(stderr(), "\r\x1b[K{line}")?;
+            write!(stderr(), "\r\x1b[K{}", one_line(line, stderr().width()))?;
             return stderr().flush();
         }
         if self.shown.is_none_or(|shown| shown.elapsed() >= LINE_INTERVAL) {

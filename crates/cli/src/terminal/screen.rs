@@ -1,7 +1,7 @@
 //! The place where a command shows its results and asks its questions: a terminal, or a page of the console.
 
 use super::error::CommandError;
-use super::output::{OutputFormat, StandardStream, Table, stderr};
+use super::output::{OutputFormat, StandardStream, Table, fitted_message, stderr, tell};
 use super::stop_signals::{on_interrupt, with_advice};
 use client::NamedPartition;
 use serde_json::{Value, json};
@@ -49,10 +49,17 @@ impl Screen {
     /// Shows a second table, on standard error, so that scripts read rows of one shape.
     pub fn show_aside(&mut self, table: Table) -> io::Result<()> {
         match self {
-            Screen::Terminal(Some(OutputFormat::Json)) => table.write(OutputFormat::Json, &mut stderr()),
-            Screen::Terminal(_) => table.write(OutputFormat::Table, &mut stderr()),
+            Screen::Terminal(format) => {
+                let format = format.filter(|it| *it == OutputFormat::Json).unwrap_or(OutputFormat::Table);
+                table.write(format, stderr().width(), &mut stderr())
+            }
             Screen::Page(_) => self.show(table),
         }
+    }
+
+    /// Whether results are printed as tables for people.
+    pub fn prints_tables(&self) -> bool {
+        matches!(self, Screen::Terminal(format) if OutputFormat::or_default(*format) == OutputFormat::Table)
     }
 
     /// Whether only a person reads the stream, so that a long list may be cut short.
@@ -63,7 +70,7 @@ impl Screen {
     /// Shows a line that is no result.
     pub fn tell(&mut self, line: String) -> io::Result<()> {
         match self {
-            Screen::Terminal(_) => writeln!(stderr(), "{line}")?,
+            Screen::Terminal(_) => tell(&line)?,
             Screen::Page(page) => page.lines.push(line),
         }
         Ok(())
@@ -238,15 +245,19 @@ pub fn name_registry(line: String) {
 }
 
 fn name_target() -> io::Result<()> {
-    REGISTRY.get().or(CLUSTER.get()).map_or(Ok(()), |line| writeln!(stderr(), "{line}"))
+    REGISTRY.get().or(CLUSTER.get()).map_or(Ok(()), |line| tell(line))
 }
 
 fn ask(question: &str) -> io::Result<bool> {
     let mut stderr = io::stderr();
-    write!(stderr, "{question} [y/N] ")?;
+    write!(stderr, "{} ", fitted_message(&format!("{question} [y/N]")))?;
     stderr.flush()?;
     let mut answer = String::new();
     with_advice("nothing was changed", || io::stdin().lock().read_line(&mut answer))?;
+    // After Ctrl-D, the cursor is still behind the question.
+    if !answer.ends_with('\n') {
+        writeln!(stderr)?;
+    }
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 

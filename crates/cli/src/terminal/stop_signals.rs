@@ -2,7 +2,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "simulated commands receive no signals")]
 
-use super::output::stderr;
+use super::output::{fitted_message, stderr};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::{emulate_default_handler, exit};
@@ -80,6 +80,7 @@ pub fn report_interrupts() -> io::Result<()> {
 
 fn end_process(signal: i32) -> ! {
     let line = format!("drave: interrupted: {}\n", replace_advice(None).as_deref().unwrap_or(DEFAULT_ADVICE));
+    let line = fitted_message(&line);
     let (written, wait) = mpsc::channel();
     let _ = thread::Builder::new().spawn(move || written.send(stderr().write_all(line.as_bytes())));
     let _ = wait.recv_timeout(MESSAGE_TIMEOUT);

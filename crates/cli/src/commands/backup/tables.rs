@@ -1,7 +1,7 @@
 //! The tables of `drave backup`.
 
 use crate::terminal::local_time::local_text;
-use crate::terminal::output::{OutputFormat, Table, visible};
+use crate::terminal::output::{OutputFormat, Table};
 use crate::terminal::screen::Screen;
 use common::problems::abridged;
 use common::seam::Clock;
@@ -9,13 +9,8 @@ use serde_json::{Value, json};
 use transport::wire::backup::{BackupReport, BackupSummary};
 
 pub(super) fn backup_name(backup: &BackupSummary) -> String {
-    let number =
-        backup.details.as_ref().map_or(String::new(), |details| format!(" (number {})", details.number));
-    format!(
-        "the backup that cluster {} took at {}{number}",
-        visible(&backup.store_id),
-        local_text(backup.time)
-    )
+    let number = backup.details.as_ref().map(|details| format!("backup {}", details.number));
+    format!("{} of {}", number.as_deref().unwrap_or("the backup"), local_text(backup.time))
 }
 
 /// Only JSON has all names.

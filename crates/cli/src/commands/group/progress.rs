@@ -2,13 +2,13 @@
 
 use crate::operations::groups::GroupLagRow;
 use crate::terminal::duration::duration_text;
-use crate::terminal::output::{OutputFormat, Table};
+use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition, OffsetAt};
 use common::seam::Clock;
 use common::types::{ErrorCode, LagTrend, counted};
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::time::Duration;
 
 /// The time over which new records are counted.
@@ -83,11 +83,7 @@ pub(crate) fn name_idle_members(
     table: &mut Table,
     members: &[GroupConsumer],
 ) -> io::Result<()> {
-    let has_heading = match screen {
-        Screen::Terminal(None) => io::stdout().is_terminal(),
-        Screen::Terminal(Some(format)) => *format == OutputFormat::Table,
-        Screen::Page(_) => true,
-    };
+    let has_heading = screen.prints_tables() || matches!(screen, Screen::Page(_));
     for member in members.iter().filter(|member| member.partitions.is_empty()) {
         let client = member.client_id.escape_debug();
         let line = format!("member with no assigned partitions: {client} on {}", member.host);

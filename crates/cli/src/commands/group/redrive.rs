@@ -12,7 +12,7 @@ use crate::operations::groups::{inactive_group, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
 use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{Table, stderr};
+use crate::terminal::output::{Table, tell};
 use crate::terminal::screen::Screen;
 use client::{
     ClusterClient, ConfigOwner, GivenUpList, NamedPartition, OffsetAt, RedriveOutcome, offset_runs,
@@ -22,7 +22,6 @@ use common::problems::shell_word;
 use common::types::{ErrorCode, Uuid, counted};
 use config::{MAX_RECEIVES, QUEUE_GROUPS};
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -394,7 +393,7 @@ async fn reopen(
                 if !is_told {
                     let progress =
                         format!("waiting for group {group} to process some of the redriven records");
-                    writeln!(stderr(), "drave: {progress}")?;
+                    tell(&format!("drave: {progress}"))?;
                     is_told = true;
                 }
                 sleep(RETRY_INTERVAL).await;

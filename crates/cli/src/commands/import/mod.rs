@@ -17,7 +17,7 @@ use crate::operations::topic_limits::set_command;
 use crate::operations::topics::{add_partitions, creatable, create};
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
-use crate::terminal::output::{Table, bytes, stderr};
+use crate::terminal::output::{Table, bytes, tell};
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::confirm;
 use clap::Args;
@@ -29,7 +29,6 @@ use copy::copy_partition;
 use not_copied::NotCopied;
 use partition_files::PartitionFiles;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::path::PathBuf;
 
 const OTHER_RECORDS: &str =
@@ -274,18 +273,17 @@ impl Import<'_> {
             left = before.saturating_sub(files.bytes);
         }
         progress.end()?;
-        Ok(writeln!(stderr(), "copied {}", bytes(copied))?)
+        Ok(tell(&format!("copied {}", bytes(copied)))?)
     }
 }
 
 fn report_retention(created: &[String]) -> Result<(), CommandError> {
     if let Some(first) = created.first() {
-        writeln!(
-            stderr(),
+        tell(&format!(
             "new topics retain all records (retention.ms=-1): {}\nto apply the cluster's default \
              retention: drave topic set {first} --reset retention.ms --reset retention.bytes",
             created.join(", ")
-        )?;
+        ))?;
     }
     Ok(())
 }

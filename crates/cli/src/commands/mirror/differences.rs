@@ -8,7 +8,7 @@ use common::mirror::{DifferenceEffect, MirrorDifference, MirrorReport};
 const ABRIDGED_ROWS: usize = 15;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum DifferenceStatus {
+pub(super) enum DifferenceStatus {
     Mismatch,
     Lag,
     Warning,
@@ -21,7 +21,7 @@ impl DifferenceStatus {
         (DifferenceStatus::Warning, "warning"),
     ];
 
-    fn includes(self, difference: &MirrorDifference) -> bool {
+    pub(super) fn includes(self, difference: &MirrorDifference) -> bool {
         self == match difference.effect {
             _ if difference.fails_verification() => DifferenceStatus::Mismatch,
             DifferenceEffect::Warning => DifferenceStatus::Warning,
@@ -66,7 +66,7 @@ pub fn ages(report: &MirrorReport) -> Vec<String> {
     });
     let acls = report.acls_age_ms.map(duration_text).map(|age| {
         format!(
-            "warning: the ACLs last followed {age} ago; permissions that were revoked since still apply here"
+            "warning: the ACLs last followed {age} ago; permissions that were revoked since still apply at the target"
         )
     });
     comparison.into_iter().chain(acls).collect()

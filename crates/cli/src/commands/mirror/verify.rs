@@ -1,5 +1,6 @@
 //! `drave mirror verify`
 
+use super::differences::DifferenceStatus;
 use super::{MirrorCommand, check_errors, differences};
 use crate::operations::outages::retry_outages;
 use crate::terminal::error::CommandError;
@@ -17,8 +18,12 @@ impl MirrorCommand<'_> {
         if is_deep && report.errors.is_empty() {
             self.compare_records(&mut report).await?;
         }
-        if !report.differences.is_empty() {
-            let (table, rest) = differences::table(&report.differences, self.screen.may_abridge(stdout()));
+        // The mirror removes lag by itself, so a person sees only its count.
+        let is_abridged = self.screen.may_abridge(stdout());
+        let mut listed = report.differences.clone();
+        listed.retain(|it| !(is_abridged && DifferenceStatus::Lag.includes(it)));
+        if !listed.is_empty() {
+            let (table, rest) = differences::table(&listed, is_abridged);
             self.screen.show(table)?;
             self.tell_all(rest.as_slice())?;
         }

@@ -15,7 +15,7 @@ use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
 use crate::terminal::arguments::codec;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
-use crate::terminal::output::{stderr, warn};
+use crate::terminal::output::{tell, warn};
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use clap::Args;
@@ -26,7 +26,6 @@ use common::types::counted;
 use config::QUEUE_GROUPS;
 use settings::{SourceSettings, TargetCheck};
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::sync::Arc;
 use storage::batch::{BatchBuilder, ProducerFields, next_sequence};
 use storage::compress::Codec;
@@ -147,7 +146,7 @@ impl CopyArgs {
                 set_command(&self.to, &needed)
             ));
         }
-        Ok(writeln!(stderr(), "records copied: {}", writer.written)?)
+        Ok(tell(&format!("records copied: {}", writer.written))?)
     }
 
     /// The group also commits the records that the filter skips, and a queue deletes committed records.

@@ -1,7 +1,7 @@
 //! `drave topic restore`. The controller restores only the metadata: a partition has its records once a leader has
 //! opened its log.
 
-use crate::operations::topics::{TIMEOUT_MS, contents, creatable};
+use crate::operations::topics::{TIMEOUT_MS, contents, creatable, record_count};
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
@@ -28,7 +28,10 @@ pub(crate) async fn restore(
     screen.need_terminal()?;
     if replaces && let Some(newer) = cluster.all_topics().await?.into_iter().find(|found| found.name == topic)
     {
-        let loss = format!("--replace deletes the current topic {}", contents(cluster, &newer).await);
+        let loss = format!(
+            "--replace deletes the current topic {}",
+            contents(&newer, record_count(cluster, &newer).await)
+        );
         screen.confirm_losses(&[loss], "Replace this topic?", yes)?;
     }
     // Repeating --replace would delete the restored topic.

@@ -1,7 +1,9 @@
 //! A problem as a node reports it, and as commands show it.
 
-use crate::terminal::output::Table;
+use crate::terminal::layout::{hanging, labelled};
+use crate::terminal::output::{Table, visible};
 use common::problems::{self, Problem, ProblemSubject, Severity};
+use common::types::counted;
 use serde_json::json;
 use transport::wire::tagged;
 
@@ -13,11 +15,13 @@ pub struct StatusRow {
     pub consequence: String,
     pub remedy: String,
     pub subject: Option<ProblemSubject>,
+    /// Another row reports the same absent node. Only scripts get this one.
+    pub is_repetition: bool,
 }
 
 impl From<Problem> for StatusRow {
     fn from(Problem { severity, summary, consequence, remedy, subject, .. }: Problem) -> StatusRow {
-        StatusRow { severity, problem: summary, consequence, remedy, subject }
+        StatusRow { severity, problem: summary, consequence, remedy, subject, is_repetition: false }
     }
 }
 
@@ -36,7 +40,7 @@ impl StatusRow {
             Some(json) => serde_json::from_str(json).ok(),
             None => subject_in_sentence(&problem),
         };
-        Some(StatusRow { severity, problem, consequence, remedy, subject })
+        Some(StatusRow { severity, problem, consequence, remedy, subject, is_repetition: false })
     }
 
     /// A warning does not make a command fail.
@@ -82,6 +86,36 @@ pub fn table(problems: &[StatusRow]) -> Table {
         |row: &StatusRow| json!({ "isWarning": row.is_warning(), "damagedTopic": row.damaged_topic() });
     table.add_fact("problems", problems.iter().map(facts).collect());
     table
+}
+
+/// The verdict, and a block for each problem. Problems with the same consequence and remedy share their block.
+pub fn report(problems: &[StatusRow], width: usize) -> String {
+    let problems = Vec::from_iter(problems.iter().filter(|row| !row.is_repetition));
+    let warnings = problems.iter().filter(|row| row.is_warning()).count();
+    let mut text = match (problems.len() - warnings, counted(warnings, "warning")) {
+        (0, _) if warnings == 0 => "healthy: no problems found\n".to_owned(),
+        (0, warnings) => format!("healthy, with {warnings}\n"),
+        (errors, _) if warnings == 0 => format!("unhealthy: {}\n", counted(errors, "problem")),
+        (errors, warnings) => format!("unhealthy: {}, {warnings}\n", counted(errors, "problem")),
+    };
+    for (index, first) in problems.iter().enumerate() {
+        let is_alike = |row: &StatusRow| {
+            (row.severity, &row.consequence, &row.remedy)
+                == (first.severity, &first.consequence, &first.remedy)
+        };
+        if problems[..index].iter().any(|row| is_alike(row)) {
+            continue;
+        }
+        let label = if first.is_warning() { "warning: " } else { "" };
+        for row in problems[index..].iter().filter(|row| is_alike(row)) {
+            text += &format!("\n{}", hanging(label, &visible(&row.problem), 4, width));
+        }
+        for (label, sentence) in [("  effect: ", &first.consequence), ("  remedy: ", &first.remedy)] {
+            text += &format!("\n{}", labelled(label, &visible(sentence), width));
+        }
+        text.push('\n');
+    }
+    text
 }
 
 #[cfg(test)]

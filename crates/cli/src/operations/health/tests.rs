@@ -1,8 +1,12 @@
 //! The problems that `drave status` derives from responses.
 
 use super::*;
+use crate::terminal::layout::text_width;
 use client::scripted_broker::client_of;
 use kafka_protocol::messages::DescribeLogDirsResponse;
+use regex::{Captures, Regex};
+use std::fs;
+use std::path::Path;
 use storage::disk::Volume;
 use tokio::time::Instant;
 
@@ -27,12 +31,104 @@ fn reports_of_brokers_are_merged() {
 }
 
 #[test]
-fn a_problem_names_a_few_partitions() {
-    let partition = ClusterPartition { index: 3, leader: None, replicas: vec![1], isr: vec![] };
-    let listed = |count: usize| names(&vec![("orders", &partition); count]);
-    assert_eq!(listed(0), None);
-    assert_eq!(listed(2).as_deref(), Some("orders-3, orders-3"));
-    assert_eq!(listed(5).as_deref(), Some("orders-3, orders-3, orders-3 and 2 others"));
+fn a_problem_names_the_topics_of_users_first_with_their_counts() {
+    let topic = |name: &str, count: i32| ClusterTopic {
+        name: name.into(),
+        id: Default::default(),
+        is_internal: name.starts_with("__"),
+        partitions: (0..count)
+            .map(|index| ClusterPartition { index, leader: None, replicas: vec![1], isr: vec![] })
+            .collect(),
+    };
+    let listed = |topics: &[ClusterTopic]| names(&select(topics, |_, partition| partition.index > 0));
+    assert_eq!(listed(&[topic("a", 1)]), None);
+    let topics =
+        [topic("__consumer_offsets", 50), topic("_schemas", 2), topic("orders", 6), topic("mails", 2)];
+    assert_eq!(
+        listed(&topics).unwrap(),
+        "orders (5 of 6), mails-1, __consumer_offsets (49 of 50), _schemas-1"
+    );
+    let many = Vec::from_iter((0..NAMED + 2).map(|number| topic(&format!("t{number}"), 3)));
+    assert!(listed(&many).unwrap().ends_with(" t9 (2 of 3) and 4 in other topics"));
+}
+
+#[test]
+fn an_absent_node_is_not_reported_again_as_a_voter_or_as_the_end_of_a_link() {
+    for (problem, expected) in [
+        ("controller 2 is not responding", true),
+        ("node 1 cannot reach node 2 at host:9092: Connection refused", true),
+        ("node 2 cannot reach node 21 at host:9092: Connection refused", false),
+        ("node 2 is not responding", false),
+    ] {
+        let row = StatusRow { problem: problem.into(), ..StatusRow::default() };
+        assert_eq!(repeats_absence(&row, 2), expected, "{problem}");
+    }
+}
+
+#[test]
+fn a_report_begins_with_its_verdict_and_gives_each_remedy_once() {
+    let lines = "problem\tnode 1 fails\tit hurts\trun `drave check` now\nwarning\tit is late\tb\tc\n\
+                 problem\tnode 2 fails\tit hurts\trun `drave check` now";
+    let rows = merged(lines.lines().filter_map(StatusRow::parse).collect());
+    let expected = "\
+unhealthy: 2 problems, 1 warning
+
+node 1 fails
+node 2 fails
+  effect: it hurts
+  remedy: run
+          `drave check`
+          now
+
+warning: it is late
+  effect: b
+  remedy: c
+";
+    assert_eq!(report(&rows, 24), expected);
+    assert!(report(&rows[2..], 24).starts_with("healthy, with 1 warning\n"));
+    assert_eq!(report(&[], 24), "healthy: no problems found\n");
+}
+
+/// The texts in the source files below `folder` that build problems, with a name in each placeholder.
+fn problem_texts(folder: &Path, patterns @ [literal, filler]: &[Regex; 2], texts: &mut Vec<String>) {
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            problem_texts(&path, patterns, texts);
+        } else if path.extension().is_some_and(|it| it == "rs") && !path.ends_with("tests.rs") {
+            let source = fs::read_to_string(&path).unwrap();
+            let product = source.split("#[cfg(test)]\nmod tests").next().unwrap();
+            if product.contains("Problem::new") || product.contains("StatusRow {") {
+                let found = literal.captures_iter(product).filter_map(|found| found.get(1));
+                let filled = |found: &Captures<'_>| if found[0].starts_with('{') { "orders" } else { "" };
+                texts.extend(found.map(|text| filler.replace_all(text.as_str(), filled).into_owned()));
+            }
+        }
+    }
+}
+
+/// No test can cause every kind of problem, so this one takes their texts from the sources.
+#[test]
+fn every_kind_of_problem_fits_80_columns_with_its_commands_whole() {
+    let patterns =
+        [r#"//.*|'"'|"((?:[^"\\]|\\(?s:.))*)""#, r"\{[^}]*\}|\\\n *"].map(|it| Regex::new(it).unwrap());
+    let (root, mut texts) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), vec![]);
+    ["src", "crates"].iter().for_each(|folder| problem_texts(&root.join(folder), &patterns, &mut texts));
+    assert!(texts.iter().filter(|text| text.contains("`drave ")).count() > 30, "{texts:?}");
+    let mut too_wide = BTreeSet::new();
+    for text in texts.iter().filter(|text| !text.contains('\n')) {
+        let [problem, consequence, remedy] = [text; 3].map(String::clone);
+        let shown = report(&[StatusRow { problem, consequence, remedy, ..StatusRow::default() }], 80);
+        let commands = Vec::from_iter(text.split('`').skip(1).step_by(2));
+        assert!(commands.iter().all(|command| shown.matches(command).count() >= 3), "{shown}");
+        for line in shown.lines().filter(|line| text_width(line) > 80) {
+            let line = line.trim_start().trim_start_matches("effect: ").trim_start_matches("remedy: ");
+            let is_command = line.starts_with('`') && line.matches('`').count() == 2;
+            if !is_command || line.rsplit('`').next().unwrap().len() > 1 {
+                too_wide.insert(line.to_owned());
+            }
+        }
+    }
+    assert_eq!(too_wide, BTreeSet::new());
 }
 
 #[test]

@@ -95,7 +95,7 @@ async fn exclude_offline(
         for partition in topic.partitions.iter().filter(|partition| partition.leader.is_none()) {
             if partition.replicas.iter().any(|node| leaving.contains(node)) {
                 partitions.remove(&(topic.name.clone(), partition.index));
-                offline.push((topic.name.as_str(), partition));
+                offline.push((topic, partition));
             }
         }
     }
@@ -170,7 +170,8 @@ async fn move_to_directories(
         }
     }
     outcomes.finish("accepted")?;
-    for (node, targets) in moves.iter().filter(|_| matches!(screen, Screen::Terminal(_))) {
+    let waits = matches!(screen, Screen::Terminal(_));
+    for (node, targets) in moves.iter().filter(|_| waits) {
         let (mut progress, mut was_copying) = (Progress::without_hint(), true);
         loop {
             let dirs = cluster.log_dirs(*node).await?;
@@ -195,6 +196,10 @@ async fn move_to_directories(
             sleep(INTERVAL).await;
         }
         progress.end()?;
+        screen.tell(format!(
+            "moved {} between the log directories of node {node}",
+            counted(targets.len(), "replica")
+        ))?;
     }
     Ok(())
 }

@@ -67,8 +67,9 @@ impl TopicDependents {
         Ok(())
     }
 
-    /// The warnings for one topic that is about to be emptied or deleted.
-    pub async fn warnings(&self, cluster: &mut ClusterClient, topic: &str) -> Vec<String> {
+    /// The warnings for one topic that is about to be emptied or deleted. An empty topic has no records to lose,
+    /// although the lag of a group still counts the deleted ones.
+    pub async fn warnings(&self, cluster: &mut ClusterClient, topic: &str, is_empty: bool) -> Vec<String> {
         let list = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
         let mut warnings = Vec::from_iter(self.is_incomplete.then(|| {
             format!("a node is not responding, so further groups or schedules may depend on {topic}")
@@ -78,12 +79,16 @@ impl TopicDependents {
         );
         for group in cluster.dead_letter_writers(topic).await {
             warnings.push(match awaiting_redrive(cluster, &group).await {
+                _ if is_empty => format!("{topic} is the dead-letter topic of group {group}"),
                 0 => format!("{topic} is the dead-letter topic of group {group}, and may be the only copy of its jobs"),
                 count => format!(
                     "{topic} holds the dead letters of group {group} ({count} not yet redriven), and may be the only \
                      copy of these jobs"
                 ),
             });
+        }
+        if is_empty {
+            return warnings;
         }
         let readers = self.readers.get(topic);
         warnings.extend(readers.map(|it| format!("groups with unread records in {topic}: {}", list(it))));

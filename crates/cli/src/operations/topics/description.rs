@@ -94,7 +94,7 @@ async fn readable_offsets(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::topics::contents;
+    use crate::operations::topics::{contents, record_count};
     use bytes::Bytes;
     use client::scripted_broker::{ScriptedRequest, client_of};
     use transport::messages::ListOffsetsResponse;
@@ -127,6 +127,8 @@ mod tests {
         assert_eq!(table.into_json()["rows"][0][0], "t");
         assert!(problem.unwrap().contains("t-0"));
         let topics = cluster.all_topics().await.unwrap();
-        assert!(contents(&mut cluster, &topics[0]).await.contains("unknown number"));
+        assert!(
+            contents(&topics[0], record_count(&mut cluster, &topics[0]).await).contains("unknown number")
+        );
     }
 }
