@@ -86,7 +86,7 @@ groups:
         expr: time() - max(drave_backup_last_complete_timestamp_seconds) > 3600
         for: 10m
         annotations:
-          summary: "The last successful backup is {{ $value | humanizeDuration }} old: `drave backup create` takes one or gives the reason"
+          summary: "The last complete backup is {{ $value | humanizeDuration }} old: `drave backup create` takes one or gives the reason"
       - alert: FileDescriptorsLow
         expr: process_open_fds{job="drave"} / process_max_fds{job="drave"} > 0.8
         for: 5m
