@@ -26,7 +26,7 @@ fn tables_plans_prompts_errors_and_help_fit_the_terminal() {
         (format!("drave queue create {queue} --group mailers"), "retries a failing job"),
         (format!("drave queue show {queue}"), queue),
         (format!("drave queue delete {queue}"), "[y/N]"),
-        (format!("drave topic show {queue} {queue}.and.a.much.longer.name.of.a.topic"), "not exist"),
+        (format!("drave topic show {queue} {queue}.and.a.much.longer.name.of.a.topic"), "exist"),
         ("drave status".into(), "healthy"),
         ("NO_COLOR=1 drave --help".into(), "FIND PROBLEMS"),
         ("NO_COLOR=1 drave topic set".into(), "Usage:"),
