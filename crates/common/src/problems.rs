@@ -173,7 +173,7 @@ pub fn coordinator_loss(topic: &str) -> Option<&'static str> {
         "__consumer_offsets" => {
             "groups can revert to older committed offsets, or lose them: check them afterwards"
         }
-        "__share_group_state" => "share groups can receive finished records again, or lose their position",
+        "__share_group_state" => "share groups can receive settled records again, or lose their position",
         "__transaction_state" => {
             "transactions whose state is lost are aborted in the partitions where they are still open"
         }

@@ -37,7 +37,7 @@ impl TopicPolicy {
     pub fn why_ignored(&self, key: &str) -> Option<&'static str> {
         let is_ignored = self.deletes_finished_records() && matches!(key, "retention.ms" | "retention.bytes");
         is_ignored.then_some(
-            "Not in effect, because this topic keeps records until they are finished or delivered.",
+            "Not in effect, because this topic keeps records until they are settled or delivered.",
         )
     }
 
