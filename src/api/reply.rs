@@ -55,39 +55,44 @@ impl<T> ApiReply<T>
 where
     T: Message + Encodable + HeaderVersion + ResponseFields + Send + 'static,
 {
-    /// Tells the client how long to wait because of its quotas. The handler of an encoded response has done so.
-    pub(super) fn throttled(self, wait: Duration) -> ApiReply<T> {
-        let ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-        let tell = move |mut response: T| {
-            response.set_throttle_time(ms);
-            response
-        };
-        match self {
-            ApiReply::Now(response) => ApiReply::Now(tell(response)),
-            ApiReply::Later(response) => ApiReply::Later(response.map(tell).boxed()),
-            ApiReply::LaterOrClose(response) => {
-                ApiReply::LaterOrClose(response.map(move |response| response.map(tell)).boxed())
-            }
-            ApiReply::Last(response, reason) => ApiReply::Last(tell(response), reason),
-            reply => reply,
-        }
+    pub(super) fn outgoing(self, envelope: Envelope, timer: RequestTimer) -> Outgoing {
+        self.throttled(None, envelope, timer)
     }
 
-    pub(super) fn outgoing(self, envelope: Envelope, timer: RequestTimer) -> Outgoing {
-        match self {
-            ApiReply::Now(response) => {
-                answered(timer, &response);
-                encode(envelope, &response)
+    /// Like `outgoing`, and tells the client how long to wait because of its quotas. The handler of an encoded response
+    /// has done so.
+    pub(super) fn throttled(
+        self,
+        wait: Option<Duration>,
+        envelope: Envelope,
+        timer: RequestTimer,
+    ) -> Outgoing {
+        let ms = wait.map(|wait| i32::try_from(wait.as_millis()).unwrap_or(i32::MAX));
+        let tell = move |response: &mut T| {
+            if let Some(ms) = ms {
+                response.set_throttle_time(ms);
             }
+        };
+        let now = |timer, mut response: T| {
+            tell(&mut response);
+            answered(timer, &response);
+            encode(envelope, &response)
+        };
+        let later = move |timer, mut response: T| {
+            tell(&mut response);
+            parked_frame(envelope, timer, &response)
+        };
+        match self {
+            ApiReply::Now(response) => now(timer, response),
             ApiReply::Later(response) => {
                 let timer = timer.park();
-                let frame = move |response: T| parked_frame(envelope, timer, &response);
-                Outgoing::Later(response.map(frame).boxed())
+                Outgoing::Later(Box::pin(async move { later(timer, response.await) }))
             }
             ApiReply::LaterOrClose(response) => {
                 let timer = timer.park();
-                let frame = move |response: T| parked_frame(envelope, timer, &response);
-                Outgoing::Later(response.map(|response| response.map(frame).unwrap_or_default()).boxed())
+                Outgoing::Later(Box::pin(async move {
+                    response.await.map(|it| later(timer, it)).unwrap_or_default()
+                }))
             }
             ApiReply::Encoded(outgoing) => outgoing,
             ApiReply::Nothing => {
@@ -96,8 +101,7 @@ where
             }
             ApiReply::Close(reason) => Outgoing::Close(reason),
             ApiReply::Last(response, reason) => {
-                answered(timer, &response);
-                Outgoing::Group(vec![encode(envelope, &response), Outgoing::Close(reason)])
+                Outgoing::Group(vec![now(timer, response), Outgoing::Close(reason)])
             }
         }
     }

@@ -277,11 +277,8 @@ where
     let changes = W::begin(&cx, &request);
     let mut handler = pin!(request.handle(cx));
     let handled = poll_fn(|task| RequestMeter::time(&mut meter, || handler.as_mut().poll(task))).await;
-    let mut reply = W::follow(changes, handled).unwrap_or_else(|code| ApiReply::Now(A::refuse(code)));
-    if let Some(wait) = meter.and_then(|meter| meter.charge(A::KEY, request_bytes)) {
-        reply = reply.throttled(wait);
-    }
-    reply.outgoing(envelope, timer)
+    let reply = W::follow(changes, handled).unwrap_or_else(|code| ApiReply::Now(A::refuse(code)));
+    reply.throttled(meter.and_then(|meter| meter.charge(A::KEY, request_bytes)), envelope, timer)
 }
 
 /// Decodes a request. An error closes the connection.

@@ -2,7 +2,7 @@
 
 use super::log::ShardLog;
 use super::machine::{CoordinatorMachine, StepOutput, Ticket};
-use super::shard::{MachineFactory, PendingReply, Shard};
+use super::shard::{AnyReply, MachineFactory, PendingReply, Shard};
 use common::seam::{self, Clock};
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now};
 use std::collections::BTreeMap;
@@ -128,7 +128,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
     ) -> Result<R, ErrorCode> {
         let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
         let reply = shard.submit(operation)?;
-        self.committed(&shard, reply).await
+        self.committed(&shard, reply).await.map(typed)
     }
 
     /// Like [`CoordinatorRuntime::execute`], for an operation that waits for an event.
@@ -140,7 +140,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
         let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
         let (reply, end) = shard.submit(operation)?.received().await?;
         shard.log.committed(end, shard.epoch).await.map_err(coordinator_error)?;
-        Ok(reply)
+        Ok(typed(reply))
     }
 
     /// Runs an operation that has no events and only postpones deadlines. `None` if the caller would have to wait, or
@@ -177,7 +177,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
                     Err(error) => Err(error),
                 };
             match reply {
-                Ok(reply) => replies.push(reply),
+                Ok(reply) => replies.push(typed(reply)),
                 Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }
@@ -211,7 +211,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
         self.shards.lock().get(&partition).cloned()
     }
 
-    async fn committed<R: 'static>(&self, shard: &Shard<M>, reply: PendingReply<R>) -> Result<R, ErrorCode> {
+    async fn committed(&self, shard: &Shard<M>, reply: PendingReply) -> Result<AnyReply, ErrorCode> {
         let (reply, end) = reply.received().await?;
         let committed = shard.log.committed(end, shard.epoch);
         match tokio::time::timeout(self.commit_timeout, committed).await {
@@ -220,6 +220,10 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
             Err(_) => Err(ErrorCode::CoordinatorNotAvailable),
         }
     }
+}
+
+fn typed<R: 'static>(reply: AnyReply) -> R {
+    *reply.downcast().expect("a reply has the type of its ticket")
 }
 
 /// Maps an error of the log to the error that the coordinator's client gets.

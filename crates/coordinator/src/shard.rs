@@ -7,7 +7,6 @@ use common::seam::{self, Clock};
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset};
 use std::any::Any;
 use std::collections::HashMap;
-use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,7 +14,8 @@ use storage::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 /// A reply, and the log end offset that must be committed before the reply is sent.
-type StepResult = Result<(Box<dyn Any + Send>, Offset), ErrorCode>;
+type StepResult = Result<(AnyReply, Offset), ErrorCode>;
+pub(super) type AnyReply = Box<dyn Any + Send>;
 pub(super) type MachineFactory<M> = Arc<dyn Fn() -> M + Send + Sync>;
 /// An operation without a reply.
 type Notification<M> = Box<dyn FnOnce(&mut M, Now) + Send>;
@@ -70,19 +70,18 @@ struct Active<M: CoordinatorMachine> {
 }
 
 /// A reply that may have to wait.
-pub(super) struct PendingReply<R> {
-    reply: oneshot::Receiver<StepResult>,
-    kind: PhantomData<fn() -> R>,
-}
+pub(super) struct PendingReply(oneshot::Receiver<StepResult>);
 
-impl<R: 'static> PendingReply<R> {
+impl PendingReply {
     /// Returns the reply, and the log end offset that must be committed before it is sent.
-    pub async fn received(self) -> Result<(R, Offset), ErrorCode> {
-        let (reply, end) = self.reply.await.map_err(|_| ErrorCode::NotCoordinator)??;
-        let reply = reply.downcast().expect("a reply has the type of its ticket");
-        Ok((*reply, end))
+    pub async fn received(self) -> StepResult {
+        self.0.await.map_err(|_| ErrorCode::NotCoordinator)?
     }
 }
+
+/// Takes the number of its ticket. Operations and replies are boxed, so that all of them share the code of a step.
+type Operation<'a, M> =
+    Box<dyn FnOnce(&mut M, u64, Now) -> StepOutput<<M as CoordinatorMachine>::Event> + 'a>;
 
 /// The next action of the timer task.
 enum TimerAction {
@@ -144,7 +143,11 @@ impl<M: CoordinatorMachine> Shard<M> {
     pub(super) fn submit<R: Send + 'static>(
         &self,
         operation: impl FnOnce(&mut M, Ticket<R>, Now) -> StepOutput<M::Event>,
-    ) -> Result<PendingReply<R>, ErrorCode> {
+    ) -> Result<PendingReply, ErrorCode> {
+        self.step(Box::new(|machine, ticket, now| operation(machine, Ticket::new(ticket), now)))
+    }
+
+    fn step(&self, operation: Operation<'_, M>) -> Result<PendingReply, ErrorCode> {
         let mut state = self.state.lock();
         let active = state.active()?;
         let deadline_before = active.machine.next_deadline().unwrap_or(Mono::MAX);
@@ -391,10 +394,10 @@ impl<M: CoordinatorMachine> Active<M> {
         [machine, self.reconcile_at].into_iter().flatten().min()
     }
 
-    fn ticket<R: Send + 'static>(&mut self) -> (Ticket<R>, PendingReply<R>) {
+    fn ticket(&mut self) -> (u64, PendingReply) {
         self.last_ticket += 1;
         let (sender, reply) = oneshot::channel();
         self.pending.insert(self.last_ticket, sender);
-        (Ticket::new(self.last_ticket), PendingReply { reply, kind: PhantomData })
+        (self.last_ticket, PendingReply(reply))
     }
 }
