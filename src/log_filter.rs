@@ -5,6 +5,7 @@ pub(crate) mod levels;
 pub use levels::allow_changes;
 
 use common::audit::AUDIT_TARGET;
+use common::sorting::SharedSort;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
@@ -63,7 +64,7 @@ fn with_audit(filter: &str) -> String {
 /// therefore sorted by the length of their original target, and precede the directives that the user has written.
 fn translate(filter: &str, moved: &[(&str, &str)]) -> String {
     let mut directives: Vec<_> = filter.split(',').map(split_target).collect();
-    directives.sort_by_key(|(target, _)| target.len());
+    directives.shared_sort_by_key(|(target, _)| target.len());
     let mut copies = String::new();
     for (target, rest) in directives {
         for (old, new) in moved {

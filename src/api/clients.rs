@@ -3,6 +3,7 @@
 use super::context::{Context, Node};
 use super::private_calls::CallResult;
 use bytes::Bytes;
+use common::sorting::SharedSort;
 use host::private_call::{Encoded, Payload};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub(super) async fn busiest(cx: &Context<Node>, ClientCount(count): ClientCount)
         (client.traffic.totals().since(before), client.clone())
     };
     let mut busy: Vec<_> = clients.iter().zip(before).map(growth).collect();
-    busy.sort_by_key(|(growth, _)| Reverse((growth.received + growth.sent, growth.requests)));
+    busy.shared_sort_by_key(|(growth, _)| Reverse((growth.received + growth.sent, growth.requests)));
     busy.truncate(usize::try_from(count).unwrap_or(0).min(MAX_LISTED));
     Ok(Encoded(busy.iter().map(|(growth, client)| line(client, *growth)).collect::<String>().into()))
 }

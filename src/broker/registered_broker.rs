@@ -9,6 +9,7 @@ use super::registration::{RETRY_INTERVAL, Registration, register};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
 use crate::services::cordon;
+use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode, Uuid};
 use metadata::controller::{BeginShutdown, Command, FenceBroker, ReportLostTails, UnfenceBroker};
 use metadata::{Metadata, features};
@@ -140,7 +141,7 @@ impl RegisteredBroker {
         if partitions.is_empty() || !features::has_format_4(&metadata.image()) {
             return Ok(());
         }
-        partitions.sort_unstable();
+        partitions.shared_sort();
         let report = ReportLostTails { broker: self.id(), broker_epoch: self.registration.epoch, partitions };
         submit_until_decided(metadata, report).await
     }

@@ -4,6 +4,7 @@
 //! libraries, whose debug lines can contain secrets.
 
 use super::{MOVED, translate};
+use common::btree::IntoBTree;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use storage::sync::Mutex;
@@ -133,7 +134,7 @@ impl LogLevels {
             let (name, _) = LEVELS.into_iter().find(|(_, known)| *known == level)?;
             Some((if logger == ROOT_TARGET { ROOT } else { logger }.to_owned(), name))
         };
-        TARGETS.iter().copied().chain(UNPREFIXED).chain(own).filter_map(describe).collect()
+        TARGETS.iter().copied().chain(UNPREFIXED).chain(own).filter_map(describe).into_btree()
     }
 
     fn with(&self, changes: &[(&str, Option<&str>)]) -> Result<LogLevels, LogLevelError> {

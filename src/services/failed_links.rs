@@ -6,9 +6,9 @@
 
 use super::Services;
 use common::btree::IntoBTree;
+use common::concurrent::join_all;
 use common::problems::Problem;
 use common::types::{BrokerEpoch, BrokerId};
-use futures_util::future::join_all;
 use metadata::controller::ReportFailedLinks;
 use metadata::{MetadataImage, features};
 use peer::PeerUnreachable;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use common::backup_catalog::{BackupErasure, BackupRecord};
 use common::btree::{IntoBTree, btree_set};
 use common::problems::coverage_note;
+use common::sorting::SharedSort;
 use common::types::{LeaderEpoch, LoadedShareState, Offset, SharePartitionKey, TopicPartition, Uuid};
 use config::{
     BACKUP_ALL_TOPICS, BrokerConfig, Layers, Overrides, Scope, is_backed_up, is_coordinator_topic,
@@ -334,7 +335,7 @@ impl ClusterBackup {
         let excluded =
             self.topics.values().filter(|topic| !has_new_records(&topic.configs, self.covers_all_topics()));
         let mut names: Vec<_> = excluded.map(|topic| topic.name.clone()).collect();
-        names.sort();
+        names.shared_sort();
         names
     }
 

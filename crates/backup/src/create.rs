@@ -14,6 +14,7 @@ use super::contents::{ClusterBackup, TopicBackup, has_new_records};
 use super::error::{BackupError, BackupResult};
 use super::{BackupContext, abridged, catalog};
 use common::backup_catalog::RunningBackup;
+use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, counted};
 use config::{Overrides, is_backed_up, is_coordinator_topic, is_queue, schedule_target};
@@ -183,7 +184,7 @@ impl NewBackup<'_> {
     }
 
     /// Reads each partition of a coordinator's topic. One that is unavailable keeps its `previous` state.
-    async fn read_all<T: DeserializeOwned + Clone + Default>(
+    async fn read_all<T: DeserializeOwned + Clone + Default + Send>(
         &mut self,
         topic: &str,
         step: fn(i32) -> BackupStep,
@@ -201,7 +202,7 @@ impl NewBackup<'_> {
 
     /// Waits until the leaders have uploaded the records that they have now, or have stopped making progress.
     async fn upload(&mut self, partitions: Vec<TopicPartition>, repairs: bool) -> BackupResult<()> {
-        let mut pending: Pending = partitions.into_iter().map(|at| (at, None)).collect();
+        let mut pending: Pending = partitions.into_iter().map(|at| (at, None)).into_btree();
         let mut last_progress = Instant::now();
         while !pending.is_empty() {
             (self.on_progress)(self.describe_wait(&pending));

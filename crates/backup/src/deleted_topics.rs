@@ -61,7 +61,7 @@ fn retaining_backups(catalog: &BackupCatalog, topic: Uuid, last_number: u64) -> 
 
 pub(super) async fn prune(services: BackupServices<'_>, store: &Arc<RemoteStore>) -> Result<(), TierError> {
     let (metadata, pruned) = (&services.broker.metadata, &services.backups.deleted_topics);
-    let mut marked = BTreeSet::from_iter(store.marked_topics().await?);
+    let mut marked = btree_set(store.marked_topics().await?);
     if marked.is_empty() {
         return Ok(());
     }

@@ -4,6 +4,7 @@ use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
 use common::btree::IntoBTree;
+use common::sorting::SharedSort;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, FetchOrder, PartitionTurn, Wall};
 use config::{ClientConfig, HostPort};
@@ -414,7 +415,7 @@ impl ClusterClient {
         let topics = self.describe(None).await?;
         let mut topics: Vec<ClusterTopic> =
             topics.iter().filter(|topic| topic.error_code == 0).map(ClusterTopic::of).collect();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.shared_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
@@ -455,7 +456,7 @@ impl ClusterTopic {
     fn of(topic: &MetadataResponseTopic) -> ClusterTopic {
         let mut partitions: Vec<ClusterPartition> =
             topic.partitions.iter().map(ClusterPartition::of).collect();
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.shared_sort_by_key(|partition| partition.index);
         ClusterTopic {
             name: topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default(),
             id: topic.topic_id,

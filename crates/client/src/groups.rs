@@ -4,6 +4,7 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use bytes::{Buf, Bytes};
+use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, Member};
@@ -146,7 +147,7 @@ impl ClusterClient {
                 kind: group.group_type.to_string(),
             }));
         }
-        groups.sort_by(|a, b| a.group.cmp(&b.group));
+        groups.shared_sort_by(|a, b| a.group.cmp(&b.group));
         Ok(groups)
     }
 
@@ -399,7 +400,7 @@ impl ClusterClient {
                 Some(AbandonedGroup { group, coordinator, unused_for, offsets, is_long_standing })
             }));
         }
-        groups.sort_by(|a, b| (a.coordinator, &a.group).cmp(&(b.coordinator, &b.group)));
+        groups.shared_sort_by(|a, b| (a.coordinator, &a.group).cmp(&(b.coordinator, &b.group)));
         Ok(groups)
     }
 

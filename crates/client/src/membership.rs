@@ -139,7 +139,7 @@ impl ClusterClient {
             return Ok(vec![]);
         }
         let subscription = |member: &JoinGroupResponseMember| (member.member_id.clone(), subscribed(member));
-        let members = joined.members.iter().map(subscription).collect();
+        let members = joined.members.iter().map(subscription).into_btree();
         let topics = self.all_topics().await?;
         let partitions =
             topics.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).into_btree();

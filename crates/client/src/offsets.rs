@@ -4,7 +4,7 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_map};
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use kafka_protocol::protocol::StrBytes;
@@ -87,7 +87,7 @@ impl ClusterClient {
         partitions: &[(NamedPartition, i32)],
         at: OffsetAt,
     ) -> Result<BTreeMap<NamedPartition, (i64, Option<String>)>, ClientError> {
-        let fields = |_: &NamedPartition| BTreeMap::from([(tagged::START_REASON, Bytes::new())]);
+        let fields = |_: &NamedPartition| btree_map([(tagged::START_REASON, Bytes::new())]);
         let found = self.list_offsets(partitions, at, fields).await?;
         let with_reason = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
             let reason = partition.unknown_tagged_fields.get(&tagged::START_REASON);
@@ -103,7 +103,7 @@ impl ClusterClient {
         offsets: &BTreeMap<NamedPartition, i64>,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
         let offset = |place: &NamedPartition| {
-            BTreeMap::from([(tagged::RECORD_TIMES, tagged::encode_numbers(offsets.get(place).copied()))])
+            btree_map([(tagged::RECORD_TIMES, tagged::encode_numbers(offsets.get(place).copied()))])
         };
         let found = self.list_offsets(partitions, OffsetAt::End, offset).await?;
         let time = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
@@ -121,7 +121,7 @@ impl ClusterClient {
         group: &str,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
         let group = Bytes::copy_from_slice(group.as_bytes());
-        let name = |_: &NamedPartition| BTreeMap::from([(tagged::IN_FLIGHT, group.clone())]);
+        let name = |_: &NamedPartition| btree_map([(tagged::IN_FLIGHT, group.clone())]);
         let found = self.list_offsets(partitions, OffsetAt::End, name).await?;
         let count = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
             let count = partition.unknown_tagged_fields.get(&tagged::IN_FLIGHT)?;
@@ -136,7 +136,7 @@ impl ClusterClient {
         partitions: &[(NamedPartition, i32)],
         group: &str,
     ) -> Result<bool, ClientError> {
-        let fields = BTreeMap::from([(tagged::IN_FLIGHT, Bytes::copy_from_slice(group.as_bytes()))]);
+        let fields = btree_map([(tagged::IN_FLIGHT, Bytes::copy_from_slice(group.as_bytes()))]);
         let found = self.send_to_leaders(partitions, OffsetAt::Start, &move |_| fields.clone()).await?;
         let mut fields = found.iter().filter_map(|(_, it)| it.unknown_tagged_fields.get(&tagged::IN_FLIGHT));
         Ok(fields.any(|field| tagged::decode_numbers(field).nth(1) == Some(1)))
@@ -148,7 +148,7 @@ impl ClusterClient {
         &mut self,
         partitions: &[(NamedPartition, i32)],
     ) -> Result<Option<(i64, i64)>, ClientError> {
-        let fields = |_: &NamedPartition| BTreeMap::from([(tagged::FIFO_COUNTS, Bytes::new())]);
+        let fields = |_: &NamedPartition| btree_map([(tagged::FIFO_COUNTS, Bytes::new())]);
         let found = self.list_offsets(partitions, OffsetAt::Start, fields).await?;
         Ok(found.iter().find_map(|(_, partition)| {
             let mut counts =
@@ -159,7 +159,7 @@ impl ClusterClient {
 
     /// Whether the partition belongs to a schedule topic. Every producer and consumer of the topic may ask this.
     pub async fn is_schedule(&mut self, partition: &(NamedPartition, i32)) -> Result<bool, ClientError> {
-        let fields = |_: &NamedPartition| BTreeMap::from([(tagged::IS_SCHEDULE, Bytes::new())]);
+        let fields = |_: &NamedPartition| btree_map([(tagged::IS_SCHEDULE, Bytes::new())]);
         let found = self.list_offsets(std::slice::from_ref(partition), OffsetAt::Start, fields).await?;
         Ok(found
             .iter()

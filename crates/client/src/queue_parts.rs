@@ -1,6 +1,7 @@
 //! The topics and groups that belong to a queue, and those of them that its deletion must keep.
 
 use crate::{ClientError, ClusterClient, ConfigOwner, sqs_dead_letter_name};
+use common::btree::{IntoBTree, btree_set};
 use common::types::ErrorCode;
 use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, schedule_target};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +47,7 @@ impl QueueInventory {
         inventory.topics = inventory.own_settings(cluster, ConfigOwner::Topic, &topics).await?;
         let groups = if inventory.gap.is_some() {
             let listed = topics.iter().flat_map(|topic| inventory.groups_of(topic));
-            Vec::from_iter(BTreeSet::from_iter(listed).into_iter().map(str::to_owned))
+            Vec::from_iter(btree_set(listed).into_iter().map(str::to_owned))
         } else {
             cluster.configured(ConfigOwner::Group).await?
         };
@@ -65,7 +66,8 @@ impl QueueInventory {
             match configs {
                 Ok(configs) => {
                     let own = configs.into_iter().filter(|config| config.source.is_own(owner, false));
-                    found.insert(name, Arc::new(own.filter_map(|it| Some((it.name, it.value?))).collect()));
+                    found
+                        .insert(name, Arc::new(own.filter_map(|it| Some((it.name, it.value?))).into_btree()));
                 }
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
                 Err(error) => _ = self.gap.get_or_insert(error),
@@ -94,7 +96,7 @@ impl QueueInventory {
     pub fn dead_letter_topics_of(&self, queue: &str) -> Vec<&str> {
         let former = sqs_dead_letter_name(queue);
         let named = self.groups_of(queue).into_iter().filter_map(|group| self.dead_letter_topic(group));
-        let names = BTreeSet::from_iter(named.chain([former.as_str()]).filter(|name| *name != queue));
+        let names = btree_set(named.chain([former.as_str()]).filter(|name| *name != queue));
         names.into_iter().filter_map(|name| Some(self.topics.get_key_value(name)?.0.as_str())).collect()
     }
 
@@ -233,7 +235,7 @@ async fn topics_read_by(
     };
     match partitions {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
-        partitions => Ok(Some(partitions?.into_iter().map(|(topic, _)| topic).collect())),
+        partitions => Ok(Some(partitions?.into_iter().map(|(topic, _)| topic).into_btree())),
     }
 }
 

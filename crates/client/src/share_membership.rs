@@ -311,7 +311,7 @@ impl ClusterClient {
         wait: Duration,
     ) -> Result<SharedRecords, ClientError> {
         let places = member.leaders.get(&leader).cloned().unwrap_or_default();
-        let partitions: BTreeSet<TopicPartition> = places.keys().copied().collect();
+        let partitions: BTreeSet<TopicPartition> = places.keys().copied().into_btree();
         // The session is lost unless the leader responds.
         let session = member.sessions.remove(&leader).unwrap_or_default();
         let request = member

@@ -5,6 +5,7 @@ use super::{AclOperation, ClientError, ConfigOwner, DescribedConfig, OffsetAt};
 use bytes::Bytes;
 use common::btree::IntoBTree;
 use common::mirror::TopicSettingRule;
+use common::sorting::SharedSort;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use config::Overrides;
@@ -169,7 +170,7 @@ fn fetch_request(wanted: &[SourceFetch<'_>], max_bytes: i32, version: i16) -> Fe
 
 impl SourceTopic {
     fn of(mut topic: MetadataResponseTopic) -> SourceTopic {
-        topic.partitions.sort_by_key(|partition| partition.partition_index);
+        topic.partitions.shared_sort_by_key(|partition| partition.partition_index);
         let leaders = topic.partitions.iter().map(|it| (it.leader_id.0, LeaderEpoch(it.leader_epoch)));
         let operations = topic.topic_authorized_operations;
         SourceTopic {

@@ -5,11 +5,13 @@
 pub mod audit;
 pub mod backup_catalog;
 pub mod btree;
+pub mod concurrent;
 pub mod metrics;
 pub mod mirror;
 pub mod problems;
 pub mod quota;
 pub mod seam;
+pub mod sorting;
 pub mod store_lease;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -3,6 +3,7 @@
 //! A component registers a check, which derives problems from its current state. A problem therefore ends with its
 //! cause, and request paths pay nothing. `drave status`, the console, the metrics and the log all read this registry.
 
+use crate::sorting::SharedSort;
 use crate::types::BrokerId;
 use config::HostPort;
 use serde::{Deserialize, Serialize};
@@ -245,7 +246,7 @@ impl ProblemRegistry {
         for (kind, check) in &mut state.checks {
             problems.extend(check().into_iter().map(|problem| Problem { kind, ..problem }));
         }
-        problems.sort();
+        problems.shared_sort();
         problems.dedup();
         let [appeared, ended] = state.update(&problems);
         for Problem { kind, summary, .. } in ended {

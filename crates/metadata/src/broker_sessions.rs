@@ -8,6 +8,7 @@
 //! ```
 
 use super::MetadataImage;
+use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, BrokerId, Mono};
 use raft::MessageGaps;
 use std::collections::{BTreeMap, BTreeSet};
@@ -141,7 +142,7 @@ impl BrokerSessions {
         self.brokers.values_mut().for_each(|session| session.is_late = session.late_at <= now);
         self.expired.retain(|_, expired_at| now.since(*expired_at) < FENCING_TIME);
         let late = self.brokers.iter().filter(|(_, session)| session.is_late).map(|(broker, _)| broker);
-        let late: BTreeSet<BrokerId> = late.chain(self.expired.keys()).copied().collect();
+        let late: BTreeSet<BrokerId> = late.chain(self.expired.keys()).copied().into_btree();
         late.into_iter().collect()
     }
 

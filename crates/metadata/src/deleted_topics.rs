@@ -3,10 +3,11 @@
 use super::Metadata;
 use super::controller::FinishDeletions;
 use super::image::{RestorableTopic, TopicsImage};
+use common::btree::btree_set;
 use common::seam::Clock;
+use common::sorting::SharedSort;
 use common::types::{Uuid, Wall};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep_until;
@@ -42,7 +43,7 @@ pub async fn finish_deletions(metadata: Metadata, restore_time: Duration, clock:
 /// The topics whose time is over, and the oldest ones if there are too many.
 fn due(topics: &TopicsImage, restore_time: Duration, now: Wall) -> Vec<Uuid> {
     let mut deleted: Vec<&Arc<RestorableTopic>> = topics.restorable().collect();
-    deleted.sort_by_key(|deleted| Reverse(deleted.deleted_at));
+    deleted.shared_sort_by_key(|deleted| Reverse(deleted.deleted_at));
     let due = deleted
         .iter()
         .enumerate()
@@ -56,7 +57,7 @@ fn is_over(deleted: &RestorableTopic, restore_time: Duration, now: Wall) -> bool
 
 /// The names of the `due` topics whose time is not over.
 fn still_restorable(topics: &TopicsImage, due: &[Uuid], restore_time: Duration, now: Wall) -> Vec<String> {
-    let due = BTreeSet::from_iter(due);
+    let due = btree_set(due);
     let early =
         topics.restorable().filter(|it| due.contains(&it.topic.id) && !is_over(it, restore_time, now));
     early.map(|deleted| deleted.topic.name.clone()).collect()

@@ -11,6 +11,7 @@ use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, Patterns, check_cluster};
 use client::{ClientError, ClusterClient};
 use common::mirror::{MirrorDifference, MirrorOptions, MirroredTopic, NameMatcher, NamePatterns};
+use common::sorting::SharedSort;
 
 pub(super) type Differences = Vec<MirrorDifference>;
 
@@ -88,7 +89,7 @@ impl Mirror {
         let (shared, unshared) = self.pair_topics(&definition, all, chosen)?;
         let mut comparison = self.compare(source, ComparisonScope::new(&definition.options, shared)?).await?;
         comparison.differences.extend(unshared);
-        comparison.differences.sort();
+        comparison.differences.shared_sort();
         Ok(comparison)
     }
 
@@ -127,6 +128,6 @@ fn differences(source: &ClusterState, local: &ClusterState, scope: &ComparisonSc
     ProgressState::compare(progress, &local.progress, scope, &mut found);
     SchemaState::compare(schemas, &local.schemas, scope, &mut found);
     QuotaState::compare(quotas, &local.quotas, &mut found);
-    found.sort();
+    found.shared_sort();
     found
 }

@@ -13,6 +13,7 @@ use super::{Mirror, MirrorError, MirrorResult, Patterns, item_error, source_erro
 use client::{ClusterClient, OffsetAt};
 use common::btree::IntoBTree;
 use common::mirror::*;
+use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode};
 use metadata::change::MirrorDefinition;
 use metadata::controller::MirrorEdit;
@@ -165,8 +166,8 @@ impl Mirror {
             let to_copy = own.map(|(place, end)| (end - starts.get(place).unwrap_or(&0)).max(0)).sum();
             report.plan.push(PlannedCopy { topic, partitions: found.leaders.len(), to_copy, to_discard: 0 });
         }
-        report.plan.sort_by(|a, b| a.topic.cmp(&b.topic));
-        report.differences.sort();
+        report.plan.shared_sort_by(|a, b| a.topic.cmp(&b.topic));
+        report.differences.shared_sort();
         report.differences.dedup();
         Ok(scope)
     }

@@ -13,6 +13,7 @@ use super::{Mirror, MirrorError, MirrorResult};
 use client::ClusterClient;
 use common::btree::btree_set;
 use common::mirror::*;
+use common::sorting::SharedSort;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{TopicPolicy, may_have_remote_segments};
 use host::configs;
@@ -67,7 +68,7 @@ impl Mirror {
         let mut plan =
             self.plan_discards(source, &scope, forked, [&original.logs, &local.logs], findings).await?;
         plan.differences.extend(differences.into_iter().map(|it| as_planned(it, scope.is_failback)));
-        plan.differences.sort();
+        plan.differences.shared_sort();
         Ok((scope, plan))
     }
 

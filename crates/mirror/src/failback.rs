@@ -95,7 +95,7 @@ impl Mirror {
         };
         self.edit_all(forked.iter().map(begin).collect()).await?;
         let plan = self.prepare_return(source, scope, forked, confirmed).await?;
-        self.adopt_settings(&plan.ends.keys().copied().collect()).await?;
+        self.adopt_settings(&plan.ends.keys().copied().into_btree()).await?;
         self.follow_settings(source, all, &mut SyncFindings::default()).await?;
         self.edit_all(
             plan.ends.into_iter().map(|(topic, ends)| MirrorEdit::FailBack { topic, ends }).collect(),

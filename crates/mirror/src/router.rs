@@ -3,12 +3,13 @@
 use super::status::{CopiedPartition, CopyStatus, GRACE_TIME};
 use super::{Mirror, MirrorError, MirrorResult, check_cluster, fetcher, source_error};
 use client::{ClusterClient, SourceTopic};
+use common::btree::btree_set;
 use common::mirror::{MirrorState, TopicMirror};
 use common::quota::Throttle;
 use common::seam;
 use common::types::{LeaderEpoch, TopicPartition, Uuid, Wall};
 use metadata::change::{AclResourceType, Operation};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -104,7 +105,7 @@ impl MirrorRouter {
         if led.is_empty() {
             return Ok(routes);
         }
-        let names = BTreeSet::from_iter(led.iter().map(|(partition, _)| partition.place.0.clone()));
+        let names = btree_set(led.iter().map(|(partition, _)| partition.place.0.clone()));
         let mut source = self.mirror.connect(known.take()).await?;
         let topics = source.source_topics(Some(Vec::from_iter(names))).await?;
         check_cluster(&definition, known.insert(source))?;

@@ -3,7 +3,7 @@
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorError, MirrorResult, Patterns, check_cluster};
 use client::{ClusterClient, OffsetAt};
-use common::btree::btree_set;
+use common::btree::{btree_map, btree_set};
 use common::mirror::{MirrorComparison, MirrorRequest, MirrorState};
 use common::problems::abridged;
 use common::types::Uuid;
@@ -180,7 +180,7 @@ impl Mirror {
         let (image, mut late) = (self.image(), BTreeMap::<String, i64>::new());
         let promoted =
             image.topics.mirrored_by(&self.name).into_iter().filter(|(topic, _)| !topic.is_read_only());
-        let promoted = BTreeMap::from_iter(promoted.map(|(topic, link)| (&topic.name, (topic.id, link))));
+        let promoted = btree_map(promoted.map(|(topic, link)| (&topic.name, (topic.id, link))));
         topics
             .retain(|name, topic| promoted.get(name).is_some_and(|(_, link)| !link.is_replaced_by(topic.id)));
         for ((name, index), end) in source.source_offsets(&topics, OffsetAt::End).await? {

@@ -2,6 +2,8 @@
 
 use super::member_address::MemberAddress;
 use super::peer_client::resolve;
+use common::btree::IntoBTree;
+use common::concurrent::join_all;
 use common::types::{BrokerId, Uuid};
 use config::HostPort;
 use std::collections::BTreeSet;
@@ -45,11 +47,11 @@ pub(super) async fn resolve_endpoints(
         let addresses = if node.is_none() { resolve(at).await } else { vec![] };
         expand(*node, at, &addresses)
     });
-    futures_util::future::join_all(found).await.concat()
+    join_all(found).await.concat()
 }
 
 fn expand(node: Option<BrokerId>, at: &HostPort, addresses: &[IpAddr]) -> Vec<ControllerEndpoint> {
-    let nodes: BTreeSet<&IpAddr> = addresses.iter().filter(|ip| !ip.is_loopback()).collect();
+    let nodes: BTreeSet<&IpAddr> = addresses.iter().filter(|ip| !ip.is_loopback()).into_btree();
     // One node may have an IPv4 and an IPv6 address.
     let count = |is_family: fn(&IpAddr) -> bool| nodes.iter().filter(|ip| is_family(ip)).count();
     if count(IpAddr::is_ipv4).max(count(IpAddr::is_ipv6)) <= 1 {

@@ -12,13 +12,15 @@ use client::{
     ClientError, ClusterClient, FIFO_SUFFIX, FOREVER, NamedPartition, OffsetAt, QueueInventory, QueuePlan,
     QueueRemoval, QueueSpec, sqs_dead_letter_name, topics,
 };
+use common::btree::{IntoBTree, btree_set};
+use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, TopicImage};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -224,7 +226,7 @@ fn page(
 ) -> SqsReply {
     let limit = within("MaxResults", request.max_results, 1..=MAX_LISTED)?.unwrap_or(MAX_LISTED) as usize;
     names.retain(|name| Some(*name) > request.next_token.as_deref() && call.user().may_see(name));
-    names.sort_unstable();
+    names.shared_sort();
     if !names.is_empty() {
         body[field] = names.iter().take(limit).map(|name| call.url_of(name)).collect();
     }
@@ -330,7 +332,7 @@ fn inventory_of(image: &MetadataImage) -> QueueInventory {
         image.topics.iter().map(|topic| (topic.name.clone(), own(ConfigResource::topic(&topic.name))));
     let groups =
         image.configs.groups().map(|(group, _)| (group.to_owned(), own(ConfigResource::group(group))));
-    QueueInventory { topics: topics.collect(), groups: groups.collect(), gap: None }
+    QueueInventory { topics: topics.into_btree(), groups: groups.into_btree(), gap: None }
 }
 
 /// The queue is deleted already, so it adds no dead letter after the check.
@@ -343,7 +345,7 @@ async fn delete_empty_dead_letters(
         return Ok(());
     }
     // Asking the groups of all other queues would make each deletion as slow as there are queues.
-    let of_queues = BTreeSet::from_iter(inventory.topics.keys().flat_map(|topic| inventory.groups_of(topic)));
+    let of_queues = btree_set(inventory.topics.keys().flat_map(|topic| inventory.groups_of(topic)));
     removal.keep_read_topics(cluster, |group| of_queues.contains(group)).await?;
     for topic in cluster.topics(&removal.unused_dead_letters()).await? {
         let leaders = topic.leaders()?;

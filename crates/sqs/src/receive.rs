@@ -13,9 +13,9 @@ use crate::request::{SqsRequest, within};
 use crate::watch::QueueWatch;
 use bytes::Bytes;
 use client::ClientError;
+use common::btree::btree_map;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid, Wall};
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 use storage::batch::{MAX_DECOMPRESSED_BYTES, Record, Records, batches, records};
@@ -213,6 +213,6 @@ impl Acquired {
                 first_delivery.or((*nth == 1).then_some(now)),
             ));
         }
-        Some(reply(&BTreeMap::from([("Messages", messages)])))
+        Some(reply(&btree_map([("Messages", messages)])))
     }
 }

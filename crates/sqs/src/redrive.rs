@@ -4,11 +4,11 @@ use crate::call::{RETRY_INTERVAL, SqsCall};
 use crate::error::{SqsCode, SqsResult};
 use crate::queue::{SqsQueue, arn_of, name_in};
 use client::{ClusterClient, QueuePlan, sqs_dead_letter_name};
+use common::btree::btree_set;
 use config::{DEAD_LETTER_TOPIC, MAX_RECEIVES, RedrivePolicy};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
 
 const TARGET: &str = "deadLetterTargetArn";
 const COUNT: &str = "maxReceiveCount";
@@ -72,7 +72,7 @@ pub async fn check(
             "a queue and its dead-letter queue must both be FIFO queues, or both standard queues",
         ));
     }
-    let mut groups = BTreeSet::from([group.to_owned()]);
+    let mut groups = btree_set([group.to_owned()]);
     while let Some(queue) = next {
         if !groups.insert(queue.group.clone()) {
             return Err(invalid(&format!(

@@ -8,6 +8,7 @@ use crate::error::{SqsCode, SqsResult};
 use crate::queue::SqsQueue;
 use crate::request::{SqsRequest, names, pairs};
 use client::ConfigOwner;
+use common::btree::IntoBTree;
 use config::ListChange;
 use metadata::change::Operation;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
@@ -34,7 +35,7 @@ pub fn of_request(request: &SqsRequest) -> SqsResult<QueueTags> {
             "a tag needs a key of 1 to {MAX_KEY} characters, and a value of at most {MAX_VALUE}"
         )));
     }
-    Ok(tags.iter().cloned().collect())
+    Ok(tags.iter().cloned().into_btree())
 }
 
 pub fn items(tags: &QueueTags) -> Vec<String> {

@@ -7,6 +7,7 @@ use crate::remote_log::RemoteLog;
 use crate::store::restore_window;
 use crate::upload::{NewObject, ObjectEnd};
 use aws_lc_rs::digest::{SHA256, digest};
+use common::btree::btree_set;
 use common::seam;
 use common::seam::bucket::PutCondition;
 use common::types::{LeaderEpoch, Offset};
@@ -50,7 +51,7 @@ impl PartitionRestore {
         head: &PartitionHead,
         lost: &[RemoteSegment],
     ) -> Result<PartitionRestore, TierError> {
-        let (mut head, lost) = (head.clone(), BTreeSet::from_iter(lost.iter().map(|segment| segment.id)));
+        let (mut head, lost) = (head.clone(), btree_set(lost.iter().map(|segment| segment.id)));
         let mut intact = head.segments.clone();
         intact.retain(|segment| !lost.contains(&segment.id));
         head.raise_start(intact.first().map_or(Offset::MAX, |first| first.id.start));
@@ -152,7 +153,7 @@ impl PartitionRestore {
         target: &RemoteLog,
         on_copied: &(dyn Fn(u64) + Sync),
     ) -> Result<PartitionHead, TierError> {
-        let present = &BTreeSet::from_iter(target.store.list(&target.prefix).await?);
+        let present = &btree_set(target.store.list(&target.prefix).await?);
         let mut head = PartitionHead::clone(&self.head);
         let copy = |segment: RemoteSegment| async move {
             self.copy_segment(segment, target, present).await.inspect(|_| on_copied(segment.bytes))

@@ -15,6 +15,7 @@ use crate::api::{Api, ApiReply, Handled};
 use crate::services::queues::start_in_queue;
 use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, outcomes, summaries};
 use common::btree::IntoBTree;
+use common::concurrent::join_all;
 use common::types::{
     ErrorCode, GivenUpRange, Offset, ShareOutcomes, ShareStateSummary, TopicPartition, Uuid,
 };
@@ -23,7 +24,6 @@ use coordinator::group::share::command::*;
 use coordinator::group::share::states::ShareGroupStates;
 use coordinator::share::counts::ShareCounts;
 use coordinator::share::history;
-use futures_util::future::join_all;
 use host::steps::StepResult;
 use indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;

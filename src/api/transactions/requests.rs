@@ -7,12 +7,12 @@ use crate::api::request_merge::{MergedTopics, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled, auto_create, metadata_lag};
 use crate::services::transactions::durable_transactions;
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_set};
+use common::concurrent::join_all;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::connection_order::REPLACED_CONNECTION;
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
-use futures_util::future::join_all;
 use indexmap::IndexMap;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::add_partitions_to_txn_response::{
@@ -288,7 +288,7 @@ impl Api for AddOffsetsToTxnRequest {
             loaded(&cx, &self.transactional_id).await;
             let producer = ProducerIdAndEpoch { id: self.producer_id.0, epoch: self.producer_epoch };
             let partition = cx.node.services.groups.partition_of(&self.group_id);
-            let partitions = BTreeSet::from([(OFFSETS_TOPIC.to_owned(), partition)]);
+            let partitions = btree_set([(OFFSETS_TOPIC.to_owned(), partition)]);
             let action = TransactionAction::Add { producer, partitions };
             match ask(&cx, right, &self.transactional_id, action).await {
                 TransactionOutcome::Refused(code) => Self::refuse(fenced(code, cx.version() >= FENCED_SINCE)),

@@ -11,6 +11,7 @@ use super::schemas::ConsoleSchemas;
 use cli::{ConsoleClient, RecordFilter};
 use client::{BatchTransaction, ClusterTopic, NamedPartition, OffsetAt};
 use common::btree::IntoBTree;
+use common::sorting::SharedSort;
 use common::types::Offset;
 use hyper::StatusCode;
 use hyper::body::Bytes;
@@ -249,7 +250,7 @@ impl RecordSearch {
             self.rows.push((rank, row));
         }
         self.rows[first..].reverse();
-        self.rows.sort_by_key(|(rank, _)| *rank);
+        self.rows.shared_sort_by_key(|(rank, _)| *rank);
         self.scans.insert(scan.place.1, scan);
         for (_, removed) in self.rows.drain(COUNT.min(self.rows.len())..) {
             let Some(scan) = self.scans.get_mut(&removed.partition) else { continue };

@@ -2,8 +2,8 @@
 
 use crate::services::Services;
 use common::btree::IntoBTree;
+use common::concurrent::join_all;
 use common::types::{BrokerId, Offset, TopicPartition, Uuid};
-use futures_util::future::join_all;
 use host::private_call::PrivateCall;
 use metadata::MetadataImage;
 use metadata::image::ReplicaPlacement;

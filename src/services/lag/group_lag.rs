@@ -6,6 +6,8 @@
 
 use super::partition_ends::{EndsRequest, PartitionEnds, find_ends};
 use crate::services::Services;
+use common::btree::{IntoBTree, btree_map};
+use common::sorting::SharedSort;
 use common::types::{ErrorCode, Offset, Wall};
 use coordinator::group::census::ChosenGroup;
 use coordinator::group::command::{GroupSummary, SummarizedOffset};
@@ -110,7 +112,7 @@ async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -
     let mut groups = services.groups.summaries_where(|group| due.contains_key(group)).await?;
     remove_deleted(&mut groups, &services.broker.metadata.image());
     *ends = find_ends(services, ends_request(&groups, &due), ends).await;
-    let mut offsets = BTreeMap::from_iter(groups.into_iter().map(|it| (it.group, it.offsets)));
+    let mut offsets = btree_map(groups.into_iter().map(|it| (it.group, it.offsets)));
     let lag = |group: &ChosenGroup| {
         let last = GroupLag::find(&previous, &group.group);
         let lag = match offsets.remove(&group.group) {
@@ -120,7 +122,7 @@ async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -
         GroupLag { members: group.members, has_history: group.has_history, ..lag }
     };
     let mut lags = Vec::from_iter(chosen.iter().map(lag));
-    lags.sort_by(|a, b| a.group.cmp(&b.group));
+    lags.shared_sort_by(|a, b| a.group.cmp(&b.group));
     services.group_lags.send_replace(lags.into());
     services.group_counts.send_replace(counts);
     Ok(())
@@ -130,13 +132,13 @@ async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -
 fn due_groups<'a>(chosen: &'a [ChosenGroup], previous: &'a [GroupLag]) -> DueGroups<'a> {
     let all = chosen.iter().map(|group| (group, GroupLag::find(previous, &group.group)));
     let (detailed, mut waiting): (Vec<_>, Vec<_>) = all.partition(|(group, _)| group.has_partitions);
-    waiting.sort_by_key(|(_, last)| last.and_then(|last| last.measured).map(|(pass, _)| pass));
+    waiting.shared_sort_by_key(|(_, last)| last.and_then(|last| last.measured).map(|(pass, _)| pass));
     let mut offsets = 0;
     let turn = waiting.into_iter().take_while(|(group, _)| {
         offsets += group.offsets;
         offsets - group.offsets < OFFSETS_PER_TURN
     });
-    detailed.into_iter().chain(turn).map(|due| (due.0.group.as_str(), due)).collect()
+    detailed.into_iter().chain(turn).map(|due| (due.0.group.as_str(), due)).into_btree()
 }
 
 /// Removes the offsets of deleted topics. Groups keep them as long as the topic can be restored.

@@ -5,10 +5,10 @@
 
 use crate::services::Services;
 use common::btree::IntoBTree;
+use common::concurrent::join_all;
 use common::seam;
 use common::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use coordinator::transaction::record::NamedPartition;
-use futures_util::future::join_all;
 use host::leader_calls::{self, leader_of, leader_of_any};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{

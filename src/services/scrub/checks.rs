@@ -3,10 +3,12 @@
 use super::walk::{LogWalk, WalkedLog};
 use super::{check_checkpoints, identity};
 use common::btree::IntoBTree;
+use common::concurrent::join_all;
 use common::problems::id_list;
+use common::sorting::SharedSort;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{BrokerConfig, METADATA_DIR};
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use host::LocalBroker;
 use peer::QuorumAdmin;
 use replication::partition::repair::{DamagedReplica, RepairState};
@@ -122,7 +124,7 @@ impl Status {
     }
 
     fn finish(&self, mut rows: Vec<CheckRow>) {
-        rows.sort_by_key(|row| row.state == CheckState::Repaired);
+        rows.shared_sort_by_key(|row| row.state == CheckState::Repaired);
         let mut report = self.report.lock();
         report.omitted_rows = rows.len().saturating_sub(MAX_ROWS) as u64;
         report.rows = rows.into_iter().take(MAX_ROWS).collect();
@@ -143,7 +145,7 @@ impl CheckJob {
         }
         let walked = join_all(walks).await;
         let mut outcomes: BTreeMap<_, _> =
-            walked.into_iter().flatten().map(|log| (log.id, log.outcome)).collect();
+            walked.into_iter().flatten().map(|log| (log.id, log.outcome)).into_btree();
         let mut rows = if self.topic.is_none() { self.check_other_files().await } else { vec![] };
         let mut unrepaired = self.await_repairs(&hosted, status).await;
         // Replicas that were created or deleted meanwhile are not part of the check.
@@ -215,7 +217,7 @@ impl CheckJob {
         loop {
             let known = repairs.damaged();
             let damage = |id: &TopicPartition| Some((*id, unrepaired_damage(&*self.online(*id)?, &known)?));
-            let unrepaired: BTreeMap<_, _> = hosted.keys().filter_map(damage).collect();
+            let unrepaired: BTreeMap<_, _> = hosted.keys().filter_map(damage).into_btree();
             let repairing =
                 unrepaired.values().filter(|damage| damage.state == CheckState::Repairing).count();
             status.report.lock().repairing = repairing as u64;

@@ -2,6 +2,7 @@
 
 use common::quota::disk_turn;
 use common::seam;
+use common::sorting::SharedSort;
 use common::types::{Offset, TopicPartition};
 use replication::partition::replica::Replica;
 use replication::partition::table::PartitionTable;
@@ -51,7 +52,7 @@ impl LogWalk {
         let mut queue: Vec<_> =
             replicas.iter().map(|replica| (replica.id(), replica.size() + 2 * MIN_STEP_COST)).collect();
         queue.retain(|(id, _)| from.is_none_or(|(first, _)| *id >= first));
-        queue.sort_unstable();
+        queue.shared_sort();
         let resumed = from.filter(|(first, _)| queue.first().is_some_and(|(id, _)| id == first));
         LogWalk {
             table,

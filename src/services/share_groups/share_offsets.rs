@@ -80,7 +80,7 @@ pub async fn ends(services: &Arc<Services>, summaries: &Summaries) -> BTreeMap<T
         summary.as_ref().is_ok_and(|summary| summary.start_offset.is_some())
     };
     let started = summaries.iter().filter(|(_, summary)| is_started(summary));
-    let names: BTreeMap<_, _> = started.filter_map(|(at, _)| Some((name(at)?, *at))).collect();
+    let names: BTreeMap<_, _> = started.filter_map(|(at, _)| Some((name(at)?, *at))).into_btree();
     let request: EndsRequest = names.keys().map(|name| (name.clone(), BTreeSet::new())).into_btree();
     let found = find_ends(services, request, &PartitionEnds::new()).await;
     found.into_iter().filter_map(|(name, found)| Some((*names.get(&name)?, found.end))).into_btree()

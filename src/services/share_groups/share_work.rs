@@ -3,9 +3,9 @@
 
 use crate::services::Services;
 use common::btree::btree_set;
+use common::concurrent::join_all;
 use common::types::{ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::share::command::{ShareStateOutcome, ShareStateWork};
-use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use metadata::features::has_format_6;
 use std::future::ready;

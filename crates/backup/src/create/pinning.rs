@@ -6,7 +6,7 @@ use crate::catalog;
 use crate::contents::{BackupExtension, PartitionBackup, SavedManifest, has_new_records};
 use crate::error::BackupResult;
 use common::backup_catalog::{BackupEvent, BackupRecord, RunningBackup};
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_set};
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, Wall, counted};
 use config::schedule_target;
@@ -83,7 +83,7 @@ impl NewBackup<'_> {
             BackupExtension::of(&services.broker.config, image, self.all_topics).unwrap_or_default();
         self.backup.extension = Some(BackupExtension { record, manifests, backup_only_bytes, ..settings });
         self.backup.number = running.number;
-        let mut untiered = BTreeSet::from_iter(self.previous.manifests().map(|(at, _)| at.topic));
+        let mut untiered = btree_set(self.previous.manifests().map(|(at, _)| at.topic));
         untiered.retain(|id| self.backup.topics.get(id).is_some_and(|topic| !self.backup.covers(topic)));
         catalog::commit(self.cx, &self.backup, Vec::from_iter(untiered)).await
     }

@@ -2,13 +2,13 @@
 
 use super::Restore;
 use crate::error::{BackupError, BackupResult};
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_map};
+use common::concurrent::join_all;
 use common::types::{
     ErrorCode, GivenUpRange, LetterSpan, LoadedShareState, Offset, SharePartitionKey, ShareState,
     ShareStateChange, TopicPartition, Uuid,
 };
 use coordinator::group::backup::SavedOffset;
-use futures_util::future::join_all;
 use host::steps::BackupStep;
 use host::steps::retry_during_failover;
 use metadata::controller::OFFSETS_TOPIC;
@@ -115,7 +115,7 @@ impl Restore<'_> {
 
     pub(super) async fn restore_groups(&self) {
         let groups = self.progress();
-        let mut configs = BTreeMap::from_iter(self.backup.configs.clone());
+        let mut configs = btree_map(self.backup.configs.clone());
         for (group, progress) in &groups {
             if !progress.share_states.is_empty() {
                 let own = configs.entry(ConfigResource::group(group)).or_default();

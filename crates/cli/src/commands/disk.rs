@@ -9,6 +9,7 @@ use clap::Args;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedLogDir, OffsetAt};
 use common::btree::IntoBTree;
 use common::seam::Clock;
+use common::sorting::SharedSort;
 use config::TopicPolicy;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -72,7 +73,7 @@ impl DiskArgs {
         }
         let mut topics = cluster.all_topics().await?;
         topics.retain(|topic| sizes.contains_key(&topic.name));
-        topics.sort_by_key(|topic| Reverse(sizes[&topic.name]));
+        topics.shared_sort_by_key(|topic| Reverse(sizes[&topic.name]));
         topics.truncate(self.count);
         let ages = oldest_records(cluster, &topics).await?;
         let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();

@@ -6,6 +6,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser, ValueEnum};
 use client::{Acl, AclOperation, AclTarget, ClusterClient};
+use common::sorting::SharedSort;
 use std::collections::BTreeMap;
 use std::io::Write;
 
@@ -177,7 +178,7 @@ impl AclsOptions {
         if operations.is_empty() && !self.producer && !self.consumer {
             operations.push(All);
         }
-        operations.sort();
+        operations.shared_sort();
         operations.dedup();
         operations
     }

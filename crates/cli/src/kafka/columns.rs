@@ -1,6 +1,7 @@
 //! Tables as Kafka's tools print them: scripts cut the columns at the spaces.
 
 use client::NamedPartition;
+use common::sorting::SharedSort;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -16,7 +17,7 @@ pub fn partition_list(partitions: &[NamedPartition]) -> String {
         topics.entry(topic).or_default().push(*partition);
     }
     let topic = |(topic, mut partitions): (&str, Vec<i32>)| {
-        partitions.sort_unstable();
+        partitions.shared_sort();
         format!("{topic}:{}", partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
     };
     topics.into_iter().map(topic).collect::<Vec<_>>().join(";")

@@ -10,6 +10,7 @@ use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};
 use client::{ClusterClient, ConfigOwner, NamedPartition, OngoingMove};
 use common::btree::IntoBTree;
+use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use placement::PlanScope;
 use std::collections::{BTreeMap, BTreeSet};
@@ -144,7 +145,7 @@ impl ReassignOptions {
         }
         file.partitions.iter().try_for_each(|assignment| check_brokers(cluster, &assignment.replicas))?;
         let places: BTreeSet<NamedPartition> =
-            file.partitions.iter().map(PartitionAssignment::place).collect();
+            file.partitions.iter().map(PartitionAssignment::place).into_btree();
         let current = assignment(cluster, &file.topics(), |place| places.contains(place)).await?;
         if current.partitions.len() < places.len() {
             return Err(CommandError::NotFound("Unable to find a partition of the file".into()));
@@ -213,7 +214,7 @@ impl ReassignOptions {
         while !dirs.is_empty() {
             for broker in dirs.keys().map(|(_, broker)| *broker).into_btree::<BTreeSet<_>>() {
                 let own = dirs.iter().filter(|((_, id), _)| *id == broker);
-                let own = own.map(|((place, _), dir)| (place.clone(), dir.clone())).collect();
+                let own = own.map(|((place, _), dir)| (place.clone(), dir.clone())).into_btree();
                 for (place, error) in cluster.move_to_dirs(broker, &own).await? {
                     let name = names([&place]);
                     if error == Some(ErrorCode::InvalidReplicaAssignment) {
@@ -244,7 +245,7 @@ impl ReassignOptions {
     async fn verify(&self, cluster: &mut ClusterClient, file: &AssignmentFile) -> Result<(), CommandError> {
         let moving = cluster.moving().await?;
         let topics: BTreeMap<_, _> =
-            cluster.all_topics().await?.into_iter().map(|topic| (topic.name, topic.partitions)).collect();
+            cluster.all_topics().await?.into_iter().map(|topic| (topic.name, topic.partitions)).into_btree();
         let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let mut has_failed = false;
         writeln!(stdout(), "Status of partition reassignment:")?;
@@ -314,7 +315,7 @@ impl ReassignOptions {
             let found = dirs.get(&replica).filter(|dirs| dirs.next.is_some())?;
             Some((replica, found.current.clone()?))
         };
-        let back: BTreeMap<_, _> = file.dirs().into_keys().filter_map(current).collect();
+        let back: BTreeMap<_, _> = file.dirs().into_keys().filter_map(current).into_btree();
         if back.is_empty() {
             write!(stdout(), "None of the specified partition moves are active.")?;
         }
@@ -386,7 +387,7 @@ async fn assignment(
             }
         }
     }
-    partitions.sort_by_key(PartitionAssignment::place);
+    partitions.shared_sort_by_key(PartitionAssignment::place);
     Ok(AssignmentFile { version: 1, partitions })
 }
 

@@ -11,6 +11,7 @@ use crate::terminal::output::{stderr, stdout, warn};
 use clap::{ArgGroup, Parser};
 use client::{ClientError, ClusterClient, DescribedShareGroup, NamedPartition, SharedOffsets};
 use common::btree::IntoBTree;
+use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -120,9 +121,9 @@ impl ShareGroupsOptions {
 
     async fn describe(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
         let groups: BTreeSet<String> = if self.all_groups {
-            cluster.share_groups().await?.into_iter().map(|group| group.group).collect()
+            cluster.share_groups().await?.into_iter().map(|group| group.group).into_btree()
         } else {
-            self.group.iter().cloned().collect()
+            self.group.iter().cloned().into_btree()
         };
         // An unknown group fails before the first one is printed.
         let mut described = vec![];
@@ -228,7 +229,7 @@ fn members(name: &str, group: &DescribedShareGroup, verbose: bool) -> Columns {
     if members.is_empty() {
         return columns;
     }
-    members.sort_by_key(|member| &member.id);
+    members.shared_sort_by_key(|member| &member.id);
     columns.add("GROUP", 15, members.iter().map(|_| name.to_owned()));
     columns.add("CONSUMER-ID", 15, members.iter().map(|member| member.id.clone()));
     columns.add("HOST", 15, members.iter().map(|member| format!("/{}", member.host)));

@@ -277,7 +277,7 @@ async fn read_partitions(
     group: &DescribedStreamsGroup,
 ) -> Result<Vec<ReadPartition>, CommandError> {
     let read: BTreeSet<&NamedPartition> =
-        group.members.iter().flat_map(|member| &member.consumer.partitions).collect();
+        group.members.iter().flat_map(|member| &member.consumer.partitions).into_btree();
     let topics: BTreeSet<&String> = read.iter().map(|(topic, _)| topic).into_btree();
     let topics: Vec<_> = topics.into_iter().map(|topic| PartitionChoice::whole(topic)).collect();
     let mut partitions = leaders(cluster, &topics).await?;

@@ -6,9 +6,10 @@ use crate::terminal::output::{Table, bytes, node_list};
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, DescribedLogDir, NamedPartition, PartitionMove};
 use common::btree::{IntoBTree, btree_set};
+use common::sorting::SharedSort;
 use common::types::counted;
 use placement::*;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A page cannot scroll through more, and a prompt should not hide the totals.
 const LISTED_MOVES: usize = 20;
@@ -70,7 +71,7 @@ impl ClusterSurvey {
         );
         survey.has_balancer = report.phase != report::BalancerPhase::Disabled;
         survey.model.max_disk_percent = report.max_disk_percent;
-        let excluded = BTreeSet::from_iter(report.excluded_topics);
+        let excluded = btree_set(report.excluded_topics);
         for (model, (topic, _)) in survey.model.partitions.iter_mut().zip(&survey.places) {
             model.is_pinned = excluded.contains(topic);
         }
@@ -132,7 +133,7 @@ impl ClusterSurvey {
     pub fn show(&self, screen: &mut Screen, plan: &BalancePlan, lists_all: bool) -> Result<(), CommandError> {
         screen.show(forecast_table(&plan.nodes))?;
         let mut moves = Vec::from_iter(&plan.moves);
-        moves.sort_by_key(|planned| std::cmp::Reverse(planned.bytes));
+        moves.shared_sort_by_key(|planned| std::cmp::Reverse(planned.bytes));
         let (listed, rest) =
             moves.split_at(if lists_all { moves.len() } else { moves.len().min(LISTED_MOVES) });
         for PlannedMove { partition, replicas, directory, bytes: size, reason } in listed {

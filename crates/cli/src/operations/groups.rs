@@ -45,7 +45,7 @@ pub async fn lag(
         owners.extend(member.partitions.iter().map(|partition| (partition, member)));
     }
     let partitions: BTreeSet<&NamedPartition> =
-        group.committed.keys().chain(owners.keys().copied()).collect();
+        group.committed.keys().chain(owners.keys().copied()).into_btree();
     let leaders = leaders_of(cluster, &partitions).await?;
     let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
     let leaders: BTreeMap<NamedPartition, i32> = leaders.into_iter().into_btree();

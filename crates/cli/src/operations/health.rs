@@ -15,6 +15,7 @@ use client::{
 use common::btree::IntoBTree;
 use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, ProblemSubject};
 use common::seam::Clock;
+use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode, Wall, counted};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -128,7 +129,7 @@ pub async fn first_wrong_address(cluster: &mut ClusterClient) -> Option<StatusRo
 
 /// Each problem once, although several brokers report it, and the warnings last.
 fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
-    problems.sort_by_key(StatusRow::is_warning);
+    problems.shared_sort_by_key(StatusRow::is_warning);
     let mut seen = BTreeSet::new();
     problems.retain(|found| seen.insert((found.problem.clone(), found.consequence.clone())));
     problems
@@ -201,7 +202,7 @@ async fn missing_nodes_and_replicas(
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let needed = partitions.map(|partition| partition.replicas.len()).fold(MIN_CLUSTER_SIZE, usize::max);
     // The metadata can still list a broker that was just fenced.
-    let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().collect();
+    let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().into_btree();
     serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
     let is_spare = serving.len() >= needed;
     let mut nodes = missing_controllers(cluster, &fenced).await?;

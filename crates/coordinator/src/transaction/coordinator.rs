@@ -9,6 +9,7 @@ use crate::group::machine::MetadataSource;
 use crate::log::ShardLog;
 use crate::machine::StepOutput;
 use crate::runtime::CoordinatorRuntime;
+use common::btree::btree_set;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Now, ProducerIdAndEpoch, Wall};
 use std::collections::BTreeSet;
@@ -136,7 +137,7 @@ impl TransactionCoordinator {
             let listed = machine.list(&list, now.wall).into_iter();
             let found =
                 listed.filter_map(|it| machine.record(&it.id).map(|record| (it.id.clone(), record.updated)));
-            StepOutput::reply(ticket, BTreeSet::from_iter(found))
+            StepOutput::reply(ticket, btree_set(found))
         };
         self.shards.execute(partition, find).await
     }

@@ -12,6 +12,7 @@ use crate::connection_order::NewestConnection;
 use crate::group::machine::MetadataSource;
 use crate::group::records::STRING_MAX_BYTES;
 use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput, Ticket};
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, Now, ProducerIdAndEpoch, Wall, millis};
 use metadata::features;
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -219,7 +220,7 @@ impl TransactionMachine {
         match &request.action {
             TransactionAction::Verify { partitions, .. } | TransactionAction::Add { partitions, .. } => {
                 let missing = self.record(&request.id).map(|record| record.missing(partitions).cloned());
-                TransactionOutcome::Missing(missing.into_iter().flatten().collect())
+                TransactionOutcome::Missing(missing.into_iter().flatten().into_btree())
             }
             _ => TransactionOutcome::Producer(producer),
         }
@@ -242,7 +243,7 @@ impl TransactionMachine {
     fn announce_all(&mut self) {
         let ending =
             self.transactions.iter().filter(|(_, transaction)| transaction.record.status.is_ending());
-        self.unannounced = ending.map(|(id, _)| id.clone()).collect();
+        self.unannounced = ending.map(|(id, _)| id.clone()).into_btree();
     }
 
     /// Asks for transactions that need markers. There is one such request at a time. It is answered with every

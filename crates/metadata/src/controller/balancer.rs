@@ -13,6 +13,7 @@ use super::{Command, Decision, Inputs};
 use crate::change::{BalancerMove, ReplicaPlacement};
 use crate::features::has_format_4;
 use crate::image::{MetadataImage, PartitionImage};
+use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode, TopicPartition};
 use placement::MoveReason;
 use placement::report::BalancerRequest;
@@ -130,11 +131,11 @@ impl Moves {
             return;
         }
         let mut after = PartitionImage { adding: vec![], removing: vec![], ..(**before).clone() };
-        after
-            .replicas
-            .sort_by_key(|own| running.from.iter().position(|id| *id == own.broker).unwrap_or(usize::MAX));
+        after.replicas.shared_sort_by_key(|own| {
+            running.from.iter().position(|id| *id == own.broker).unwrap_or(usize::MAX)
+        });
         let mut ranked = Vec::from_iter(after.replica_brokers());
-        ranked.sort_by_key(|id| (!before.isr.contains(id), !before.elr.contains(id)));
+        ranked.shared_sort_by_key(|id| (!before.isr.contains(id), !before.elr.contains(id)));
         after.release(ranked.get(running.from.len()..).unwrap_or_default());
         self.put(at, after);
         self.draft.change_balancer(|state| _ = state.moves.remove(&at));

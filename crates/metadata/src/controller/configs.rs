@@ -10,6 +10,7 @@ use super::{
 use crate::change::{Change, ConfigRemoved, ConfigSet};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use crate::principals::{ConfigRequester, with_principals, without_principals};
+use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode};
 use config::{self, BrokerConfig, FilterMistake, InvalidSetting, ListChange, Overrides, SHARE_FILTER, Scope};
 use serde::{Deserialize, Serialize};
@@ -358,7 +359,7 @@ fn check_broker(
 
 fn check_repeats<'a>(keys: impl Iterator<Item = &'a String>) -> ItemResult<()> {
     let mut keys: Vec<_> = keys.collect();
-    keys.sort();
+    keys.shared_sort();
     match keys.windows(2).find(|pair| pair[0] == pair[1]) {
         Some(pair) => {
             Err(invalid_request(format!("The request lists '{}' twice for this resource.", pair[0])))

@@ -12,6 +12,7 @@ use super::topic_check::{Before, check_topic};
 use super::{ApiError, Command, Decision, Inputs, ItemResult, backup_recovery};
 use crate::change::{Change, TopicRestored};
 use crate::image::{MetadataImage, PartitionImage, RestorableTopic};
+use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode, Uuid, Wall, counted};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -75,7 +76,7 @@ fn find(
         deleted.topic.name == *name && id.is_none_or(|id| id == deleted.topic.id)
     };
     let mut found: Vec<&Arc<RestorableTopic>> = image.topics.restorable().filter(is_meant).collect();
-    found.sort_by_key(|deleted| Reverse(deleted.deleted_at));
+    found.shared_sort_by_key(|deleted| Reverse(deleted.deleted_at));
     match found[..] {
         [deleted] => Ok(deleted.clone()),
         [] => {

@@ -3,6 +3,7 @@
 use super::changed_keys::ChangedKeys;
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use crate::principals::copy_target;
+use common::btree::IntoBTree;
 use config::{
     GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, RedrivePolicy, ShareGroupDefaults,
     ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue,
@@ -144,7 +145,7 @@ impl ConfigsImage {
         self.touched_since(older)
             .into_iter()
             .filter(|resource| self.of(resource) != older.of(resource))
-            .collect()
+            .into_btree()
     }
 
     pub(crate) fn touched_since<'a>(&'a self, older: &'a ConfigsImage) -> Vec<&'a ConfigResource> {

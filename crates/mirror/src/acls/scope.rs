@@ -2,7 +2,7 @@
 
 use super::{Acls, is_denial};
 use crate::{Mirror, MirrorResult, Patterns};
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_set};
 use common::mirror::{MirrorOptions, NameMatcher};
 use config::has_internal_name;
 use metadata::change::{AclBinding, AclPattern, AclPatternType, AclResourceType, Operation};
@@ -75,7 +75,7 @@ impl AclScope {
     pub fn new(options: &MirrorOptions, topics: TopicRoles, local: &Acls) -> MirrorResult<AclScope> {
         let holders = |is_wanted: &dyn Fn(&AclBinding) -> bool| {
             let grants = local.iter().filter(|acl| !is_denial(acl) && is_wanted(acl));
-            NameSet::from_iter(grants.map(|acl| acl.rule.principal.clone()))
+            btree_set(grants.map(|acl| acl.rule.principal.clone()))
         };
         let administers = |acl: &AclBinding| {
             acl.pattern.resource == AclResourceType::Cluster

@@ -7,7 +7,7 @@ use crate::merge::MergeStep;
 use crate::topics::awaits_failback;
 use crate::{Mirror, MirrorResult, item_error};
 use client::{AclOperation, ClusterClient};
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference};
 use common::problems::abridged;
@@ -55,7 +55,7 @@ impl AccessState {
 
     pub async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> MirrorResult<Self> {
         let image = mirror.image();
-        let (acls, mut copy) = (Acls::from_iter(image.acls.iter()), None);
+        let (acls, mut copy) = (btree_set(image.acls.iter()), None);
         if scope.options.copies_acls {
             let own = AclScope::of(mirror, &scope.options, scope.topics.keys().cloned().into_btree(), &acls)?;
             let mut last = last_copy(&image, &mirror.name);
@@ -119,8 +119,7 @@ impl AclComparison<'_> {
             }
         }
         let line = |((effect, what, is_lag), acls): ((DifferenceEffect, &str, bool), Vec<&AclBinding>)| {
-            let principals =
-                Vec::from_iter(NameSet::from_iter(acls.iter().map(|acl| acl.rule.principal.clone())));
+            let principals = Vec::from_iter(btree_set(acls.iter().map(|acl| acl.rule.principal.clone())));
             let detail = format!("{what}: {}", abridged(&Vec::from_iter(acls.into_iter().map(describe))));
             MirrorDifference::new(effect, DifferenceKind::Acl, abridged(&principals), detail).lag_if(is_lag)
         };

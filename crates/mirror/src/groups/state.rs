@@ -7,6 +7,7 @@ use crate::compare::{ComparisonScope, unless_outage};
 use crate::report::positions;
 use crate::{Mirror, MirrorResult, item_error};
 use client::{ClientError, ClusterClient, CoordinatedGroup, NamedPartition, ShareBacklog, SourceGroup};
+use common::btree::{btree_map, btree_set};
 use common::types::{ErrorCode, Offset, TopicPartition, Uuid};
 use metadata::controller::OFFSETS_TOPIC;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,8 +54,7 @@ impl ProgressState {
         local: &mut ProgressState,
     ) -> MirrorResult<ProgressState> {
         let (image, mut state) = (mirror.image(), ProgressState::default());
-        let ids =
-            BTreeSet::from_iter(scope.topics.keys().filter_map(|name| Some(image.topics.by_name(name)?.id)));
+        let ids = btree_set(scope.topics.keys().filter_map(|name| Some(image.topics.by_name(name)?.id)));
         let listed = state.list_source(source, scope).await;
         let listed = state.unless_incomplete(listed)?.unwrap_or_default();
         let slices = mirror.slices(&ids, listed.len()).await.unwrap_or_else(|error| {
@@ -150,7 +150,7 @@ impl ProgressState {
                 }
             }
         }
-        let topics = BTreeSet::from_iter(positions.keys().map(|(topic, _)| topic.clone()));
+        let topics = btree_set(positions.keys().map(|(topic, _)| topic.clone()));
         if !positions.is_empty() {
             self.groups.insert((name.clone(), is_share), positions);
         }
@@ -159,7 +159,7 @@ impl ProgressState {
         }
         if is_share && !topics.is_empty() {
             let topics = scope.topics.iter().filter(|(topic, _)| topics.contains(*topic));
-            let topics = BTreeMap::from_iter(topics.map(|(name, topic)| (name.clone(), topic.clone())));
+            let topics = btree_map(topics.map(|(name, topic)| (name.clone(), topic.clone())));
             self.backlogs.insert(name.clone(), source.share_backlogs(name, &topics).await?);
             let leaders = Vec::from_iter(topics.iter().flat_map(|(name, topic)| {
                 (0..)

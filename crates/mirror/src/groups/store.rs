@@ -6,11 +6,11 @@ use super::plan::{
 };
 use super::slice::GroupSlice;
 use crate::Mirror;
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_map};
+use common::concurrent::{join_all, try_join_all};
 use common::types::{LoadedShareState, SharePartitionKey, TopicPartition, Uuid};
 use coordinator::group::backup::SavedOffset;
 use coordinator::mirrored::{LastCopy, StoredPosition};
-use futures_util::future::{join_all, try_join_all};
 use host::steps::{BackupStep, MirrorStep, StepError, StepResult, retry_during_failover};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
@@ -64,7 +64,7 @@ impl Mirror {
             let mut memory = self.progress.lock().await;
             let copies =
                 memory.last_copies.iter().map(|(key, it)| (key.clone(), PositionChange::Remember(Some(*it))));
-            let changes = PositionChanges::from_iter(copies);
+            let changes = btree_map(copies);
             self.write_changes(&changes, &mut memory).await;
         }
     }
@@ -159,11 +159,11 @@ impl Mirror {
         Ok((offsets, starts))
     }
 
-    async fn read_partitions<T: DeserializeOwned>(
+    async fn read_partitions<T: DeserializeOwned + Send>(
         &self,
         topic: &str,
         partitions: Vec<i32>,
-        step: impl Fn(i32) -> BackupStep + Copy,
+        step: impl Fn(i32) -> BackupStep + Copy + Send,
     ) -> StepResult<Vec<Vec<T>>> {
         self.services.steps.ask_coordinators(topic, partitions, step).await.into_iter().collect()
     }

@@ -7,7 +7,7 @@ use crate::supervisor::SyncFindings;
 use crate::topics::is_following;
 use crate::{Mirror, MirrorError, MirrorResult, Patterns};
 use client::{ClusterClient, ConfigOwner, SourceGroup};
-use common::btree::btree_set;
+use common::btree::{btree_map, btree_set};
 use common::mirror::NameMatcher;
 use config::{ORDER_BY_KEY, Overrides, QUEUE_GROUPS, SHARE_ORDER};
 use host::configs::overrides;
@@ -102,8 +102,7 @@ impl Mirror {
     ) -> MirrorResult<()> {
         let (definition, image) = (self.definition()?, self.image());
         let linked = image.topics.mirrored_by(&self.name).into_iter().filter(|(_, link)| is_following(link));
-        let topics =
-            BTreeMap::from_iter(linked.map(|(topic, link)| (topic.name.clone(), link.settings.clone())));
+        let topics = btree_map(linked.map(|(topic, link)| (topic.name.clone(), link.settings.clone())));
         if topics.is_empty() {
             return Ok(());
         }

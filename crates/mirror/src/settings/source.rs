@@ -2,7 +2,7 @@
 
 use crate::{Mirror, MirrorResult};
 use client::{ClientError, ClusterClient, ConfigOwner, MirroredSettings, SourceConfigs};
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_map};
 use common::mirror::{MirrorOptions, TopicSettingRule};
 use config::{Overrides, Scope, validate};
 use host::acls::refusal;
@@ -40,8 +40,7 @@ impl ReportedSettings {
 
     fn of(owner: ConfigOwner, SourceConfigs { configs, principals }: SourceConfigs) -> ReportedSettings {
         let own = configs.iter().filter(|it| it.source.is_own(owner, false));
-        let mut omitted =
-            Overrides::from_iter(own.map(|it| (it.name.clone(), it.value.clone().unwrap_or_default())));
+        let mut omitted = btree_map(own.map(|it| (it.name.clone(), it.value.clone().unwrap_or_default())));
         let values = if owner == ConfigOwner::Topic {
             MirroredSettings::of(configs).copied
         } else {

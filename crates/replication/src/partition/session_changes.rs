@@ -10,6 +10,7 @@
 use crate::partition::changes::{ChangeNotifier, Interest, PartitionOffsets, Subscription};
 use crate::partition::replica::Replica;
 use crate::partition::state::LastFetch;
+use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, BrokerId, Mono};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,7 +50,7 @@ impl SessionChanges {
             notifier: Arc::default(),
             last_fetch: Arc::default(),
             replicas: (0..partitions).map(|_| None).collect(),
-            to_read: (0..partitions).collect(),
+            to_read: (0..partitions).into_btree(),
         }
     }
 
@@ -107,7 +108,7 @@ impl SessionChanges {
 
     /// Has all partitions read again.
     pub fn invalidate(&mut self) {
-        self.to_read = (0..self.replicas.len()).collect();
+        self.to_read = (0..self.replicas.len()).into_btree();
     }
 
     /// Notifies a consumer of the first change after `seen`. Later ones cost nothing, even if it never returns.

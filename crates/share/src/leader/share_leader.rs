@@ -11,6 +11,7 @@ use super::log::ShareLog;
 use super::session::{FINAL_EPOCH, INITIAL_EPOCH, SESSION_BYTES, ShareSession};
 use super::store::ShareStateStore;
 use crate::ShareStats;
+use common::btree::IntoBTree;
 use common::seam::{self, Clock, SteadyClock};
 use common::types::{ErrorCode, Mono, SharePartitionKey, TopicPartition};
 use config::{ShareGroupDefaults, ShareGroupSettings};
@@ -326,7 +327,7 @@ impl ShareLeader {
     pub fn stats(&self) -> BTreeMap<SharePartitionKey, ShareStats> {
         let groups = self.groups.lock();
         let led = groups.by_name.values().flat_map(|group| group.partitions.values());
-        led.filter_map(|led| Some((led.key().clone(), led.stats()?))).collect()
+        led.filter_map(|led| Some((led.key().clone(), led.stats()?))).into_btree()
     }
 
     #[deprecated = "use `stats`"]

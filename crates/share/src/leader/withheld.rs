@@ -4,6 +4,7 @@ use super::expiry::RecordExpiry;
 use crate::OffsetRange;
 use bytes::Bytes;
 use common::seam;
+use common::sorting::SharedSort;
 use common::types::Offset;
 use config::ShareFilter;
 use std::ops::Range;
@@ -56,7 +57,7 @@ impl RecordChecks {
                 Err(error) => WithheldRecords { warning: Some(error.to_string()), ..Default::default() },
             };
             withheld.expired.extend(self.expiry.expired_batches(&read));
-            withheld.expired.sort_by_key(|range| range.last);
+            withheld.expired.shared_sort_by_key(|range| range.last);
             withheld
         })
         .await

@@ -3,6 +3,7 @@
 use super::Refused;
 use crate::api::groups::{name_of, string};
 use common::btree::IntoBTree;
+use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use config::is_coordinator_topic;
 use coordinator::group::streams::topology::{self as model, StreamsTopology};
@@ -63,7 +64,7 @@ pub(super) fn command(topology: &Topology) -> Result<StreamsTopology, Refused> {
         }
     }
     let mut subtopologies: Vec<model::Subtopology> = topology.subtopologies.iter().map(converted).collect();
-    subtopologies.sort_by_key(|subtopology| subtopology.id.clone());
+    subtopologies.shared_sort_by_key(|subtopology| subtopology.id.clone());
     Ok(StreamsTopology { epoch: topology.epoch, subtopologies })
 }
 
@@ -97,7 +98,7 @@ fn converted(subtopology: &Subtopology) -> model::Subtopology {
     let names = |names: &[TopicName]| names.iter().map(name_of).collect();
     let sorted = |indexes: &[i16]| {
         let mut indexes = indexes.to_vec();
-        indexes.sort_unstable();
+        indexes.shared_sort();
         indexes
     };
     let groups = subtopology.copartition_groups.iter().map(|group| model::CopartitionGroup {

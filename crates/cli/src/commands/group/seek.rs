@@ -59,7 +59,7 @@ pub async fn warn_of_sqs_workers(
     group: &str,
 ) -> Result<(), CommandError> {
     let offsets = cluster.shared_offsets(group).await.unwrap_or_default();
-    let leaders = leaders_of(cluster, &offsets.keys().collect()).await.unwrap_or_default();
+    let leaders = leaders_of(cluster, &offsets.keys().into_btree()).await.unwrap_or_default();
     if cluster.has_sqs_workers(&leaders, group).await.unwrap_or(false) {
         screen.warn(format!("warning: group {group} has SQS workers, whose hidden and deleted messages can return: stop them first"))?;
     }

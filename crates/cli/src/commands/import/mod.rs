@@ -104,7 +104,7 @@ struct Import<'a> {
 impl Import<'_> {
     /// The topics of the directory that exist in the cluster, by name.
     async fn known_topics(&mut self) -> Result<BTreeMap<String, ClusterTopic>, ClientError> {
-        let topics: BTreeSet<&String> = self.partitions.keys().map(|(topic, _)| topic).collect();
+        let topics: BTreeSet<&String> = self.partitions.keys().map(|(topic, _)| topic).into_btree();
         let known = self.cluster.all_topics().await?.into_iter().filter(|topic| topics.contains(&topic.name));
         Ok(known.map(|topic| (topic.name.clone(), topic)).into_btree())
     }

@@ -7,6 +7,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, QueueInventory, QueueRemoval};
+use common::btree::IntoBTree;
 use common::problems::shell_word;
 
 pub(super) async fn delete(
@@ -24,7 +25,7 @@ pub(super) async fn delete(
     if let Some(note) = cluster.backup_overview().await.and_then(|it| deletion_note(&it, &topics, false)) {
         screen.warn(note)?;
     }
-    screen.bind_consent(deleted.iter().map(|part| format!("the deletion of {}", part.name)).collect())?;
+    screen.bind_consent(deleted.iter().map(|part| format!("the deletion of {}", part.name)).into_btree())?;
     screen.confirm(&format!("Delete queue {queue} with its jobs, as listed?"), yes)?;
     // A person can take any time to answer.
     if prepare(cluster, queue).await?.1 != removal {

@@ -6,6 +6,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, visible};
 use crate::terminal::screen::Screen;
 use clap::Args;
+use common::sorting::SharedSort;
 use schema::registry::{MAX_BODY_BYTES, RegistryCode, path_segment};
 use schema::{SchemaReference, SchemaSource, SchemaType, SubjectVersion};
 use serde_json::{Value, json};
@@ -178,7 +179,9 @@ impl SubjectSettingArgs {
             ("config", "compatibilityPolicy", policy),
         ];
         // A read-only subject refuses other changes.
-        changes.sort_by_key(|(.., value)| value.as_ref().is_some_and(|value| value.starts_with("READONLY")));
+        changes.shared_sort_by_key(|(.., value)| {
+            value.as_ref().is_some_and(|value| value.starts_with("READONLY"))
+        });
         for (kind, name, value) in changes {
             match value {
                 Some(value) => drop(

@@ -10,6 +10,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, NamedPartition};
+use common::sorting::SharedSort;
 use schedule::{DueRecord, SetAsideRecord};
 
 /// Shows the pending and set-aside records, in the order of their due times.
@@ -30,7 +31,7 @@ pub async fn waiting(
             }
         }
     }
-    found.sort();
+    found.shared_sort();
     let mut table = Table::new(&["due", "partition", "offset", "key"]);
     for (DueRecord { due, offset }, partition, key) in found {
         table.push([due.into(), partition.into(), offset.into(), key.into()]);

@@ -5,6 +5,7 @@ use crate::operations::groups::{GroupLagRow, lag};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stderr;
 use client::{ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition};
+use common::sorting::SharedSort;
 use std::io::Write;
 
 /// The protocol type of consumers.
@@ -37,7 +38,7 @@ pub async fn offsets(
         Some(owner) => (-(owner.partitions.len() as i64), owner.id.clone()),
         None => (0, String::new()),
     };
-    rows.sort_by_key(order);
+    rows.shared_sort_by_key(order);
     let mut columns = Columns::default();
     if rows.is_empty() {
         return Ok(columns);

@@ -358,7 +358,7 @@ impl Consumption<'_> {
         }
         let mut records = vec![];
         for (leader, partitions) in &self.leaders {
-            let mut own = partitions.iter().map(|place| (place.clone(), self.positions[place])).collect();
+            let mut own = partitions.iter().map(|place| (place.clone(), self.positions[place])).into_btree();
             let wait = if records.is_empty() { wait } else { Duration::ZERO };
             records.extend(self.cluster.fetch(*leader, &mut own, wait, self.selection.committed).await?);
             // A group must not commit records at the end and beyond: they are not written.

@@ -11,6 +11,7 @@ use crate::group::classic::{GroupMember, as_millis};
 use crate::group::command::{Heartbeat, JoinGroup, JoinedGroup, SyncGroup, SyncedMember};
 use crate::group::subscription::{self, CONSUMER, ConsumerSubscription, NamedPartitions};
 use bytes::Bytes;
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, TopicPartition, millis};
 use metadata::MetadataImage;
 use std::collections::HashSet;
@@ -181,7 +182,7 @@ pub(super) fn with_ids(partitions: &NamedPartitions, image: &MetadataImage) -> P
         let known = list.iter().filter(|partition| topic.partition(**partition).is_some());
         known.map(|&partition| TopicPartition { topic: topic.id, partition })
     });
-    existing.collect()
+    existing.into_btree()
 }
 
 /// The assignment in the version of the member's subscription.

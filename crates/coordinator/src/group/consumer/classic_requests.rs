@@ -10,6 +10,7 @@ use crate::group::records::{GroupEvent, GroupMetadata};
 use crate::group::subscription::CONSUMER;
 use crate::group::timers::{MemberTimer, MemberTimerKind};
 use crate::machine::{StepOutput, Ticket};
+use common::sorting::SharedSort;
 use common::types::{ErrorCode, Now, millis};
 use config::GroupMigration;
 
@@ -154,7 +155,7 @@ impl GroupMachine {
             };
             results.push(LeaveResult { member, instance, error });
         }
-        leaving.sort();
+        leaving.shared_sort();
         leaving.dedup();
         if !leaving.is_empty() {
             draft.remove(&leaving);

@@ -12,6 +12,7 @@ use super::records::*;
 use crate::group::any::Group;
 use crate::group::classic::{ClassicGroup, ReturningMember};
 use crate::group::subscription::{self, ConsumerSubscription};
+use common::btree::IntoBTree;
 use metadata::MetadataImage;
 
 /// No group has this hash, so an epoch starts even if a static member only changes its protocol. During a rebalance,
@@ -52,7 +53,7 @@ impl GroupDraft<'_> {
             let state =
                 if revoking.is_empty() { ReconciliationState::Stable } else { ReconciliationState::Revoking };
             let [assigned, revoking] =
-                [assigned, revoking].map(|set| set.into_iter().map(|at| (at, epoch)).collect());
+                [assigned, revoking].map(|set| set.into_iter().map(|at| (at, epoch)).into_btree());
             let current = CurrentAssignment { epoch, previous_epoch: epoch, state, assigned, revoking };
             self.change(ConsumerGroupChange::Current(id.clone(), Some(current)));
         }
@@ -73,7 +74,7 @@ impl ConsumerProtocolGroup {
         let current = self.current(id);
         // The client reads a partition until it has revoked it.
         let read =
-            current.assigned.iter().chain(&current.revoking).map(|(at, since)| (*at, *since)).collect();
+            current.assigned.iter().chain(&current.revoking).map(|(at, since)| (*at, *since)).into_btree();
         let member = member.as_classic(serialised(&read, metadata, image))?;
         Some(ReturningMember { id: id.to_owned(), epoch: current.epoch, member })
     }

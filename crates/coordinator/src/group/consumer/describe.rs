@@ -1,5 +1,7 @@
 //! ConsumerGroupDescribe.
 
+use common::btree::IntoBTree;
+
 use super::ConsumerProtocolGroup;
 use super::assignor::{Assignor, preferred};
 use crate::group::any::Group;
@@ -24,7 +26,7 @@ impl ConsumerProtocolGroup {
             id: id.to_owned(),
             member: self.members[id].clone(),
             epoch: current.epoch,
-            assigned: assigned.copied().collect(),
+            assigned: assigned.copied().into_btree(),
             target: self.target.get(id).map(|target| (**target).clone()).unwrap_or_default(),
         }
     }

@@ -4,6 +4,7 @@ use super::assignor::{Assignor, assign};
 use super::reconcile::Reconciliation;
 use super::records::*;
 use super::{ConsumerProtocolGroup, PAUSE_EPOCH};
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, Now, TopicPartition, Uuid};
 use metadata::MetadataImage;
 use std::collections::BTreeSet;
@@ -163,6 +164,6 @@ impl ConsumerProtocolGroup {
         let member = self.members.get(id).cloned().unwrap_or_default();
         let resolved: Arc<ResolvedRegex> = self.regexes.get(&member.regex).cloned().unwrap_or_default();
         let names = member.topics.iter().chain(&resolved.topics);
-        names.filter_map(|name| Some(image.topics.by_name(name)?.id)).collect()
+        names.filter_map(|name| Some(image.topics.by_name(name)?.id)).into_btree()
     }
 }

@@ -19,6 +19,7 @@ use crate::group::fields::{
 use crate::group::subscribed::TopicNames;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
+use common::btree::IntoBTree;
 use common::types::Uuid;
 use std::collections::BTreeMap;
 
@@ -212,7 +213,7 @@ fn topics(value: &mut SchemaReader) -> Option<BTreeMap<Uuid, ShareGroupTopic>> {
     for _ in 0..value.array()? {
         let id = value.uuid()?;
         let name = value.string()?;
-        topics.insert(id, ShareGroupTopic { name, partitions: numbers(value)?.into_iter().collect() });
+        topics.insert(id, ShareGroupTopic { name, partitions: numbers(value)?.into_iter().into_btree() });
         value.tags(|_, _| {})?;
     }
     Some(topics)

@@ -6,6 +6,7 @@ use super::records::UserEndpoint;
 use super::tasks::{Task, TaskId, TaskRole, TaskSet};
 use crate::group::any::Group;
 use crate::group::consumer::records::FIRST_EPOCH;
+use common::btree::IntoBTree;
 use metadata::MetadataImage;
 use metadata::image::TopicImage;
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ impl StreamsProtocolGroup {
                 id: id.clone(),
                 member: member.clone(),
                 epoch: current.epoch,
-                assigned: assigned.cloned().collect(),
+                assigned: assigned.cloned().into_btree(),
                 target: self.target.get(id).map(|target| (**target).clone()).unwrap_or_default(),
             }
         });
@@ -42,7 +43,7 @@ impl StreamsProtocolGroup {
             let topics = subtopology.inputs().filter_map(|name| image.topics.by_name(name));
             (&*subtopology.id, topics.collect())
         });
-        let inputs: Inputs<'_> = inputs.collect();
+        let inputs: Inputs<'_> = inputs.into_btree();
         let mut endpoints: BTreeMap<&UserEndpoint, TaskSet> = BTreeMap::new();
         for (id, member) in &self.members {
             if let Some(endpoint) = &member.endpoint {

@@ -10,6 +10,7 @@ use super::topology::StreamsTopology;
 use crate::group::consumer::JOIN_EPOCH;
 use crate::group::consumer::reconcile::Reconciliation;
 use crate::group::consumer::records::FIRST_EPOCH;
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, Now};
 use config::StreamsGroupSettings;
 use metadata::MetadataImage;
@@ -65,7 +66,7 @@ impl StreamsDraft<'_> {
             || heartbeat.epoch == JOIN_EPOCH
             || runs_others
             || !assigned().eq(before.assigned.keys());
-        Ok(has_news.then(|| assigned().cloned().collect()))
+        Ok(has_news.then(|| assigned().cloned().into_btree()))
     }
 
     /// Refuses tasks that the topology does not have, unless the member got them before its topics changed.

@@ -24,6 +24,7 @@ use super::command::CommitOffsets;
 use super::consumer::put;
 use super::records::GroupEvent;
 use super::subscribed::pairs_size;
+use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, TopicPartition, Wall};
 use plan::TopologyPlan;
 use records::*;
@@ -209,7 +210,7 @@ impl StreamsProtocolGroup {
         let readers = subtopologies.flat_map(|subtopology| {
             subtopology.inputs().map(|topic| (topic.to_owned(), subtopology.id.clone()))
         });
-        self.readers = Arc::new(readers.collect());
+        self.readers = Arc::new(readers.into_btree());
         self.topology = value.clone().map(Arc::new);
         self.volatile.plan = None;
     }

@@ -2,6 +2,7 @@
 
 use crate::partition::replica::CheckpointValues;
 use crate::partition::table::PartitionTable;
+use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, Offset};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
@@ -121,7 +122,7 @@ impl DiskInventory {
         let rows = self.checkpoints.iter().flat_map(|(dir, checkpoints)| {
             checkpoints.all().into_iter().flat_map(|offsets| offsets.keys().map(|name| (*dir, name)))
         });
-        rows.filter(|row| !current.contains(row)).map(|(dir, name)| (dir, name.clone())).collect()
+        rows.filter(|row| !current.contains(row)).map(|(dir, name)| (dir, name.clone())).into_btree()
     }
 
     /// Drops the checkpointed offsets of `name`: its log was removed.
