@@ -39,6 +39,8 @@ pub struct EncodedValue {
     /// The message index of Protobuf, which follows the schema id.
     pub index: Vec<u8>,
     pub content: Vec<u8>,
+    /// Why JSON without types could also mean another Avro record or Protobuf message than the one that was chosen.
+    pub ambiguity: Option<String>,
 }
 
 /// The form of the text by which a registry recognises a schema.
@@ -172,7 +174,10 @@ impl ParsedSchema {
         Ok(Box::new(move |json, types| match types.and_then(|it| it.incomplete.as_ref()) {
             Some(why) => Err(invalid(format!("the export is incomplete, because {why}"))),
             // The types of another format mean nothing here.
-            None => encode(json, types.filter(|it| it.format == format.name())),
+            None => match encode(json, types.filter(|it| it.format == format.name()))? {
+                EncodedValue { ambiguity: Some(why), .. } if types.is_some() => Err(invalid(why)),
+                encoded => Ok(encoded),
+            },
         }))
     }
 

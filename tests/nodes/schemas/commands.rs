@@ -146,5 +146,9 @@ fn a_decoded_export_keeps_the_types_of_its_keys_and_values() {
     assert_eq!(types, [r#""long" "Cancelled" "{\"id\":1}""#, r#""int" "Paid" "{\"id\":2}""#]);
     let lines = user.drave("consume t --from start --exit --decode");
     assert!(lines.err.contains("cannot restore the value of t:0:0"), "{lines}");
-    assert!(import(&[], &lines.ok()).failed().contains("ambiguous"));
+    let plain = import(&[], &lines.ok());
+    assert_eq!(plain.err.matches("ambiguous").count(), 1, "{plain}");
+    plain.ok();
+    let untyped = r#"{"topic":"t","partition":0,"offset":0,"timestamp":1,"key":null,"value":"{\"id\":1}","headers":[]}"#;
+    assert!(import(&["--input", "json"], untyped).failed().contains("ambiguous"));
 }

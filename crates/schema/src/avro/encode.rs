@@ -36,7 +36,7 @@ struct Encoder<'a> {
     path: ValuePath,
     out: Vec<u8>,
     read_bytes: usize,
-    /// Two branches that a value fits. It is an error only if the enclosing unions keep their branches.
+    /// Two branches that a value fits. It counts only if the enclosing unions keep their branches.
     ambiguity: Option<[&'a str; 2]>,
 }
 
@@ -44,23 +44,27 @@ impl AvroSchema {
     pub fn into_encoder(self, name: Option<&str>) -> SchemaResult<TypedEncoder> {
         let chosen = name.map(|name| self.branch(self.root_types(), name, "")).transpose()?;
         Ok(Box::new(move |json, types| {
-            let content = self.encode(json, chosen, types)?;
+            let encoded = self.encode(json, chosen, types)?;
             if types.is_some() {
-                check_numbers(json, &self.decode(&content)?)?;
+                check_numbers(json, &self.decode(&encoded.content)?)?;
             }
-            Ok(EncodedValue { index: vec![], content })
+            Ok(encoded)
         }))
     }
 
     pub fn needs_types(&self, json: &str, types: &ValueTypes) -> bool {
+        let content = |types| self.encode(json, None, types).map(|encoded| encoded.content);
         (matches!(self.root, AvroType::Union(_)) || !types.fields.is_empty())
-            && self
-                .encode(json, None, None)
-                .is_ok_and(|plain| self.encode(json, None, Some(types)) != Ok(plain))
+            && content(None).is_ok_and(|plain| content(Some(types)) != Ok(plain))
     }
 
     /// `chosen` is a position in the root types.
-    fn encode(&self, json: &str, chosen: Option<usize>, types: Option<&ValueTypes>) -> SchemaResult<Vec<u8>> {
+    fn encode(
+        &self,
+        json: &str,
+        chosen: Option<usize>,
+        types: Option<&ValueTypes>,
+    ) -> SchemaResult<EncodedValue> {
         let json: &RawValue =
             serde_json::from_str(json).map_err(|error| invalid(format!("malformed JSON: {error}")))?;
         let (json, roots) = (json.get(), self.root_types());
@@ -72,7 +76,8 @@ impl AvroSchema {
             return Err(invalid(format!("its type is {exported}, not {chosen}")));
         }
         if self.root == AvroType::Bytes {
-            return plain_bytes(json).ok_or_else(|| expected(BYTES_FORM, json));
+            let content = plain_bytes(json).ok_or_else(|| expected(BYTES_FORM, json))?;
+            return Ok(EncodedValue { content, ..EncodedValue::default() });
         }
         let input = types.map_or(Input::Plain, Input::Export);
         let mut encoder = Encoder {
@@ -87,11 +92,13 @@ impl AvroSchema {
             Some(index) => encoder.known_branch(roots, index, json, MAX_VALUE_DEPTH - 1)?,
             None => encoder.value(&self.root, json, MAX_VALUE_DEPTH)?,
         }
-        let Some([first, second]) = encoder.ambiguity else { return Ok(encoder.out) };
-        Err(invalid(format!(
-            "it is ambiguous, because both {first} and {second} of a union fit; name one, as in {{\"{second}\": …}}, \
-             or import the output of drave consume --decode --output json"
-        )))
+        let ambiguity = encoder.ambiguity.map(|[first, second]| {
+            format!(
+                "it is ambiguous, because both {first} and {second} of a union fit; name one, as in \
+                 {{\"{second}\": …}}, or import the output of drave consume --decode --output json"
+            )
+        });
+        Ok(EncodedValue { index: vec![], content: encoder.out, ambiguity })
     }
 
     /// The position of the type with this name, or else of the one that Avro's rules would read it as.

@@ -169,7 +169,7 @@ impl JsonSchema {
             compiled
                 .validate(&value, root)
                 .map_err(|error| invalid(error.causes.first().unwrap_or(&error)))?;
-            Ok(EncodedValue { index: vec![], content: json.trim().into() })
+            Ok(EncodedValue { content: json.trim().into(), ..EncodedValue::default() })
         }))
     }
 }

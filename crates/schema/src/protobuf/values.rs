@@ -156,19 +156,19 @@ impl ProtobufSchema {
             {
                 return Err(invalid("it is required").in_field(field.name()));
             }
-            if let Some(rival) = rivals.iter().find(|it| exported.is_none() && could_print(it, &json)) {
-                return Err(invalid(format!(
+            let ambiguity = rivals.iter().find(|it| exported.is_none() && could_print(it, &json)).map(|rival| {
+                format!(
                     "it is ambiguous, because both {} and {} fit; name one with --message or --key-message, or \
                      import the output of drave consume --decode --output json",
                     kind.full_name(),
                     rival.full_name()
-                )));
-            }
+                )
+            });
             if let Some(types) = types {
                 check_bytes(&message, types)?;
                 check_numbers(text, &json_of(&message)?)?;
             }
-            Ok(EncodedValue { index, content: message.encode_to_vec() })
+            Ok(EncodedValue { index, content: message.encode_to_vec(), ambiguity })
         }))
     }
 }

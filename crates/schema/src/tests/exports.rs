@@ -248,7 +248,7 @@ fn a_protobuf_value_keeps_its_message_and_its_bytes_or_is_refused() {
             if let Ok(encoded) = transfer(&schema, parse(Protobuf, &other), &input) {
                 assert_eq!(
                     encoded,
-                    EncodedValue { index: other_index, content },
+                    EncodedValue { index: other_index, content, ambiguity: None },
                     "{text}: {:?}",
                     schema.decode(None, &input)
                 );
@@ -319,11 +319,11 @@ fn another_version_of_a_schema_keeps_the_value_or_refuses_it() {
 }
 
 #[test]
-fn a_plain_line_is_refused_only_if_it_could_be_another_event() {
+fn a_plain_line_is_ambiguous_only_if_it_could_be_another_event() {
     let events = format!("[{PAID},{CANCELLED}]").replace('\'', "\"");
     let messages = "syntax = 'proto3'; message Paid { int64 id = 1; Item item = 2; int64 cents = 3; }
         message Cancelled { int64 id = 1; } message Item { int64 cents = 1; }";
-    for (kind, schema, name, json, is_refused) in [
+    for (kind, schema, name, json, is_ambiguous) in [
         (Avro, &*events, None, "{}", true),
         (Avro, &events, Some("Paid"), "{}", false),
         (Avro, &events, None, r#"{"Cancelled":{}}"#, false),
@@ -334,8 +334,7 @@ fn a_plain_line_is_refused_only_if_it_could_be_another_event() {
         (Protobuf, messages, None, r#"{"id":1,"cents":0}"#, false),
         (Protobuf, messages, None, r#"{"cents":1}"#, false),
     ] {
-        let outcome =
-            formats::encode(kind, schema, name, json).map_err(|it| it.to_string().contains("ambiguous"));
-        assert_eq!(outcome.err(), is_refused.then_some(true), "{json}");
+        let encoded = parse(kind, schema).into_typed_encoder(name).unwrap()(json, None).unwrap();
+        assert_eq!(encoded.ambiguity.is_some(), is_ambiguous, "{json}");
     }
 }

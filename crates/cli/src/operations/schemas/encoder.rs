@@ -4,13 +4,14 @@ use super::registry::{RegistryArgs, RegistryClient, SchemaName, versions_of};
 use crate::operations::record_warning::{RecordWarning, is_tombstone};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::visible;
+use crate::terminal::output::{visible, warn};
 use crate::terminal::record_lines::InputRecord;
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::ClusterClient;
 use schema::{EncodedValue, SchemaType, TypedEncoder};
 use serde_json::Value;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::schema_id::{RecordPart, SchemaId};
 use tokio::time::{Instant, timeout_at};
@@ -51,6 +52,9 @@ pub struct PartEncoder {
     id: Vec<u8>,
     is_id_in_header: bool,
     encode: TypedEncoder,
+    /// Scripts rely on an ambiguous line getting the first type that fits. Pages and exports must name the type.
+    accepts_ambiguous_lines: bool,
+    has_warned: AtomicBool,
 }
 
 impl EncodeArgs {
@@ -144,7 +148,14 @@ impl EncodeArgs {
         let message = [&self.key_message, &self.message][part as usize].as_deref();
         let encode = registry.parse(found).await?.into_typed_encoder(message);
         let encode = encode.map_err(|error| CommandError::Refused(visible(&error.to_string())))?;
-        Ok(PartEncoder { part, id: id.encode(), is_id_in_header: self.id_in_header, encode })
+        Ok(PartEncoder {
+            part,
+            id: id.encode(),
+            is_id_in_header: self.id_in_header,
+            encode,
+            accepts_ambiguous_lines: matches!(screen, Screen::Terminal(_)),
+            has_warned: AtomicBool::new(false),
+        })
     }
 }
 
@@ -222,8 +233,17 @@ impl PartEncoder {
             (is_text && (types.is_none() || is_edited()))
                 .then(|| encode(&Value::from(text).to_string()).ok())?
         };
-        let EncodedValue { index, content } =
+        let EncodedValue { index, content, ambiguity } =
             encode(text).or_else(|error| as_string().ok_or_else(|| refused(error.to_string())))?;
+        match ambiguity {
+            Some(why) if record.timestamp.is_some() || !self.accepts_ambiguous_lines => {
+                return Err(refused(why));
+            }
+            Some(why) if !self.has_warned.swap(true, Ordering::Relaxed) => {
+                warn(&format!("warning: a {name} gets the first type that fits, although {}", visible(&why)));
+            }
+            _ => {}
+        }
         let id = [&self.id[..], &index].concat();
         record.headers.retain(|(name, _)| name != self.part.header());
         if self.is_id_in_header {
