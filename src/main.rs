@@ -74,6 +74,7 @@ fn arguments_of_tool() -> Option<(KafkaTool, Vec<OsString>)> {
 
 fn run_program() -> ExitCode {
     Program::set_commit(option_env!("DRAVE_COMMIT").unwrap_or(HEAD));
+    Program::set_metadata_loss(raft::accept_loss);
     cli::complete();
     match Program::from_words(std::env::args_os().collect()) {
         Ok(Program { command: None, server }) => match server.file.as_deref().and_then(unknown_word) {
@@ -135,6 +136,7 @@ fn serve(args: &Args) -> ExitCode {
 
 fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
     start_log();
+    tracing::info!(node = loaded.config.node_id.0, "starting Drave {}", release());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(DISK_THREADS + drave::validation_threads())
         .thread_name("drave")
@@ -161,6 +163,10 @@ fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(line) => failed(&line),
     }
+}
+
+fn release() -> &'static str {
+    Program::release()
 }
 
 fn start_log() {

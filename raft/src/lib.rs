@@ -54,7 +54,7 @@ pub use machine::{CommandFilter, FrozenState, LogPosition, RestoreError, StateMa
 pub use quorum::{Committed, InitializeError, MAX_COMMAND, ProposeError, Quorum, StartError};
 pub use settings::{DiskExecutor, DiskPace, QuorumSettings};
 pub use status::{QuorumState, QuorumStatus};
-pub use store::{REPAIR_GUARD, check_files, log_owner};
+pub use store::{REPAIR_GUARD, accept_loss, check_files, log_owner};
 pub use transport::{NoPeers, PeerMember, Transport, Unreachable};
 pub use voters::{MemberProgress, QuorumProgress, VotersError};
 

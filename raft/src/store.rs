@@ -7,6 +7,7 @@
 //! ```
 
 mod check;
+mod loss;
 mod mark;
 mod record;
 mod recover;
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 use storage::disk::{Disk, remove_durably};
 use tokio::sync::oneshot;
 
+pub use self::loss::accept_loss;
 use self::mark::Mark;
 pub(crate) use self::record::WalRecord;
 #[cfg(test)]

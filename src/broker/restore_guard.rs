@@ -37,11 +37,12 @@ impl RestoreGuard {
 
     /// The condition for the election of a controller, as text for the log.
     pub fn election_requirement(&self, is_repairing: bool) -> String {
+        let dir = self.path.parent().and_then(Path::parent).unwrap_or(&self.path).display();
         if is_repairing {
             return format!(
                 "this node's metadata log was damaged, so a majority of the voters must be up without it. If too \
-                 few are intact, delete {} and restart this node, which can lose the latest metadata changes",
-                self.path.with_file_name(raft::REPAIR_GUARD).display()
+                 few are intact, stop this node and run `drave node mark metadata-lost {dir}`, which can lose the \
+                 latest metadata changes"
             );
         }
         if !self.is_restored() {
@@ -50,8 +51,7 @@ impl RestoreGuard {
         format!(
             "this node was restored from a backup, and another node may have newer metadata: start all \
              controllers. If a controller is permanently lost, stop the others, run \
-             `drave node mark controller-lost {}` on each, and start them",
-            self.path.parent().and_then(Path::parent).unwrap_or(&self.path).display()
+             `drave node mark controller-lost {dir}` on each, and start them"
         )
     }
 

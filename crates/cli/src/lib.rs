@@ -21,6 +21,7 @@ mod terminal;
 pub use commands::check::MetadataLogCheck;
 pub use console::{ConsoleClient, ConsoleCommand};
 pub use kafka::{KafkaTool, ToolFailed, kafka_tool};
+pub use operations::log_dir::MetadataLoss;
 pub use operations::schemas::decoder::{ContentOrigin, GroupRecordDecoder, RecordDecoder, searchable};
 pub use operations::schemas::registry::registry_client;
 pub use operations::search::RecordFilter;

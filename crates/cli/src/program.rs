@@ -8,6 +8,7 @@ mod manual;
 pub mod unknown_word;
 
 use crate::commands::check::MetadataLogCheck;
+use crate::operations::log_dir::{METADATA_LOSS, MetadataLoss};
 use crate::operations::schemas::decoder::GroupRecordDecoder;
 use crate::terminal::error::CommandError;
 use crate::{commands, kafka, terminal};
@@ -24,7 +25,7 @@ static VERSION: OnceLock<String> = OnceLock::new();
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "drave",
-    version = VERSION.get().map_or(env!("CARGO_PKG_VERSION"), String::as_str),
+    version = Program::release(),
     about = "A Kafka-compatible message broker and a command-line client for any Kafka cluster",
     after_help = config::AFTER_HELP,
     mut_subcommands = examples::with_examples,
@@ -124,6 +125,16 @@ impl Program {
         if !commit.is_empty() {
             VERSION.get_or_init(|| format!("{} ({commit})", env!("CARGO_PKG_VERSION")));
         }
+    }
+
+    /// The release, with its commit if that is known.
+    pub fn release() -> &'static str {
+        VERSION.get().map_or(env!("CARGO_PKG_VERSION"), String::as_str)
+    }
+
+    /// Enables `drave node mark metadata-lost`.
+    pub fn set_metadata_loss(accept: MetadataLoss) {
+        METADATA_LOSS.get_or_init(|| accept);
     }
 
     /// Parses a command line, in which the options for the cluster may precede the command.

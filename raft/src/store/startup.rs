@@ -16,6 +16,7 @@ use storage::disk::{Disk, at_path, replace_file};
 use storage::log::Finding;
 
 use super::Store;
+use super::loss::find_loss;
 use super::mark::{Mark, MarkFile, Slot};
 use super::record::{Head, WalRecord, intact_frames};
 use super::recover::{self, ReplayedWal};
@@ -88,7 +89,7 @@ fn read(disk: &dyn Disk, settings: &QuorumSettings) -> io::Result<(ReplayedWal, 
 }
 
 /// Fails unless each committed entry is in the snapshot or in the log.
-fn check_coverage(dir: &Path, log: &ReplayedWal, snapshot: Option<&Stored>) -> io::Result<()> {
+pub(super) fn check_coverage(dir: &Path, log: &ReplayedWal, snapshot: Option<&Stored>) -> io::Result<()> {
     let end = |last: Option<LogId>| last.map_or(0, |id| id.index + 1);
     let in_snapshot = end(snapshot.and_then(|snapshot| snapshot.meta.last_log_id));
     let in_either = in_snapshot.max(end(log.state.last()));
@@ -101,7 +102,7 @@ fn check_coverage(dir: &Path, log: &ReplayedWal, snapshot: Option<&Stored>) -> i
     }
 }
 
-fn has_guard(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+pub(super) fn has_guard(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     Ok(disk.list(dir)?.iter().any(|entry| entry.name == REPAIR_GUARD))
 }
 
@@ -114,7 +115,7 @@ fn reset(disk: &Arc<dyn Disk>, settings: &QuorumSettings, found: &Finding) -> io
     let mark = Slot::read(&**disk, dir, ReadFrom::PageCache)?.map(|slot| slot.mark);
     let mark = match mark.filter(|mark| mark.node_id == node_id) {
         Some(mark) if mark.has_other_voters || is_repeated => mark,
-        mark => return Err(refusal(&damage, mark.is_some())),
+        mark => return Err(refusal(&**disk, dir, &damage, mark.is_some())),
     };
     tracing::error!(%damage, "the metadata log is damaged; fetching it from the quorum");
     let last = votes.into_iter().chain(mark.vote).map(|vote| vote.leader_id).max_by_key(|id| id.term);
@@ -131,7 +132,13 @@ fn reset(disk: &Arc<dyn Disk>, settings: &QuorumSettings, found: &Finding) -> io
     Wal::new(disk.clone(), settings, layout, None, mark_file).write(&[WalRecord::Vote(vote)])
 }
 
-fn refusal(damage: &str, is_sole_voter: bool) -> io::Error {
+fn refusal(disk: &dyn Disk, dir: &Path, damage: &str, is_sole_voter: bool) -> io::Error {
+    let alternative = if is_sole_voter && matches!(find_loss(disk, dir), Ok(Some(_))) {
+        let parent = dir.parent().unwrap_or(dir).display();
+        format!(", or give up its latest changes with `drave node mark metadata-lost {parent}`")
+    } else {
+        String::new()
+    };
     let remedy = if is_sole_voter {
         "this node is the only voter, so restore it from a backup"
     } else {
@@ -139,7 +146,8 @@ fn refusal(damage: &str, is_sole_voter: bool) -> io::Error {
          intact, replace it like a lost machine"
     };
     malformed(format!(
-        "{damage}; {remedy} (see \"A damaged metadata log\" in docs/operate/repair.md); no file was modified"
+        "{damage}; {remedy}{alternative} (see \"A damaged metadata log\" in docs/operate/repair.md); no file was \
+         modified"
     ))
 }
 

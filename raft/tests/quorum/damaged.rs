@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{DiskExecutor, QuorumSettings, check_files};
-use storage::disk::Disk;
+use raft::{DiskExecutor, QuorumSettings, accept_loss, check_files};
 use storage::disk::fault::FaultDisk;
+use storage::disk::{Disk, Open};
 use tokio::time::{sleep, timeout};
 
 use crate::common::{Recorder, propose, settings, start, start_leader};
@@ -118,6 +118,42 @@ async fn a_sole_voter_refuses_to_start_and_modifies_nothing() {
         let refusal = started.err().expect("a refusal").to_string();
         assert!(refusal.contains("only voter"), "{refusal}");
         assert_eq!(files(&disk), before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_during_the_acceptance_of_a_loss_keeps_the_damaged_file() {
+    let dir = Path::new(DIR);
+    for changes in 0..10 {
+        let disk = FaultDisk::new(changes);
+        filled_sole_voter(&disk).await.shutdown().await;
+        let log = newest(&disk, ".wal");
+        FLIP(&disk, &log);
+        let len = |path: &Path| disk.open(path, Open::Read).unwrap().len().unwrap();
+        let (before, damaged_len) = (files(&disk), len(&log));
+        assert!(accept_loss(&disk, dir, false).unwrap().is_some() && files(&disk) == before);
+        disk.power_off_after(changes);
+        let is_accepted = accept_loss(&disk, dir, true).is_ok();
+        disk.crash();
+        let repeated = accept_loss(&disk, dir, true).unwrap();
+        assert!(!is_accepted || repeated.is_none(), "{changes}");
+        assert_eq!(len(&log.with_extension("wal.damaged")), damaged_len, "{changes}");
+        start_leader(frequent_snapshots(), Arc::new(disk.clone()), &Recorder::default())
+            .await
+            .shutdown()
+            .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loss_of_a_snapshot_cannot_be_accepted() {
+    for harm in HARMS {
+        let disk = FaultDisk::new(1);
+        filled_sole_voter(&disk).await.shutdown().await;
+        harm(&disk, &newest(&disk, ".snapshot"));
+        let before = files(&disk);
+        let refusal = accept_loss(&disk, Path::new(DIR), true).unwrap_err().to_string();
+        assert!(refusal.contains("from a backup") && files(&disk) == before, "{refusal}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! The metadata log of a stopped node is damaged.
 
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::poll;
@@ -56,4 +57,52 @@ fn a_sole_voter_says_what_to_do() {
     assert!(!node.await_end().success());
     node.await_log("this node is the only voter, so restore it from a backup");
     assert_eq!(fs::read(node.data().join(LOG)).unwrap(), damaged);
+}
+
+fn mark(node: &Broker) -> String {
+    format!("node mark metadata-lost {}", node.data().display())
+}
+
+#[test]
+fn a_sole_voter_gives_up_its_latest_changes_only_with_consent() {
+    let (mut node, user) = (Broker::start(&[]), User::of(""));
+    let mut wire = Wire::connect(&node.address());
+    wire.create_topic(TOPIC, 1);
+    wire.produce(TOPIC, 0, batch_of(b"order")).unwrap();
+    user.refused(&format!("{} --yes", mark(&node)), "stop the node first");
+    assert!(node.terminate().success());
+    assert!(user.drave(&mark(&node)).err.contains("lacks nothing"));
+    let mut damaged = fs::read(node.data().join(LOG)).unwrap();
+    damaged.pop();
+    fs::write(node.data().join(LOG), &damaged).unwrap();
+    user.refused(&mark(&node), "--yes");
+    node.begin();
+    assert!(!node.await_end().success());
+    node.await_log(&mark(&node));
+    user.terminal(&format!("drave {}", mark(&node))).finish("y\n").ok();
+    node.restart();
+    assert_eq!(poll(|| Wire::connect(&node.address()).end(TOPIC)), Some(1));
+    assert_eq!(fs::read(node.data().join(format!("{LOG}.damaged"))).unwrap(), damaged);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_damaged_majority_fetches_the_log_of_the_intact_voter_once_it_is_marked() {
+    let (mut cluster, user) = (Cluster::start(3, &[]), User::of(""));
+    Wire::connect(&cluster.node(3).address()).create_topic(TOPIC, 1);
+    assert_eq!(append(&mut cluster), 0);
+    cluster.until_whole();
+    (1..=3).for_each(|id| cluster.node(id).kill9());
+    for id in 1..=2 {
+        let node = cluster.node(id);
+        cut_log(node);
+        user.refused(&format!("{} --yes", mark(node)), "start the node, which fetches its log");
+        node.begin();
+        node.await_log(&mark(node));
+        node.kill9();
+        user.drave(&format!("{} --yes", mark(node))).ok();
+    }
+    cluster.begin();
+    cluster.until_whole();
+    assert_eq!(append(&mut cluster), 1);
 }

@@ -3,8 +3,15 @@
 use crate::terminal::error::CommandError;
 use std::io;
 use std::path::Path;
+use std::sync::OnceLock;
 use storage::dirs::LOCK;
 use storage::disk::{Disk, RealDisk, at_path};
+
+/// Describes the metadata changes that keep a node from starting, and gives them up if the flag is set. `None` if
+/// there are none. The program provides it, so that this crate does not depend on Raft.
+pub type MetadataLoss = fn(&dyn Disk, &Path, bool) -> io::Result<Option<String>>;
+
+pub static METADATA_LOSS: OnceLock<MetadataLoss> = OnceLock::new();
 
 /// Fails if a process uses the directory.
 pub fn lock(dir: &Path) -> Result<Option<Box<dyn Send + Sync>>, CommandError> {

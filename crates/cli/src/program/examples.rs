@@ -60,6 +60,7 @@ const EXAMPLES: &[&str] = &[
     "drave node remove 3",
     "drave node confirm-clock",
     "drave node mark restored /var/lib/drave/data",
+    "drave node mark metadata-lost /var/lib/drave/data",
     "drave feature upgrade",
     "drave import /var/lib/kafka/data --topic orders",
     "drave debug bundle report.tar.gz",
