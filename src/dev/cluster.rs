@@ -244,7 +244,7 @@ impl NodeProcess {
         let (sender, output) = mpsc::unbounded_channel();
         let send = move |line| drop(sender.send(line));
         process.child.stdout.take().map(|stdout| for_each_line(stdout, send)).transpose()?;
-        let copy = move |line: String| crate::logging::write(format!("node {id}: {line}\n").as_bytes());
+        let copy = move |line: String| super::log(&format!("node {id}: {line}"));
         let log = process.child.stderr.take().map(|stderr| for_each_line(stderr, copy)).transpose()?;
         Ok(NodeProcess { id, process, output, report: None, log })
     }

@@ -17,6 +17,7 @@ use cluster::DevCluster;
 use rustix::process::{Signal, getppid};
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::sync::Once;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -140,5 +141,12 @@ fn print_line(value: &serde_json::Value) -> Result<(), DevError> {
 }
 
 fn warn(text: &str) {
-    crate::logging::write(format!("drave: {text}\n").as_bytes());
+    log(&format!("drave: {text}"));
+}
+
+/// The log begins with the release, but stays empty if there is nothing to report.
+fn log(line: &str) {
+    static BEGUN: Once = Once::new();
+    BEGUN.call_once(|| crate::logging::write(format!("drave: release {}\n", crate::release()).as_bytes()));
+    crate::logging::write(format!("{line}\n").as_bytes());
 }

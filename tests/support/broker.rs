@@ -58,10 +58,21 @@ pub fn this_build() -> &'static Path {
 impl Broker {
     /// Starts a broker with these keys. Returns once it is ready.
     pub fn start(overrides: &[(&str, &str)]) -> Broker {
+        Broker::start_with_variables(overrides, &[])
+    }
+
+    /// Like [`Broker::start`]. The log has a line for each compaction.
+    pub fn start_logging_compactions(overrides: &[(&str, &str)]) -> Broker {
+        let filter = "info,openraft=off,drave_replication::partition::cleaner=debug";
+        Broker::start_with_variables(overrides, &[("RUST_LOG", filter.into())])
+    }
+
+    fn start_with_variables(overrides: &[(&str, &str)], variables: &[(&'static str, String)]) -> Broker {
         let port = Port::reserve();
         let mut keys = vec![format!("listeners=PLAINTEXT://127.0.0.1:{}", port.number())];
         keys.extend(overrides.iter().map(|(key, value)| format!("{key}={value}")));
         let mut broker = Broker::prepare(port, keys);
+        broker.set_variables(variables);
         broker.restart();
         broker
     }

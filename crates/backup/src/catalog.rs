@@ -216,7 +216,7 @@ async fn expire(cx: BackupContext<'_>) -> Result<(), TierError> {
     for number in expired(cx) {
         if !held.contains(&number) {
             remove(cx, number).await?;
-            tracing::info!(backup = number, "a backup has expired");
+            tracing::debug!(backup = number, "a backup has expired");
         }
     }
     Ok(())

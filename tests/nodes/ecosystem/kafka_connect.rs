@@ -36,7 +36,7 @@ fn a_log_file_passes_through_a_topic_unchanged() {
 #[test]
 #[ignore = "slow, needs Kafka applications, Kafka tools"]
 fn a_distributed_worker_continues_from_compacted_topics() {
-    let broker = Broker::start(&[("log.cleaner.backoff.ms", "100")]);
+    let broker = Broker::start_logging_compactions(&[("log.cleaner.backoff.ms", "100")]);
     let text = sample_log();
     let half = text[..text.len() / 2].rfind('\n').map_or(0, |at| at + 1);
     let [source, sink] = ["source.log", "sink.log"].map(|name| broker.scratch().join(name));

@@ -83,7 +83,7 @@ fn a_log_that_kafka_compacted_is_served_unchanged() {
 
 /// Records in all codecs and in several segments.
 fn write_partitions() -> Broker {
-    let broker = Broker::start(&[("log.cleaner.backoff.ms", "100")]);
+    let broker = Broker::start_logging_compactions(&[("log.cleaner.backoff.ms", "100")]);
     write_compacted(&broker.address());
     broker.await_log("compacted a log");
     for topic in TOPICS {

@@ -132,7 +132,7 @@ fn a_coordinator_has_little_to_load_after_a_million_commits() {
 #[test]
 #[ignore = "slow, needs Kafka tools"]
 fn kafkas_compaction_tester_passes() {
-    let broker = Broker::start(COMPACTED);
+    let broker = Broker::start_logging_compactions(COMPACTED);
     let address = broker.address();
     let load = ["--messages", "200000", "--topics", "2", "--percent-deletes", "20", "--sleep", "3"];
     let args = [&["--bootstrap-server", address.as_str()], &load[..]].concat();

@@ -249,7 +249,7 @@ impl Round {
             self.install(step)
         })?;
         let ms = context.clock.mono().since(start.mono).as_millis() as u64;
-        tracing::info!(partition = %replica.name(), end, before, after, ms, "compacted a log");
+        tracing::debug!(partition = %replica.name(), end, before, after, ms, "compacted a log");
         Ok(())
     }
 

@@ -363,10 +363,10 @@ fn retain(replica: &Replica, run: RetentionRun, now: Now) {
     match retained {
         Ok(retained) if retained.segments > 0 && replica.tiering().is_tiered() => {
             let local_start = replica.local_log_start();
-            tracing::info!(partition = %replica.name(), ?retained, local_start, "retention removed local segments");
+            tracing::debug!(partition = %replica.name(), ?retained, local_start, "retention removed local segments");
         }
         Ok(retained) if retained.segments > 0 => {
-            tracing::info!(partition = %replica.name(), ?retained, "retention deleted old segments");
+            tracing::debug!(partition = %replica.name(), ?retained, "retention deleted old segments");
         }
         Ok(_) => {}
         Err(error) => {

@@ -382,7 +382,7 @@ impl TieringTask {
             };
         }
         if round.is_done() {
-            tracing::info!(partition = %self.replica.name(), end = round.end(), "compacted a remote log");
+            tracing::debug!(partition = %self.replica.name(), end = round.end(), "compacted a remote log");
         } else {
             self.compaction = Some(round);
         }
