@@ -2,7 +2,8 @@
 //! MirrorMaker 2 then continues without copying ACLs.
 
 use super::authorizer::Resource;
-use super::context::Context;
+use super::context::{Context, Node};
+use super::private_calls::CallResult;
 use super::reply::message;
 use super::{Api, ApiReply, Handled};
 use common::btree::IntoBTree;
@@ -25,6 +26,22 @@ use transport::wire::text;
 /// The numbers that stand for any value in a filter.
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
+
+/// The numbers of an operation and of a resource type, and the names of resources.
+pub(super) type AccessQuery = (i8, i8, Vec<String>);
+
+/// Whether the client may perform the operation on each resource. As with the authorized operations of KIP-430, nothing
+/// is logged. The answer does not reveal whether a resource exists.
+pub(super) async fn own_permissions(cx: &Context<Node>, query: AccessQuery) -> CallResult<Vec<bool>> {
+    let ((operation, kind, names), image) = (query, cx.node.metadata.image());
+    let may = |name: &String| {
+        let resources = [Resource::Topic(name), Resource::Group(name), Resource::Cluster];
+        let resource = resources.into_iter().find(|it| it.kind() as i8 == kind)?;
+        let operation = resource.operations().iter().find(|it| **it as i8 == operation)?;
+        Some(cx.may(&image, *operation, resource))
+    };
+    Ok(names.iter().map(may).collect::<Option<_>>().ok_or(ErrorCode::InvalidRequest)?)
+}
 
 /// Fails without an authorizer, or without the right to perform `operation` on the cluster.
 fn check(cx: &Context, operation: Operation) -> Result<(), ApiError> {

@@ -1,5 +1,6 @@
 //! The table of private calls, and their dispatch. Each call is a tagged field of DescribeCluster, which Kafka ignores.
 
+use super::acls::{self, AccessQuery};
 use super::audit::AuditClass;
 use super::authorizer::Resource;
 use super::clients::ClientCount;
@@ -127,6 +128,8 @@ private_calls! {
         Some(Alter), max 4 * KIB, since 8;
     TRANSACTION: TransactionCall => Encoded, broker(transactions::serve_broker_call), Pipelined, NoEvent,
         Some(ClusterAction), max UNLIMITED, as TRANSACTION_CALL;
+    PERMISSIONS: AccessQuery => Vec<bool>, any_node(acls::own_permissions), Alone, NoEvent,
+        None, max MIB, since 9;
 }
 
 /// One row of the table of private calls.

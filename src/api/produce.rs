@@ -9,6 +9,7 @@
 mod group;
 mod partition;
 mod response;
+mod set_aside;
 mod single;
 
 pub(super) use group::serve_group;
@@ -56,7 +57,7 @@ impl Api for ProduceRequest {
         let mut topics = Vec::with_capacity(self.topic_data.len());
         let mut unsent = UnsentAppends::default();
         for topic in self.topic_data {
-            topics.push(append_topic(&cx, &image, topic, shared, &mut unsent).await);
+            topics.push(append_topic(&cx, &image, topic, shared, timeout_ms, &mut unsent).await);
         }
         drop(unsent);
         Ok(reply(cx, topics, acks, timeout_ms).await)
@@ -177,6 +178,7 @@ async fn append_topic(
     image: &MetadataImage,
     topic: TopicProduceData,
     shared: SharedFields<'_>,
+    timeout_ms: i32,
     unsent: &mut UnsentAppends,
 ) -> TopicOutcome {
     let found =
@@ -189,10 +191,15 @@ async fn append_topic(
             unsent.send();
             tokio::task::yield_now().await;
         }
-        if partition.unknown_tagged_fields.contains_key(&tagged::DEDUPLICATE) {
-            // Boxed, because other requests need no memory for it.
-            let outcome =
-                Box::pin(partition::append_deduplicated(cx, &found, &partition, shared, unsent)).await;
+        let is_known = |tag: &&i32| [tagged::DEDUPLICATE, tagged::SET_ASIDE].contains(tag);
+        if let Some(tag) = partition.unknown_tagged_fields.keys().find(is_known).copied() {
+            // Boxed, because other requests need no memory for them.
+            let outcome = if tag == tagged::DEDUPLICATE {
+                Box::pin(partition::append_deduplicated(cx, &found, &partition, shared, unsent)).await
+            } else {
+                let terms = (shared, millis(timeout_ms));
+                Box::pin(set_aside::append_audited(cx, &found, &partition, terms, unsent)).await
+            };
             partitions.push((partition.index, outcome));
             continue;
         }

@@ -161,7 +161,12 @@ fn record_login(cx: &Context<Node>, request: &'static str, outcome: &AuditOutcom
     } else if login.is_by_token() {
         details["token_id"] = claimed_name.into();
     }
-    AuditEvent::login(client, request, details).record(outcome);
+    let mut event = AuditEvent::login(client, request, details);
+    if request == SASL && *outcome == AuditOutcome::Success {
+        cx.peer.hold_login(event.hold());
+    } else {
+        event.record(outcome);
+    }
 }
 
 /// Logs in a client that has sent its password instead of SASL messages: a browser. The listener may know the user by

@@ -2,7 +2,7 @@
 
 use super::error::ConsoleError;
 use super::workers::{self, TIMEOUT};
-use crate::http::UserConnection;
+use crate::http::{CONSOLE_CLIENT_ID, UserConnection};
 use cli::{ConsoleClient, ConsoleCommand};
 use client::NamedPartition;
 use common::audit::{AuditEvent, AuditKind, AuditOutcome};
@@ -22,7 +22,8 @@ pub async fn perform(
 ) -> Result<Value, ConsoleError> {
     // All other changes are recorded by the APIs that they call.
     let change = command.written_topic().map(|topic| {
-        let (client, resource) = (client.audited(None).into(), Some(format!("Topic:{topic}")));
+        let (client, resource) =
+            (client.audited(Some(CONSOLE_CLIENT_ID)).into(), Some(format!("Topic:{topic}")));
         let details = json!({ "action": "produce" });
         AuditEvent { kind: AuditKind::Change, client, request: "Console".into(), resource, details }.begin()
     });

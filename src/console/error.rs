@@ -44,8 +44,8 @@ pub enum ConsoleError {
     Busy,
     #[error("the request exceeds {0} KiB: use the command line for larger input")]
     TooLarge(usize),
-    #[error("the proxy sent an X-Forwarded-For header that is not a list of IP addresses")]
-    ForwardedFor,
+    #[error(transparent)]
+    ForwardedFor(#[from] crate::http::MalformedForwardedFor),
     #[error("{0}")]
     Missing(String),
     #[error("page not found")]
@@ -95,7 +95,7 @@ impl ConsoleError {
             ConsoleError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             ConsoleError::NotFound | ConsoleError::Missing(_) => StatusCode::NOT_FOUND,
             ConsoleError::Method => StatusCode::METHOD_NOT_ALLOWED,
-            ConsoleError::Malformed | ConsoleError::ForwardedFor => StatusCode::BAD_REQUEST,
+            ConsoleError::Malformed | ConsoleError::ForwardedFor(_) => StatusCode::BAD_REQUEST,
             ConsoleError::Unreadable(_) | ConsoleError::Bug => StatusCode::INTERNAL_SERVER_ERROR,
             ConsoleError::Command(error) => status_of(error),
         }

@@ -1,11 +1,10 @@
 //! Identifies the browser behind a trusted reverse proxy.
 
 use super::error::ConsoleError;
-use crate::http::Visitor;
+use crate::http::{Visitor, forwarded_client, newest_first};
 use config::AddressRanges;
 use hyper::HeaderMap;
 use hyper::header::{FORWARDED, HOST, HeaderValue};
-use std::net::{IpAddr, SocketAddr};
 
 /// The browser for which `peer` has sent a request, if `peer` is a trusted proxy. Also replaces the `Host` header.
 pub fn forwarded(
@@ -13,19 +12,7 @@ pub fn forwarded(
     peer: &Visitor,
     headers: &mut HeaderMap,
 ) -> Result<Option<Visitor>, ConsoleError> {
-    if !proxies.contains(peer.remote.ip()) {
-        return Ok(None);
-    }
-    // Each proxy appends its own client. The browser may have made up everything before that.
-    let mut browser = None;
-    for item in newest_first(headers, "x-forwarded-for") {
-        let address = parse_address(item).ok_or(ConsoleError::ForwardedFor)?;
-        browser = Some(address);
-        if !proxies.contains(address) {
-            break;
-        }
-    }
-    let Some(browser) = browser else { return Ok(None) };
+    let Some(remote) = forwarded_client(proxies, peer.remote, headers)? else { return Ok(None) };
     let scheme = newest_first(headers, "x-forwarded-proto").next();
     let is_encrypted = scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"));
     let host = newest_first(headers, "x-forwarded-host").next().map(HeaderValue::from_bytes);
@@ -33,7 +20,7 @@ pub fn forwarded(
         headers.insert(HOST, host.map_err(|_| ConsoleError::Malformed)?);
     }
     // A certificate of the connection identifies the proxy.
-    Ok(Some(Visitor { remote: (browser, 0).into(), is_encrypted, certificate: None }))
+    Ok(Some(Visitor { remote, is_encrypted, certificate: None }))
 }
 
 /// Logs a login through a proxy for which [`forwarded`] has found no browser.
@@ -47,21 +34,10 @@ pub fn warn_if_ignored(peer: &Visitor, headers: &HeaderMap) {
     }
 }
 
-fn newest_first<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
-    let lines = headers.get_all(name).into_iter().rev();
-    lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
-}
-
-/// Some proxies include the port.
-fn parse_address(item: &[u8]) -> Option<IpAddr> {
-    let text = str::from_utf8(item).ok()?;
-    let address = text.parse().or_else(|_| text.parse().map(|address: SocketAddr| address.ip()));
-    Some(address.ok()?.to_canonical())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::SocketAddr;
 
     #[test]
     fn only_trusted_proxies_name_the_browser() {

@@ -8,6 +8,7 @@
 mod authorization;
 mod body;
 mod connection;
+mod forwarded;
 mod handshakes;
 mod login;
 mod query;
@@ -20,6 +21,7 @@ mod user_connection;
 
 pub use authorization::admits_anonymous;
 pub use body::{HttpBodyError, read_body};
+pub use forwarded::{MalformedForwardedFor, forwarded_client, newest_first};
 pub use handshakes::tls_for_browsers;
 pub use login::{HttpLoginError, LoginMethod, Visitor, context, log_in};
 pub use query::query_parameter;
@@ -28,4 +30,4 @@ pub use schema_registry::serve_registry;
 pub use server::{HttpBindError, HttpServer};
 pub use sessions::Sessions;
 pub use sqs_host::{SQS_LISTENER, SqsHost};
-pub use user_connection::UserConnection;
+pub use user_connection::{CONSOLE_CLIENT_ID, UserConnection};

@@ -3,7 +3,8 @@
 use super::authorization::HeaderLogins;
 use super::handshakes::tls_for_programs;
 use super::{
-    HttpBodyError, HttpRequest, HttpResponse, HttpRoutes, HttpServer, Visitor, read_body, with_type,
+    HttpBodyError, HttpRequest, HttpResponse, HttpRoutes, HttpServer, Visitor, forwarded_client, read_body,
+    with_type,
 };
 use crate::api::Node;
 use crate::services::schemas::too_large;
@@ -47,6 +48,13 @@ impl Endpoint {
         let header = |name: &HeaderName| {
             head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
         };
+        let proxies = &node.config.monitoring.remote_console.trusted_proxies;
+        let forwarded = forwarded_client(proxies, visitor.remote, &head.headers)
+            .map_err(|error| RegistryCode::BadRequest.because(error.to_string()))?;
+        // The connection still decides whether passwords are safe, and its certificate still counts.
+        let is_encrypted = visitor.may_send_secrets(&node.config);
+        let forwarded = forwarded.map(|remote| Visitor { remote, is_encrypted, ..visitor.clone() });
+        let visitor = forwarded.as_ref().unwrap_or(visitor);
         let client = self.logins.authenticate(node, visitor, header(&AUTHORIZATION)).await;
         let client =
             client.map_err(|error| RegistryCode::Unauthorized.because(format!("Unauthorized: {error}")))?;

@@ -1,16 +1,19 @@
 //! Gives the SQS listeners the users, the permissions and the request handlers of this broker.
 
+use super::forwarded_client;
 use super::login::{Visitor, context, new_client};
 use super::user_connection::UserConnection;
 use crate::api::authorizer::Resource;
 use crate::api::{self, BrokerContext, Node};
+use common::audit::AuditedClient;
 use common::metrics::CONNECTIONS;
 use futures_util::future::BoxFuture;
-use host::acls::log_refusal;
+use host::acls::log_refused_action;
 use host::metadata_wait::catch_up;
+use hyper::HeaderMap;
 use kafka_protocol::messages::ApiKey;
 use metadata::Metadata;
-use metadata::change::Operation;
+use metadata::change::{AclResourceType, Operation};
 use sqs::{SqsBroker, SqsUser};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -70,6 +73,11 @@ impl SqsBroker for SqsHost {
         })
     }
 
+    fn client_address(&self, peer: SocketAddr, headers: &HeaderMap) -> Result<SocketAddr, String> {
+        let proxies = &self.node.config.monitoring.remote_console.trusted_proxies;
+        Ok(forwarded_client(proxies, peer, headers).map_err(|error| error.to_string())?.unwrap_or(peer))
+    }
+
     fn connect(&self, remote: SocketAddr, user: Option<&str>) -> Arc<dyn SqsUser> {
         Arc::new(UserConnection {
             node: self.node.clone(),
@@ -81,11 +89,21 @@ impl SqsBroker for SqsHost {
 
 impl SqsUser for UserConnection {
     fn permits_on_topic(&self, operation: Operation, topic: &str) -> bool {
-        permits(self, operation, Resource::Topic(topic))
+        permits(self, None, operation, Resource::Topic(topic))
     }
 
     fn permits_on_group(&self, operation: Operation, group: &str) -> bool {
-        permits(self, operation, Resource::Group(group))
+        permits(self, None, operation, Resource::Group(group))
+    }
+
+    fn permits_action(&self, action: &str, operation: Operation, kind: AclResourceType, name: &str) -> bool {
+        let resource =
+            if kind == AclResourceType::Group { Resource::Group(name) } else { Resource::Topic(name) };
+        permits(self, Some(action), operation, resource)
+    }
+
+    fn audited(&self) -> AuditedClient {
+        self.client.audited(Some(self.client_id))
     }
 
     fn may_see(&self, topic: &str) -> bool {
@@ -95,11 +113,16 @@ impl SqsUser for UserConnection {
     }
 }
 
-fn permits(user: &UserConnection, operation: Operation, resource: Resource<'_>) -> bool {
+fn permits(
+    user: &UserConnection,
+    action: Option<&str>,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> bool {
     let refusal = user.node.refusal(&user.node.metadata.peek(), &user.client, operation, resource);
     if let Some(verdict) = refusal {
-        let client = user.client.audited(Some(user.client_id));
-        log_refusal(client.into(), operation, resource.kind(), resource.name(), "Sqs", verdict);
+        let client = user.audited().into();
+        log_refused_action(client, operation, resource.kind(), resource.name(), ("Sqs", action), verdict);
     }
     refusal.is_none()
 }

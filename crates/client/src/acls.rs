@@ -5,17 +5,22 @@ use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use clap::ValueEnum;
 use common::sorting::SharedSort;
-use common::types::{ACTIVATED_ACL_TAG, AclHost};
+use common::types::{ACTIVATED_ACL_TAG, AclHost, ErrorCode};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use kafka_protocol::messages::{
+    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
+};
 use std::net::{IpAddr, Ipv6Addr};
-use transport::wire::text;
+use std::ops::{Deref, DerefMut};
+use transport::wire::{tagged, text};
 
 /// In filters.
 const ANY: i8 = 1;
 /// The first `metadata.version` at which Apache Kafka enforces CIDR ranges (KIP-1276).
 const KAFKA_RANGES_SINCE: i16 = 32;
+/// So many topic names stay within the size limit of [`tagged::PERMISSIONS`].
+const NAMES_PER_QUERY: usize = 4000;
 
 /// A kind of resource, and its number in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -29,6 +34,18 @@ pub enum AclTarget {
     TransactionalId = 5,
     DelegationToken = 6,
     User = 7,
+}
+
+impl AclTarget {
+    /// The error that a broker returns without a permission on this resource.
+    pub(super) fn denial(self, name: &str) -> ClientError {
+        let (subject, code) = match self {
+            AclTarget::Topic => (format!("topic {name}"), ErrorCode::TopicAuthorizationFailed),
+            AclTarget::Group => (format!("group {name}"), ErrorCode::GroupAuthorizationFailed),
+            _ => ("the cluster".to_owned(), ErrorCode::ClusterAuthorizationFailed),
+        };
+        ClientError::Refused { subject, code, why: code.to_string() }
+    }
 }
 
 /// An operation, and its number in the protocol.
@@ -79,7 +96,94 @@ impl Acl {
     }
 }
 
+/// A client within [`ClusterClient::optional`].
+pub struct OptionalRequests<'a> {
+    cluster: &'a mut ClusterClient,
+    was_optional: bool,
+}
+
+impl Deref for OptionalRequests<'_> {
+    type Target = ClusterClient;
+
+    fn deref(&self) -> &ClusterClient {
+        self.cluster
+    }
+}
+
+impl DerefMut for OptionalRequests<'_> {
+    fn deref_mut(&mut self) -> &mut ClusterClient {
+        self.cluster
+    }
+}
+
+impl Drop for OptionalRequests<'_> {
+    fn drop(&mut self) {
+        self.cluster.is_optional = self.was_optional;
+    }
+}
+
 impl ClusterClient {
+    /// For requests whose denial does not fail the user's command. They ask for their permission first, and fail with
+    /// the usual error without being sent, so that the audit log has no false alarm. A request that the command needs
+    /// must be sent, because its denial belongs in that log.
+    pub fn optional(&mut self) -> OptionalRequests<'_> {
+        self.optional_if(true)
+    }
+
+    pub fn optional_if(&mut self, is_optional: bool) -> OptionalRequests<'_> {
+        let was_optional = self.is_optional;
+        self.is_optional |= is_optional;
+        OptionalRequests { cluster: self, was_optional }
+    }
+
+    /// The names for which an optional request would be denied. Kafka and releases before 0.7.0 report none.
+    pub(super) async fn forbidden(
+        &mut self,
+        to: Destination,
+        (operation, target): (AclOperation, AclTarget),
+        names: &[String],
+    ) -> Result<Vec<String>, ClientError> {
+        let mut forbidden = vec![];
+        let asked = if self.is_optional { names } else { &[] };
+        for names in asked.chunks(NAMES_PER_QUERY) {
+            let query = serde_json::to_vec(&(operation as i8, target as i8, names)).unwrap_or_default();
+            let request = DescribeClusterRequest::default()
+                .with_unknown_tagged_field(tagged::PERMISSIONS, query.into());
+            let response = match Box::pin(self.call(to, i16::MAX, &request)).await {
+                Err(ClientError::Unsupported { .. }) => break,
+                response => response?,
+            };
+            let field = response.unknown_tagged_fields.get(&tagged::PERMISSIONS);
+            let Some(permitted) = field.and_then(|it| serde_json::from_slice::<Vec<bool>>(it).ok()) else {
+                break;
+            };
+            let denied = names.iter().zip(permitted).filter(|(_, is_permitted)| !is_permitted);
+            forbidden.extend(denied.map(|(name, _)| name.clone()));
+        }
+        Ok(forbidden)
+    }
+
+    /// Fails if an optional request for these topics or groups would be denied.
+    pub(super) async fn require(
+        &mut self,
+        operation: AclOperation,
+        target: AclTarget,
+        names: &[String],
+    ) -> Result<(), ClientError> {
+        let forbidden = self.forbidden(Destination::Any, (operation, target), names).await?;
+        forbidden.first().map_or(Ok(()), |name| Err(target.denial(name)))
+    }
+
+    /// Fails if an optional request that needs a permission on the cluster would be denied.
+    pub(super) async fn require_on_cluster(
+        &mut self,
+        to: Destination,
+        operation: AclOperation,
+    ) -> Result<(), ClientError> {
+        let forbidden = self.forbidden(to, (operation, AclTarget::Cluster), &[String::new()]).await?;
+        forbidden.first().map_or(Ok(()), |name| Err(AclTarget::Cluster.denial(name)))
+    }
+
     /// All ACLs, by resource.
     pub async fn acls(&mut self) -> Result<Vec<Acl>, ClientError> {
         Ok(self.describe_acls().await?.into_iter().map(|(acl, _)| acl).collect())

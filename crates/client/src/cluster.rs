@@ -1,5 +1,6 @@
 //! The brokers of a cluster, and its topics.
 
+use super::acls::{AclOperation, AclTarget};
 use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
@@ -82,6 +83,8 @@ pub struct ClusterClient {
     pub cluster_id: String,
     pub(super) fetch_order: FetchOrder,
     pub(super) turns: BTreeMap<NamedPartition, PartitionTurn>,
+    /// See [`ClusterClient::optional`].
+    pub(super) is_optional: bool,
 }
 
 impl ClusterClient {
@@ -139,6 +142,7 @@ impl ClusterClient {
             cluster_id: String::new(),
             fetch_order: FetchOrder::default(),
             turns: BTreeMap::new(),
+            is_optional: false,
         };
         client.update(&metadata);
         let own =
@@ -344,6 +348,7 @@ impl ClusterClient {
         let wanted = |name: &String| {
             MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(name.clone()))))
         };
+        self.require(AclOperation::Describe, AclTarget::Topic, names).await?;
         let mut topics = self.describe(Some(names.iter().map(wanted).collect())).await?;
         let mut in_order = vec![];
         for name in names {

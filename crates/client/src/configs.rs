@@ -1,8 +1,10 @@
 //! The settings of topics, brokers, groups and metrics subscriptions.
 
+use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use clap::ValueEnum;
+use common::btree::btree_set;
 use config::ListChange;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -96,6 +98,7 @@ impl ValueSource {
 impl ClusterClient {
     /// The groups, or the subscriptions to metrics of clients, that have settings.
     pub async fn configured(&mut self, owner: ConfigOwner) -> Result<Vec<String>, ClientError> {
+        self.require_on_cluster(Destination::Any, AclOperation::DescribeConfigs).await?;
         let request = ListConfigResourcesRequest::default().with_resource_types(vec![owner as i8]);
         let response = self.call(Destination::Any, i16::MAX, &request).await?;
         ClientError::check("the settings", response.error_code, None)?;
@@ -106,7 +109,7 @@ impl ClusterClient {
 
     /// The groups that have this dead-letter topic.
     pub async fn dead_letter_writers(&mut self, topic: &str) -> Vec<String> {
-        let configured = self.configured(ConfigOwner::Group).await.unwrap_or_default();
+        let configured = self.optional().configured(ConfigOwner::Group).await.unwrap_or_default();
         self.groups_with_setting(&configured, config::DEAD_LETTER_TOPIC, topic).await
     }
 
@@ -114,7 +117,7 @@ impl ClusterClient {
     pub async fn groups_with_setting(&mut self, groups: &[String], key: &str, value: &str) -> Vec<String> {
         let is_wanted =
             |config: &DescribedConfig| config.name == key && config.value.as_deref() == Some(value);
-        let described = self.each_config(ConfigOwner::Group, groups).await.unwrap_or_default();
+        let described = self.optional().each_config(ConfigOwner::Group, groups).await.unwrap_or_default();
         let found = described.into_iter().filter(|(_, configs)| configs.iter().flatten().any(is_wanted));
         found.map(|(group, _)| group).collect()
     }
@@ -128,13 +131,23 @@ impl ClusterClient {
         self.each_config(owner, names).await?.into_iter().map(|(name, found)| Ok((name, found?))).collect()
     }
 
-    /// Likewise, with a result for each resource.
+    /// Likewise, with a result for each resource. Those that an optional request has omitted come first.
     pub async fn each_config(
         &mut self,
         owner: ConfigOwner,
         names: &[String],
     ) -> Result<Vec<(String, Result<Vec<DescribedConfig>, ClientError>)>, ClientError> {
-        let mut described = vec![];
+        let target = match owner {
+            ConfigOwner::Topic => AclTarget::Topic,
+            ConfigOwner::Group => AclTarget::Group,
+            _ => AclTarget::Cluster,
+        };
+        let forbidden =
+            self.forbidden(Destination::Any, (AclOperation::DescribeConfigs, target), names).await?;
+        let mut described =
+            Vec::from_iter(forbidden.iter().map(|name| (name.clone(), Err(target.denial(name)))));
+        let forbidden = btree_set(&forbidden);
+        let names = Vec::from_iter(names.iter().filter(|name| !forbidden.contains(name)));
         for names in match owner {
             // Each broker knows only its own settings.
             ConfigOwner::Node | ConfigOwner::Loggers => names.chunks(1),
@@ -149,7 +162,7 @@ impl ClusterClient {
             let resources = names.iter().map(|name| {
                 DescribeConfigsResource::default()
                     .with_resource_type(owner as i8)
-                    .with_resource_name(text(name))
+                    .with_resource_name(text(*name))
                     .with_configuration_keys(None)
             });
             let request = DescribeConfigsRequest::default()

@@ -1,5 +1,6 @@
 //! Consumer groups: members, committed offsets, and changes of them.
 
+use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
@@ -175,6 +176,7 @@ impl ClusterClient {
     }
 
     pub(super) async fn coordinator_id(&mut self, group: &str) -> Result<i32, ClientError> {
+        self.require(AclOperation::Describe, AclTarget::Group, &[group.to_owned()]).await?;
         let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_owned()));
         let response = self.call(Destination::Any, FIND_COORDINATOR, &request).await?;
         ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;

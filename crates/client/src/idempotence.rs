@@ -21,9 +21,20 @@ impl ClusterClient {
         leader: &mut i32,
         batch: Bytes,
     ) -> Result<i64, ClientError> {
+        self.append_tagged_once(place, leader, batch, None).await
+    }
+
+    /// `tag` is that of an empty field of the partition in the request.
+    pub async fn append_tagged_once(
+        &mut self,
+        place: &NamedPartition,
+        leader: &mut i32,
+        batch: Bytes,
+        tag: Option<i32>,
+    ) -> Result<i64, ClientError> {
         let begun = Instant::now();
         loop {
-            match self.produce(place, *leader, batch.clone()).await {
+            match self.produce_tagged(place, *leader, batch.clone(), tag).await {
                 Err(error) if can_pass(&error) && begun.elapsed() < MAX_OUTAGE => {
                     sleep(RETRY_INTERVAL).await;
                     *leader = self.leader(place).await.unwrap_or(*leader);

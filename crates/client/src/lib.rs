@@ -46,7 +46,7 @@ pub mod topics;
 mod traffic;
 mod users;
 
-pub use acls::{Acl, AclOperation, AclTarget};
+pub use acls::{Acl, AclOperation, AclTarget, OptionalRequests};
 pub use cluster::{ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, Destination};
 pub use common::types::NamedPartition;
 pub use configs::{ConfigOwner, DescribedConfig, ValueSource};

@@ -1,5 +1,6 @@
 //! Moves of partitions between brokers.
 
+use super::acls::AclOperation;
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
@@ -131,6 +132,7 @@ impl ClusterClient {
 
     /// The partitions that are being moved.
     pub async fn moving(&mut self) -> Result<BTreeMap<NamedPartition, OngoingMove>, ClientError> {
+        self.require_on_cluster(Destination::Controller, AclOperation::Describe).await?;
         let request =
             ListPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(None);
         let response = self.call(Destination::Controller, i16::MAX, &request).await?;
@@ -152,7 +154,7 @@ impl ClusterClient {
 
     /// For callers that must also work without a controller, and without the Describe permission on the cluster.
     pub async fn visible_moves(&mut self) -> BTreeMap<NamedPartition, OngoingMove> {
-        tokio::time::timeout(OPTIONAL_TIMEOUT, self.moving())
+        tokio::time::timeout(OPTIONAL_TIMEOUT, self.optional().moving())
             .await
             .ok()
             .and_then(Result::ok)
@@ -161,6 +163,7 @@ impl ClusterClient {
 
     /// The log directories of a broker with their replicas.
     pub async fn log_dirs(&mut self, broker: i32) -> Result<Vec<DescribedLogDir>, ClientError> {
+        self.require_on_cluster(Destination::Broker(broker), AclOperation::Describe).await?;
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let response = self.call(Destination::Broker(broker), i16::MAX, &request).await?;
         ClientError::check(&format!("broker {broker}"), response.error_code, None)?;

@@ -1,5 +1,6 @@
 //! Drave's private calls for checks of stored data, backups, the balancer, mirrors and the schema registry.
 
+use super::acls::AclOperation;
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use bytes::Bytes;
@@ -123,6 +124,9 @@ impl ClusterClient {
 
     /// The parts of the report that every broker knows. Empty without the permission, and for Kafka.
     pub async fn stored_balancer_state(&mut self) -> BalancerReport {
+        if self.optional().require_on_cluster(Destination::Any, AclOperation::Describe).await.is_err() {
+            return BalancerReport::default();
+        }
         let request =
             DescribeClusterRequest::default().with_unknown_tagged_field(tagged::BALANCER, "null".into());
         let response = self.call(Destination::Any, i16::MAX, &request).await.unwrap_or_default();
@@ -137,6 +141,7 @@ impl ClusterClient {
             MirrorRequest::Change { order, .. } => matches!(**order, Create(_) | Promote(_) | Rejoin(_)),
             request => matches!(request, MirrorRequest::Verify(_)),
         };
+        self.require_on_cluster(Destination::Any, AclOperation::Describe).await?;
         let field = serde_json::to_vec(request).unwrap_or_default();
         self.ask_lowest_broker(tagged::MIRROR, field, compares.then_some(COMPARISON_TIMEOUT)).await
     }

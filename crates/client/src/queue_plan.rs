@@ -214,7 +214,7 @@ async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Resul
 
 /// In doubt it has, so that the group keeps its behaviour.
 async fn has_started(cluster: &mut ClusterClient, group: &str) -> bool {
-    cluster.share_group(group).await.map_or(true, |found| found.is_some())
+    cluster.optional().share_group(group).await.map_or(true, |found| found.is_some())
 }
 
 async fn shared_dead_letters(

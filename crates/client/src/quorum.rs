@@ -1,5 +1,6 @@
 //! The voters of the metadata log.
 
+use super::acls::AclOperation;
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use kafka_protocol::messages::add_raft_voter_request::Listener;
@@ -41,6 +42,7 @@ pub type ControllerListener = (String, String, u16);
 
 impl ClusterClient {
     pub async fn quorum(&mut self) -> Result<DescribedQuorum, ClientError> {
+        self.require_on_cluster(Destination::Any, AclOperation::Describe).await?;
         let topic = TopicData::default()
             .with_topic_name(TopicName(text(METADATA_TOPIC)))
             .with_partitions(vec![PartitionData::default()]);

@@ -1,5 +1,6 @@
 //! Reads and writes records.
 
+use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ATTEMPT_INTERVAL, REPAIR_ATTEMPTS};
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
@@ -190,6 +191,10 @@ impl ClusterClient {
         wait: Duration,
         committed: bool,
     ) -> Result<FetchResponse, ClientError> {
+        if self.is_optional {
+            let topics = Vec::from_iter(positions.keys().map(|(topic, _)| topic.clone()));
+            self.require(AclOperation::Read, AclTarget::Topic, &topics).await?;
+        }
         let mut wanted = Vec::from_iter(positions);
         wanted.sort_by_cached_key(|(place, _)| self.turns.get(*place).copied().unwrap_or_default());
         let partition = |(place, offset): &(&NamedPartition, &i64)| {
@@ -250,11 +255,22 @@ impl ClusterClient {
         leader: i32,
         batch: Bytes,
     ) -> Result<i64, ClientError> {
-        match self.append(to, leader, batch.clone()).await {
+        self.produce_tagged(to, leader, batch, None).await
+    }
+
+    /// `tag` is that of an empty field of the partition.
+    pub(super) async fn produce_tagged(
+        &mut self,
+        to: &NamedPartition,
+        leader: i32,
+        batch: Bytes,
+        tag: Option<i32>,
+    ) -> Result<i64, ClientError> {
+        match self.append(to, leader, batch.clone(), tag).await {
             Err(error) if error.is_transient() => {
                 self.retry(async |client| {
                     let current = client.with_current_leaders(&[(to.clone(), leader)]).await?;
-                    client.append(to, current[0].1, batch.clone()).await
+                    client.append(to, current[0].1, batch.clone(), tag).await
                 })
                 .await
             }
@@ -262,9 +278,16 @@ impl ClusterClient {
         }
     }
 
-    async fn append(&mut self, to: &NamedPartition, leader: i32, batch: Bytes) -> Result<i64, ClientError> {
+    async fn append(
+        &mut self,
+        to: &NamedPartition,
+        leader: i32,
+        batch: Bytes,
+        tag: Option<i32>,
+    ) -> Result<i64, ClientError> {
         let (topic, partition) = to;
-        let data = PartitionProduceData::default().with_index(*partition).with_records(Some(batch));
+        let mut data = PartitionProduceData::default().with_index(*partition).with_records(Some(batch));
+        data.unknown_tagged_fields.extend(tag.map(|tag| (tag, Bytes::new())));
         let name = TopicName(StrBytes::from_string(topic.clone()));
         let data = TopicProduceData::default().with_name(name).with_partition_data(vec![data]);
         let request = ProduceRequest::default()

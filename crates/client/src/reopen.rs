@@ -1,5 +1,6 @@
 //! Returns or discards records that a share group has given up. Only brokers of Drave can do this.
 
+use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{id, subject};
@@ -130,6 +131,8 @@ impl ClusterClient {
         topic: Uuid,
         place: &NamedPartition,
     ) -> Result<Option<GivenUpList>, ClientError> {
+        self.require(AclOperation::Read, AclTarget::Group, &[group.to_owned()]).await?;
+        self.require(AclOperation::Read, AclTarget::Topic, std::slice::from_ref(&place.0)).await?;
         self.retry(async |client| {
             let leader = client.leader(place).await?;
             client.list_at(leader, group, topic, place).await

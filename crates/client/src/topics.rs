@@ -1,6 +1,6 @@
 //! Creates and deletes topics.
 
-use crate::{ClientError, ClusterClient, Destination, ItemOutcomes};
+use crate::{AclOperation, AclTarget, ClientError, ClusterClient, Destination, ItemOutcomes};
 use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -56,6 +56,7 @@ pub async fn delete(
     topics: &[String],
     is_final: bool,
 ) -> Result<(), ClientError> {
+    cluster.require(AclOperation::Delete, AclTarget::Topic, topics).await?;
     let names = topics.iter().map(|topic| name(topic)).collect();
     let mut request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(TIMEOUT_MS);
     if is_final {

@@ -1,5 +1,6 @@
 //! The traffic of the clients of a broker, and its reports.
 
+use super::acls::AclOperation;
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use bytes::Bytes;
@@ -47,6 +48,7 @@ impl ClusterClient {
 
     /// A report of a broker by its name. `None` if it does not have it, such as Kafka's.
     pub async fn report(&mut self, broker: i32, name: &'static str) -> Result<Option<String>, ClientError> {
+        self.require_on_cluster(Destination::Broker(broker), AclOperation::Describe).await?;
         let request =
             DescribeClusterRequest::default().with_unknown_tagged_field(tagged::REPORT, name.into());
         let response = self.call(Destination::Broker(broker), i16::MAX, &request).await?;

@@ -53,13 +53,21 @@ pub struct Denial<'a> {
 impl Denial<'_> {
     /// Writes the line that collectors of Kafka's authorizer log expect, and the audit event.
     pub fn log(self) {
+        self.log_within(None);
+    }
+
+    /// `named` is the user's action, if the name of the request stands for several.
+    fn log_within(self, named: Option<&str>) {
         let Denial { client, request, operation, resource, action, why } = self;
         let (principal, host) = (client.principal.as_deref().unwrap_or_default(), &client.address);
         tracing::info!(
             name: common::USER_ACTION, target: "authorizer",
             "{principal} is denied {action} from {host}, request {request}: {why}"
         );
-        let (request, details) = (request.to_owned().into(), json!({ "operation": operation }));
+        let (request, mut details) = (request.to_owned().into(), json!({ "operation": operation }));
+        if let Some(named) = named {
+            details["action"] = named.into();
+        }
         AuditEvent { kind: AuditKind::Denied, client, request, resource: Some(resource), details }
             .record(&AuditOutcome::failure(why));
     }
@@ -80,10 +88,22 @@ pub fn log_refusal(
     request: &str,
     verdict: AclVerdict,
 ) {
+    log_refused_action(client, operation, kind, name, (request, None), verdict);
+}
+
+/// Like [`log_refusal`], for a request that stands for several actions, as `Sqs` does.
+pub fn log_refused_action(
+    client: Arc<AuditedClient>,
+    operation: Operation,
+    kind: AclResourceType,
+    name: &str,
+    (request, named): (&str, Option<&str>),
+    verdict: AclVerdict,
+) {
     let why = if verdict == AclVerdict::Denied { "an ACL denies it" } else { "no ACL allows it" };
     let (operation, resource) = (&format!("{operation:?}"), format!("{kind:?}:{name}"));
     let action = format_args!("{operation} on {kind:?}:LITERAL:{name}");
-    Denial { client, request, operation, resource, action, why }.log();
+    Denial { client, request, operation, resource, action, why }.log_within(named);
 }
 
 /// Keeps the retries of background work from flooding the log with the same denial.

@@ -44,6 +44,7 @@ use super::server::{ConnectionContext, RequestHandler};
 use super::stream::{SocketOutput, receive_requests};
 use super::surplus::ConnectionClass;
 use super::time_slice;
+use common::audit::HeldLogin;
 use common::metrics::CountedConnection;
 use common::quota::ClientPace;
 use transport::messages;
@@ -77,7 +78,7 @@ pub(super) fn run(
     service: Arc<dyn RequestHandler>,
     shared: Arc<ConnectionContext>,
 ) -> impl Future<Output = ()> {
-    let opening = Box::pin(open::open(accepted, shared));
+    let opening = Box::pin(open::open(accepted, service.clone(), shared));
     async move {
         let Some(mut opened) = opening.await else { return };
         let peer = opened.connection.peer.clone();
@@ -143,6 +144,8 @@ struct Connection {
     listener: ListenerTerms,
     /// Set until the client has identified itself.
     pending_login: Option<PendingLogin>,
+    /// Set until the first request of a client that may act as a node. An administrator can have the same principal.
+    held_login: Option<HeldLogin>,
     /// Set by a request that turns the connection into a stream.
     stream_handler: Option<Box<dyn StreamHandler>>,
     peer: Arc<ClientInfo>,
@@ -208,8 +211,9 @@ impl Connection {
     }
 
     /// Lifts the limits for clients that have not identified themselves.
-    fn admit(&mut self, reader: &mut FrameReader) {
+    fn admit(&mut self, reader: &mut FrameReader, service: &dyn RequestHandler) {
         self.pending_login = None;
+        self.held_login = self.peer.take_login().filter(|_| service.is_node(&self.peer));
         let is_node = self.listener.is_node(&self.peer);
         reader.admit(self.shared.settings.max_request_bytes, is_node);
     }
@@ -234,7 +238,7 @@ impl Connection {
             self.finish_request(frame, charge, output, service).await?;
             if self.pending_login.is_some() && self.peer.is_identified() {
                 self.idle = IdleTimer::new(self.shared.settings.max_idle);
-                self.admit(source.reader);
+                self.admit(source.reader, service);
             }
         }
         self.replies.count_produced(produced, self.idle.last_active);
@@ -251,6 +255,10 @@ impl Connection {
         let addressee = NodeIdentity::in_request(&bytes);
         let deadline = addressee.as_ref().and_then(|_| deadline::in_request(&bytes));
         let frame = self.read_group(reader, bytes)?;
+        if self.held_login.is_some() {
+            let is_node = addressee.is_some() || PEER_KEYS.contains(&frame.header.api_key);
+            self.held_login.take().filter(|_| is_node).into_iter().for_each(HeldLogin::record_once);
+        }
         self.class.check(&self.peer, &frame.header, service)?;
         if let Some(addressee) = addressee
             && self.peer.is_identified()

@@ -110,6 +110,12 @@ impl SetAsideRecord {
         format!("{ASIDE_PREFIX}{}:{}", self.at.due, self.at.offset).into_bytes()
     }
 
+    /// The due time and offset in a [`SetAsideRecord::stored_key`].
+    pub fn place_in_key(key: &[u8]) -> Option<DueRecord> {
+        let (due, offset) = std::str::from_utf8(key).ok()?.strip_prefix(ASIDE_PREFIX)?.split_once(':')?;
+        Some(DueRecord { due: due.parse().ok()?, offset: offset.parse().ok()? })
+    }
+
     pub fn into_stored(mut self) -> PendingRecord {
         let key = self.record.key.replace(self.stored_key());
         let added = [(ASIDE_REASON.to_vec(), Some(self.reason.into_bytes())), (ASIDE_KEY.to_vec(), key)];
@@ -125,6 +131,5 @@ pub(super) fn aside_fields<'a>(due: i64, stored: &RecordContent<'a>) -> Option<A
     let (NEVER, &[(ASIDE_REASON, Some(reason)), (ASIDE_KEY, key), ..]) = (due, &stored.headers[..]) else {
         return None;
     };
-    let (due, offset) = std::str::from_utf8(stored.key?).ok()?.strip_prefix(ASIDE_PREFIX)?.split_once(':')?;
-    Some((DueRecord { due: due.parse().ok()?, offset: offset.parse().ok()? }, reason, key))
+    Some((SetAsideRecord::place_in_key(stored.key?)?, reason, key))
 }

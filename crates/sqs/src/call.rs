@@ -4,15 +4,16 @@ use crate::caller::SqsCaller;
 use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::host::{SqsBroker, SqsUser};
 use crate::producer::SqsProducers;
-use crate::queue::{ACCOUNT, SqsQueue};
-use crate::request::{SqsRequest, required};
+use crate::queue::{ACCOUNT, SqsQueue, name_in_url};
+use crate::request::{SqsAction, SqsRequest, required};
 use client::{ClientError, ClusterClient};
 use common::seam;
 use common::types::ErrorCode;
 use metadata::MetadataImage;
-use metadata::change::Operation;
+use metadata::change::{AclResourceType, Operation};
 use serde::Serialize;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -29,6 +30,9 @@ pub type SqsReply = SqsResult<Vec<u8>>;
 pub struct SqsCall<'a> {
     pub broker: &'a dyn SqsBroker,
     pub caller: Arc<SqsCaller>,
+    pub action: SqsAction,
+    /// The audit log has an event for a permission that this broker has found missing.
+    pub has_logged_denial: AtomicBool,
     /// The scheme and the host that the client has used.
     pub endpoint: (&'static str, &'a str),
     pub begun: Instant,
@@ -53,10 +57,8 @@ impl SqsCall<'_> {
         format!("{}://{}/{ACCOUNT}/{queue}", self.endpoint.0, self.endpoint.1)
     }
 
-    /// The queue in the last segment of `QueueUrl`.
     pub async fn queue(&self, request: &SqsRequest) -> SqsResult<SqsQueue> {
-        let url = required("QueueUrl", &request.queue_url)?;
-        self.queue_named(url.trim_end_matches('/').rsplit('/').next().unwrap_or_default()).await
+        self.queue_named(name_in_url(required("QueueUrl", &request.queue_url)?)).await
     }
 
     pub async fn queue_named(&self, name: &str) -> SqsResult<SqsQueue> {
@@ -74,8 +76,16 @@ impl SqsCall<'_> {
         if self.broker.catch_up().await { Ok(()) } else { Err(SqsCode::ServiceUnavailable.because(why)) }
     }
 
+    fn permits(&self, operation: Operation, kind: AclResourceType, name: &str) -> bool {
+        let is_permitted = self.user().permits_action(self.action.name(), operation, kind, name);
+        if !is_permitted {
+            self.has_logged_denial.store(true, Ordering::Relaxed);
+        }
+        is_permitted
+    }
+
     pub fn require_on_topic(&self, operation: Operation, topic: &str) -> SqsResult<()> {
-        if self.user().permits_on_topic(operation, topic) {
+        if self.permits(operation, AclResourceType::Topic, topic) {
             Ok(())
         } else {
             Err(denied(operation, "topic", topic))
@@ -83,7 +93,7 @@ impl SqsCall<'_> {
     }
 
     pub fn require_on_group(&self, operation: Operation, group: &str) -> SqsResult<()> {
-        if self.user().permits_on_group(operation, group) {
+        if self.permits(operation, AclResourceType::Group, group) {
             Ok(())
         } else {
             Err(denied(operation, "group", group))

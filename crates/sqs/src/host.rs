@@ -1,9 +1,11 @@
 //! The broker, as this package needs it.
 
 use client::HostBroker;
+use common::audit::AuditedClient;
 use futures_util::future::BoxFuture;
+use hyper::HeaderMap;
 use metadata::Metadata;
-use metadata::change::Operation;
+use metadata::change::{AclResourceType, Operation};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -24,6 +26,11 @@ pub trait SqsBroker: Send + Sync {
         failure: Option<&str>,
     ) -> BoxFuture<'_, ()>;
 
+    /// The address of the client, which is not that of `peer` behind a trusted proxy. The error is a message.
+    fn client_address(&self, peer: SocketAddr, _headers: &HeaderMap) -> Result<SocketAddr, String> {
+        Ok(peer)
+    }
+
     /// A client with the permissions of this user, or of `ANONYMOUS`.
     fn connect(&self, remote: SocketAddr, user: Option<&str>) -> Arc<dyn SqsUser>;
 }
@@ -32,6 +39,19 @@ pub trait SqsUser: HostBroker {
     /// A denial is logged.
     fn permits_on_topic(&self, operation: Operation, topic: &str) -> bool;
     fn permits_on_group(&self, operation: Operation, group: &str) -> bool;
+
+    /// Like the two methods above. The event of a denial names the action.
+    fn permits_action(&self, _action: &str, operation: Operation, kind: AclResourceType, name: &str) -> bool {
+        match kind {
+            AclResourceType::Group => self.permits_on_group(operation, name),
+            _ => self.permits_on_topic(operation, name),
+        }
+    }
+
+    /// The user as the audit log names it.
+    fn audited(&self) -> AuditedClient {
+        AuditedClient::default()
+    }
 
     /// Whether a list may include the topic.
     fn may_see(&self, topic: &str) -> bool;

@@ -14,6 +14,7 @@
 
 mod acknowledge;
 mod attributes;
+mod audit;
 mod batch;
 mod call;
 mod caller;

@@ -344,6 +344,7 @@ async fn delete_empty_dead_letters(
     if removal.unused_dead_letters().is_empty() {
         return Ok(());
     }
+    let cluster = &mut *cluster.optional();
     // Asking the groups of all other queues would make each deletion as slow as there are queues.
     let of_queues = btree_set(inventory.topics.keys().flat_map(|topic| inventory.groups_of(topic)));
     removal.keep_read_topics(cluster, |group| of_queues.contains(group)).await?;

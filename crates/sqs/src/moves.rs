@@ -190,7 +190,7 @@ fn admit(call: &SqsCall<'_>, source: &SqsQueue, destination: Option<&str>) -> Sq
             invalid(format!("no RedrivePolicy names queue {}: specify a DestinationArn", source.name()))
         }
         // The user may not be allowed to learn their names.
-        None if !origins.iter().all(|name| call.user().permits_on_topic(Operation::Write, name)) => {
+        None if !origins.iter().all(|name| call.require_on_topic(Operation::Write, name).is_ok()) => {
             Err(SqsCode::AccessDenied.because(format!(
                 "this action requires the Write permission on each queue whose RedrivePolicy names queue {}",
                 source.name()

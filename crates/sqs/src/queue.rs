@@ -106,6 +106,10 @@ pub fn arn_of(queue: &str) -> String {
     format!("arn:aws:sqs:us-east-1:{ACCOUNT}:{queue}")
 }
 
+pub fn name_in_url(url: &str) -> &str {
+    url.trim_end_matches('/').rsplit('/').next().unwrap_or_default()
+}
+
 /// The name of the queue in an ARN of any region and account.
 pub fn name_in(arn: &str) -> Option<&str> {
     match Vec::from_iter(arn.splitn(7, ':'))[..] {

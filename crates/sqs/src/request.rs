@@ -58,6 +58,26 @@ impl SqsAction {
         })
     }
 
+    pub fn name(self) -> &'static str {
+        ACTIONS[self as usize].1
+    }
+
+    /// Whether the action is administrative. The others send, receive or describe.
+    pub fn is_change(self) -> bool {
+        use SqsAction::*;
+        matches!(
+            self,
+            CancelMessageMoveTask
+                | CreateQueue
+                | DeleteQueue
+                | PurgeQueue
+                | SetQueueAttributes
+                | StartMessageMoveTask
+                | TagQueue
+                | UntagQueue
+        )
+    }
+
     pub fn has_messages(self) -> bool {
         matches!(self, SqsAction::SendMessage | SqsAction::SendMessageBatch)
     }

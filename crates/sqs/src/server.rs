@@ -11,7 +11,7 @@ use crate::recent::RecentValues;
 use crate::request::{self, SqsAction, SqsRequest, required};
 use crate::signature::{RequestSignature, header};
 use crate::watch::QueueWatch;
-use crate::{attributes, batch, manage, message, metrics, moves, receive, send, tags};
+use crate::{attributes, audit, batch, manage, message, metrics, moves, receive, send, tags};
 use bytes::Bytes;
 use common::seam::Clock;
 use common::types::Uuid;
@@ -29,7 +29,7 @@ use metadata::features;
 use net::budget::{Charge, MemoryBudget};
 use net::{ForeignConnection, ForeignProtocol};
 use serde_json::json;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::slice;
 use std::sync::Arc;
@@ -88,8 +88,8 @@ pub struct SqsServer {
 struct Connection<'a> {
     server: &'a SqsServer,
     socket: &'a ForeignConnection,
-    /// The user of the last request. Only a new one is a login in the audit log.
-    last_user: Mutex<String>,
+    /// The user and the address of the last request. Only new ones are a login in the audit log.
+    last_user: Mutex<Option<(String, SocketAddr)>>,
     polled: Mutex<PolledQueues>,
 }
 
@@ -185,7 +185,7 @@ impl Connection<'_> {
     }
 
     async fn answer(&self, head: &Parts, action: SqsResult<SqsAction>, body: Incoming) -> SqsReply {
-        let (server, remote, mut charge) = (self.server, self.socket.remote, Charge::default());
+        let (server, mut charge) = (self.server, Charge::default());
         let limit =
             if action.as_ref().is_ok_and(|it| it.has_messages()) { MAX_BODY_BYTES } else { SMALL_BODY_BYTES };
         let body = timeout(BODY_TIMEOUT, server.read_body(body, limit, &mut charge)).await;
@@ -194,7 +194,9 @@ impl Connection<'_> {
         let broker = timeout(START_TIMEOUT, server.serving_broker())
             .await
             .map_err(|_| SqsCode::ServiceUnavailable.because(why))?;
-        let user = self.identify(&*broker, head, &body).await?;
+        let remote = broker.client_address(self.socket.remote, &head.headers);
+        let remote = remote.map_err(|why| SqsCode::InvalidParameterValue.because(why))?;
+        let user = self.identify(&*broker, remote, head, &body).await?;
         self.socket.request_admitted(ACTION_TIMEOUT);
         if !features::has_format_6(&broker.metadata().peek()) {
             return Err(SqsCode::UnsupportedOperation.because(features::format_6_needs("SQS requests")));
@@ -208,20 +210,24 @@ impl Connection<'_> {
         let call = SqsCall {
             broker: &*broker,
             caller: server.callers.get_or((user.map(str::to_owned), remote.ip()), new_caller),
+            action,
+            has_logged_denial: false.into(),
             endpoint: (scheme, header(head, "host")),
             begun: Instant::now(),
             admin_turns: &server.admin_turns,
             producers: &server.producers,
         };
-        timeout(ACTION_TIMEOUT, self.perform(&call, user, action, &request))
-            .await
-            .unwrap_or_else(|_| Err(timed_out()))
+        let reply = timeout(ACTION_TIMEOUT, self.perform(&call, user, action, &request)).await;
+        let reply = reply.unwrap_or_else(|_| Err(timed_out()));
+        audit::record(&call, &request, &reply);
+        reply
     }
 
     /// The user who has signed the request. `None` in a cluster without logins.
     async fn identify<'a>(
         &self,
         broker: &dyn SqsBroker,
+        remote: SocketAddr,
         head: &'a Parts,
         body: &[u8],
     ) -> SqsResult<Option<&'a str>> {
@@ -233,9 +239,14 @@ impl Connection<'_> {
         let outcome =
             signature.and_then(|it| it.verify(broker.secret(it.user).as_deref(), body, Clock::wall()));
         let failure = outcome.as_ref().err().map(|error| error.message.as_str());
-        if failure.is_some() || user != Some(&self.last_user.lock()) {
-            *self.last_user.lock() = user.filter(|_| failure.is_none()).unwrap_or_default().to_owned();
-            broker.record_login(self.socket.remote, user, failure).await;
+        let is_known = self
+            .last_user
+            .lock()
+            .as_ref()
+            .is_some_and(|(last, at)| user == Some(last.as_str()) && *at == remote);
+        if failure.is_some() || !is_known {
+            *self.last_user.lock() = user.filter(|_| failure.is_none()).map(|user| (user.to_owned(), remote));
+            broker.record_login(remote, user, failure).await;
         }
         outcome.map(|()| user)
     }

@@ -1,13 +1,14 @@
 //! The private call for leases, in the messages of [`transport::wire::leases`].
 
 use super::led_replica;
-use crate::api::audit::record_private_read;
+use crate::api::audit::{private_change, record_private_read};
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
 use crate::api::fetch::session::TopicKey;
 use crate::api::local_topic::LocalTopic;
 use crate::api::private_calls::{CallError, CallResult};
 use bytes::Bytes;
+use common::audit::AuditOutcome;
 use common::metrics::REQUESTS;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
@@ -15,6 +16,7 @@ use host::private_call::WithBatches;
 use metadata::change::Operation;
 use metadata::features;
 use replication::partition::replica::Replica;
+use serde_json::json;
 use share::AcquireMode;
 use share::leader::{
     DeliveredBatches, DeliveredRecords, FetchRoom, LeasedPartition, ShareLog, ShareSession, WriteOutcome,
@@ -74,6 +76,9 @@ pub(in crate::api) async fn serve(
                 .for_each(|it| add_counts(&mut response, it.and_then(|it| it.counts())));
         }
         LeaseAction::Purge => {
+            let topic = cx.image().topics.by_id(request.topic).map(|topic| topic.name.clone());
+            let details = json!({ "action": "purge", "topic": topic, "partitions": request.partitions });
+            let change = private_change(cx, "Sqs", Resource::Group(group).to_string(), details).begin();
             for partition in open(cx, group, replicas).await {
                 let purged = async {
                     let partition = partition?;
@@ -81,6 +86,7 @@ pub(in crate::api) async fn serve(
                 };
                 response.errors.push(code_of(purged.await));
             }
+            change.finish(&AuditOutcome::of_codes(response.errors.iter().copied()));
         }
         LeaseAction::CountScheduled => {
             for replica in replicas {

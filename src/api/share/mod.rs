@@ -143,6 +143,19 @@ fn begin_redrive(cx: &Context, group: &str, replica: &Replica, request: &Redrive
     Some(private_change(cx, "Redrive", Resource::Group(group).to_string(), details).begin())
 }
 
+/// The offsets of a request say nothing about its effect: only some of them may have failed records.
+fn finish_redrive(mut change: PendingChange, outcome: &AcknowledgeOutcome) {
+    let Ok(Some(RedriveReply::Counts(counts))) = outcome else {
+        return change.finish(&AuditOutcome::of_result(outcome));
+    };
+    change.add_detail("records", counts.changed);
+    change.finish(&match (counts.changed, counts.deleted) {
+        (0, _) => AuditOutcome::failure("no record at these offsets awaits a redrive"),
+        (_, 0) => AuditOutcome::Success,
+        _ => AuditOutcome::Partial(Some("some of the records no longer exist".into())),
+    });
+}
+
 impl StagedAcknowledgements {
     fn stage(
         cx: &Context,
@@ -189,7 +202,7 @@ impl StagedAcknowledgements {
                 Err(code) => Err(code),
             };
             if let Some(change) = self.redrives.remove(&at) {
-                change.finish(&AuditOutcome::of_result(&outcome));
+                finish_redrive(change, &outcome);
             }
             outcomes.push((at, outcome));
         }

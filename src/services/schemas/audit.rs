@@ -7,6 +7,21 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 const REQUEST: &str = "SchemaRegistry";
+/// The fields of the requests that change a configuration or a mode.
+const SETTINGS: [&str; 12] = [
+    "alias",
+    "compatibility",
+    "compatibilityGroup",
+    "compatibilityLevel",
+    "compatibilityPolicy",
+    "defaultMetadata",
+    "defaultRuleSet",
+    "mode",
+    "normalize",
+    "overrideMetadata",
+    "overrideRuleSet",
+    "validateFields",
+];
 
 fn resource(request: &RegistryRequest) -> String {
     request.subject().map_or_else(|| "Registry:global".into(), |subject| format!("Subject:{subject}"))
@@ -22,7 +37,7 @@ pub(super) fn log_denial(client: Arc<AuditedClient>, request: &RegistryRequest, 
     Denial { client, request: REQUEST, operation, resource: resource(request), action, why }.log();
 }
 
-/// Records a change around `work`. Schemas and their rules can contain secrets, so the event has only the schema's id.
+/// Records a change around `work`. Schemas and their rules can contain secrets, so the event omits them.
 pub(super) async fn record_change(
     client: &Arc<AuditedClient>,
     request: &RegistryRequest,
@@ -30,10 +45,12 @@ pub(super) async fn record_change(
 ) -> Result<RegistryResponse, RegistryError> {
     let mut details = json!({ "method": request.method, "path": request.target });
     let body: Value = serde_json::from_str(&request.body).unwrap_or_default();
-    for (name, value) in
-        ["compatibility", "mode", "alias"].iter().filter_map(|name| Some((name, body[name].as_str()?)))
-    {
-        details[name] = value.into();
+    for name in SETTINGS {
+        match &body[name] {
+            Value::Null => {}
+            Value::Object(_) | Value::Array(_) => details[name] = "[hidden]".into(),
+            value => details[name] = value.clone(),
+        }
     }
     let (client, resource) = (client.clone(), Some(resource(request)));
     let mut change =

@@ -7,6 +7,7 @@ mod dev;
 mod edited_exports;
 mod exit_status;
 mod large_batches;
+mod log_content;
 mod log_levels;
 mod log_output;
 mod questions_page;

@@ -1,5 +1,6 @@
 //! A topic with `drave.queue.groups` and a limit.
 
+use crate::fixtures::audit::await_event;
 use crate::fixtures::http::get;
 use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::User;
@@ -11,6 +12,7 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use serde_json::json;
 
 /// The user of a queue that holds five records.
 struct Queue {
@@ -134,6 +136,13 @@ fn dead_letters_return_to_their_group_alone() {
     assert_eq!(queue.consume("--share workers --exit"), "1\n6\n");
     queue.waits_for_log("2\n3\n4\n5\n6\n");
     assert_eq!(drave("group discard workers --yes"), "jobs\t0\t4\n");
+    queue.user.drave("group discard workers --record jobs:0:3 --yes").failed();
+    for (records, outcome) in [(4, "success"), (0, "failure")] {
+        await_event(
+            &queue.broker,
+            json!({"details": {"action": "discard", "records": records}, "outcome": outcome}),
+        );
+    }
     queue.waits_for_log("6\n");
     assert_eq!(drave("group seek workers --by 0 --yes"), "jobs\t0\t8\t8\n");
 }

@@ -15,5 +15,5 @@ pub mod share_commands;
 mod share_dead_letters;
 pub mod share_groups;
 mod share_state;
-mod sqs;
+pub mod sqs;
 mod workers;

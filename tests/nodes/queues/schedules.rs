@@ -1,5 +1,6 @@
 //! Delayed and scheduled delivery, as clients see it.
 
+use crate::fixtures::audit::await_event;
 use crate::fixtures::share::{TOPIC, leader};
 use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::User;
@@ -7,6 +8,7 @@ use crate::support::broker::Broker;
 use crate::support::cluster::{Cluster, SHORT_SESSION};
 use crate::support::process::wait_until;
 use crate::support::wire::Wire;
+use serde_json::json;
 
 const TARGET: &str = "due";
 const WEEK_MS: &str = "604800000";
@@ -150,6 +152,12 @@ fn a_rejected_record_is_set_aside_until_it_is_resent_or_discarded() {
     set_aside(" --discard --yes").ok();
     wait_until("nothing is left", || waiting(&user).is_empty());
     assert_eq!(delivered(&user), "valid\nresent\n");
+    for (action, offset, outcome) in
+        [("resend", 0, "failure"), ("resend", 0, "success"), ("discard", 1, "success")]
+    {
+        let details = json!({"action": action, "partition": 0, "offset": offset});
+        await_event(&broker, json!({"request": "SetAside", "details": details, "outcome": outcome}));
+    }
     assert!(user.drave(&format!("topic waiting {TARGET}")).failed().contains("not a schedule"));
 }
 

@@ -124,7 +124,8 @@ async fn unknown_group_warning(
     group: &str,
     topics: &[String],
 ) -> Option<String> {
-    let configs = cluster.configs(ConfigOwner::Topic, topics).await.into_iter().flatten().flat_map(|it| it.1);
+    let described = cluster.optional().configs(ConfigOwner::Topic, topics).await;
+    let configs = described.into_iter().flatten().flat_map(|it| it.1);
     let lists = Vec::from_iter(
         configs.filter(|config| config.name == QUEUE_GROUPS).filter_map(|config| config.value),
     );

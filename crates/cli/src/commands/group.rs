@@ -261,7 +261,8 @@ async fn list(cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), Co
     }
     screen.show(table)?;
     // The topic may not exist yet, and listing groups needs no permission for it.
-    let offsets_topic = cluster.topics(&["__consumer_offsets".to_owned()]).await.unwrap_or_default();
+    let offsets_topic =
+        cluster.optional().topics(&["__consumer_offsets".to_owned()]).await.unwrap_or_default();
     match offsets_topic.iter().find_map(|topic| topic.leaders().err()) {
         Some(error) => screen.incomplete(format!("groups may be missing: {error}; see drave status")),
         None => Ok(()),

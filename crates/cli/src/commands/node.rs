@@ -75,7 +75,7 @@ impl NodeArgs {
         match self.action {
             NodeAction::List => {
                 screen.show(list(cluster).await?)?;
-                if lost_quorum(&cluster.quorum().await).is_some() {
+                if lost_quorum(&cluster.optional().quorum().await).is_some() {
                     screen.warn(
                         "warning: the controllers have no quorum, so stopped nodes may be listed as active"
                             .into(),

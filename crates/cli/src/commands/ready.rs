@@ -77,7 +77,7 @@ impl ReadyArgs {
         Ok(if self.in_sync {
             missing_replicas(&mut cluster).await?.into_iter().next()
         } else {
-            lost_quorum(&cluster.quorum().await)
+            lost_quorum(&cluster.optional().quorum().await)
         })
     }
 }

@@ -53,7 +53,7 @@ pub async fn may_have_records(
 ) -> Result<bool, ClientError> {
     let mut log = Log::of(cluster, partition).await?;
     let mut is_found = false;
-    while !is_found && let Some(read) = if_permitted(log.read(cluster).await)? {
+    while !is_found && let Some(read) = if_permitted(log.read(&mut cluster.optional()).await)? {
         let Some(batches) = read else { return Ok(false) };
         for batch in batches {
             // An unreadable batch may have records too.
@@ -86,7 +86,8 @@ pub async fn schedule_role(
         return Ok(ScheduleRole::Delivering { target: None });
     }
     for partition in partitions {
-        match Log::of(cluster, partition).await?.has_progress(cluster).await {
+        let log = Log::of(cluster, partition).await?;
+        match log.has_progress(&mut cluster.optional()).await {
             Ok(true) => return Ok(ScheduleRole::Paused),
             // Retention or the groups of a queue have deleted records meanwhile.
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}

@@ -14,6 +14,7 @@ impl DescribedSettings {
         topic: &str,
     ) -> Result<Option<DescribedSettings>, ClientError> {
         let names = [topic.to_owned()];
+        let mut cluster = cluster.optional();
         let described =
             cluster.retry_for_new_topic(async |client| client.configs(ConfigOwner::Topic, &names).await);
         Ok(if_permitted(described.await)?.map(|described| {

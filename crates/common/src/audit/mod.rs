@@ -11,6 +11,7 @@ use repeats::Repeats;
 use serde::Serialize;
 use serde_json::Value;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -27,12 +28,15 @@ pub const REPEAT_PERIOD: Duration = Duration::from_secs(60);
 /// Clients choose the length of names. A topic's name always fits.
 const MAX_NAME_BYTES: usize = 1024;
 const MAX_VALUE_BYTES: usize = 4096;
+const MAX_KNOWN_NODES: usize = 10_000;
 
 /// The lines of the audit log that were dropped because stderr did not accept them.
 pub static LOST_AUDIT_LINES: AtomicU64 = AtomicU64::new(0);
 
 static NODE: OnceLock<i32> = OnceLock::new();
 static REPEATS: LazyLock<Mutex<Repeats>> = LazyLock::new(|| Mutex::new(Repeats::new()));
+/// The principal, address and listener of each node whose login was recorded.
+static KNOWN_NODES: LazyLock<Mutex<BTreeSet<String>>> = LazyLock::new(Mutex::default);
 
 /// The sender of a request. Work that the broker does later on behalf of a user has no listener and no client id.
 #[derive(Clone, Debug, Default)]
@@ -79,6 +83,10 @@ pub struct AuditEvent {
 /// A change whose outcome is still to be recorded. If it is dropped, the outcome is unknown.
 #[derive(Debug)]
 pub struct PendingChange(Option<AuditEvent>);
+
+/// A successful login, which is recorded when it is dropped.
+#[derive(Debug)]
+pub struct HeldLogin(Option<Box<AuditEvent>>);
 
 #[derive(Serialize)]
 struct Line<'a> {
@@ -177,6 +185,11 @@ impl AuditEvent {
         }
     }
 
+    /// Holds a successful login back until it is known whether the client is a node.
+    pub fn hold(self) -> HeldLogin {
+        HeldLogin(Some(Box::new(self)))
+    }
+
     /// Records that a change begins, so that a crash during the change does not hide it.
     pub fn begin(mut self) -> PendingChange {
         self.record(&AuditOutcome::Started);
@@ -247,6 +260,28 @@ impl Drop for PendingChange {
     fn drop(&mut self) {
         if let Some(event) = &mut self.0 {
             event.record(&AuditOutcome::Unknown);
+        }
+    }
+}
+
+impl HeldLogin {
+    /// Records the login of another node, unless it has logged in before. Nodes reconnect as part of their work.
+    pub fn record_once(mut self) {
+        let mut known = KNOWN_NODES.lock();
+        if known.len() >= MAX_KNOWN_NODES {
+            known.clear();
+        }
+        self.0.take_if(|event| {
+            let AuditedClient { principal, address, listener, .. } = &*event.client;
+            !known.insert(format!("{principal:?} {address} {listener:?}"))
+        });
+    }
+}
+
+impl Drop for HeldLogin {
+    fn drop(&mut self) {
+        if let Some(event) = &mut self.0 {
+            event.record(&AuditOutcome::Success);
         }
     }
 }

@@ -110,7 +110,7 @@ fn key(event: &AuditEvent, outcome: &AuditOutcome) -> String {
             let words = reason.chars().filter(|it| !it.is_ascii_digit()).take(COMPARED_REASON_CHARS);
             Line { details: &Value::Null, ..line }.text() + &String::from_iter(words)
         }
-        _ => Line { details: &Value::Null, ..line }.text(),
+        _ => Line { details: &event.details["action"], ..line }.text(),
     }
 }
 
@@ -157,6 +157,15 @@ mod tests {
         let (mut repeats, login) = (Repeats::new(), event(AuditKind::Login, "", Value::Null));
         let written = ["expired at 10:01", "not found in keytab", "expired at 10:02"]
             .map(|reason| repeats.admit(&login, &AuditOutcome::Failure(Some(reason.into()))));
+        assert_eq!(written, [true, true, false]);
+    }
+
+    #[test]
+    fn each_action_is_written() {
+        let mut repeats = Repeats::new();
+        let written = ["PurgeQueue", "DeleteQueue", "PurgeQueue"].map(|action| {
+            repeats.admit(&event(AuditKind::RoutineChange, "celery", json!({ "action": action })), SUCCESS)
+        });
         assert_eq!(written, [true, true, false]);
     }
 

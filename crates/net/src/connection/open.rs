@@ -14,7 +14,7 @@ use crate::login::LOGIN_TIMEOUT;
 use crate::reader::FrameReader;
 use crate::registry::ConnectionSlot;
 use crate::replies::Replies;
-use crate::server::ConnectionContext;
+use crate::server::{ConnectionContext, RequestHandler};
 use crate::surplus::ConnectionClass;
 use common::audit::{AuditEvent, AuditOutcome, AuditedClient};
 use common::metrics::{CONNECTIONS, CountedConnection};
@@ -35,11 +35,12 @@ pub(crate) struct AcceptedClient {
 /// Logs the reason if the connection closes instead.
 pub(super) async fn open(
     accepted: AcceptedClient,
+    service: Arc<dyn RequestHandler>,
     shared: Arc<ConnectionContext>,
 ) -> Option<Box<OpenConnection>> {
     let remote = accepted.remote;
     let name = accepted.listener.name.clone();
-    match try_open(accepted, &shared).await {
+    match try_open(accepted, &*service, &shared).await {
         Ok(opened) => Some(opened),
         Err(reason) => {
             report_failure(&shared, remote, &name, &reason);
@@ -85,6 +86,7 @@ pub(crate) async fn handshake(
 
 async fn try_open(
     accepted: AcceptedClient,
+    service: &dyn RequestHandler,
     shared: &Arc<ConnectionContext>,
 ) -> Result<Box<OpenConnection>, CloseReason> {
     let AcceptedClient { socket, remote, listener, slot, class, counted } = accepted;
@@ -98,7 +100,7 @@ async fn try_open(
     let is_by_certificate = certificate.is_some() && sasl.is_none();
     let peer = ClientInfo::new(slot.id, remote, listener.name.clone()).identified_by(sasl, certificate);
     if is_by_certificate {
-        AuditEvent::certificate_login(peer.audited(None)).record(&AuditOutcome::Success);
+        peer.hold_login(AuditEvent::certificate_login(peer.audited(None)).hold());
     }
     let peer = Arc::new(peer);
     shared.clients.add(&peer);
@@ -113,12 +115,13 @@ async fn try_open(
         class,
         listener,
         pending_login,
+        held_login: None,
         stream_handler: None,
         peer,
         shared: shared.clone(),
     };
     if connection.peer.is_identified() {
-        connection.admit(&mut reader);
+        connection.admit(&mut reader, service);
     }
     Ok(Box::new(OpenConnection { stream, reader, connection, _counted: counted }))
 }

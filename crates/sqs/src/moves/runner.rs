@@ -10,6 +10,7 @@ use crate::host::SqsBroker;
 use crate::message::{SOURCE, own_header};
 use crate::producer::SqsProducers;
 use crate::queue::{SqsQueue, grouped};
+use crate::request::SqsAction;
 use crate::{acknowledge, receive, send};
 use client::ClientError;
 use common::seam::Clock;
@@ -64,6 +65,8 @@ impl MoveRunner {
         SqsCall {
             broker: &*self.broker,
             caller: self.caller.clone(),
+            action: SqsAction::StartMessageMoveTask,
+            has_logged_denial: false.into(),
             endpoint: ("", ""),
             begun: Instant::now(),
             admin_turns: &self.admin_turns,

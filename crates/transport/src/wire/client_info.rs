@@ -2,7 +2,7 @@
 
 use super::client_traffic::ClientTraffic;
 use crate::sasl::{ANONYMOUS, Login, SaslServer};
-use common::audit::AuditedClient;
+use common::audit::{AuditedClient, HeldLogin};
 use common::metrics::{CONNECTIONS, ConnectionGroup, CountedConnection};
 use common::quota::ClientPace;
 use common::types::Uuid;
@@ -37,6 +37,7 @@ pub struct ClientInfo {
     is_in_use: OnceLock<fn(&ClientInfo) -> bool>,
     software: OnceLock<Box<ClientSoftware>>,
     accessed: OnceLock<Box<AccessedTopics>>,
+    first_login: OnceLock<Box<Mutex<Option<HeldLogin>>>>,
 }
 
 /// The topics in the audit log, and whether they were written or read.
@@ -74,6 +75,7 @@ impl ClientInfo {
             is_in_use: OnceLock::new(),
             software: OnceLock::new(),
             accessed: OnceLock::new(),
+            first_login: OnceLock::new(),
         }
     }
 
@@ -110,6 +112,15 @@ impl ClientInfo {
             listener: Some(self.listener.to_string()),
             client_id: client_id.map(str::to_owned),
         }
+    }
+
+    /// Leaves the first login to the connection, which finds out whether the client is a node. Records a later one.
+    pub fn hold_login(&self, login: HeldLogin) {
+        self.first_login.get_or_init(|| Box::new(Mutex::new(Some(login))));
+    }
+
+    pub fn take_login(&self) -> Option<HeldLogin> {
+        self.first_login.get()?.lock().take()
     }
 
     /// Notes that the client reads or writes a topic. Returns whether it does so for the first time.

@@ -105,6 +105,9 @@ pub const LEASES: i32 = 10_016;
 pub const SQS_SECRET: i32 = 10_017;
 /// A broker has the partitions of a transaction synced, or asks a coordinator about its producers.
 pub const TRANSACTION: i32 = 10_020;
+/// The request has a JSON array: the numbers of an ACL operation and of a resource type, and a list of names. The
+/// response tells for each name whether the client has that permission. Unlike an attempt, it logs no denial.
+pub const PERMISSIONS: i32 = 10_021;
 
 /// A field of ListGroups, without a value, which the response repeats. It then lists only the groups that can be
 /// pruned, each with this field: the milliseconds since its last use, the number of its offsets, and 1 if it is
@@ -145,6 +148,9 @@ pub const SHARE_GIVEN_UP: i32 = 10_002;
 
 /// A field of a topic or group in DescribeConfigs, empty in a request. The response has its stored principals in JSON.
 pub const PRINCIPALS: i32 = 10_000;
+
+/// An empty field of a partition in Produce: its batch discards or resends a record that a schedule has set aside.
+pub const SET_ASIDE: i32 = 10_001;
 
 /// A field of DeleteTopics: the topics cannot be restored.
 pub const FINAL: i32 = 10_000;

@@ -10,12 +10,14 @@ use std::net::TcpStream;
 pub struct JsonClient {
     addresses: Vec<String>,
     queue: &'static str,
+    /// Further headers, each with its line break.
+    pub headers: &'static str,
 }
 
 impl JsonClient {
     pub fn of(endpoints: &Endpoints, queue: &'static str) -> JsonClient {
         let addresses = endpoints.urls("http").split(',').map(|url| url.replace("http://", "")).collect();
-        JsonClient { addresses, queue }
+        JsonClient { addresses, queue, headers: "" }
     }
 
     /// The error is the response, or the failure of the connection. A failed entry fails the whole batch.
@@ -24,7 +26,8 @@ impl JsonClient {
         let (address, body) = (&self.addresses[node as usize - 1], request.to_string());
         let request = format!(
             "POST / HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nX-Amz-Target: AmazonSQS.{action}\r\n\
-             Content-Type: application/x-amz-json-1.0\r\nContent-Length: {}\r\n\r\n{body}",
+             Content-Type: application/x-amz-json-1.0\r\n{}Content-Length: {}\r\n\r\n{body}",
+            self.headers,
             body.len()
         );
         let mut response = String::new();

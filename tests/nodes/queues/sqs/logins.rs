@@ -1,9 +1,11 @@
 //! Signatures, ACLs, quotas and the audit log.
 
 use super::cluster::{Endpoints, SCRAM, STEADY, SqsCluster, TOKEN_KEY, with_logins};
-use crate::fixtures::audit::await_event;
-use crate::fixtures::settings::PLAIN;
-use crate::support::cluster::BOTH;
+use super::json_client::JsonClient;
+use crate::fixtures::audit::{await_event, events};
+use crate::fixtures::settings::{ACLS, PLAIN};
+use crate::fixtures::user::User;
+use crate::support::cluster::{BOTH, Cluster};
 use serde_json::json;
 
 #[test]
@@ -51,5 +53,41 @@ fn a_broker_does_not_start_with_logins_that_sqs_clients_cannot_pass() {
         node.begin();
         assert!(!node.await_end().success());
         assert!(node.log().lines().any(|line| line.contains("drave.sqs.listeners") && line.contains(advice)));
+    }
+}
+
+#[test]
+fn events_name_the_action_and_the_client_behind_a_trusted_proxy() {
+    let open = ("allow.everyone.if.no.acl.found", "true");
+    for (proxy, address) in [("127.0.0.1", "192.0.2.7"), ("127.0.0.2", "127.0.0.1")] {
+        let proxies = ("drave.console.trusted.proxies", proxy);
+        let mut sqs = SqsCluster::start(Cluster::prepared(&[BOTH], &[ACLS[0], open, proxies]));
+        let (user, mut client) = (User::of(&sqs.cluster.bootstrap()), JsonClient::of(&sqs.endpoints, "jobs"));
+        client.headers = "X-Forwarded-For: 192.0.2.7\r\n";
+        client.insist(&mut 0, "CreateQueue", &json!({"QueueName": "jobs"}));
+        client.insist(&mut 0, "PurgeQueue", &json!({}));
+        user.drave(&format!("acl add User:ANONYMOUS --operation describe --topic jobs --host {address}"))
+            .ok();
+        client.insist(&mut 0, "GetQueueUrl", &json!({"QueueName": "jobs"}));
+        let denied = ["SendMessage", "ReceiveMessage", "PurgeQueue", "DeleteQueue"];
+        for action in denied {
+            assert!(
+                client
+                    .ask(1, action, json!({"MessageBody": "-secret"}))
+                    .unwrap_err()
+                    .contains("AccessDenied")
+            );
+        }
+        let node = sqs.cluster.node(1);
+        assert!(node.terminate().success());
+        let actions = |event: &str| {
+            let part =
+                json!({"event": event, "request": "Sqs", "resource": "Topic:jobs", "address": address});
+            let first = events(node, &part).into_iter().filter(|event| event["count"].is_null());
+            Vec::from_iter(first.map(|event| event["details"]["action"].clone()))
+        };
+        assert_eq!(actions("change"), ["CreateQueue", "PurgeQueue"], "{}", node.log());
+        assert_eq!(actions("denied"), denied, "{}", node.log());
+        assert!(!node.log().contains("-secret"));
     }
 }

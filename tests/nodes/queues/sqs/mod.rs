@@ -1,11 +1,11 @@
 //! The SQS listeners, with real clients. The steps of most tests are in `tests/clients/sqs_*.py`.
 
 mod actions;
-pub(super) mod cluster;
+pub mod cluster;
 mod fifo;
 mod frameworks;
 mod hidden;
-mod json_client;
+pub mod json_client;
 mod logins;
 mod page;
 mod retries;

@@ -5,12 +5,14 @@ use crate::fixtures::audit::{await_event, events};
 use crate::fixtures::user::{User, documented, shell};
 use crate::support::broker::Broker;
 use crate::support::port::Port;
-use crate::support::process::require;
+use crate::support::process::{require, wait_until};
 use crate::support::wire::{Wire, batch, text};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use drave::api::{AuditClass, PRIVATE_CALLS, ROUTES};
 use kafka_protocol::messages::*;
 use serde_json::json;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use transport::wire::integrity::IntegrityRequest;
 use transport::wire::tagged::{BACKUP, BALANCER, INTEGRITY, MIRROR, SCHEMA_REQUEST, SQS_SECRET};
 
@@ -18,9 +20,12 @@ const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 /// Runs a command as a user whose password is its name.
 fn drave(broker: &Broker, name: &str, words: &str) -> String {
+    User::of(&broker.address()).with_properties(&properties(name), words).ok()
+}
+
+fn properties(name: &str) -> String {
     let login = format!(r#"sasl.jaas.config={PLAIN} required username="{name}" password="{name}";"#);
-    let properties = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{login}\n");
-    User::of(&broker.address()).with_properties(&properties, words).ok()
+    format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{login}\n")
 }
 
 /// The requests of the table of permissions that change nothing, because they only validate or are empty, are
@@ -170,6 +175,76 @@ fn failed_logins_and_denials_name_their_user_and_forge_no_line() {
     assert!(events(&broker, &json!({"event": "forged"})).is_empty() && !broker.log().contains("-secret"));
 }
 
+#[test]
+fn a_command_that_succeeds_is_not_denied() {
+    let users = format!("{PLAIN} required username=admin password=admin user_admin=admin user_al=al;");
+    let (mut broker, _ports) = start_with(&[("listener.name.users.plain.sasl.jaas.config", &users)], "warn");
+    for command in [
+        "topic create orders copies",
+        "topic create later --config drave.schedule.target=orders",
+        "queue create jobs --group workers",
+        "acl add User:al --operation read,write --topic orders --topic later --topic jobs --group workers",
+        "acl add User:al --operation all --topic copies",
+    ] {
+        drave(&broker, ADMIN, command);
+    }
+    let mut admin = Wire::log_in(&broker.address(), ADMIN, ADMIN);
+    ["orders", "jobs"].iter().for_each(|topic| _ = admin.produce(topic, 0, batch()).unwrap());
+    let user = User::of(&broker.address());
+    for command in [
+        "produce orders --again orders:0:0",
+        "consume jobs --share workers --exit",
+        "topic show orders",
+        "topic waiting later",
+        "topic copy orders copies --from start --until end",
+        "topic set copies retention.bytes=1 --partitions 2 --yes",
+        "topic empty copies --yes",
+        "topic delete copies --yes",
+        "group list",
+        "group show workers",
+        "queue list",
+        "node list",
+        "ready",
+    ] {
+        user.with_properties(&properties("al"), command).ok();
+    }
+    user.with_properties(&properties("al"), "config show topic orders").failed();
+    assert!(broker.terminate().success());
+    let denials = events(&broker, &json!({"event": "denied"}));
+    let denials = denials.iter().map(|event| json!([event["request"], event["resource"], event["count"]]));
+    assert_eq!(Vec::from_iter(denials), [json!(["DescribeConfigs", "Topic:orders", null])]);
+}
+
+#[test]
+fn a_change_of_the_registry_has_its_settings_and_the_client_behind_a_trusted_proxy() {
+    let port = Port::reserve();
+    let registry = format!("127.0.0.1:{}", port.number());
+    let settings = [
+        ("drave.schema.registry.listeners", registry.as_str()),
+        ("drave.console.trusted.proxies", "127.0.0.1"),
+    ];
+    let (broker, _ports) = start_with(&settings, "warn");
+    let body = r#"{"compatibilityPolicy":"LENIENT","normalize":true,"defaultMetadata":{"properties":{"a":"-secret"}}}"#;
+    let put = |forwarded: &str| {
+        let (mut stream, mut response) = (TcpStream::connect(&registry).unwrap(), String::new());
+        let login = BASE64_STANDARD.encode("admin:admin");
+        let head =
+            format!("Authorization: Basic {login}\r\nX-Forwarded-For: {forwarded}\r\nConnection: close");
+        write!(stream, "PUT /config/s HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+            .unwrap();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    };
+    assert!(put("unknown").starts_with("HTTP/1.1 400"));
+    wait_until("the registry has the settings", || put("192.0.2.7").starts_with("HTTP/1.1 200"));
+    let details = json!({"compatibilityPolicy": "LENIENT", "normalize": true, "defaultMetadata": "[hidden]"});
+    await_event(
+        &broker,
+        json!({"address": "192.0.2.7", "resource": "Subject:s", "details": details, "outcome": "success"}),
+    );
+    assert!(!broker.log().contains("-secret"));
+}
+
 /// Alice writes to the topic `orders`, Bob reads it, and Alice deletes it.
 fn use_and_delete_a_topic() -> (Broker, impl Sized) {
     let users = format!(
@@ -215,6 +290,8 @@ fn the_manual_finds_who_deleted_a_topic_and_who_read_it() {
     assert_eq!(commands.len(), 2);
     for (line, expected) in commands {
         let script = format!("cd {}; {line}", broker.scratch().display());
-        assert_eq!(shell(&User::of(&broker.address()), &script), expected);
+        let found = shell(&User::of(&broker.address()), &script);
+        let (time, rest) = found.split_once(' ').unwrap();
+        assert!(broker.log().contains(time) && expected.ends_with(&format!("Z {rest}")), "{found}");
     }
 }

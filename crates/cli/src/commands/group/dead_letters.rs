@@ -172,6 +172,7 @@ pub(crate) async fn dead_letters(
     let mut originals = BTreeMap::new();
     for (place, offsets) in places {
         let read = async {
+            let cluster = &mut *cluster.optional_if(shown.omits_forbidden);
             let Some(id) = topic_id(cluster, place).await? else { return Ok(None) };
             Ok(Some((place.clone(), (id, records_at(cluster, place, &offsets, shown.max_bytes).await?))))
         };
@@ -184,7 +185,8 @@ pub(crate) async fn dead_letters(
     let columns = if shown.has_state { COLUMNS } else { &COLUMNS[..COLUMNS.len() - 2] };
     let mut table = Table::new(columns);
     let states = if shown.has_state {
-        list_given_up(cluster, group, false).await.ok().zip(Some(StateTimes::of(cluster, group).await))
+        let listed = list_given_up(&mut cluster.optional(), group, false).await;
+        listed.ok().zip(Some(StateTimes::of(cluster, group).await))
     } else {
         None
     };

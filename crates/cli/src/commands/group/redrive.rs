@@ -128,7 +128,8 @@ async fn warn_of_settings(
     group: &str,
 ) -> Result<(), CommandError> {
     // A user who may redrive need not be allowed to read the settings.
-    let described = cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await.unwrap_or_default();
+    let described =
+        cluster.optional().configs(ConfigOwner::Group, &[group.to_owned()]).await.unwrap_or_default();
     let configs = Vec::from_iter(described.into_iter().flat_map(|(_, configs)| configs));
     let number =
         |key: &str| configs.iter().find(|it| it.name == key)?.value.as_ref()?.trim().parse::<u64>().ok();
@@ -317,7 +318,7 @@ async fn commit_deletes_copies(
     topic: &str,
     progress_group: &str,
 ) -> Result<bool, CommandError> {
-    let configs = match cluster.configs(ConfigOwner::Topic, &[topic.to_owned()]).await {
+    let configs = match cluster.optional().configs(ConfigOwner::Topic, &[topic.to_owned()]).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(false),
         configs => configs?,
     };

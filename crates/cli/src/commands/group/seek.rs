@@ -74,7 +74,7 @@ async fn absence(cluster: &mut ClusterClient, name: &str) -> String {
 }
 
 async fn has_share_settings(cluster: &mut ClusterClient, name: &str) -> Result<bool, CommandError> {
-    let described = match cluster.configs(ConfigOwner::Group, &[name.to_owned()]).await {
+    let described = match cluster.optional().configs(ConfigOwner::Group, &[name.to_owned()]).await {
         // A seek needs no permission for settings, and Kafka before 4.0 has none for groups.
         Err(error) if error.code().is_some() => return Ok(false),
         described => described?,

@@ -32,7 +32,7 @@ impl GroupInQueue {
         queue: &str,
         group: &str,
     ) -> Result<Option<GroupInQueue>, ClientError> {
-        let shared = match cluster.share_group(group).await {
+        let shared = match cluster.optional().share_group(group).await {
             Err(error)
                 if matches!(error.code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed)) =>
             {

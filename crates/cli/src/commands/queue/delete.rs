@@ -52,7 +52,7 @@ async fn prepare(
     queue: &str,
 ) -> Result<(QueueInventory, QueueRemoval), CommandError> {
     let refused = |why: String| Err(CommandError::Refused(format!("queue {queue} was not deleted: {why}")));
-    let mut inventory = inventory_with(cluster, queue).await?;
+    let mut inventory = inventory_with(cluster, queue, false).await?;
     if let Some(gap) = inventory.gap.take() {
         let advice = "to rule out other uses of the queue, this command requires DescribeConfigs on the cluster, on all \
                       topics and on all groups; drave topic delete does not";

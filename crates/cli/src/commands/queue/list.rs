@@ -12,7 +12,8 @@ pub(super) async fn list(cluster: &mut ClusterClient) -> Result<Table, CommandEr
     let names = Vec::from_iter(cluster.all_topics().await?.into_iter().map(|topic| topic.name));
     let mut table = Table::new(&["topic", "group", "workers", "lag", "dead_letter_topic"]);
     let activity = QueueActivity::read(cluster).await;
-    for (topic, configs) in cluster.each_config(ConfigOwner::Topic, &names).await? {
+    let described = cluster.optional().each_config(ConfigOwner::Topic, &names).await?;
+    for (topic, configs) in described {
         let groups = configs.into_iter().flatten().find(|config| config.name == QUEUE_GROUPS);
         let groups = groups.and_then(|config| config.value).unwrap_or_default();
         for group in groups.split(',').map(str::trim).filter(|group| !group.is_empty()) {
@@ -22,7 +23,7 @@ pub(super) async fn list(cluster: &mut ClusterClient) -> Result<Table, CommandEr
                 group.into(),
                 state.as_ref().map(|state| state.members + state.sqs_workers).into(),
                 state.and_then(|state| state.lag).into(),
-                dead_letter_topic(cluster, group).await.ok().into(),
+                dead_letter_topic(&mut cluster.optional(), group).await.ok().into(),
             ]);
         }
     }

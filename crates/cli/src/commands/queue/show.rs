@@ -45,7 +45,7 @@ pub(super) async fn show(
     screen: &mut Screen,
     queue: &str,
 ) -> Result<(), CommandError> {
-    let inventory = inventory_with(cluster, queue).await?;
+    let inventory = inventory_with(cluster, queue, true).await?;
     let mut table = Table::new(&["part", "name", "jobs", "details"]);
     for PartRow { kind, name, jobs, details } in rows(cluster, &inventory, queue).await? {
         table.push([kind.name().into(), name.into(), jobs.into(), details.join(", ").into()]);
@@ -61,10 +61,11 @@ pub(super) async fn show(
 pub(super) async fn inventory_with(
     cluster: &mut ClusterClient,
     queue: &str,
+    allows_gaps: bool,
 ) -> Result<QueueInventory, CommandError> {
     // This request has the error for a topic that is missing or forbidden.
     cluster.configs(ConfigOwner::Topic, &[queue.to_owned()]).await?;
-    let inventory = QueueInventory::read(cluster).await?;
+    let inventory = QueueInventory::read(&mut cluster.optional_if(allows_gaps)).await?;
     if inventory.groups_of(queue).is_empty() {
         return Err(CommandError::NotFound(format!(
             "topic {queue} is no queue: drave queue list shows the queues"
@@ -152,7 +153,7 @@ async fn group_row(
         if state.sqs_workers > 0 { format!(" ({} through SQS)", state.sqs_workers) } else { String::new() };
     row.details.push(counted(state.members + state.sqs_workers, "worker") + &through_sqs);
     // A user who may describe a group need not be allowed to read its settings.
-    if let Ok(settings) = PlannedResource::read(cluster, ConfigOwner::Group, group).await {
+    if let Ok(settings) = PlannedResource::read(&mut cluster.optional(), ConfigOwner::Group, group).await {
         let ttl = settings.own("drave.share.ttl.ms").and_then(|ms| ms.parse().ok());
         row.details.push(QueueRetries::of(&settings, true).brief());
         row.details.extend(ttl.map(|ms| format!("TTL {}", duration_text(ms))));

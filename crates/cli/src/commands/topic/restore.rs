@@ -79,7 +79,7 @@ async fn await_restored(
     id: Uuid,
 ) -> Result<(), CommandError> {
     let deadline = Instant::now() + TIMEOUT;
-    while let Err(error) = check_logs(cluster, topic, id).await {
+    while let Err(error) = check_logs(&mut cluster.optional(), topic, id).await {
         if error.code() == Some(ErrorCode::TopicAuthorizationFailed) {
             let warning =
                 format!("topic {topic} was restored; verifying its records requires Describe permission");

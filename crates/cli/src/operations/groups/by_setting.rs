@@ -10,10 +10,10 @@ pub async fn ordered_among(cluster: &mut ClusterClient, groups: &[String]) -> Ve
 
 /// The ordered groups that have offsets in a topic.
 pub async fn ordered_readers(cluster: &mut ClusterClient, topic: &str) -> Vec<String> {
-    let configured = cluster.configured(ConfigOwner::Group).await.unwrap_or_default();
+    let configured = cluster.optional().configured(ConfigOwner::Group).await.unwrap_or_default();
     let mut readers = vec![];
     for group in ordered_among(cluster, &configured).await {
-        let offsets = cluster.shared_offsets(&group).await.unwrap_or_default();
+        let offsets = cluster.optional().shared_offsets(&group).await.unwrap_or_default();
         if offsets.keys().any(|(name, _)| name == topic) {
             readers.push(group);
         }

@@ -33,7 +33,7 @@ pub async fn dead_letter_topic(cluster: &mut ClusterClient, group: &str) -> Resu
 
 /// The dead-lettered records of a group that a redrive would return. 0 if the user may not list them.
 pub async fn awaiting_redrive(cluster: &mut ClusterClient, group: &str) -> i64 {
-    let listed = list_given_up(cluster, group, false).await.unwrap_or_default();
+    let listed = list_given_up(&mut cluster.optional(), group, false).await.unwrap_or_default();
     listed.values().map(|(_, list)| list.record_count()).sum()
 }
 

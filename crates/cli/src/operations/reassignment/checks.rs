@@ -29,7 +29,7 @@ pub async fn losses(
     cluster: &mut ClusterClient,
     planned: &PartitionMove,
 ) -> Result<Vec<String>, CommandError> {
-    let present = match present_replicas(cluster, &planned.place).await {
+    let present = match present_replicas(&mut cluster.optional(), &planned.place).await {
         // A move needs no permission for the topic.
         Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
             return Ok(vec![format!("cannot check whether this reassignment deletes replicas: {error}")]);
@@ -46,7 +46,7 @@ pub async fn check_intact(
     planned: &PartitionMove,
 ) -> Result<(), CommandError> {
     let PartitionMove { place, replicas } = planned;
-    let present = match present_replicas(cluster, place).await {
+    let present = match present_replicas(&mut cluster.optional(), place).await {
         // A move needs no permission for the topic.
         Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
             return Ok(());

@@ -131,7 +131,7 @@ impl SettingChanges<'_> {
 
 /// Includes groups that only have settings, so that preparing a new group warns only once.
 async fn known_groups(cluster: &mut ClusterClient) -> Option<Vec<String>> {
-    let mut names = cluster.configured(ConfigOwner::Group).await.ok()?;
+    let mut names = cluster.optional().configured(ConfigOwner::Group).await.ok()?;
     names.extend(cluster.groups().await.ok()?.into_iter().map(|group| group.group));
     Some(names)
 }

@@ -70,6 +70,7 @@ pub async fn losses(
     {
         return Ok(vec![]);
     }
+    let cluster = &mut *cluster.optional();
     let described = match affected_topics(cluster, changes).await {
         // The permission to change a node or a group does not include its topics.
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {

@@ -37,7 +37,9 @@ impl TopicDependents {
             found.is_incomplete |= reported.map_or(true, |it| it.is_err_and(|error| error.is_outage()));
         }
         let schedules = Vec::from_iter(found.pending.keys().cloned());
-        for (name, configs) in cluster.each_config(ConfigOwner::Topic, &schedules).await.unwrap_or_default() {
+        for (name, configs) in
+            cluster.optional().each_config(ConfigOwner::Topic, &schedules).await.unwrap_or_default()
+        {
             let target = configs.into_iter().flatten().find(|config| config.name == SCHEDULE_TARGET);
             if let Some(target) = target.and_then(|config| config.value) {
                 found.senders.entry(target.trim().into()).or_default().insert(name);

@@ -60,7 +60,9 @@ pub async fn show(
 
 /// A line for each of the topics that a mirror makes read-only. Empty if the mirrors cannot be described.
 pub async fn read_only_notes(cluster: &mut ClusterClient, topics: &[String]) -> Vec<String> {
-    let Ok(Ok(mut report)) = timeout(MIRROR_TIMEOUT, cluster.mirror(&MirrorRequest::Describe)).await else {
+    let Ok(Ok(mut report)) =
+        timeout(MIRROR_TIMEOUT, cluster.optional().mirror(&MirrorRequest::Describe)).await
+    else {
         return vec![];
     };
     report.topics.retain(|topic| topics.contains(&topic.name) && !topic.link.state.is_writable());

@@ -21,7 +21,7 @@ pub struct SourceSettings(Vec<DescribedConfig>);
 
 impl SourceSettings {
     pub async fn of(cluster: &mut ClusterClient, topic: &str) -> Result<SourceSettings, ClientError> {
-        match cluster.configs(ConfigOwner::Topic, &[topic.to_owned()]).await {
+        match cluster.optional().configs(ConfigOwner::Topic, &[topic.to_owned()]).await {
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
                 Ok(SourceSettings(vec![]))
             }

@@ -14,6 +14,7 @@ use common::types::ErrorCode;
 use schedule::SetAsideRecord;
 use storage::batch::{BatchBuilder, HEADER_LEN, ProducerFields, next_sequence};
 use storage::compress::Codec;
+use transport::wire::tagged;
 
 #[derive(Clone, Debug, Args)]
 pub struct SetAsideArgs {
@@ -198,7 +199,9 @@ impl Writer {
             None => *self.producer.insert(cluster.new_producer().await?),
         };
         let batch = batch.producer(producer).finish().map_err(ClientError::unwritable)?;
-        cluster.append_once(&self.place, &mut self.leader, batch.to_bytes()).await?;
+        cluster
+            .append_tagged_once(&self.place, &mut self.leader, batch.to_bytes(), Some(tagged::SET_ASIDE))
+            .await?;
         self.producer =
             Some(ProducerFields { base_sequence: next_sequence(batch.header.last_sequence()), ..producer });
         Ok(())
