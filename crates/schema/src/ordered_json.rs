@@ -75,19 +75,20 @@ impl OrderedJson {
         }
     }
 
-    /// Fails if `stored` has another number in the place of one of these numbers.
-    pub fn check_numbers(&self, stored: &OrderedJson) -> SchemaResult<()> {
+    /// Fails if `stored` has another number in the place of one of these numbers, or only of these integers.
+    pub fn check_numbers(&self, stored: &OrderedJson, only_integers: bool) -> SchemaResult<()> {
         match (self, stored) {
             (OrderedJson::Object(given), OrderedJson::Object(stored)) => {
                 given.iter().try_for_each(|(key, it)| {
-                    stored
-                        .get(key)
-                        .map_or(Ok(()), |stored| it.check_numbers(stored).map_err(|why| why.in_field(key)))
+                    stored.get(key).map_or(Ok(()), |stored| {
+                        it.check_numbers(stored, only_integers).map_err(|why| why.in_field(key))
+                    })
                 })
             }
             (OrderedJson::Array(given), OrderedJson::Array(stored)) => {
-                given.iter().zip(stored).try_for_each(|(it, stored)| it.check_numbers(stored))
+                given.iter().zip(stored).try_for_each(|(it, stored)| it.check_numbers(stored, only_integers))
             }
+            _ if only_integers && self.scalar().is_f64() => Ok(()),
             _ if self.scalar().is_number() && stored.scalar().is_number() => {
                 // Zero has no sign.
                 let [given, kept] = [self, stored]

@@ -5,7 +5,7 @@ use crate::comparison::SchemaComparison;
 use crate::json::JsonSchema;
 use crate::ordered_json::OrderedJson;
 use crate::protobuf::ProtobufSchema;
-use crate::{SchemaImports, SchemaResult, SchemaSource, SchemaType, ValueTypes, invalid};
+use crate::{SchemaError, SchemaImports, SchemaResult, SchemaSource, SchemaType, ValueTypes, invalid};
 use md5::{Digest, Md5};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ enum Format {
 /// Appends the encoding of a JSON text, without the schema id.
 pub type ValueEncoder = Box<dyn Fn(&str, &mut Vec<u8>) -> SchemaResult<()> + Send>;
 
-/// Encodes a JSON text. With the types from [`ParsedSchema::decode_typed`], the result has those types and that value.
+/// Encodes a JSON text. With the types from [`ParsedSchema::decode_typed`], the result keeps them, or says why not.
 pub type TypedEncoder = Box<dyn Fn(&str, Option<&ValueTypes>) -> SchemaResult<EncodedValue> + Send>;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -41,6 +41,8 @@ pub struct EncodedValue {
     pub content: Vec<u8>,
     /// Why JSON without types could also mean another Avro record or Protobuf message than the one that was chosen.
     pub ambiguity: Option<String>,
+    /// How the result differs from the exported types and value, in a way that a conversion may intend.
+    pub change: Option<String>,
 }
 
 /// The form of the text by which a registry recognises a schema.
@@ -171,13 +173,22 @@ impl ParsedSchema {
             Format::Json(_) if message.is_some() => return Err(invalid("a JSON schema has no messages")),
             Format::Json(schema) => (SchemaType::Json, schema.into_encoder()?),
         };
-        Ok(Box::new(move |json, types| match types.and_then(|it| it.incomplete.as_ref()) {
-            Some(why) => Err(invalid(format!("the export is incomplete, because {why}"))),
+        let is_chosen = message.is_some();
+        Ok(Box::new(move |json, types| {
+            if let Some(why) = types.and_then(|it| it.incomplete.as_ref()) {
+                return Err(invalid(format!("the export is incomplete, because {why}")));
+            }
             // The types of another format mean nothing here.
-            None => match encode(json, types.filter(|it| it.format == format.name()))? {
-                EncodedValue { ambiguity: Some(why), .. } if types.is_some() => Err(invalid(why)),
-                encoded => Ok(encoded),
-            },
+            let types = types.filter(|it| it.format == format.name());
+            encode(json, types).or_else(|error| match types {
+                // Bytes would turn into other text.
+                Some(types)
+                    if (is_chosen || !types.alternative) && types.name.as_deref() != Some("bytes") =>
+                {
+                    convert(&encode, json, types, error)
+                }
+                _ => Err(error),
+            })
         }))
     }
 
@@ -206,11 +217,29 @@ impl ParsedSchema {
     }
 }
 
-/// Fails if a number of `given` is another one in `stored`, which is its encoding decoded again.
-pub(crate) fn check_numbers(given: &str, stored: &str) -> SchemaResult<()> {
-    if given == stored {
-        Ok(())
-    } else {
-        OrderedJson::parse(given)?.check_numbers(&OrderedJson::parse(stored)?)
+/// Encodes an exported value as the type that a plain line would get, because its own type fails with `error`.
+fn convert(
+    encode: &TypedEncoder,
+    json: &str,
+    types: &ValueTypes,
+    error: SchemaError,
+) -> SchemaResult<EncodedValue> {
+    match encode(json, Some(&ValueTypes { name: None, ..types.clone() })) {
+        Ok(encoded) if encoded.ambiguity.is_none() => {
+            Ok(EncodedValue { change: Some(error.to_string()), ..encoded })
+        }
+        Err(other) if other != error => Err(invalid(format!("{error}; as another type, {other}"))),
+        _ => Err(error),
     }
+}
+
+/// `stored` is the encoding of `given`, decoded again. Fails if it rounds an integer, and describes any other rounding,
+/// which most results of arithmetic need.
+pub(crate) fn check_numbers(given: &str, stored: &str) -> SchemaResult<Option<String>> {
+    if given == stored {
+        return Ok(None);
+    }
+    let (given, stored) = (OrderedJson::parse(given)?, OrderedJson::parse(stored)?);
+    let Err(rounding) = given.check_numbers(&stored, false) else { return Ok(None) };
+    given.check_numbers(&stored, true).map(|()| Some(rounding.to_string()))
 }

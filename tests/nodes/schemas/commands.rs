@@ -134,10 +134,6 @@ fn a_decoded_export_keeps_the_types_of_its_keys_and_values() {
         user.run("drave", &[&["produce", "copy", "--encode"], options].concat(), lines)
     };
     let original = export("t");
-    assert!(import(&[], &original).failed().contains("add --encode-key"));
-    assert!(
-        import(&["--encode-key", "--message", "Paid"], &original).failed().contains("is Cancelled, not Paid")
-    );
     import(&["--encode-key"], &original).ok();
     let types = Vec::from_iter(export("copy").lines().map(|line| {
         let record: serde_json::Value = serde_json::from_str(line).unwrap();
@@ -146,9 +142,14 @@ fn a_decoded_export_keeps_the_types_of_its_keys_and_values() {
     assert_eq!(types, [r#""long" "Cancelled" "{\"id\":1}""#, r#""int" "Paid" "{\"id\":2}""#]);
     let lines = user.drave("consume t --from start --exit --decode");
     assert!(lines.err.contains("cannot restore the value of t:0:0"), "{lines}");
-    let plain = import(&[], &lines.ok());
-    assert_eq!(plain.err.matches("ambiguous").count(), 1, "{plain}");
-    plain.ok();
     let untyped = r#"{"topic":"t","partition":0,"offset":0,"timestamp":1,"key":null,"value":"{\"id\":1}","headers":[]}"#;
-    assert!(import(&["--input", "json"], untyped).failed().contains("ambiguous"));
+    for (outcome, warning) in [
+        (import(&[], &lines.ok()), "ambiguous"),
+        (import(&["--input", "json"], untyped), "ambiguous"),
+        (import(&[], &original), "a key had a schema too"),
+        (import(&["--encode-key", "--message", "Paid"], &original), "is Cancelled, not Paid"),
+    ] {
+        assert_eq!(outcome.err.matches(warning).count(), 1, "{outcome}");
+        outcome.ok();
+    }
 }

@@ -38,15 +38,16 @@ struct Encoder<'a> {
     read_bytes: usize,
     /// Two branches that a value fits. It counts only if the enclosing unions keep their branches.
     ambiguity: Option<[&'a str; 2]>,
+    change: Option<String>,
 }
 
 impl AvroSchema {
     pub fn into_encoder(self, name: Option<&str>) -> SchemaResult<TypedEncoder> {
         let chosen = name.map(|name| self.branch(self.root_types(), name, "")).transpose()?;
         Ok(Box::new(move |json, types| {
-            let encoded = self.encode(json, chosen, types)?;
+            let mut encoded = self.encode(json, chosen, types)?;
             if types.is_some() {
-                check_numbers(json, &self.decode(&encoded.content)?)?;
+                encoded.change = check_numbers(json, &self.decode(&encoded.content)?)?.or(encoded.change);
             }
             Ok(encoded)
         }))
@@ -87,6 +88,7 @@ impl AvroSchema {
             out: vec![],
             read_bytes: 0,
             ambiguity: None,
+            change: None,
         };
         match exported.or(chosen).filter(|_| matches!(self.root, AvroType::Union(_))) {
             Some(index) => encoder.known_branch(roots, index, json, MAX_VALUE_DEPTH - 1)?,
@@ -98,7 +100,7 @@ impl AvroSchema {
                  {{\"{second}\": …}}, or import the output of drave consume --decode --output json"
             )
         });
-        Ok(EncodedValue { index: vec![], content: encoder.out, ambiguity })
+        Ok(EncodedValue { index: vec![], content: encoder.out, ambiguity, change: encoder.change })
     }
 
     /// The position of the type with this name, or else of the one that Avro's rules would read it as.
@@ -135,6 +137,15 @@ impl<'a> Encoder<'a> {
         } else {
             types.fields.get(&self.path.0).map(|it| &**it)
         }
+    }
+
+    /// Whether the exported type applies. An edit may replace a scalar, which must then fit the schema on its own.
+    fn keeps_type(&mut self, exported: &str, outcome: SchemaResult<()>) -> SchemaResult<bool> {
+        if outcome.is_ok() || !NUMBERS.iter().chain(&["boolean", "string"]).any(|it| *it == exported) {
+            return outcome.map(|()| true);
+        }
+        self.change.get_or_insert_with(|| format!("{:.200} had the type {exported}", self.path.0));
+        Ok(false)
     }
 
     fn value(&mut self, kind: &'a AvroType, json: &str, depth: usize) -> SchemaResult<()> {
@@ -183,7 +194,8 @@ impl<'a> Encoder<'a> {
         self.path.enter(name);
         let outcome = match self.exported_type() {
             Some(exported) if !matches!(kind, AvroType::Union(_)) => {
-                self.schema.branch(std::slice::from_ref(kind), exported, json).map(drop)
+                let found = self.schema.branch(std::slice::from_ref(kind), exported, json);
+                self.keeps_type(exported, found.map(drop)).map(drop)
             }
             _ => Ok(()),
         };
@@ -229,7 +241,11 @@ impl<'a> Encoder<'a> {
         let schema = self.schema;
         // A value may have been set to null after its export.
         if let Some(name) = self.exported_type().filter(|_| json != "null") {
-            return self.known_branch(branches, schema.branch(branches, name, json)?, json, depth);
+            let found = schema.branch(branches, name, json);
+            let outcome = found.and_then(|index| self.known_branch(branches, index, json, depth));
+            if self.keeps_type(name, outcome)? {
+                return Ok(());
+            }
         }
         let members = parse::<Members<'_>>(json, "").unwrap_or_default();
         let mut plain = Vec::from_iter((0..branches.len()).map(|nth| (nth, None)));
@@ -308,7 +324,7 @@ impl<'a> Encoder<'a> {
             }
             (Some(uuid @ LogicalType::Uuid), ..) => (uuid.to_bytes(json, len).or_else(plain), uuid.form()),
             // Avro reads a string as its bytes in UTF-8.
-            (_, Input::Export(_), None) if !json.is_ascii() => (None, "bytes"),
+            (_, Input::Export(_), None | Some("string")) if !json.is_ascii() => (None, "bytes"),
             _ => (plain(), BYTES_FORM),
         };
         bytes.filter(fits).ok_or_else(|| expected(form, json))

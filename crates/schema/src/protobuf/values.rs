@@ -32,6 +32,7 @@ impl ProtobufSchema {
         let (message, mut types) = (self.read(input)?, TypeCollector::new(SchemaType::Protobuf));
         let json = json_of(&message)?;
         types.note(message.descriptor().full_name());
+        types.types.alternative = self.linked.messages().next() != Some(message.descriptor());
         note_fields(&message, &mut types, &mut |types, name| {
             if name == "bytes" {
                 types.note(name);
@@ -164,11 +165,14 @@ impl ProtobufSchema {
                     rival.full_name()
                 )
             });
-            if let Some(types) = types {
-                check_bytes(&message, types)?;
-                check_numbers(text, &json_of(&message)?)?;
-            }
-            Ok(EncodedValue { index, content: message.encode_to_vec(), ambiguity })
+            let change = match types {
+                Some(types) => {
+                    check_bytes(&message, types)?;
+                    check_numbers(text, &json_of(&message)?)?
+                }
+                None => None,
+            };
+            Ok(EncodedValue { index, content: message.encode_to_vec(), ambiguity, change })
         }))
     }
 }

@@ -1,4 +1,4 @@
-//! Encoding a decoded export gives the same type and value, or fails.
+//! Encoding a decoded export gives the same type and value, or fails, or reports a conversion.
 
 use super::*;
 use crate::{EncodedValue, ValueTypes};
@@ -245,10 +245,12 @@ fn a_protobuf_value_keeps_its_message_and_its_bytes_or_is_refused() {
             let [(index, kind), (other_index, _)] = files.each_ref().map(|it| it.message(name).unwrap());
             let content = random.protobuf_value(&kind, 3);
             let input = [&index[..], &content].concat();
-            if let Ok(encoded) = transfer(&schema, parse(Protobuf, &other), &input) {
+            if let Ok(encoded) = transfer(&schema, parse(Protobuf, &other), &input)
+                && encoded.change.is_none()
+            {
                 assert_eq!(
                     encoded,
-                    EncodedValue { index: other_index, content, ambiguity: None },
+                    EncodedValue { index: other_index, content, ..EncodedValue::default() },
                     "{text}: {:?}",
                     schema.decode(None, &input)
                 );
@@ -293,29 +295,57 @@ fn another_version_of_a_schema_keeps_the_value_or_refuses_it() {
     let message = |kind: &str| format!("syntax = 'proto3'; message M {{ {kind} f = 1; }}");
     for (kind, from, to, json, expected) in [
         (Avro, CANCELLED.into(), events.clone(), "{}", "\"Cancelled\""),
-        (Avro, CANCELLED.into(), PAID.into(), "{}", "no type Cancelled"),
+        (Avro, CANCELLED.into(), PAID.into(), "{}", "warning: the schema has no type Cancelled"),
+        (Avro, events.clone(), PAID.into(), r#"{"Cancelled":{}}"#, "error: the schema has no type Cancelled"),
+        (Avro, PAID.replace("Paid", "Other"), events.clone(), "{}", "error: the schema has no type Other"),
+        (Avro, record("['long','string']"), record("'int'"), r#"{"f":1}"#, "warning: /f had the type long"),
         (Avro, CANCELLED.into(), CANCELLED.replace("Can", "other.Can"), "{}", "\"other.Cancelled\""),
-        (Avro, record(CANCELLED), record(&events), r#"{"f":{}}"#, "ambiguous"),
+        (Avro, record(CANCELLED), record(&events), r#"{"f":{}}"#, "warning: it is ambiguous"),
         (Avro, record("['int','null']"), record("['double','long','null']"), r#"{"f":1}"#, r#""/f":"long""#),
         (Avro, record("['int','string']"), record("['string','long']"), r#"{"f":1}"#, r#""/f":"long""#),
-        (Avro, record("'long'"), record("'double'"), r#"{"f":9007199254740993}"#, "would be rounded"),
+        (Avro, record("'long'"), record("'double'"), r#"{"f":9007199254740993}"#, "error: field f"),
         (Avro, record("'string'"), record("'bytes'"), r#"{"f":"é"}"#, "expected bytes"),
         (Avro, record("'bytes'"), record("'string'"), r#"{"f":"é"}"#, "no type bytes"),
         (Avro, record("'bytes'"), record(decimal), r#"{"f":"2"}"#, "expected a decimal"),
         (Protobuf, message("string"), message("bytes"), r#"{"f":"abcd"}"#, "is string, not bytes"),
         (Protobuf, message("bytes"), message("string"), r#"{"f":"abcd"}"#, "is bytes, not string"),
-        (Protobuf, message("double"), message("float"), r#"{"f":0.123456789012}"#, "would be rounded"),
-        (Protobuf, message("int32"), message("int64").replace('M', "N"), "{}", "no message M"),
+        (Protobuf, message("double"), message("float"), r#"{"f":0.123456789012}"#, "warning: field f"),
+        (
+            Protobuf,
+            message("int32"),
+            message("int64").replace('M', "N"),
+            "{}",
+            "warning: the schema has no message M",
+        ),
+        (
+            Protobuf,
+            message("int32") + "message N {}",
+            message("int32"),
+            "",
+            "error: the schema has no message N",
+        ),
         (Protobuf, message("int32"), message("int64").replace("; m", "; package q; m"), "{}", "\"q.M\""),
     ] {
         let [from, to]: [String; 2] = [from, to].map(|text| text.replace('\'', "\""));
-        let input = formats::encode(kind, &from, None, json).unwrap();
+        // An empty text stands for the second message.
+        let input =
+            if json.is_empty() { vec![2, 2] } else { formats::encode(kind, &from, None, json).unwrap() };
         let outcome = transfer(&parse(kind, &from), parse(kind, &to), &input).map(|it| {
-            json!(parse(kind, &to).decode_typed(Some(&it.index), &it.content).unwrap().1).to_string()
+            let types = json!(parse(kind, &to).decode_typed(Some(&it.index), &it.content).unwrap().1);
+            it.ambiguity.or(it.change).map_or(types.to_string(), |why| format!("warning: {why}"))
         });
-        let outcome = outcome.unwrap_or_else(|error| error.to_string());
+        let outcome = outcome.unwrap_or_else(|error| format!("error: {error}"));
         assert!(outcome.contains(expected), "{from} to {to}: {outcome}");
     }
+}
+
+#[test]
+fn an_edit_may_move_a_scalar_to_another_branch() {
+    let text = r#"{"type":"array","items":["long","string"]}"#;
+    let (_, types) = parse(Avro, text).decode_typed(None, &[2, 0, 2, 0]).unwrap();
+    let encoded = parse(Avro, text).into_typed_encoder(None).unwrap()(r#"["1"]"#, Some(&types)).unwrap();
+    assert_eq!(encoded.content, [2, 2, 2, b'1', 0]);
+    assert_eq!(encoded.change.as_deref(), Some("/0 had the type long"));
 }
 
 #[test]

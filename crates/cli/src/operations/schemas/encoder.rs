@@ -52,9 +52,16 @@ pub struct PartEncoder {
     id: Vec<u8>,
     is_id_in_header: bool,
     encode: TypedEncoder,
-    /// Scripts rely on an ambiguous line getting the first type that fits. Pages and exports must name the type.
-    accepts_ambiguous_lines: bool,
-    has_warned: AtomicBool,
+    /// Scripts rely on conversions, and on the first type that fits, so they get a warning. A page refuses the record.
+    accepts_doubts: bool,
+    has_warned: [AtomicBool; 3],
+}
+
+/// The reasons for a warning, each of which is given once.
+enum Doubt {
+    Ambiguity,
+    Change,
+    OtherPart,
 }
 
 impl EncodeArgs {
@@ -153,8 +160,8 @@ impl EncodeArgs {
             id: id.encode(),
             is_id_in_header: self.id_in_header,
             encode,
-            accepts_ambiguous_lines: matches!(screen, Screen::Terminal(_)),
-            has_warned: AtomicBool::new(false),
+            accepts_doubts: matches!(screen, Screen::Terminal(_)),
+            has_warned: Default::default(),
         })
     }
 }
@@ -187,25 +194,28 @@ fn is_plain(record: &InputRecord, part: RecordPart) -> bool {
     bytes.as_ref().is_some_and(|bytes| part.split(bytes, record.headers()).is_none())
 }
 
-/// Refuses to encode only one of the parts that an export has decoded, because the other would remain JSON.
+/// Warns if only one of the parts that an export has decoded is encoded, because the other remains JSON.
 pub(crate) fn encode_record(encoders: &[PartEncoder], record: &mut InputRecord) -> Result<(), CommandError> {
-    for part in RecordPart::BOTH.into_iter().filter(|_| !encoders.is_empty()) {
-        let was_decoded = record.types[part as usize].as_ref().is_some_and(|it| !it.id.is_null());
-        match encoders.iter().find(|it| it.part == part) {
-            Some(encoder) => encoder.apply(record)?,
-            None if was_decoded => {
-                let (name, option) = (part.name(), encode_option(part));
-                return Err(CommandError::Refused(format!(
-                    "the {name} had a schema too: add {option}, or remove {name}_schema to store it as JSON"
-                )));
-            }
-            None => {}
+    encoders.iter().try_for_each(|encoder| encoder.apply(record))?;
+    let [encoder] = encoders else { return Ok(()) };
+    for (part, types) in RecordPart::BOTH.into_iter().zip(&record.types) {
+        if part != encoder.part && types.as_ref().is_some_and(|it| !it.id.is_null()) {
+            let (name, option) = (part.name(), encode_option(part));
+            let text =
+                format!("a {name} had a schema too, but is stored as JSON; to encode it, add {option}");
+            encoder.warn_once(Doubt::OtherPart, &text);
         }
     }
     Ok(())
 }
 
 impl PartEncoder {
+    fn warn_once(&self, doubt: Doubt, text: &str) {
+        if !self.has_warned[doubt as usize].swap(true, Ordering::Relaxed) {
+            warn(&format!("warning: {}", visible(text)));
+        }
+    }
+
     /// A null key or value stays null.
     fn apply(&self, record: &mut InputRecord) -> Result<(), CommandError> {
         let (name, types) = (self.part.name(), record.types[self.part as usize].take());
@@ -233,16 +243,19 @@ impl PartEncoder {
             (is_text && (types.is_none() || is_edited()))
                 .then(|| encode(&Value::from(text).to_string()).ok())?
         };
-        let EncodedValue { index, content, ambiguity } =
+        let EncodedValue { index, content, ambiguity, change } =
             encode(text).or_else(|error| as_string().ok_or_else(|| refused(error.to_string())))?;
-        match ambiguity {
-            Some(why) if record.timestamp.is_some() || !self.accepts_ambiguous_lines => {
-                return Err(refused(why));
+        for (doubt, effect, why) in [
+            (Doubt::Ambiguity, "gets the first type that fits, although", ambiguity),
+            (Doubt::Change, "is converted, and differs from its export:", change),
+        ] {
+            match why {
+                Some(why) if self.accepts_doubts => {
+                    self.warn_once(doubt, &format!("a {name} {effect} {why}"))
+                }
+                Some(why) => return Err(refused(why)),
+                None => {}
             }
-            Some(why) if !self.has_warned.swap(true, Ordering::Relaxed) => {
-                warn(&format!("warning: a {name} gets the first type that fits, although {}", visible(&why)));
-            }
-            _ => {}
         }
         let id = [&self.id[..], &index].concat();
         record.headers.retain(|(name, _)| name != self.part.header());
