@@ -1,6 +1,6 @@
 //! Fits a table to a width. The cells that leave its columns stand below their rows, after the name of their column.
 
-use super::{hanging, text_width};
+use super::{UNLIMITED, hanging, text_width};
 
 const GAP: usize = 2;
 /// A cell of this width, such as a time with its zone, leaves the table only with its whole column.
@@ -11,6 +11,8 @@ const SENTENCE_WORDS: usize = 8;
 const SENTENCE: usize = usize::MAX;
 /// Stands for a long cell in a column of shorter ones.
 const BELOW: &str = "(below)";
+/// Columns with the data of users, which is no sentence and is never wrapped: a newline would alter a copy of it.
+const DATA_COLUMNS: &[&str] = &["key", "value", "new value", "previous"];
 
 /// `None` is an absent value, which needs no line below its row.
 pub type TableCell = Option<String>;
@@ -27,8 +29,9 @@ struct Column<'a> {
 
 impl<'a> Column<'a> {
     fn new(name: &'a str, cells: Vec<Option<&'a str>>) -> Column<'a> {
-        let width =
-            |text: &str| if text.split(' ').count() < SENTENCE_WORDS { text_width(text) } else { SENTENCE };
+        let is_sentence =
+            |text: &str| !DATA_COLUMNS.contains(&name) && text.split(' ').count() >= SENTENCE_WORDS;
+        let width = |text: &str| if is_sentence(text) { SENTENCE } else { text_width(text) };
         Column {
             name,
             header: ["", name],
@@ -96,7 +99,8 @@ pub fn table(names: &[String], rows: &[Vec<TableCell>], room: usize) -> String {
     let (widths, _) = widths(&columns, limit, room);
     let kept = || columns.iter().zip(&widths).filter_map(|(column, width)| Some((column, (*width)?)));
     let below = |column: &Column<'_>, text: &str| {
-        hanging(&format!("  {}: ", column.name), text, 2 * GAP, room) + "\n"
+        let width = if DATA_COLUMNS.contains(&column.name) { UNLIMITED } else { room };
+        hanging(&format!("  {}: ", column.name), text, 2 * GAP, width) + "\n"
     };
     let header =
         |nth: usize| line(kept().map(|(it, width)| (it.header[nth].to_uppercase(), width)).collect());
@@ -139,7 +143,6 @@ fn line(cells: Vec<(String, usize)>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::UNLIMITED;
     use super::*;
     use proptest::prelude::*;
 
@@ -163,6 +166,14 @@ mod tests {
             rendered("topic|detail|lag", &rows, 30),
             expected.replace(" partition", "\n    partition")
         );
+    }
+
+    #[test]
+    fn the_value_of_a_record_is_no_sentence_and_is_never_wrapped() {
+        let value = r#"{"id": 1, "to": "Ann Lee", "subject": "your order is late"}"#;
+        let row = format!("0|{value}");
+        assert_eq!(rendered("offset|value", &[&row], 80), format!("OFFSET  VALUE\n0       {value}\n"));
+        assert_eq!(rendered("offset|value", &[&row], 30), format!("OFFSET\n0\n  value: {value}\n"));
     }
 
     #[test]
