@@ -89,7 +89,7 @@ warning: it is late
     assert_eq!(report(&[], 24), "healthy: no problems found\n");
 }
 
-/// The texts in the source files below `folder` that build problems, with a name in each placeholder.
+/// The texts in the source files below `folder` that build problems or remedies, with a name in each placeholder.
 fn problem_texts(folder: &Path, patterns @ [literal, filler]: &[Regex; 2], texts: &mut Vec<String>) {
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
@@ -97,7 +97,7 @@ fn problem_texts(folder: &Path, patterns @ [literal, filler]: &[Regex; 2], texts
         } else if path.extension().is_some_and(|it| it == "rs") && !path.ends_with("tests.rs") {
             let source = fs::read_to_string(&path).unwrap();
             let product = source.split("#[cfg(test)]\nmod tests").next().unwrap();
-            if product.contains("Problem::new") || product.contains("StatusRow {") {
+            if ["Problem::new", "StatusRow {", "remedy"].iter().any(|sign| product.contains(sign)) {
                 let found = literal.captures_iter(product).filter_map(|found| found.get(1));
                 let filled = |found: &Captures<'_>| if found[0].starts_with('{') { "orders" } else { "" };
                 texts.extend(found.map(|text| filler.replace_all(text.as_str(), filled).into_owned()));
@@ -114,6 +114,7 @@ fn every_kind_of_problem_fits_80_columns_with_its_commands_whole() {
     let (root, mut texts) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), vec![]);
     ["src", "crates"].iter().for_each(|folder| problem_texts(&root.join(folder), &patterns, &mut texts));
     assert!(texts.iter().filter(|text| text.contains("`drave ")).count() > 30, "{texts:?}");
+    assert!(texts.iter().any(|text| text.starts_with("correct drave.schedule.target")), "{texts:?}");
     let mut too_wide = BTreeSet::new();
     for text in texts.iter().filter(|text| !text.contains('\n')) {
         let [problem, consequence, remedy] = [text; 3].map(String::clone);
