@@ -251,7 +251,7 @@ impl RecordDecoder {
         } else if schema.needs_types(&json, &types) {
             self.has_warned_of_types.store(true, Ordering::Relaxed);
             warn(&format!(
-                "warning: this format omits types, so drave produce --encode cannot restore the {} of \
+                "warning: this format omits types, so `drave produce --encode` cannot restore the {} of \
                  {topic}:{partition}:{offset} from it; to import records, use --output json",
                 part.name()
             ));
