@@ -180,15 +180,14 @@ impl ParsedSchema {
             }
             // The types of another format mean nothing here.
             let types = types.filter(|it| it.format == format.name());
-            encode(json, types).or_else(|error| match types {
-                // Bytes would turn into other text.
-                Some(types)
-                    if (is_chosen || !types.alternative) && types.name.as_deref() != Some("bytes") =>
-                {
+            match (encode(json, types), types) {
+                (Ok(EncodedValue { ambiguity: Some(why), .. }), Some(_)) => Err(invalid(why)),
+                // Only a user who names another type gets it. Bytes would turn into other text.
+                (Err(error), Some(types)) if is_chosen && types.name.as_deref() != Some("bytes") => {
                     convert(&encode, json, types, error)
                 }
-                _ => Err(error),
-            })
+                (outcome, _) => outcome,
+            }
         }))
     }
 

@@ -18,9 +18,6 @@ pub struct ValueTypes {
     /// The full name of the Protobuf message or the Avro type. For a union, it is that of the branch.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The type is one of several branches, or not the first message, so a schema without it has not just renamed it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) alternative: bool,
     /// By JSON pointer: the branches of nested unions, and the strings that stand for bytes. A Protobuf field has one
     /// type for all its items, so its pointer omits their indexes and keys.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

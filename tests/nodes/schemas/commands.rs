@@ -143,9 +143,9 @@ fn a_decoded_export_keeps_the_types_of_its_keys_and_values() {
     let lines = user.drave("consume t --from start --exit --decode");
     assert!(lines.err.contains("cannot restore the value of t:0:0"), "{lines}");
     let untyped = r#"{"topic":"t","partition":0,"offset":0,"timestamp":1,"key":null,"value":"{\"id\":1}","headers":[]}"#;
+    assert!(import(&["--input", "json"], untyped).failed().contains("ambiguous"));
     for (outcome, warning) in [
         (import(&[], &lines.ok()), "ambiguous"),
-        (import(&["--input", "json"], untyped), "ambiguous"),
         (import(&[], &original), "a key had a schema too"),
         (import(&["--encode-key", "--message", "Paid"], &original), "is Cancelled, not Paid"),
     ] {

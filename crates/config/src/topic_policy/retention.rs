@@ -36,9 +36,8 @@ impl TopicPolicy {
     /// A remark for people, if this topic ignores the setting `key`.
     pub fn why_ignored(&self, key: &str) -> Option<&'static str> {
         let is_ignored = self.deletes_finished_records() && matches!(key, "retention.ms" | "retention.bytes");
-        is_ignored.then_some(
-            "Not in effect, because this topic keeps records until they are settled or delivered.",
-        )
+        is_ignored
+            .then_some("Not in effect, because this topic keeps records until they are settled or delivered.")
     }
 
     pub(super) fn with_retention(mut self, topic: &TopicConfig) -> TopicPolicy {

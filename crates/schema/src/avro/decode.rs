@@ -26,7 +26,6 @@ impl AvroSchema {
     pub fn decode_typed(&self, input: &[u8]) -> SchemaResult<(String, ValueTypes)> {
         let mut types = TypeCollector::new(SchemaType::Avro);
         types.note(self.name_of(&self.root));
-        types.types.alternative = self.root_types().iter().filter(|it| **it != AvroType::Null).count() > 1;
         Ok((self.read(input, Some(&mut types))?, types.types))
     }
 

@@ -32,7 +32,6 @@ impl ProtobufSchema {
         let (message, mut types) = (self.read(input)?, TypeCollector::new(SchemaType::Protobuf));
         let json = json_of(&message)?;
         types.note(message.descriptor().full_name());
-        types.types.alternative = self.linked.messages().next() != Some(message.descriptor());
         note_fields(&message, &mut types, &mut |types, name| {
             if name == "bytes" {
                 types.note(name);

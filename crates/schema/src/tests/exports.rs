@@ -1,4 +1,4 @@
-//! Encoding a decoded export gives the same type and value, or fails, or reports a conversion.
+//! Encoding a decoded export gives the same type and value, or fails. An edited value may get a warning.
 
 use super::*;
 use crate::{EncodedValue, ValueTypes};
@@ -245,9 +245,7 @@ fn a_protobuf_value_keeps_its_message_and_its_bytes_or_is_refused() {
             let [(index, kind), (other_index, _)] = files.each_ref().map(|it| it.message(name).unwrap());
             let content = random.protobuf_value(&kind, 3);
             let input = [&index[..], &content].concat();
-            if let Ok(encoded) = transfer(&schema, parse(Protobuf, &other), &input)
-                && encoded.change.is_none()
-            {
+            if let Ok(encoded) = transfer(&schema, parse(Protobuf, &other), &input) {
                 assert_eq!(
                     encoded,
                     EncodedValue { index: other_index, content, ..EncodedValue::default() },
@@ -295,12 +293,12 @@ fn another_version_of_a_schema_keeps_the_value_or_refuses_it() {
     let message = |kind: &str| format!("syntax = 'proto3'; message M {{ {kind} f = 1; }}");
     for (kind, from, to, json, expected) in [
         (Avro, CANCELLED.into(), events.clone(), "{}", "\"Cancelled\""),
-        (Avro, CANCELLED.into(), PAID.into(), "{}", "warning: the schema has no type Cancelled"),
+        (Avro, CANCELLED.into(), PAID.into(), "{}", "error: the schema has no type Cancelled"),
         (Avro, events.clone(), PAID.into(), r#"{"Cancelled":{}}"#, "error: the schema has no type Cancelled"),
         (Avro, PAID.replace("Paid", "Other"), events.clone(), "{}", "error: the schema has no type Other"),
         (Avro, record("['long','string']"), record("'int'"), r#"{"f":1}"#, "warning: /f had the type long"),
         (Avro, CANCELLED.into(), CANCELLED.replace("Can", "other.Can"), "{}", "\"other.Cancelled\""),
-        (Avro, record(CANCELLED), record(&events), r#"{"f":{}}"#, "warning: it is ambiguous"),
+        (Avro, record(CANCELLED), record(&events), r#"{"f":{}}"#, "error: it is ambiguous"),
         (Avro, record("['int','null']"), record("['double','long','null']"), r#"{"f":1}"#, r#""/f":"long""#),
         (Avro, record("['int','string']"), record("['string','long']"), r#"{"f":1}"#, r#""/f":"long""#),
         (Avro, record("'long'"), record("'double'"), r#"{"f":9007199254740993}"#, "error: field f"),
@@ -315,7 +313,7 @@ fn another_version_of_a_schema_keeps_the_value_or_refuses_it() {
             message("int32"),
             message("int64").replace('M', "N"),
             "{}",
-            "warning: the schema has no message M",
+            "error: the schema has no message M",
         ),
         (
             Protobuf,

@@ -231,7 +231,9 @@ impl PartEncoder {
                 return refusal;
             }
             refusal.with_advice(format!(
-                "name another schema with --{name}-schema, or remove {name}_schema from the line to allow a change"
+                "name another schema with --{name}-schema, or another type with {}, or remove {name}_schema from the \
+                 line to allow a change",
+                ["--key-message", "--message"][self.part as usize]
             ))
         };
         let text = str::from_utf8(bytes).map_err(|error| refused(error.to_string()))?;
@@ -245,6 +247,10 @@ impl PartEncoder {
         };
         let EncodedValue { index, content, ambiguity, change } =
             encode(text).or_else(|error| as_string().ok_or_else(|| refused(error.to_string())))?;
+        // An export without types, as of 0.6.0, may well hold the other type.
+        if let Some(why) = ambiguity.clone().filter(|_| record.timestamp.is_some()) {
+            return Err(refused(why));
+        }
         for (doubt, effect, why) in [
             (Doubt::Ambiguity, "gets the first type that fits, although", ambiguity),
             (Doubt::Change, "is converted, and differs from its export:", change),
