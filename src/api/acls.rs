@@ -38,7 +38,10 @@ pub(super) async fn own_permissions(cx: &Context<Node>, query: AccessQuery) -> C
         let resources = [Resource::Topic(name), Resource::Group(name), Resource::Cluster];
         let resource = resources.into_iter().find(|it| it.kind() as i8 == kind)?;
         let operation = resource.operations().iter().find(|it| **it as i8 == operation)?;
-        Some(cx.may(&image, *operation, resource))
+        // Delete on the cluster covers all topics.
+        let is_deletion = *operation == Operation::Delete && matches!(resource, Resource::Topic(_));
+        let holds = |resource| cx.may(&image, *operation, resource);
+        Some(holds(resource) || is_deletion && holds(Resource::Cluster))
     };
     Ok(names.iter().map(may).collect::<Option<_>>().ok_or(ErrorCode::InvalidRequest)?)
 }

@@ -75,7 +75,14 @@ pub async fn list_given_up(
     };
     for (place, offsets) in offsets {
         let (Some(_), Some(topic)) = (offsets.start, topic_id(cluster, &place).await?) else { continue };
-        match cluster.list_given_up(group, topic, &place).await {
+        let mut listed = cluster.optional_if(!needs_all).list_given_up(group, topic, &place).await;
+        if !needs_all
+            && listed.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::GroupAuthorizationFailed))
+        {
+            // This denial fails the command, so it belongs in the audit log.
+            listed = cluster.list_given_up(group, topic, &place).await;
+        }
+        match listed {
             // The user could not return these records.
             Err(error) if !needs_all && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
             listed => found.extend(listed?.map(|list| (place, (topic, list)))),
