@@ -2,7 +2,8 @@
 
 use super::error::ConsoleError;
 use super::workers::{self, TIMEOUT};
-use crate::http::{CONSOLE_CLIENT_ID, UserConnection};
+use crate::api::authorizer::Resource;
+use crate::http::UserConnection;
 use cli::{ConsoleClient, ConsoleCommand};
 use client::NamedPartition;
 use common::audit::{AuditEvent, AuditKind, AuditOutcome};
@@ -20,18 +21,22 @@ pub async fn perform(
     client: &ClientInfo,
     command: ConsoleCommand,
 ) -> Result<Value, ConsoleError> {
-    // All other changes are recorded by the APIs that they call.
-    let change = command.written_topic().map(|topic| {
-        let (client, resource) =
-            (client.audited(Some(CONSOLE_CLIENT_ID)).into(), Some(format!("Topic:{topic}")));
-        let details = json!({ "action": "produce" });
+    // The APIs that the command calls record its resources and values, but cannot tell it from one in a terminal.
+    let change = command.action().map(|action| {
+        let topic = command.written_topic();
+        let resource = Some(topic.as_deref().map_or(Resource::Cluster, Resource::Topic).to_string());
+        let (client, details) = (client.audited(None).into(), json!({ "action": action }));
         AuditEvent { kind: AuditKind::Change, client, request: "Console".into(), resource, details }.begin()
     });
     let attempt = async { ConsoleClient::within(connection.clone()).await?.run(command).await };
     let outcome = timeout(TIMEOUT, attempt).await.map_err(|_| ConsoleError::Unfinished)?;
     if let Some(change) = change {
         // The text of an error can quote a record.
-        change.finish(if outcome.is_ok() { &AuditOutcome::Success } else { &AuditOutcome::Failure(None) });
+        change.finish(&match &outcome {
+            Ok((page, _)) if page["isIncomplete"].is_boolean() => AuditOutcome::Partial(None),
+            Ok(_) => AuditOutcome::Success,
+            Err(_) => AuditOutcome::Failure(None),
+        });
     }
     let (shown, reassigned) = outcome?;
     if !reassigned.is_empty() {

@@ -11,15 +11,15 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use config::BrokerConfig;
 use config::security::ClientAuth;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use storage::sync::Mutex;
 use transport::wire::ClientInfo;
 
 const MAX_REMEMBERED: usize = 10_000;
 
-/// The address, the certificate, and the hash of the header.
-type LoginKey = (IpAddr, Option<VisitorCertificate>, Option<Vec<u8>>);
+/// The visitor's address, the audited one, the certificate, and the hash of the header.
+type LoginKey = (IpAddr, IpAddr, Option<VisitorCertificate>, Option<Vec<u8>>);
 
 /// Remembers logins until their password changes, because SCRAM takes milliseconds. Tokens expire, so they are checked
 /// each time.
@@ -27,19 +27,20 @@ type LoginKey = (IpAddr, Option<VisitorCertificate>, Option<Vec<u8>>);
 pub struct HeaderLogins(Mutex<BTreeMap<LoginKey, HttpUser>>);
 
 impl HeaderLogins {
-    /// The visitor logs in as a Kafka client of one of the [`listeners_for`] it.
+    /// The visitor logs in as a Kafka client of one of the [`listeners_for`] it. The audit log names `origin`.
     pub async fn authenticate(
         &self,
         node: &Arc<BrokerContext>,
         visitor: &Visitor,
+        origin: SocketAddr,
         header: &str,
     ) -> Result<Arc<ClientInfo>, HttpLoginError> {
         let hash = (!header.is_empty()).then(|| digest(&SHA256, header.as_bytes()).as_ref().into());
-        let key = (visitor.remote.ip(), visitor.certificate.clone(), hash);
+        let key = (visitor.remote.ip(), origin.ip(), visitor.certificate.clone(), hash);
         let known = self.0.lock().get(&key).cloned();
         match known.filter(|user| !user.is_revoked(node) && !exposes_secret(node, visitor, header)) {
             Some(user) => Ok(user.client),
-            None => Box::pin(self.log_in(node, visitor, header, key)).await,
+            None => Box::pin(self.log_in(node, visitor, origin, header, key)).await,
         }
     }
 
@@ -47,6 +48,7 @@ impl HeaderLogins {
         &self,
         node: &Arc<BrokerContext>,
         visitor: &Visitor,
+        origin: SocketAddr,
         header: &str,
         key: LoginKey,
     ) -> Result<Arc<ClientInfo>, HttpLoginError> {
@@ -78,7 +80,8 @@ impl HeaderLogins {
             _ => return Err(HttpLoginError::NoCredentials),
         };
         let name = basic.as_ref().map(|(user, _)| user.as_str());
-        visitor.record_login("SchemaRegistry", mechanism, name, outcome.as_ref().map(|user| &*user.client));
+        let audited = Visitor { remote: origin, ..visitor.clone() };
+        audited.record_login("SchemaRegistry", mechanism, name, outcome.as_ref().map(|user| &*user.client));
         outcome.map(remember)
     }
 

@@ -29,6 +29,12 @@ pub fn forwarded_client(
     Ok(client)
 }
 
+/// The address for the audit log of the schema registry and SQS. It must decide nothing else: the console's proxy may
+/// forward their connections unchanged, and then the client has written the header.
+pub(super) fn audited_address(proxies: &AddressRanges, peer: SocketAddr, headers: &HeaderMap) -> SocketAddr {
+    forwarded_client(proxies, peer, headers).ok().flatten().unwrap_or(peer)
+}
+
 /// The items of a header to which each proxy appends.
 pub fn newest_first<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
     let lines = headers.get_all(name).into_iter().rev();

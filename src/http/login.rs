@@ -128,12 +128,12 @@ impl Visitor {
         claimed_name: Option<&str>,
         outcome: Result<&ClientInfo, impl std::fmt::Display>,
     ) {
+        let address = self.remote.ip().to_string();
         let (client, outcome) = match outcome {
-            Ok(client) => (client.audited(None), AuditOutcome::Success),
+            Ok(client) => (AuditedClient { address, ..client.audited(None) }, AuditOutcome::Success),
             Err(error) => {
                 let name = claimed_name.or(self.certificate.as_ref().map(|certificate| &*certificate.name));
-                let (principal, address) =
-                    (name.map(|name| format!("User:{name:.256}")), self.remote.ip().to_string());
+                let principal = name.map(|name| format!("User:{name:.256}"));
                 (
                     AuditedClient { principal, address, ..AuditedClient::default() },
                     AuditOutcome::failure(error),

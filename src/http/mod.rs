@@ -30,4 +30,4 @@ pub use schema_registry::serve_registry;
 pub use server::{HttpBindError, HttpServer};
 pub use sessions::Sessions;
 pub use sqs_host::{SQS_LISTENER, SqsHost};
-pub use user_connection::{CONSOLE_CLIENT_ID, UserConnection};
+pub use user_connection::UserConnection;

@@ -1,13 +1,14 @@
 //! The listeners of the built-in schema registry. They have a thread of their own, so they cannot delay health checks.
 
 use super::authorization::HeaderLogins;
+use super::forwarded::audited_address;
 use super::handshakes::tls_for_programs;
 use super::{
-    HttpBodyError, HttpRequest, HttpResponse, HttpRoutes, HttpServer, Visitor, forwarded_client, read_body,
-    with_type,
+    HttpBodyError, HttpRequest, HttpResponse, HttpRoutes, HttpServer, Visitor, read_body, with_type,
 };
 use crate::api::Node;
 use crate::services::schemas::too_large;
+use common::audit::AuditedClient;
 use hyper::body::{Body, Incoming};
 use hyper::header::{
     AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
@@ -49,13 +50,8 @@ impl Endpoint {
             head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
         };
         let proxies = &node.config.monitoring.remote_console.trusted_proxies;
-        let forwarded = forwarded_client(proxies, visitor.remote, &head.headers)
-            .map_err(|error| RegistryCode::BadRequest.because(error.to_string()))?;
-        // The connection still decides whether passwords are safe, and its certificate still counts.
-        let is_encrypted = visitor.may_send_secrets(&node.config);
-        let forwarded = forwarded.map(|remote| Visitor { remote, is_encrypted, ..visitor.clone() });
-        let visitor = forwarded.as_ref().unwrap_or(visitor);
-        let client = self.logins.authenticate(node, visitor, header(&AUTHORIZATION)).await;
+        let origin = audited_address(proxies, visitor.remote, &head.headers);
+        let client = self.logins.authenticate(node, visitor, origin, header(&AUTHORIZATION)).await;
         let client =
             client.map_err(|error| RegistryCode::Unauthorized.because(format!("Unauthorized: {error}")))?;
         let body = if body.is_end_stream() { String::new() } else { Box::pin(read_text(body)).await? };
@@ -70,7 +66,8 @@ impl Endpoint {
             body,
             accepts_new_fields: header(&NEW_FIELDS).eq_ignore_ascii_case("true"),
         };
-        Ok(node.services.schemas.serve(request, client.audited(None).into()).await)
+        let audited = AuditedClient { address: origin.ip().to_string(), ..client.audited(None) };
+        Ok(node.services.schemas.serve(request, client.host(), audited.into()).await)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Gives the SQS listeners the users, the permissions and the request handlers of this broker.
 
-use super::forwarded_client;
+use super::forwarded::audited_address;
 use super::login::{Visitor, context, new_client};
 use super::user_connection::UserConnection;
 use crate::api::authorizer::Resource;
@@ -15,7 +15,7 @@ use kafka_protocol::messages::ApiKey;
 use metadata::Metadata;
 use metadata::change::{AclResourceType, Operation};
 use sqs::{SqsBroker, SqsUser};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -73,9 +73,9 @@ impl SqsBroker for SqsHost {
         })
     }
 
-    fn client_address(&self, peer: SocketAddr, headers: &HeaderMap) -> Result<SocketAddr, String> {
+    fn audited_address(&self, peer: SocketAddr, headers: &HeaderMap) -> SocketAddr {
         let proxies = &self.node.config.monitoring.remote_console.trusted_proxies;
-        Ok(forwarded_client(proxies, peer, headers).map_err(|error| error.to_string())?.unwrap_or(peer))
+        audited_address(proxies, peer, headers)
     }
 
     fn connect(&self, remote: SocketAddr, user: Option<&str>) -> Arc<dyn SqsUser> {
@@ -89,21 +89,28 @@ impl SqsBroker for SqsHost {
 
 impl SqsUser for UserConnection {
     fn permits_on_topic(&self, operation: Operation, topic: &str) -> bool {
-        permits(self, None, operation, Resource::Topic(topic))
+        permits(self, (None, None), operation, Resource::Topic(topic))
     }
 
     fn permits_on_group(&self, operation: Operation, group: &str) -> bool {
-        permits(self, None, operation, Resource::Group(group))
+        permits(self, (None, None), operation, Resource::Group(group))
     }
 
-    fn permits_action(&self, action: &str, operation: Operation, kind: AclResourceType, name: &str) -> bool {
+    fn permits_action(
+        &self,
+        action: (&str, Option<IpAddr>),
+        operation: Operation,
+        kind: AclResourceType,
+        name: &str,
+    ) -> bool {
         let resource =
             if kind == AclResourceType::Group { Resource::Group(name) } else { Resource::Topic(name) };
-        permits(self, Some(action), operation, resource)
+        permits(self, (Some(action.0), action.1), operation, resource)
     }
 
-    fn audited(&self) -> AuditedClient {
-        self.client.audited(Some(self.client_id))
+    fn audited(&self, origin: Option<IpAddr>) -> AuditedClient {
+        let address = origin.map_or_else(|| self.client.host().to_owned(), |origin| origin.to_string());
+        AuditedClient { address, ..self.client.audited(Some(self.client_id)) }
     }
 
     fn may_see(&self, topic: &str) -> bool {
@@ -115,13 +122,13 @@ impl SqsUser for UserConnection {
 
 fn permits(
     user: &UserConnection,
-    action: Option<&str>,
+    (action, origin): (Option<&str>, Option<IpAddr>),
     operation: Operation,
     resource: Resource<'_>,
 ) -> bool {
     let refusal = user.node.refusal(&user.node.metadata.peek(), &user.client, operation, resource);
     if let Some(verdict) = refusal {
-        let client = user.audited().into();
+        let client = user.audited(origin).into();
         log_refused_action(client, operation, resource.kind(), resource.name(), ("Sqs", action), verdict);
     }
     refusal.is_none()

@@ -11,9 +11,8 @@ use std::io;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep_until};
 use transport::dialer::Dialed;
+use transport::wire::header::COMMAND_CLIENT_ID;
 use transport::wire::{ClientInfo, Outgoing, RecordChunks, RequestFrame};
-
-pub const CONSOLE_CLIENT_ID: &str = "drave-console";
 
 /// Requests of a user, as if they had arrived on a connection to this broker.
 pub struct UserConnection {
@@ -24,7 +23,7 @@ pub struct UserConnection {
 
 impl UserConnection {
     pub fn new(node: Arc<BrokerContext>, client: Arc<ClientInfo>) -> UserConnection {
-        UserConnection { node, client, client_id: CONSOLE_CLIENT_ID }
+        UserConnection { node, client, client_id: COMMAND_CLIENT_ID }
     }
 
     async fn answer(&self, request: Bytes) -> io::Result<Bytes> {

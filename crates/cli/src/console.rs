@@ -27,7 +27,7 @@ use crate::operations::schemas::decoder::RecordDecoder;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::{CommandPage, Screen};
 use bytes::Bytes;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use client::{
     BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, HostBroker,
     NamedPartition, OffsetAt, ProgressSample,
@@ -163,6 +163,17 @@ impl ConsoleClient {
 }
 
 impl ConsoleCommand {
+    /// The name of the command, such as `topic delete`. Its arguments can contain secrets.
+    pub fn action(&self) -> Option<String> {
+        let matches = ConsoleProgram::command().try_get_matches_from(&self.words).ok()?;
+        let (mut names, mut current) = (vec![], &matches);
+        while let Some((name, inner)) = current.subcommand() {
+            names.push(name);
+            current = inner;
+        }
+        Some(names.join(" "))
+    }
+
     /// The topic to which the command writes records, if it does.
     pub fn written_topic(&self) -> Option<String> {
         match ConsoleProgram::try_parse_from(&self.words).ok()?.command {

@@ -26,7 +26,8 @@ pub fn record(call: &SqsCall<'_>, request: &SqsRequest, reply: &SqsReply) {
         Some(code) => AuditOutcome::failure(format_args!("{code:?}")),
     };
     let resource = queue_name(call.action, request).map(|name| format!("Topic:{name}"));
-    let (client, details) = (call.user().audited().into(), json!({ "action": call.action.name() }));
+    let (client, details) =
+        (call.user().audited(call.origin).into(), json!({ "action": call.action.name() }));
     AuditEvent { kind, client, request: "Sqs".into(), resource, details }.record(&outcome);
 }
 

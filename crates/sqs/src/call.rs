@@ -12,6 +12,7 @@ use common::types::ErrorCode;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use serde::Serialize;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -31,6 +32,8 @@ pub struct SqsCall<'a> {
     pub broker: &'a dyn SqsBroker,
     pub caller: Arc<SqsCaller>,
     pub action: SqsAction,
+    /// See [`SqsBroker::audited_address`]. `None` for work in the background.
+    pub origin: Option<IpAddr>,
     /// The audit log has an event for a permission that this broker has found missing.
     pub has_logged_denial: AtomicBool,
     /// The scheme and the host that the client has used.
@@ -77,7 +80,8 @@ impl SqsCall<'_> {
     }
 
     fn permits(&self, operation: Operation, kind: AclResourceType, name: &str) -> bool {
-        let is_permitted = self.user().permits_action(self.action.name(), operation, kind, name);
+        let is_permitted =
+            self.user().permits_action((self.action.name(), self.origin), operation, kind, name);
         if !is_permitted {
             self.has_logged_denial.store(true, Ordering::Relaxed);
         }

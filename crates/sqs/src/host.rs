@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use hyper::HeaderMap;
 use metadata::Metadata;
 use metadata::change::{AclResourceType, Operation};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 pub trait SqsBroker: Send + Sync {
@@ -26,9 +26,9 @@ pub trait SqsBroker: Send + Sync {
         failure: Option<&str>,
     ) -> BoxFuture<'_, ()>;
 
-    /// The address of the client, which is not that of `peer` behind a trusted proxy. The error is a message.
-    fn client_address(&self, peer: SocketAddr, _headers: &HeaderMap) -> Result<SocketAddr, String> {
-        Ok(peer)
+    /// The client's address in the audit log, which is not `peer` behind a trusted proxy. ACLs apply to `peer`.
+    fn audited_address(&self, peer: SocketAddr, _headers: &HeaderMap) -> SocketAddr {
+        peer
     }
 
     /// A client with the permissions of this user, or of `ANONYMOUS`.
@@ -40,16 +40,22 @@ pub trait SqsUser: HostBroker {
     fn permits_on_topic(&self, operation: Operation, topic: &str) -> bool;
     fn permits_on_group(&self, operation: Operation, group: &str) -> bool;
 
-    /// Like the two methods above. The event of a denial names the action.
-    fn permits_action(&self, _action: &str, operation: Operation, kind: AclResourceType, name: &str) -> bool {
+    /// Like the two methods above. The event of a denial names the action, and the address from which it came.
+    fn permits_action(
+        &self,
+        _action: (&str, Option<IpAddr>),
+        operation: Operation,
+        kind: AclResourceType,
+        name: &str,
+    ) -> bool {
         match kind {
             AclResourceType::Group => self.permits_on_group(operation, name),
             _ => self.permits_on_topic(operation, name),
         }
     }
 
-    /// The user as the audit log names it.
-    fn audited(&self) -> AuditedClient {
+    /// The user as the audit log names it. `origin` replaces its address.
+    fn audited(&self, _origin: Option<IpAddr>) -> AuditedClient {
         AuditedClient::default()
     }
 

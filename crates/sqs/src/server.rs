@@ -185,7 +185,7 @@ impl Connection<'_> {
     }
 
     async fn answer(&self, head: &Parts, action: SqsResult<SqsAction>, body: Incoming) -> SqsReply {
-        let (server, mut charge) = (self.server, Charge::default());
+        let (server, remote, mut charge) = (self.server, self.socket.remote, Charge::default());
         let limit =
             if action.as_ref().is_ok_and(|it| it.has_messages()) { MAX_BODY_BYTES } else { SMALL_BODY_BYTES };
         let body = timeout(BODY_TIMEOUT, server.read_body(body, limit, &mut charge)).await;
@@ -194,9 +194,8 @@ impl Connection<'_> {
         let broker = timeout(START_TIMEOUT, server.serving_broker())
             .await
             .map_err(|_| SqsCode::ServiceUnavailable.because(why))?;
-        let remote = broker.client_address(self.socket.remote, &head.headers);
-        let remote = remote.map_err(|why| SqsCode::InvalidParameterValue.because(why))?;
-        let user = self.identify(&*broker, remote, head, &body).await?;
+        let origin = broker.audited_address(remote, &head.headers);
+        let user = self.identify(&*broker, origin, head, &body).await?;
         self.socket.request_admitted(ACTION_TIMEOUT);
         if !features::has_format_6(&broker.metadata().peek()) {
             return Err(SqsCode::UnsupportedOperation.because(features::format_6_needs("SQS requests")));
@@ -211,6 +210,7 @@ impl Connection<'_> {
             broker: &*broker,
             caller: server.callers.get_or((user.map(str::to_owned), remote.ip()), new_caller),
             action,
+            origin: Some(origin.ip()),
             has_logged_denial: false.into(),
             endpoint: (scheme, header(head, "host")),
             begun: Instant::now(),

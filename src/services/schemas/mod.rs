@@ -123,13 +123,15 @@ impl SchemaRegistry {
         Ok(self.replayed.read().await.state.ids().into_btree())
     }
 
+    /// ACLs apply to `host`. Behind a proxy, `client` has another address.
     pub async fn serve(
         self: &Arc<Self>,
         request: RegistryRequest,
+        host: &str,
         client: Arc<AuditedClient>,
     ) -> RegistryResponse {
         let principal = client.principal.clone().unwrap_or_default();
-        let request = (request, ConfigRequester { principal, host: client.address.clone() });
+        let request = (request, ConfigRequester { principal, host: host.to_owned() });
         let response = self.try_serve(&request, &client).await.unwrap_or_else(Into::into);
         if response.status == FORBIDDEN {
             audit::log_denial(client, &request.0, &response);

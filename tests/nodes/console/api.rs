@@ -295,7 +295,8 @@ fn sessions_end_with_their_password_and_everything_is_logged() {
     let node = cluster.node(1);
     let deletion = json!({"credentials": {"SCRAM-SHA-512": "delete"}});
     for event in [
-        json!({"principal": "User:node", "client_id": "drave-console", "resource": "User:sam", "details": deletion, "outcome": "success"}),
+        json!({"principal": "User:node", "client_id": "drave", "resource": "User:sam", "details": deletion, "outcome": "success"}),
+        json!({"principal": "User:node", "request": "Console", "details": {"action": "user delete"}, "outcome": "success"}),
         json!({"event": "login", "request": "Console", "principal": "User:al", "address": "192.0.2.7", "outcome": "failure"}),
     ] {
         crate::fixtures::audit::await_event(node, event);

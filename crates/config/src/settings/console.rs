@@ -15,7 +15,8 @@ settings! {
         /// The path below which a reverse proxy publishes the console, such as /kafka.
         path_prefix: PathPrefix = text("drave.console.path.prefix").default(""),
         /// The IP addresses or CIDR ranges of the reverse proxies whose X-Forwarded-For, X-Forwarded-Proto and
-        /// X-Forwarded-Host headers the console trusts. The schema registry and SQS trust their X-Forwarded-For.
+        /// X-Forwarded-Host headers the console trusts. Their X-Forwarded-For also names the clients of the schema
+        /// registry and SQS in the audit log.
         trusted_proxies: AddressRanges = list("drave.console.trusted.proxies").default(""),
         /// Whether the console accepts passwords over plain HTTP from other addresses than localhost.
         accepts_plaintext_passwords: bool = flag("drave.console.plaintext.passwords.enable").default("false"),

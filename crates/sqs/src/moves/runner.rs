@@ -66,6 +66,7 @@ impl MoveRunner {
             broker: &*self.broker,
             caller: self.caller.clone(),
             action: SqsAction::StartMessageMoveTask,
+            origin: None,
             has_logged_denial: false.into(),
             endpoint: ("", ""),
             begun: Instant::now(),

@@ -66,8 +66,9 @@ fn events_name_the_action_and_the_client_behind_a_trusted_proxy() {
         client.headers = "X-Forwarded-For: 192.0.2.7\r\n";
         client.insist(&mut 0, "CreateQueue", &json!({"QueueName": "jobs"}));
         client.insist(&mut 0, "PurgeQueue", &json!({}));
-        user.drave(&format!("acl add User:ANONYMOUS --operation describe --topic jobs --host {address}"))
-            .ok();
+        user.drave("acl add User:ANONYMOUS --operation describe --topic jobs --host 127.0.0.1").ok();
+        // ACLs apply to the connection, whatever the header says.
+        user.drave("acl add User:ANONYMOUS --operation all --topic jobs --host 192.0.2.7").ok();
         client.insist(&mut 0, "GetQueueUrl", &json!({"QueueName": "jobs"}));
         let denied = ["SendMessage", "ReceiveMessage", "PurgeQueue", "DeleteQueue"];
         for action in denied {

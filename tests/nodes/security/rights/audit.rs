@@ -216,6 +216,28 @@ fn a_command_that_succeeds_is_not_denied() {
 }
 
 #[test]
+fn a_redrive_is_denied_only_if_it_fails() {
+    let users = format!("{PLAIN} required username=admin password=admin user_admin=admin user_al=al;");
+    let (mut broker, _ports) = start_with(&[("listener.name.users.plain.sasl.jaas.config", &users)], "warn");
+    drave(&broker, ADMIN, "topic create other");
+    drave(&broker, ADMIN, "queue create jobs --group w");
+    let mut admin = Wire::log_in(&broker.address(), ADMIN, ADMIN);
+    for topic in ["jobs", "other"] {
+        admin.produce(topic, 0, batch()).unwrap();
+        drave(&broker, ADMIN, &format!("consume {topic} --share w --exit"));
+    }
+    let own = "--topic jobs --topic dlq.jobs --group w --group w.redrive";
+    drave(&broker, ADMIN, &format!("acl add User:al --operation all {own}"));
+    drave(&broker, ADMIN, "acl add User:al --operation describe --topic other");
+    drave(&broker, "al", "group redrive w");
+    drave(&broker, ADMIN, "acl add User:al --deny --operation read --group w");
+    User::of(&broker.address()).with_properties(&properties("al"), "group redrive w").failed();
+    assert!(broker.terminate().success());
+    let denials = events(&broker, &json!({"event": "denied"}));
+    assert_eq!(Vec::from_iter(denials.iter().map(|event| event["resource"].clone())), ["Group:w"]);
+}
+
+#[test]
 fn a_change_of_the_registry_has_its_settings_and_the_client_behind_a_trusted_proxy() {
     let port = Port::reserve();
     let registry = format!("127.0.0.1:{}", port.number());
@@ -235,8 +257,8 @@ fn a_change_of_the_registry_has_its_settings_and_the_client_behind_a_trusted_pro
         stream.read_to_string(&mut response).unwrap();
         response
     };
-    assert!(put("unknown").starts_with("HTTP/1.1 400"));
     wait_until("the registry has the settings", || put("192.0.2.7").starts_with("HTTP/1.1 200"));
+    assert!(put("unknown").starts_with("HTTP/1.1 200"));
     let details = json!({"compatibilityPolicy": "LENIENT", "normalize": true, "defaultMetadata": "[hidden]"});
     await_event(
         &broker,
