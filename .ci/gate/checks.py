@@ -30,6 +30,7 @@ LINTERS = [
     Check("lint", "actionlint", ("actionlint", "shellcheck"), "actionlint"),
     Check("lint", "cargo-deny", ("cargo-deny",), "cargo deny --workspace check licenses bans sources"),
     Check("lint", "notices", (), "packaging/notices.py >/dev/null"),
+    Check("lint", "monitoring", ("prometheus",), "python3 tests/monitoring/check.py"),
     Check("lint", "gate", (), "PYTHONPATH=.ci:tests python3 -m unittest discover -s tests/gate"),
 ]
 

@@ -5,11 +5,13 @@ kind: PodMonitor
 {{ include "drave.metadata" (list . "") }}
     {{- with $monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  # The alerts and the dashboard expect the job "drave".
+  # The alerts and the dashboard expect the job "drave", and tell clusters apart by drave_cluster.
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels: {{- include "drave.brokerLabels" . | nindent 6 }}
-  podMetricsEndpoints: [{port: metrics}]
+  podMetricsEndpoints:
+    - port: metrics
+      relabelings: [{action: replace, targetLabel: drave_cluster, replacement: "{{ .Release.Namespace }}/{{ include "drave.name" . }}"}]
 {{- end }}
 {{- if $monitoring.alerts }}
 ---

@@ -196,7 +196,7 @@ fn prometheus_accepts_the_metrics_and_answers_the_queries_of_the_dashboard() {
         dashboard.lines().filter_map(|line| line.trim().strip_prefix(r#""expr": ""#)?.strip_suffix(r#"","#));
     // This cluster has no object store.
     for expr in exprs.filter(|expr| !expr.contains("drave_backup_")) {
-        let expr = expr.replace("\\\"", "\"").replace("$__rate_interval", "10s");
+        let expr = expr.replace("\\\"", "\"").replace("$__rate_interval", "10s").replace("$cluster", "");
         wait_until(&expr, || {
             // Rates need it.
             monitored.make_traffic(topic);
