@@ -27,6 +27,9 @@ x-settings: &settings
     user_admin="${ADMIN_PASSWORD:?set it to the password of the user admin}";
   KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
   KAFKA_SUPER_USERS: User:admin;User:CN=node1;User:CN=node2;User:CN=node3
+  # With logins, SQS needs a key for the users' secrets. To enable it, set SQS_LISTENERS=:9324 and a random SQS_KEY.
+  KAFKA_DRAVE_SQS_LISTENERS: ${SQS_LISTENERS:-}
+  KAFKA_DELEGATION_TOKEN_SECRET_KEY: ${SQS_KEY:-}
   # `docker compose exec node1 drave …` uses the context that is mounted below, and so the node's own certificate.
   XDG_CONFIG_HOME: /etc
   DRAVE_CONTEXT: node

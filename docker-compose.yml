@@ -44,6 +44,8 @@ x-settings: &settings
   KAFKA_LOG_DIRS: /var/lib/drave
   # The schema registry: http://localhost:8081 to 8083 on this machine, and http://node1:8081 and so on in containers.
   KAFKA_DRAVE_SCHEMA_REGISTRY_LISTENERS: ":8081"
+  # SQS: http://localhost:9324 to 9326 on this machine, and http://node1:9324 and so on in containers.
+  KAFKA_DRAVE_SQS_LISTENERS: ":9324"
   # For `docker compose exec node1 drave …`. The addresses that HOST advertises are wrong inside a container.
   DRAVE_BOOTSTRAP: localhost:19092
 
@@ -53,11 +55,12 @@ services:
     # Builds the image for all nodes.
     build: .
     hostname: node1
-    # Clients, the console and the schema registry. Each node logs the link to its console.
+    # Clients, the console, the schema registry and SQS. Each node logs the link to its console.
     ports:
       - "${DRAVE_HOST_IP:-127.0.0.1}:9092:9092"
       - "127.0.0.1:9404:9404"
       - "127.0.0.1:8081:8081"
+      - "127.0.0.1:9324:9324"
     volumes: ["node1:/var/lib/drave"]
     environment:
       <<: *settings
@@ -71,6 +74,7 @@ services:
       - "${DRAVE_HOST_IP:-127.0.0.1}:9093:9092"
       - "127.0.0.1:9405:9405"
       - "127.0.0.1:8082:8081"
+      - "127.0.0.1:9325:9324"
     volumes: ["node2:/var/lib/drave"]
     environment:
       <<: *settings
@@ -86,6 +90,7 @@ services:
       - "${DRAVE_HOST_IP:-127.0.0.1}:9094:9092"
       - "127.0.0.1:9406:9406"
       - "127.0.0.1:8083:8081"
+      - "127.0.0.1:9326:9324"
     volumes: ["node3:/var/lib/drave"]
     environment:
       <<: *settings

@@ -34,7 +34,7 @@ const SMALL_DISKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compose/sm
 /// Waits until no other test uses the fixed ports of the file. Fails if another program does.
 fn reserve_ports() -> File {
     let reservation = lock(std::env::temp_dir().join("drave-test-compose"));
-    for port in NODES.map(port).into_iter().chain(9404..=9406).chain(8081..=8083) {
+    for port in NODES.map(port).into_iter().chain(9404..=9406).chain(8081..=8083).chain(9324..=9326) {
         assert!(
             TcpListener::bind(("0.0.0.0", port)).is_ok(),
             "docker-compose.yml needs port {port}, which is in use"

@@ -45,6 +45,14 @@ impl Compose {
         ok("curl", &[&headers[..], &["--noproxy", "*", "--fail", "--data", &body, &url]].concat());
     }
 
+    /// Calls an SQS action on the published port of a node.
+    fn sqs(&self, node: i32, action: &str, body: &str) -> String {
+        let url = format!("http://localhost:{}", 9323 + node);
+        let target = format!("X-Amz-Target: AmazonSQS.{action}");
+        let headers = ["-H", "Content-Type: application/x-amz-json-1.0", "-H", &target];
+        ok("curl", &[&headers[..], &["--noproxy", "*", "--fail", "--data", body, &url]].concat())
+    }
+
     /// Kills node 1, and waits until the others have taken over its work.
     fn lose_first_node(&self) {
         self.docker("kill", 1);
@@ -79,7 +87,7 @@ fn the_first_start_builds_the_image_without_a_pull_and_publishes_only_on_loopbac
     assert!(up.status.success() && !said.contains("pull"), "{up}");
     cluster.until_healthy();
     for node in NODES {
-        let ports = [8080 + node, port(node).into(), 9403 + node];
+        let ports = [8080 + node, port(node).into(), 9323 + node, 9403 + node];
         assert_eq!(cluster.published(node), ports.map(|port| format!("127.0.0.1:{port}")));
         assert!(TcpStream::connect((OTHER_IP, port(node))).is_err());
     }
@@ -97,6 +105,10 @@ fn commands_and_consoles_work_inside_and_beside_the_nodes_also_without_the_first
     assert_eq!(cluster.inside(3, "drave consume orders --group billing --from start --exit").ok(), "one\n");
     assert!(cluster.inside(1, "drave group list").ok().contains("billing"));
     NODES.into_iter().for_each(|node| cluster.open_console(node));
+    cluster.sqs(1, "CreateQueue", r#"{"QueueName":"mails"}"#);
+    cluster.sqs(1, "SendMessage", r#"{"QueueUrl":"mails","MessageBody":"hello"}"#);
+    let queue = r#"{"QueueUrl":"mails","WaitTimeSeconds":20}"#;
+    wait_until("the message arrives", || cluster.sqs(3, "ReceiveMessage", queue).contains("hello"));
 
     let all = "--bootstrap node1:19092,node2:19092,node3:19092";
     let read = format!("drave consume orders --from start --exit {all} | sort");
@@ -122,7 +134,7 @@ fn both_overlays_serve_another_address_and_commands_inside_the_nodes() {
     let cluster = Compose::prepare(&[FILE, SECURE, TIERED], OTHER_IP);
     cluster.start();
     for node in NODES {
-        let local = [8080 + node, 9403 + node].map(|port| format!("127.0.0.1:{port}"));
+        let local = [8080 + node, 9323 + node, 9403 + node].map(|port| format!("127.0.0.1:{port}"));
         assert_eq!(cluster.published(node), [&local[..], &[format!("{OTHER_IP}:{}", port(node))]].concat());
     }
     cluster.inside(1, "drave ready --nodes 3 --in-sync --wait 2m; drave topic create orders").ok();
