@@ -7,6 +7,8 @@ spec:
   serviceName: drave-nodes
   # The nodes need each other to start.
   podManagementPolicy: Parallel
+  # Lets DNS caches forget a pod's old address before the next pod restarts. Kubernetes before 1.34 ignores it for parallel pods.
+  minReadySeconds: 45
   selector:
     matchLabels: {app: drave}
   template:

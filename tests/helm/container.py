@@ -2,6 +2,7 @@
 
 import base64
 import re
+import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -62,15 +63,32 @@ class Container:
             claim = self.api.get(self.pod["metadata"]["namespace"], f"persistentvolumeclaims/{reference['claimName']}")
             name = run("docker", "volume", "create", f"--label={self.label}", claim["metadata"]["uid"])
             return f"--volume={name}:{target}"
-        folder = self.api.folder / self.pod["metadata"]["uid"] / volume["name"]
-        folder.mkdir(parents=True, exist_ok=True)
-        for source in volume["projected"]["sources"] if "projected" in volume else [volume]:
-            self.write_files(source, folder)
-        return f"--volume={folder}:{target}:ro"
+        return f"--volume={self.write_files(volume)}:{target}:ro"
 
-    def write_files(self, source: Any, folder: Path) -> None:
+    def update_files(self) -> None:
+        for volume in self.pod["spec"]["volumes"]:
+            if volume.keys() & {"configMap", "secret"}:
+                self.write_files(volume)
+
+    def write_files(self, volume: Any) -> Path:
+        """Like the kubelet, changes all files at once by replacing the link ..data."""
+        sources = volume["projected"]["sources"] if "projected" in volume else [volume]
+        files = {name: text for source in sources for name, text in self.files(source).items()}
+        folder = self.api.folder / self.pod["metadata"]["uid"] / volume["name"]
+        data = folder / "..data"
+        if {file.name: file.read_text() for file in data.glob("*")} != files:
+            version = folder / f"..{time.time_ns()}"
+            version.mkdir(parents=True)
+            for name, text in files.items():
+                (version / name).write_text(text)
+                if not (folder / name).is_symlink():
+                    (folder / name).symlink_to(f"..data/{name}")
+            (folder / "..new").symlink_to(version.name)
+            (folder / "..new").replace(data)
+        return folder
+
+    def files(self, source: Any) -> dict[str, str]:
         kind = "secret" if "secret" in source else "configMap"
         reference = source[kind]
         data = self.data(kind, reference.get("secretName") or reference["name"])
-        for item in reference.get("items") or [{"key": key, "path": key} for key in data]:
-            (folder / item["path"]).write_text(data[item["key"]])
+        return {item["path"]: data[item["key"]] for item in reference["items"]} if "items" in reference else data

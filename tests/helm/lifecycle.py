@@ -1,6 +1,7 @@
 """Installs, updates and scales a release. Each step continues from the previous one."""
 
 import json
+from datetime import datetime
 
 from control_plane import ZONES
 from processes import refused, run, until
@@ -41,6 +42,21 @@ def update_while_a_pod_is_down(release: Release) -> None:
     assert "10000000000" in release.drave("config show node 0 -o json")
     release.check_records()
     assert release.nodes("rack") == ZONES
+
+
+def restart_with_new_addresses(release: Release) -> None:
+    addresses, pause = release.addresses(), 10
+    release.apply({"minReadySeconds": pause, "podAnnotations": {"restarted": "once"}})
+    release.await_rollout()
+    assert not set(release.addresses().values()) & set(addresses.values())
+    pods = [release.api.get("default", f"pods/drave-{number}") for number in range(3)]
+    for earlier, later in ((2, 1), (1, 0)):
+        ready = datetime.fromisoformat(pods[earlier]["status"]["conditions"][0]["lastTransitionTime"])
+        created = datetime.fromisoformat(pods[later]["metadata"]["creationTimestamp"])
+        assert (created - ready).total_seconds() >= pause, f"pod {later} did not wait for pod {earlier}"
+    release.apply({"minReadySeconds": 0})
+    release.produce()
+    release.check_records()
 
 
 def roll_back_a_bad_setting(release: Release) -> None:
@@ -114,9 +130,27 @@ def change_the_volume_size(release: Release) -> None:
     assert release.pods() == before
 
 
+def stop_all_pods(release: Release) -> None:
+    """The hooks start one after another. Until the last one does, this looks like an update while a pod is down."""
+    before = release.pods()
+    release.runner.delayed = {"drave-0", "drave-1"}
+    run("kubectl", "scale", "statefulset/drave", "--replicas=0")
+    until("pod 2 is gone", lambda: "drave-2" not in release.pods())
+    release.runner.delayed = {"drave-0"}
+    until("pod 1 waits", lambda: "voter 2 is down" in release.log("drave-1"))
+    release.produce()
+    release.runner.delayed = set()
+    until("the pods are gone", lambda: not release.pods())
+    assert any("all voters are terminating" in release.runner.workers[uid].log.read_text() for uid in before.values())
+    run("kubectl", "scale", "statefulset/drave", "--replicas=3")
+    release.await_rollout()
+    release.check_records()
+
+
 STEPS = [
     install,
     update_while_a_pod_is_down,
+    restart_with_new_addresses,
     roll_back_a_bad_setting,
     undo_a_failed_scale_up,
     scale_up,
@@ -124,4 +158,5 @@ STEPS = [
     recover_an_undrained_pod,
     drain_and_scale_down,
     change_the_volume_size,
+    stop_all_pods,
 ]

@@ -4,6 +4,8 @@ import json
 import subprocess
 import time
 from contextlib import ExitStack, suppress
+from ipaddress import IPv4Address
+from itertools import count
 from threading import Event, Thread
 from typing import Any
 
@@ -16,6 +18,19 @@ from services import Services
 
 INTERVAL = 0.25
 RESTART_DELAY = 2
+# Between two updates of the mounted Secrets and ConfigMaps.
+SYNC_INTERVAL = 3
+
+
+def create_network(name: str) -> IPv4Address:
+    """Returns the gateway. Docker assigns requested addresses only in a subnet that was requested too."""
+    run("docker", "network", "create", "--internal", name)
+    (network,) = json.loads(run("docker", "network", "inspect", name))
+    subnet = network["IPAM"]["Config"][0]["Subnet"]
+    gateway = IPv4Address(subnet.partition("/")[0]) + 1
+    run("docker", "network", "rm", name)
+    run("docker", "network", "create", "--internal", f"--subnet={subnet}", f"--gateway={gateway}", name)
+    return gateway
 
 
 class PodRunner:
@@ -28,7 +43,11 @@ class PodRunner:
         self.workers: dict[str, PodWorker] = {}
         # The names of pods that stay pending.
         self.unschedulable: set[str] = set()
-        run("docker", "network", "create", "--internal", name)
+        # The names of deleted pods whose termination does not begin yet.
+        self.delayed: set[str] = set()
+        self.gateway = create_network(name)
+        # No two pods get the same address.
+        self.addresses = (str(self.gateway + number) for number in count(1))
         cleanup.callback(attempt, "docker", "network", "rm", name)
         self.thread = Thread(target=self.watch)
         self.thread.start()
@@ -61,16 +80,20 @@ class PodWorker(Thread):
         self.container = f"pod-{self.uid}"
         self.log = self.api.folder / f"{self.container}.log"
         self.process: subprocess.Popen[bytes] | None = None
-        self.address, self.starts, self.is_bound = "", 0, False
+        self.address, self.starts, self.is_bound = next(runner.addresses), 0, False
+        self.next_sync = 0.0
         self.reported: object = None
 
     def exists(self) -> bool:
         self.pod = self.runner.pods.get(self.uid, self.pod)
         return self.uid in self.runner.pods and not self.runner.stopped.is_set()
 
+    def must_terminate(self) -> bool:
+        return "deletionTimestamp" in self.pod["metadata"] and self.name not in self.runner.delayed
+
     def run(self) -> None:
         try:
-            while self.exists() and "deletionTimestamp" not in self.pod["metadata"]:
+            while self.exists() and not self.must_terminate():
                 try:
                     self.step()
                 except (OSError, KeyError, CommandFailed) as error:
@@ -89,8 +112,10 @@ class PodWorker(Thread):
         elif not self.process:
             self.start_container()
         elif self.process.poll() is None:
-            self.address = self.address or self.find_address()
             self.report("Running", self.probe("readinessProbe") and self.probe("livenessProbe"))
+            if time.monotonic() > self.next_sync:
+                self.next_sync = time.monotonic() + SYNC_INTERVAL
+                Container(self.api, self.pod, self.runner.name).update_files()
         elif self.pod["spec"]["restartPolicy"] == "Never":
             self.report("Failed" if self.process.returncode else "Succeeded", False)
         else:
@@ -107,7 +132,7 @@ class PodWorker(Thread):
 
     def start_container(self) -> None:
         options = [f"--name={self.container}", f"--hostname={self.name}", f"--network={self.runner.name}"]
-        options += ["--pull=never", *self.runner.services.mounts]
+        options += ["--pull=never", f"--ip={self.address}", *self.runner.services.mounts]
         run("docker", "create", *options, *Container(self.api, self.pod, self.runner.name).arguments())
         self.process = self.docker("start", "--attach", self.container)
         self.starts += 1
@@ -117,19 +142,15 @@ class PodWorker(Thread):
         if self.process:
             self.process.kill()
             self.process.wait()
-        self.process, self.address = None, ""
+        self.process = None
 
     def docker(self, *arguments: str) -> subprocess.Popen[bytes]:
         with self.log.open("a") as log:
             return subprocess.Popen(["docker", *arguments], stdout=log, stderr=log, start_new_session=True)
 
-    def find_address(self) -> str:
-        (details,) = json.loads(run("docker", "inspect", self.container))
-        return details["NetworkSettings"]["Networks"][self.runner.name]["IPAddress"]
-
     def probe(self, kind: str) -> bool:
-        if not self.address or kind not in self.spec:
-            return bool(self.address)
+        if kind not in self.spec:
+            return True
         target = self.spec[kind]["httpGet"]
         port = next(port["containerPort"] for port in self.spec["ports"] if port["name"] == target["port"])
         url = f"http://{self.address}:{port}{target['path']}"
@@ -138,14 +159,14 @@ class PodWorker(Thread):
         return False
 
     def report(self, phase: str, is_ready: bool) -> None:
-        if self.reported == (state := (phase, is_ready, self.address)):
+        if self.reported == (state := (phase, is_ready)):
             return
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         container = {"name": self.spec["name"], "ready": is_ready, "restartCount": self.starts - 1}
         status: dict[str, object] = {
             "phase": phase,
             "podIP": self.address,
-            "podIPs": [{"ip": self.address}] if self.address else None,
+            "podIPs": [{"ip": self.address}],
             "conditions": [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}],
             "containerStatuses": [container | {"state": {"running": {}}}] if phase == "Running" else None,
         }

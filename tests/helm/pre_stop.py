@@ -6,9 +6,12 @@ from pathlib import Path
 from processes import ROOT, run
 
 # No broker is fenced, and no partition is under-replicated. The first $REFUSALS checks for --in-sync fail.
+# $VOTERS has the answer of each voter's hook. A sleep takes 100 seconds.
 COMMANDS = """
-sleep() { :; }
+sleep() { SECONDS=$((SECONDS + 100)); }
+busybox() { :; }
 timeout() {
+  [[ ! $* =~ busybox.*drave-([0-2]) ]] || cut -d , -f $((BASH_REMATCH[1] + 1)) <<<"$VOTERS"
   [[ $* == *--in-sync* ]] || return 0
   echo >>checks
   (($(wc -l <checks) > REFUSALS)) || { echo "$PROBLEM" >&2; return "$STATUS"; }
@@ -16,15 +19,21 @@ timeout() {
 """
 
 
-def waits(pod: int, refusal: str, status: int = 1, refusals: int = 8) -> bool:
-    """Whether the hook runs until the problem has ended."""
+def checks(pod: int, refusal: str, status: int, refusals: int, voters: str = ",,", pause: int = 0) -> int:
+    """How often the hook checks the cluster."""
     hook = (ROOT / "packaging/helm/drave/scripts/pre-stop.sh").read_text()
     hook = hook.replace("/proc/1/fd/2", "log").replace("/tmp/", "./")
     identity = [f"POD_NAME=drave-{pod}", "POD_DOMAIN=invalid"]
-    results = [f"PROBLEM={refusal}", f"STATUS={status}", f"REFUSALS={refusals}"]
+    results = [f"PROBLEM={refusal}", f"STATUS={status}", f"REFUSALS={refusals}", f"VOTERS={voters}"]
     with tempfile.TemporaryDirectory() as folder:
-        run("env", "-C", folder, *identity, *results, "bash", "-s", "3600", stdin=COMMANDS + hook)
-        return Path(folder, "checks").read_text().count("\n") == refusals + 1
+        Path(folder, "checks").touch()
+        run("env", "-C", folder, *identity, *results, "bash", "-s", "3600", str(pause), stdin=COMMANDS + hook)
+        return Path(folder, "checks").read_text().count("\n")
+
+
+def waits(pod: int, refusal: str, status: int = 1, refusals: int = 8, voters: str = ",,") -> bool:
+    """Whether the hook runs until the problem has ended."""
+    return checks(pod, refusal, status, refusals, voters) == refusals + 1
 
 
 def check() -> None:
@@ -37,6 +46,12 @@ def check() -> None:
     assert not waits(0, "node 3 is not serving clients")
     assert waits(0, "", status=124, refusals=4), "a timeout does not show that the voters are settled"
     assert not waits(0, "", status=124, refusals=5)
+    answers = {"T": "terminating", "-": "nc: bad address 'drave'", "R": "nc: Connection refused"}
+    # T is terminating, R is running, and - has no address.
+    for states, must_wait in {"TTT": False, "TT-": False, "TTR": True, "TR-": True, "T--": True}.items():
+        voters = ",".join(answers[state] for state in states)
+        assert waits(0, "voter\t2\tis down", voters=voters) == must_wait, states
+    assert [checks(0, "", 0, 0, pause=pause) for pause in (0, 300)] == [1, 4]
 
 
 if __name__ == "__main__":

@@ -71,10 +71,13 @@ def free_ports(count: int) -> range:
             return range(first, first + count)
 
 
-def certificate(stem: Path, names: str) -> tuple[Path, Path]:
-    """A self-signed certificate and its key, in PKCS#1 like those of cert-manager."""
+def certificate(stem: Path, names: str, ca: Path | None = None) -> tuple[Path, Path]:
+    """A certificate and its key, in PKCS#1 like those of cert-manager. Without the stem of a CA, it is one itself."""
     public, key = stem.with_suffix(".crt"), stem.with_suffix(".key")
     run("openssl", "genrsa", "-traditional", "-out", key, "2048")
-    extensions = ["-addext", f"subjectAltName={names}", "-addext", "basicConstraints=CA:FALSE"]
-    run("openssl", "req", "-x509", "-days", "90", "-subj", "/CN=test", "-key", key, "-out", public, *extensions)
+    options = ["-subj", f"/CN={stem.name}", "-addext", f"subjectAltName={names}"]
+    options += ["-addext", f"basicConstraints=CA:{'FALSE' if ca else 'TRUE'}"]
+    if ca:
+        options += ["-CA", f"{ca}.crt", "-CAkey", f"{ca}.key"]
+    run("openssl", "req", "-x509", "-days", "90", "-key", key, "-out", public, *options)
     return public, key

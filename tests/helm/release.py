@@ -32,6 +32,10 @@ class Release:
         self.values = values
         return result.stdout + result.stderr
 
+    def uninstall(self) -> None:
+        # On a busy machine, the default strategy of Helm 4.2.0 can give up long before its timeout.
+        run("helm", "uninstall", "drave", "--cascade=foreground", "--wait=legacy")
+
     def released_chart(self) -> Path:
         archive, folder = self.api.folder / "released.tar", self.api.folder / "released"
         folder.mkdir(exist_ok=True)
@@ -55,6 +59,9 @@ class Release:
 
     def pods(self) -> dict[str, str]:
         return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in self.api.get("default", "pods")["items"]}
+
+    def addresses(self) -> dict[str, str]:
+        return {name: self.runner.workers[uid].address for name, uid in self.pods().items()}
 
     def log(self, pod: str) -> str:
         return (self.api.folder / f"pod-{self.pods().get(pod)}.log").read_text()

@@ -1,5 +1,8 @@
 """The chart without pods."""
 
+import json
+import re
+import shutil
 import tomllib
 
 from processes import ROOT, refused, run
@@ -29,6 +32,9 @@ BAD_VALUES = {
     "external.enabled=true": "unprotected",
     f"{SECURE},external.enabled=true,external.host=kafka": "its own address",
     f"{SECURE},external.enabled=true,external.hosts[0]=kafka": "each of the 3 pods",
+    f"{SECURE},sqs.enabled=true": "set sqs.existingSecret",
+    "sqs.enabled=true,config.drave.sqs.listeners=:9000": "remove that setting",
+    "minReadySeconds=-1": "minReadySeconds",
     "objectStorage.existingSecret=store": "set objectStorage.url",
     "objectStorage.options.secret_access_key=x": "move it to objectStorage.existingSecret",
     "monitoring.alerts=alerts.yml": "--set-file",
@@ -54,6 +60,7 @@ def render_optional_objects(_: Release) -> None:
     monitoring = ROOT / "docs/monitoring"
     text = render("--set=monitoring.podMonitor=true", f"--set-file=monitoring.alerts={monitoring}/alerts.yml")
     assert "kind: PodMonitor" in text and "alert: NodeDown" in text
+    assert 'targetLabel: drave_cluster, replacement: "default/drave"' in text
     text = render(
         f"--values={ROOT}/tests/helm/options.yaml", f"--set-file=monitoring.dashboard={monitoring}/dashboard.json"
     )
@@ -61,4 +68,40 @@ def render_optional_objects(_: Release) -> None:
     assert "hostname: kafka-2.example.com" in accepted and "grafana_dashboard" in accepted
 
 
-STEPS = [lint, refuse_bad_values, render_optional_objects]
+def open_the_ports_of_the_listeners(_: Release) -> None:
+    def ports(template: str, pattern: str) -> list[str]:
+        text = render("--set=sqs.enabled=true,schemaRegistry.enabled=true", f"--show-only=templates/{template}.yaml")
+        return re.findall(pattern, text)
+
+    assert ports("services", r"port: (\d+)") == ["9092", "8081", "9324", "9091", "9092", "9093"]
+    assert ports("policies", r"port: (\d+)") == ports("statefulset", r"containerPort: (\d+)")
+    assert ports("policies", r"port: (\d+)}]\s+from:") == ["9091", "9093", "9095"]
+
+
+def pause_in_the_hook_before_kubernetes_1_34(_: Release) -> None:
+    for version, pause in (("1.33.9", 45), ("1.34.0", 0)):
+        text = render(f"--kube-version={version}")
+        assert "minReadySeconds: 45" in text and f'pre-stop.sh, "3600", "{pause}"]' in text
+
+
+def render_as_a_dependency(release: Release) -> None:
+    parent = release.api.folder / "shop"
+    shutil.copytree(CHART, parent / "charts/drave")
+    dependency = {"name": "drave", "version": "*", "condition": "drave.enabled"}
+    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
+    (parent / "Chart.yaml").write_text(json.dumps(chart))
+    command = ["helm", "template", "shop", str(parent), "--set=global.team=shop"]
+    assert not run(*command, "--set=drave.enabled=false")
+    text = run(*command, "--set=drave.enabled=true,drave.image.repository=drave,drave.fullnameOverride=kafka")
+    accepted = run("kubectl", "create", "--dry-run=server", "--filename=-", stdin=text)
+    assert "statefulset.apps/kafka created" in accepted and "pre-stop.sh: |" in text
+
+
+STEPS = [
+    lint,
+    refuse_bad_values,
+    render_optional_objects,
+    open_the_ports_of_the_listeners,
+    pause_in_the_hook_before_kubernetes_1_34,
+    render_as_a_dependency,
+]

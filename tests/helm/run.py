@@ -29,7 +29,7 @@ from release import Release
 def missing_tool() -> str | None:
     if not os.environ.get("DRAVE_KUBERNETES"):
         return "DRAVE_KUBERNETES (see --help)"
-    for tool in ("docker", "openssl", "strip", "/bin/bash-static", "/bin/busybox"):
+    for tool in ("curl", "docker", "openssl", "strip", "/bin/bash-static", "/bin/busybox"):
         if not shutil.which(tool):
             return tool
     return "a Docker engine" if attempt("docker", "info").returncode else None

@@ -1,13 +1,15 @@
-"""Installs the release again on its volumes, with TLS, users, an external listener, object storage and schemas."""
+"""Installs the release again on its volumes, with TLS, users, an external listener, object storage, schemas and SQS."""
 
 import json
 import os
 import secrets
+import ssl
 from typing import Any
 
 from processes import certificate, free_ports, refused, run, serve, until
 from release import Release
 
+SERVICE = "drave.default.svc.cluster.local"
 PASSWORD = 'a "quoted" $password, with \' and \\'
 ACLS = [{"operations": ["read"], "topic": "ord", "group": "o'r", "transactionalId": "shop", "prefix": True}]
 USERS = [
@@ -22,8 +24,7 @@ def create_secret(release: Release, name: str, data: dict[str, str]) -> None:
 
 def start_object_store(release: Release) -> dict[str, Any]:
     servers = os.environ["DRAVE_S3_SERVERS"]
-    (network,) = json.loads(run("docker", "network", "inspect", release.runner.name))
-    address = f"{network['IPAM']['Config'][0]['Gateway']}:{free_ports(1)[0]}"
+    address = f"{release.runner.gateway}:{free_ports(1)[0]}"
     folder, key = release.api.folder / "store", secrets.token_hex(16)
     (folder / "bucket").mkdir(parents=True)
     variables = ["MINIO_ROOT_USER=drave", f"MINIO_ROOT_PASSWORD={key}", "MINIO_UPDATE=off", "MINIO_BROWSER=off"]
@@ -34,20 +35,25 @@ def start_object_store(release: Release) -> dict[str, Any]:
     return {"url": "s3://bucket", "options": options, "existingSecret": "store"}
 
 
+def issue_certificate(release: Release) -> dict[str, str]:
+    names = f"DNS:*.drave-nodes.default.svc.cluster.local,DNS:{SERVICE},IP:127.0.0.1"
+    public, key = certificate(release.api.folder / "brokers", names, ca=release.api.folder / "ca")
+    return {"tls.crt": public.read_text(), "tls.key": key.read_text()}
+
+
 def reinstall_with_tls(release: Release) -> None:
-    names = "DNS:*.drave-nodes.default.svc.cluster.local,IP:127.0.0.1"
-    public, key = (path.read_text() for path in certificate(release.api.folder / "brokers", names))
-    create_secret(release, "tls", {"tls.crt": public, "tls.key": key, "ca.crt": public})
+    ca, _ = certificate(release.api.folder / "ca", "DNS:ca")
+    create_secret(release, "tls", issue_certificate(release) | {"ca.crt": ca.read_text()})
+    create_secret(release, "sqs", {"key": secrets.token_hex()})
     create_secret(release, "shop", {"password": PASSWORD})
     secure = {"tls": {"existingSecret": "tls"}, "auth": {"enabled": True, "users": USERS}}
     refused("cannot change PLAINTEXT", release.apply, secure)
     store = start_object_store(release)
-    run("helm", "uninstall", "drave", "--cascade=foreground", "--wait")
+    release.uninstall()
     assert not release.pods()
     external = {"enabled": True, "type": "NodePort", "firstNodePort": free_ports(4)[0]}
-    release.apply(
-        {**secure, "external": external, "objectStorage": store, "schemaRegistry": {"enabled": True}}, "--wait"
-    )
+    endpoints = {"schemaRegistry": {"enabled": True}, "sqs": {"enabled": True, "existingSecret": "sqs"}}
+    release.apply({**secure, **endpoints, "external": external, "objectStorage": store}, "--wait")
     release.check_records()
 
 
@@ -57,7 +63,7 @@ def from_outside(release: Release, user: str, password: str, line: str) -> str:
         "bootstrap.servers": f"127.0.0.1:{release.values['external']['firstNodePort']}",
         "security.protocol": "SASL_SSL",
         "ssl.truststore.type": "PEM",
-        "ssl.truststore.location": release.api.folder / "brokers.crt",
+        "ssl.truststore.location": release.api.folder / "ca.crt",
         "sasl.mechanism": "SCRAM-SHA-512",
         "sasl.jaas.config": f"{login} password={json.dumps(password)};".replace("\\", "\\\\"),
     }
@@ -80,6 +86,36 @@ def register_a_schema(release: Release) -> None:
     from_outside(release, "admin", "first", f"schema add orders-value {file}")
     assert "string" in from_outside(release, "shop", PASSWORD, "schema show orders-value")
     assert "8081" in run("kubectl", "get", "service/drave")
+
+
+def send_an_sqs_message(release: Release) -> None:
+    (port,) = (
+        it["port"] for it in release.api.get("default", "services/drave")["spec"]["ports"] if it["name"] == "sqs"
+    )
+
+    def call(pod: str, secret: str, action: str, **body: object) -> str:
+        target = [f"https://{SERVICE}:{port}", "--resolve", f"{SERVICE}:{port}:{release.addresses()[pod]}"]
+        login = ["--aws-sigv4", "aws:amz:us-east-1:sqs", "--user", f"admin:{secret}"]
+        headers = ["-H", "Content-Type: application/x-amz-json-1.0", "-H", f"X-Amz-Target: AmazonSQS.{action}"]
+        options = ["--fail", "--noproxy", "*", "--cacert", f"{release.api.folder}/ca.crt", "--data", json.dumps(body)]
+        return run("curl", *target, *login, *headers, *options)
+
+    secret = release.drave("user sqs-secret admin").split()[-1]
+    refused("403", call, "drave-0", "wrong", "ListQueues")
+    call("drave-0", secret, "CreateQueue", QueueName="mails")
+    call("drave-0", secret, "SendMessage", QueueUrl="mails", MessageBody="hello")
+    until("the message arrives", lambda: "hello" in call("drave-2", secret, "ReceiveMessage", QueueUrl="mails"))
+
+
+def renew_the_certificate(release: Release) -> None:
+    before, renewed = release.pods(), issue_certificate(release)
+    release.api.request("PATCH", "/api/v1/namespaces/default/secrets/tls", {"stringData": renewed})
+    listeners = [
+        (address, port) for address in release.addresses().values() for port in (9091, 9092, 9093, 9094, 8081, 9324)
+    ]
+    until("all listeners serve it", lambda: set(map(ssl.get_server_certificate, listeners)) == {renewed["tls.crt"]})
+    assert release.pods() == before and all(release.runner.workers[uid].starts == 1 for uid in before.values())
+    from_outside(release, "admin", "first", "ready --nodes 3 --in-sync --wait 2m")
 
 
 def add_a_broker_and_change_a_password(release: Release) -> None:
@@ -118,6 +154,8 @@ STEPS = [
     reinstall_with_tls,
     connect_from_outside,
     register_a_schema,
+    send_an_sqs_message,
+    renew_the_certificate,
     add_a_broker_and_change_a_password,
     back_up_to_the_object_store,
     replace_the_volume_of_a_voter,

@@ -34,6 +34,8 @@ def await_access(release: Release, expected: set[str]) -> None:
 
 def scale_down_from_the_released_chart(release: Release) -> None:
     release.apply({"replicas": 4, **auth(OLD)}, "--wait", chart=release.released_chart())
+    # That chart lacks this value.
+    release.values["minReadySeconds"] = 0
     release.drave("topic create orders --partitions 4")
     refused("drave node drain 3 --yes", release.scale, 3)
     release.drave("node drain 3 --yes")
@@ -100,7 +102,7 @@ def hand_a_user_over(release: Release) -> None:
 
 
 def uninstall(release: Release) -> None:
-    run("helm", "uninstall", "drave", "--cascade=foreground", "--wait")
+    release.uninstall()
     run("kubectl", "delete", "pvc", "--selector=app.kubernetes.io/instance=drave")
     del release.values["auth"]
 

@@ -76,6 +76,12 @@ external:
 schemaRegistry:
   enabled: false
 
+# Serves the SQS protocol on port 9324 of the bootstrap Service, likewise.
+sqs:
+  enabled: false
+  # Required with auth: a Secret whose key `key` becomes delegation.token.secret.key. A new key revokes all SQS secrets.
+  existingSecret: ""
+
 # For tiered storage and backups.
 objectStorage:
   # For example, s3://bucket/prefix.
@@ -95,6 +101,9 @@ monitoring:
   # For these three objects.
   labels: {}
 
+# The pause between two pods of a rolling update. It must outlast the DNS caches of the cluster and of the clients.
+minReadySeconds: 45
+
 shutdown:
   # How long a terminating pod keeps serving while other replicas of its partitions are out of sync, or a voter is down.
   inSyncTimeoutSeconds: 3600
@@ -103,7 +112,7 @@ shutdown:
 podDisruptionBudget:
   enabled: true
 
-# Closes the controller and inter-broker ports to other pods.
+# Admits other pods only to the ports for clients and metrics.
 networkPolicy:
   enabled: true
 
@@ -131,6 +140,6 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# The prefix of all names. By default, the name of the release.
+# The prefix of all names. By default, the name of the release. Set it if this chart is a dependency of another.
 fullnameOverride: ""
 clusterDomain: cluster.local

@@ -1,8 +1,9 @@
 #!/bin/bash
-# pre-stop.sh SECONDS   keeps a terminating broker running while the cluster depends on it, or until /tmp/stop exists.
+# pre-stop.sh LIMIT [PAUSE]   keeps a terminating broker running for PAUSE seconds, and while the cluster depends on it.
+# It ends after LIMIT seconds, or once /tmp/stop exists.
 # The readiness probe is not enough: a rolling update ignores the pods that it has not reached yet.
 set -uo pipefail
-limit=${1:?} id=${POD_NAME##*-}
+limit=${1:?} pause=${2:-0} id=${POD_NAME##*-}
 connection=(--bootstrap-server "$POD_NAME.${POD_DOMAIN:?}:9091" --command-config /tmp/client.properties)
 
 log() {
@@ -48,9 +49,30 @@ reasons_to_wait() {
   [ -n "$reasons" ] || ((status == 1))
 }
 
+# Whether two voters are terminating, and the third is too, or has no pod with an address any more. A rolling update
+# and an eviction each take only one pod, so someone is stopping the whole cluster.
+all_voters_are_leaving() {
+  local voter terminating=0
+  for voter in 0 1 2; do
+    case $(timeout 5 busybox nc -w 1 "${POD_NAME%-*}-$voter.$POD_DOMAIN" 9095 </dev/null 2>&1) in
+      terminating) terminating=$((terminating + 1)) ;;
+      *"bad address"*) ;;
+      *) return 1 ;;
+    esac
+  done
+  ((terminating >= 2))
+}
+
+# Kubernetes does not tell a pod which others are terminating, so each says so itself until its container ends.
+busybox nc -ll -p 9095 -e echo terminating </dev/null &>/dev/null &
+
 failures=0 logged=
 while ((SECONDS < limit && failures < 5)) && [ ! -e /tmp/stop ]; do
-  if reasons=$(reasons_to_wait); then
+  if all_voters_are_leaving; then
+    log "stopping, because all voters are terminating"
+    exit 0
+  elif reasons=$(reasons_to_wait); then
+    ((SECONDS >= pause)) || reasons=${reasons:-clients may still have the old address of a restarted pod}
     [ -n "$reasons" ] || exit 0
     [ "$reasons" = "$logged" ] || log "waiting: ${reasons//$'\n'/; }. To stop now, run: touch /tmp/stop"
     failures=0 logged=$reasons

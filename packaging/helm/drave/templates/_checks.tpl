@@ -103,6 +103,19 @@ external.loadBalancerSourceRanges does not protect node ports: remove it, and us
 {{- end }}
 {{- end }}
 
+{{- define "drave.check.sqs" }}
+{{- if (.Values.sqs).enabled }}
+{{- $config := include "drave.properties" (list "" .Values.config) }}
+{{- if contains "\ndrave.sqs.listeners=" $config }}
+config: sqs.enabled sets drave.sqs.listeners, so remove that setting
+{{- end }}
+{{- $hasKey := regexMatch "(?i)delegation.token.secret.key" (print $config (toJson .Values.extraEnv)) }}
+{{- if and .Values.auth.enabled (not .Values.sqs.existingSecret) (not $hasKey) }}
+sqs with auth needs a key for the users' SQS secrets: set sqs.existingSecret to a Secret with a random `key`
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "drave.check.objectStorage" }}
 {{- $store := .Values.objectStorage }}
 {{- if and (or $store.options $store.existingSecret) (not $store.url) }}

@@ -37,6 +37,34 @@ metadata:
 {{ .Values.auth.existingSecret | default (print (include "drave.name" .) "-nodes") }}
 {{- end }}
 
+{{/* The ports of a broker's pod. Private ones are open only to the release. Services are named by their suffix. */}}
+{{- define "drave.ports" -}}
+- {name: internal, port: 9091, services: [-nodes], private: true}
+- {name: kafka, port: 9092, services: ["", -nodes]}
+- {name: controller, port: 9093, services: [-nodes], private: true}
+{{- if .Values.external.enabled }}
+- {name: external, port: 9094}
+{{- end }}
+- {name: pre-stop, port: 9095, private: true}
+{{- if .Values.schemaRegistry.enabled }}
+- {name: schemas, port: 8081, services: [""]}
+{{- end }}
+{{- if (.Values.sqs).enabled }}
+- {name: sqs, port: 9324, services: [""]}
+{{- end }}
+- {name: metrics, port: 9404}
+{{- end }}
+
+{{/* Takes the root context and the suffix of a Service. */}}
+{{- define "drave.servicePorts" -}}
+ports:
+{{- range include "drave.ports" (first .) | fromYamlArray }}
+{{- if has (last $) .services }}
+  - {name: {{ .name }}, port: {{ .port }}}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* The fields that the pods of the brokers and of the Jobs share. */}}
 {{- define "drave.pod" -}}
 automountServiceAccountToken: false

@@ -32,6 +32,9 @@ drave.http.listeners=:9404
 {{- if .Values.schemaRegistry.enabled }}
 drave.schema.registry.listeners=:8081
 {{- end }}
+{{- if (.Values.sqs).enabled }}
+drave.sqs.listeners=:9324
+{{- end }}
 {{- if .Values.tls.existingSecret }}
 ssl.keystore.type=PEM
 ssl.keystore.location=/etc/drave-tls/tls.crt

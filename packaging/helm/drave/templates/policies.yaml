@@ -22,12 +22,12 @@ spec:
     matchLabels: {{- include "drave.brokerLabels" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    - ports: [{port: 9092}, {port: 9094}, {port: 9404}]
-    {{- if .Values.schemaRegistry.enabled }}
-    - ports: [{port: 8081}]
-    {{- end }}
-    - ports: [{port: 9091}, {port: 9093}]
+    {{- range include "drave.ports" . | fromYamlArray }}
+    - ports: [{port: {{ .port }}}]
+      {{- if .private }}
       from:
         - podSelector:
-            matchLabels: {{- include "drave.releaseLabels" . | nindent 14 }}
+            matchLabels: {{- include "drave.releaseLabels" $ | nindent 14 }}
+      {{- end }}
+    {{- end }}
 {{- end }}

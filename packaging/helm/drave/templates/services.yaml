@@ -4,11 +4,7 @@ kind: Service
 {{ include "drave.metadata" (list . "") }}
 spec:
   selector: {{- include "drave.brokerLabels" . | nindent 4 }}
-  ports:
-    - {name: kafka, port: 9092}
-    {{- if .Values.schemaRegistry.enabled }}
-    - {name: schemas, port: 8081}
-    {{- end }}
+  {{- include "drave.servicePorts" (list . "") | nindent 2 }}
 ---
 # A DNS name for each pod. Brokers also serve while their pods are not ready, or are terminating.
 apiVersion: v1
@@ -18,7 +14,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {{- include "drave.brokerLabels" . | nindent 4 }}
-  ports: [{name: internal, port: 9091}, {name: kafka, port: 9092}, {name: controller, port: 9093}]
+  {{- include "drave.servicePorts" (list . "-nodes") | nindent 2 }}
 {{- $external := .Values.external }}
 {{- if $external.enabled }}
 {{- range $id := until (int .Values.replicas) }}

@@ -10,6 +10,7 @@ spec:
   serviceName: {{ include "drave.name" . }}-nodes
   # The voters need each other to start.
   podManagementPolicy: Parallel
+  minReadySeconds: {{ int .Values.minReadySeconds }}
   # With an explicit partition, a pod that is deleted during an update returns with the new template.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
@@ -65,21 +66,17 @@ spec:
             - {name: EXTERNAL_PORT, value: {{ eq .type "NodePort" | ternary .firstNodePort .port | quote }}}
             {{- end }}
             {{- end }}
+            {{- with (.Values.sqs).existingSecret }}
+            - {name: KAFKA_DELEGATION_TOKEN_SECRET_KEY, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: key}}}
+            {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.objectStorage.existingSecret }}
           envFrom: [{secretRef: {name: {{ quote . }}}}]
           {{- end }}
           ports:
-            - {name: internal, containerPort: 9091}
-            - {name: kafka, containerPort: 9092}
-            - {name: controller, containerPort: 9093}
-            {{- if .Values.external.enabled }}
-            - {name: external, containerPort: 9094}
+            {{- range include "drave.ports" . | fromYamlArray }}
+            - {name: {{ .name }}, containerPort: {{ .port }}}
             {{- end }}
-            {{- if .Values.schemaRegistry.enabled }}
-            - {name: schemas, containerPort: 8081}
-            {{- end }}
-            - {name: metrics, containerPort: 9404}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, periodSeconds: 2, timeoutSeconds: 5}
           livenessProbe:
             httpGet: {path: /health/live, port: metrics}
@@ -88,7 +85,9 @@ spec:
             terminationGracePeriodSeconds: 60
           lifecycle:
             preStop:
-              exec: {command: [bash, /etc/drave/pre-stop.sh, {{ int .Values.shutdown.inSyncTimeoutSeconds | quote }}]}
+              {{- /* Kubernetes before 1.34 ignores minReadySeconds for parallel pods, so the hook pauses instead. */}}
+              {{- $pause := semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version | ternary .Values.minReadySeconds 0 }}
+              exec: {command: [bash, /etc/drave/pre-stop.sh, "{{ int .Values.shutdown.inSyncTimeoutSeconds }}", "{{ int $pause }}"]}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
