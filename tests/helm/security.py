@@ -154,10 +154,10 @@ STEPS = [
     reinstall_with_tls,
     connect_from_outside,
     register_a_schema,
-    send_an_sqs_message,
     renew_the_certificate,
     add_a_broker_and_change_a_password,
     back_up_to_the_object_store,
     replace_the_volume_of_a_voter,
+    send_an_sqs_message,
     uninstall_and_refuse_an_early_install,
 ]
