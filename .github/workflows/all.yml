@@ -31,6 +31,12 @@ jobs:
     with:
       part: ${{ matrix.area }}
 
+  # The plain gate. The areas need further programs from conda-forge, which may lack builds for ARM.
+  arm:
+    uses: ./.github/workflows/gate.yml
+    with:
+      runner: ubuntu-24.04-arm
+
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -47,7 +53,11 @@ jobs:
 
   # The areas build their images with packaging/images.sh.
   dockerfile:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5

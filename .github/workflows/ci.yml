@@ -12,3 +12,8 @@ concurrency:
 jobs:
   test:
     uses: ./.github/workflows/gate.yml
+
+  arm:
+    uses: ./.github/workflows/gate.yml
+    with:
+      runner: ubuntu-24.04-arm

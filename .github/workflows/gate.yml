@@ -7,6 +7,9 @@ on:
         description: An area, or nightly. By default, the plain gate.
         type: string
         default: ""
+      runner:
+        type: string
+        default: ubuntu-24.04
 permissions:
   contents: read
 defaults:
@@ -20,7 +23,7 @@ env:
 
 jobs:
   run:
-    runs-on: ubuntu-24.04
+    runs-on: ${{ inputs.runner }}
     timeout-minutes: 150
     # The script installs Debian packages, and the tests of full disks mount file systems. The last two options are for Docker in Docker.
     container:
@@ -43,7 +46,7 @@ jobs:
       - name: Cache the build
         uses: actions/cache@v5
         with:
-          key: build-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml', '.cargo/config.toml') }}
+          key: build-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml', '.cargo/config.toml') }}
           path: |
             /usr/local/cargo/registry
             target/debug/.fingerprint
@@ -89,7 +92,7 @@ jobs:
       - uses: actions/upload-artifact@v5
         if: ${{ !cancelled() }}
         with:
-          name: junit-${{ inputs.part || 'plain' }}
+          name: junit-${{ inputs.part || 'plain' }}-${{ runner.arch }}
           path: target/gate/*.xml
           if-no-files-found: ignore
           overwrite: true
