@@ -4,8 +4,12 @@ use crate::api::fetch::session::{FetchSession, PartitionKey};
 use crate::api::{Context, ServingNode};
 use crate::services::Services;
 use crate::services::access::node_security::NodeSecurity;
+use crate::services::schemas::SchemaRegistry;
+use common::audit::AuditedClient;
 use common::types::{Offset, Wall};
 use metadata::change::Operation;
+use schema::registry::{RegistryRequest, RegistryResponse};
+use std::sync::Arc;
 use transport::wire::backup::BackupOverview;
 
 impl Services {
@@ -29,6 +33,17 @@ impl NodeSecurity {
     #[deprecated = "the node applies changed files by itself"]
     pub fn refresh_trust_stores(&self) {
         self.refresh_files();
+    }
+}
+
+impl SchemaRegistry {
+    #[deprecated = "the registry's listener tells a client's address from that of its proxy"]
+    pub async fn serve(
+        self: &Arc<Self>,
+        request: RegistryRequest,
+        client: Arc<AuditedClient>,
+    ) -> RegistryResponse {
+        self.serve_from(request, &client.address, client.clone()).await
     }
 }
 

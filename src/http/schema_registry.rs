@@ -67,7 +67,7 @@ impl Endpoint {
             accepts_new_fields: header(&NEW_FIELDS).eq_ignore_ascii_case("true"),
         };
         let audited = AuditedClient { address: origin.ip().to_string(), ..client.audited(None) };
-        Ok(node.services.schemas.serve(request, client.host(), audited.into()).await)
+        Ok(node.services.schemas.serve_from(request, client.host(), audited.into()).await)
     }
 }
 

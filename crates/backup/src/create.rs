@@ -184,7 +184,7 @@ impl NewBackup<'_> {
     }
 
     /// Reads each partition of a coordinator's topic. One that is unavailable keeps its `previous` state.
-    async fn read_all<T: DeserializeOwned + Clone + Default + Send>(
+    async fn read_all<T: DeserializeOwned + Clone + Default>(
         &mut self,
         topic: &str,
         step: fn(i32) -> BackupStep,

@@ -4,14 +4,13 @@
 use crate::LocalBroker;
 use crate::private_call::{Encoded, PrivateCall};
 use bytes::Bytes;
-use common::concurrent::join_all;
 use common::types::{
     BrokerId, ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition, Uuid,
 };
 use coordinator::group::backup::SavedOffset;
 use coordinator::mirrored::LastCopy;
 use coordinator::share::counts::ShareCounts;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{self, StreamExt};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
@@ -272,10 +271,10 @@ impl Steps {
     }
 
     /// Asks the leader of each partition of a coordinator's topic. Returns the results by partition.
-    pub async fn ask_all_coordinators<T: DeserializeOwned + Send>(
+    pub async fn ask_all_coordinators<T: DeserializeOwned>(
         &self,
         topic: &str,
-        step: impl Fn(i32) -> BackupStep + Copy + Send,
+        step: impl Fn(i32) -> BackupStep + Copy,
     ) -> Vec<StepResult<T>> {
         self.ask_coordinators(topic, Vec::from_iter(0..self.partition_count(topic)), step).await
     }
@@ -286,11 +285,11 @@ impl Steps {
     }
 
     /// Like [`Steps::ask_all_coordinators`], for some of the partitions.
-    pub async fn ask_coordinators<T: DeserializeOwned + Send>(
+    pub async fn ask_coordinators<T: DeserializeOwned>(
         &self,
         topic: &str,
         partitions: Vec<i32>,
-        step: impl Fn(i32) -> BackupStep + Copy + Send,
+        step: impl Fn(i32) -> BackupStep + Copy,
     ) -> Vec<StepResult<T>> {
         let ask = |partition: i32| {
             let leader =
@@ -301,7 +300,7 @@ impl Steps {
     }
 
     /// Sends one step to each leader. `step` receives that broker's partitions with their leader epochs.
-    pub async fn ask_leaders<T: DeserializeOwned + Clone + Send>(
+    pub async fn ask_leaders<T: DeserializeOwned + Clone>(
         &self,
         partitions: Vec<TopicPartition>,
         step: impl Fn(Vec<(TopicPartition, LeaderEpoch)>) -> BackupStep,
@@ -321,7 +320,7 @@ impl Steps {
         join_all(calls).await.concat()
     }
 
-    async fn ask_leader<T: DeserializeOwned + Clone + Send>(
+    async fn ask_leader<T: DeserializeOwned + Clone>(
         &self,
         step: BackupStep,
         led: Vec<(TopicPartition, LeaderEpoch)>,

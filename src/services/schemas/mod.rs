@@ -124,7 +124,7 @@ impl SchemaRegistry {
     }
 
     /// ACLs apply to `host`. Behind a proxy, `client` has another address.
-    pub async fn serve(
+    pub(crate) async fn serve_from(
         self: &Arc<Self>,
         request: RegistryRequest,
         host: &str,

@@ -159,11 +159,11 @@ impl Mirror {
         Ok((offsets, starts))
     }
 
-    async fn read_partitions<T: DeserializeOwned + Send>(
+    async fn read_partitions<T: DeserializeOwned>(
         &self,
         topic: &str,
         partitions: Vec<i32>,
-        step: impl Fn(i32) -> BackupStep + Copy + Send,
+        step: impl Fn(i32) -> BackupStep + Copy,
     ) -> StepResult<Vec<Vec<T>>> {
         self.services.steps.ask_coordinators(topic, partitions, step).await.into_iter().collect()
     }
