@@ -13,6 +13,7 @@ use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::{FindCoordinatorRequest, ListGroupsRequest};
 use serde_json::json;
 use std::path::Path;
+use transport::wire::header::SHARE_STATE;
 
 /// Shows when the routine work is done.
 const FILTER: &str = "info,openraft=off,drave_replication::partition=debug,drave_backup=debug";
@@ -113,11 +114,14 @@ fn the_login_of_a_node_is_logged_once_and_that_of_a_user_with_its_principal_alwa
         node.set("listener.name.nodes.plain.sasl.jaas.config", PLAIN);
     }
     cluster.begin();
-    User::of(&cluster.bootstrap()).drave("topic create orders --partitions 3").ok();
-    cluster.until_whole();
-    assert!(cluster.node(2).terminate().success());
-    cluster.node(2).restart();
-    cluster.until_whole();
+    // No real node connects: one that stops between its login and its first request cannot be told from a user.
+    let private_request = [&SHARE_STATE.to_be_bytes()[..], &[0, 0, 0, 0, 0, 1, 0xff, 0xff, 0]].concat();
+    for _ in 0..3 {
+        let mut peer = Wire::log_in(&addresses[0], "node", "n");
+        peer.frame(&private_request).unwrap();
+        // The request has no body, so the node may close the connection.
+        let _ = peer.receive();
+    }
     for _ in 0..2 {
         Wire::log_in(&addresses[0], "node", "n").call(0, &ListGroupsRequest::default());
     }
