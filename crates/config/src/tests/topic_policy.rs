@@ -84,7 +84,7 @@ fn verdict(a: TopicFeature, b: TopicFeature) -> &'static str {
     }
 }
 
-fn section(title: &str, header: &[&str], rows: impl IntoIterator<Item = Vec<&'static str>>) -> String {
+fn section<'a>(title: &str, header: &[&str], rows: impl IntoIterator<Item = Vec<&'a str>>) -> String {
     let line = |cells: &[&str]| format!("| {} |\n", cells.join(" | "));
     let rows: String = rows.into_iter().map(|row| line(&row)).collect();
     format!("\n## {title}\n\n{}|{}\n{rows}", line(header), "---|".repeat(header.len()))
@@ -96,9 +96,13 @@ fn the_topic_features_page_is_up_to_date() {
     let name = |feature| describe(feature)[0];
     let row = |first: &'static str, rest: &[&'static str]| [&[first][..], rest].concat();
     let matrix = all.map(|a| row(name(a), &all.map(|b| verdict(a, b))));
-    let reasons = FeaturePair::all().map(|pair| {
+    let pairs: Vec<&FeaturePair> = FeaturePair::all().collect();
+    let groups = pairs.chunk_by(|a, b| (a.features[1], a.reason) == (b.features[1], b.reason));
+    let names = |group: &[&FeaturePair]| group.iter().map(|pair| name(pair.features[0])).collect::<Vec<_>>();
+    let groups: Vec<_> = groups.map(|group| (names(group).join(", "), group[0])).collect();
+    let reasons = groups.iter().map(|(names, pair)| {
         let [a, b] = pair.features;
-        vec![name(a), name(b), verdict(a, b), pair.reason]
+        vec![names, name(b), verdict(a, b), pair.reason]
     });
     let sections = [
         section("Features", &["feature", "a topic has it if"], all.map(|feature| describe(feature).to_vec())),
