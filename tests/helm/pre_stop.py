@@ -47,10 +47,12 @@ def check() -> None:
     assert waits(0, "", status=124, refusals=4), "a timeout does not show that the voters are settled"
     assert not waits(0, "", status=124, refusals=5)
     answers = {"T": "terminating", "-": "nc: bad address 'drave'", "R": "nc: Connection refused"}
-    # T is terminating, R is running, and - has no address.
-    for states, must_wait in {"TTT": False, "TT-": False, "TTR": True, "TR-": True, "T--": True}.items():
-        voters = ",".join(answers[state] for state in states)
-        assert waits(0, "voter\t2\tis down", voters=voters) == must_wait, states
+    answers |= {"S": "nc: timed out", "U": "nc: can't connect to remote host: No route to host"}
+    # T is terminating, R is running, and - has no address. S and U are on a node that has failed.
+    for must_wait, cases in ((False, "TTT TT- TTS TTU"), (True, "TTR TR- T-- TRS TSS")):
+        for states in cases.split():
+            voters = ",".join(answers[state] for state in states)
+            assert waits(0, "voter\t2\tis down", voters=voters) == must_wait, states
     assert [checks(0, "", 0, 0, pause=pause) for pause in (0, 300)] == [1, 4]
 
 

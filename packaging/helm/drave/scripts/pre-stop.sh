@@ -49,14 +49,14 @@ reasons_to_wait() {
   [ -n "$reasons" ] || ((status == 1))
 }
 
-# Whether two voters are terminating, and the third is too, or has no pod with an address any more. A rolling update
+# Whether two voters are terminating, and the third is too, or has no pod or no running machine. A rolling update
 # and an eviction each take only one pod, so someone is stopping the whole cluster.
 all_voters_are_leaving() {
   local voter terminating=0
   for voter in 0 1 2; do
     case $(timeout 5 busybox nc -w 1 "${POD_NAME%-*}-$voter.$POD_DOMAIN" 9095 </dev/null 2>&1) in
       terminating) terminating=$((terminating + 1)) ;;
-      *"bad address"*) ;;
+      *"bad address"* | *"timed out"* | *"No route to host"*) ;;
       *) return 1 ;;
     esac
   done
