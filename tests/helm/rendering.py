@@ -82,6 +82,9 @@ def pause_in_the_hook_before_kubernetes_1_34(_: Release) -> None:
     for version, pause in (("1.33.9", 45), ("1.34.0", 0)):
         text = render(f"--kube-version={version}")
         assert "minReadySeconds: 45" in text and f'pre-stop.sh, "3600", "{pause}"]' in text
+        # An upgrade from 0.6.0 with --reuse-values lacks the value.
+        assert render(f"--kube-version={version}", "--set=minReadySeconds=null") == text
+    assert "minReadySeconds: 0" in render("--set=minReadySeconds=0")
 
 
 def render_as_a_dependency(release: Release) -> None:

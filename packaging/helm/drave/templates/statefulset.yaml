@@ -1,4 +1,6 @@
 {{- $selector := dict "matchLabels" (include "drave.brokerLabels" . | fromYaml) | toJson -}}
+{{- /* helm upgrade --reuse-values ignores the defaults of values that the earlier chart lacked. */ -}}
+{{- $minReadySeconds := hasKey .Values "minReadySeconds" | ternary .Values.minReadySeconds 45 -}}
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "drave.metadata" (list . "") }}
@@ -10,7 +12,7 @@ spec:
   serviceName: {{ include "drave.name" . }}-nodes
   # The voters need each other to start.
   podManagementPolicy: Parallel
-  minReadySeconds: {{ int .Values.minReadySeconds }}
+  minReadySeconds: {{ int $minReadySeconds }}
   # With an explicit partition, a pod that is deleted during an update returns with the new template.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
@@ -86,7 +88,7 @@ spec:
           lifecycle:
             preStop:
               {{- /* Kubernetes before 1.34 ignores minReadySeconds for parallel pods, so the hook pauses instead. */}}
-              {{- $pause := semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version | ternary .Values.minReadySeconds 0 }}
+              {{- $pause := semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version | ternary $minReadySeconds 0 }}
               exec: {command: [bash, /etc/drave/pre-stop.sh, "{{ int .Values.shutdown.inSyncTimeoutSeconds }}", "{{ int $pause }}"]}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
