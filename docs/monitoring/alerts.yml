@@ -13,8 +13,9 @@ groups:
         for: 5m
         annotations:
           summary: "Prometheus has no targets for {{ or $labels.drave_cluster $labels.job }}, so no other alert can fire: check the nodes and the scrape configuration"
+      # A controller that has lost its majority still counts itself as active, but reports a problem with the quorum.
       - alert: NoActiveController
-        expr: sum by (job, namespace, drave_cluster) (kafka_controller_kafkacontroller_activecontrollercount{job="drave"}) != 1
+        expr: sum by (job, namespace, drave_cluster) ((kafka_controller_kafkacontroller_activecontrollercount{job="drave"} unless on (job, namespace, drave_cluster, instance) drave_problems{job="drave",kind="quorum",severity="error"} > 0) or 0 * kafka_controller_kafkacontroller_activecontrollercount{job="drave"}) != 1
         for: 1m
         annotations:
           summary: "The cluster has no active controller: start nodes until a majority of the voters is running"

@@ -34,6 +34,19 @@ tests:
           - {labels: '{alertname="NoActiveController",drave_cluster="production"}', value: 1}
           - {labels: '{alertname="BackupOverdue",drave_cluster="production"}', value: 1}
 
+  - name: the active controller has lost its majority
+    interval: 1m
+    input_series:
+      - {series: 'up{job="drave",drave_cluster="a",instance="1"}', values: 1x5}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="drave",drave_cluster="a",instance="1"}', values: 1x5}
+      - {series: 'drave_problems{job="drave",drave_cluster="a",instance="1",kind="quorum",severity="error"}', values: 1x5}
+      # Here only another node is cut off.
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="drave",drave_cluster="b",instance="1"}', values: 1x5}
+      - {series: 'drave_problems{job="drave",drave_cluster="b",instance="1",kind="quorum",severity="error"}', values: 0x5}
+      - {series: 'drave_problems{job="drave",drave_cluster="b",instance="2",kind="quorum",severity="error"}', values: 1x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="NoActiveController",drave_cluster="a"}', value: 1}]}
+
   - name: a single cluster needs no label
     interval: 1m
     input_series:
