@@ -9,6 +9,7 @@ use common::sorting::SharedSort;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, FetchOrder, PartitionTurn, Wall};
 use config::{ClientConfig, HostPort};
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -113,13 +114,15 @@ impl ClusterClient {
     }
 
     /// A client that a broker runs within its process.
-    pub async fn within(host: Arc<dyn HostBroker>) -> Result<ClusterClient, ClientError> {
-        let id = host.id();
-        let connector = Connector::Process(host);
-        // The address is only for messages.
-        let address = HostPort { host: "this node".into(), port: 0 };
-        let first = ClientConnection::open(&connector, id, &address).await?;
-        ClusterClient::of(connector, id, first).await
+    pub fn within(host: Arc<dyn HostBroker>) -> BoxFuture<'static, Result<ClusterClient, ClientError>> {
+        Box::pin(async move {
+            let id = host.id();
+            let connector = Connector::Process(host);
+            // The address is only for messages.
+            let address = HostPort { host: "this node".into(), port: 0 };
+            let first = ClientConnection::open(&connector, id, &address).await?;
+            ClusterClient::of(connector, id, first).await
+        })
     }
 
     pub(super) fn is_within_broker(&self) -> bool {
@@ -344,23 +347,30 @@ impl ClusterClient {
     }
 
     /// These topics, in the given order. Fails for the first that does not exist.
-    pub async fn topics(&mut self, names: &[String]) -> Result<Vec<ClusterTopic>, ClientError> {
-        let wanted = |name: &String| {
-            MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(name.clone()))))
-        };
-        self.require(AclOperation::Describe, AclTarget::Topic, names).await?;
-        let mut topics = self.describe(Some(names.iter().map(wanted).collect())).await?;
-        let mut in_order = vec![];
-        for name in names {
-            let at =
-                topics.iter().position(|topic| topic.name.as_ref().is_some_and(|found| **found == **name));
-            let topic = at.map(|at| topics.swap_remove(at)).unwrap_or_default();
-            let code =
-                if at.is_some() { topic.error_code } else { ErrorCode::UnknownTopicOrPartition.code() };
-            ClientError::check(&format!("topic {name}"), code, None)?;
-            in_order.push(ClusterTopic::of(&topic));
-        }
-        Ok(in_order)
+    pub fn topics<'a>(
+        &'a mut self,
+        names: &'a [String],
+    ) -> BoxFuture<'a, Result<Vec<ClusterTopic>, ClientError>> {
+        Box::pin(async move {
+            let wanted = |name: &String| {
+                MetadataRequestTopic::default()
+                    .with_name(Some(TopicName(StrBytes::from_string(name.clone()))))
+            };
+            self.require(AclOperation::Describe, AclTarget::Topic, names).await?;
+            let mut topics = self.describe(Some(names.iter().map(wanted).collect())).await?;
+            let mut in_order = vec![];
+            for name in names {
+                let at = topics
+                    .iter()
+                    .position(|topic| topic.name.as_ref().is_some_and(|found| **found == **name));
+                let topic = at.map(|at| topics.swap_remove(at)).unwrap_or_default();
+                let code =
+                    if at.is_some() { topic.error_code } else { ErrorCode::UnknownTopicOrPartition.code() };
+                ClientError::check(&format!("topic {name}"), code, None)?;
+                in_order.push(ClusterTopic::of(&topic));
+            }
+            Ok(in_order)
+        })
     }
 
     /// The leader of a partition, also of a new one.

@@ -5,6 +5,8 @@
 //!   commands ─┬─► ClusterClient ──► ClientConnection ─┬─► Dialer: over the network
 //!   console ──┘                     for each broker   └─► HostBroker: within its process
 //! ```
+//!
+//! The methods that the SQS listener uses return boxed futures, so that they are compiled once, here, and for size.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

@@ -7,6 +7,7 @@ use config::{
     DEAD_LETTER_TOPIC, FIFO, MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER,
     SHARE_RETRY, TopicPolicy, is_fifo,
 };
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -89,51 +90,54 @@ pub struct QueuePlan {
 
 impl QueuePlan {
     /// Changes nothing, but fails if the cluster would refuse any step.
-    pub async fn prepare(
-        cluster: &mut ClusterClient,
-        options: &QueueSpec,
-    ) -> Result<QueuePlan, QueuePlanError> {
-        let level = feature_level(cluster).await?;
-        refuse_consumer_group(cluster, &options.group).await?;
-        let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
-        let options = &plan_fifo(&mut queue, options)?;
-        plan_queue(&mut queue, options);
-        queue.check(cluster).await?;
+    pub fn prepare<'a>(
+        cluster: &'a mut ClusterClient,
+        options: &'a QueueSpec,
+    ) -> LocalBoxFuture<'a, Result<QueuePlan, QueuePlanError>> {
+        Box::pin(async move {
+            let level = feature_level(cluster).await?;
+            refuse_consumer_group(cluster, &options.group).await?;
+            let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
+            let options = &plan_fifo(&mut queue, options)?;
+            plan_queue(&mut queue, options);
+            queue.check(cluster).await?;
 
-        let mut group = PlannedResource::read(cluster, ConfigOwner::Group, &options.group).await?;
-        let named = options.dead_letter_topic.as_deref().or(group.own(DEAD_LETTER_TOPIC));
-        let name = named.map_or_else(|| format!("dlq.{}", options.topic), str::to_owned);
-        if name == options.topic {
-            return Err(QueuePlanError::Usage(format!(
-                "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
-            )));
-        }
-        // Every earlier run of this command has set a dead-letter topic.
-        let is_new = group.own(DEAD_LETTER_TOPIC).is_none() && !has_started(cluster, &options.group).await;
-        plan_group(&mut group, options, &name, level);
-        plan_timing(&mut group, options, is_new, level);
-        group.check(cluster).await?;
+            let mut group = PlannedResource::read(cluster, ConfigOwner::Group, &options.group).await?;
+            let named = options.dead_letter_topic.as_deref().or(group.own(DEAD_LETTER_TOPIC));
+            let name = named.map_or_else(|| format!("dlq.{}", options.topic), str::to_owned);
+            if name == options.topic {
+                return Err(QueuePlanError::Usage(format!(
+                    "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
+                )));
+            }
+            // Every earlier run of this command has set a dead-letter topic.
+            let is_new =
+                group.own(DEAD_LETTER_TOPIC).is_none() && !has_started(cluster, &options.group).await;
+            plan_group(&mut group, options, &name, level);
+            plan_timing(&mut group, options, is_new, level);
+            group.check(cluster).await?;
 
-        let mut warnings = adopt_layout(cluster, &mut queue).await?;
-        let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
-        warnings.extend(queue_warnings(&queue, &options.group));
-        warnings.extend(group_warnings(&group, is_new, level));
-        // The dead-letter queue of a redrive policy is a queue of its own.
-        if group.own(MAX_RECEIVES).and(dead_letters.own(QUEUE_GROUPS)).is_none() {
-            plan_dead_letters(&mut dead_letters, &queue);
-            dead_letters.check(cluster).await?;
-            warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
-            warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
-        }
-        let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
-        Ok(QueuePlan {
-            is_started_by_broker: level >= LONG_TIMES_SINCE,
-            dead_letters,
-            group,
-            queue,
-            converts_topic,
-            can_retry_long: level >= LONG_TIMES_SINCE,
-            warnings,
+            let mut warnings = adopt_layout(cluster, &mut queue).await?;
+            let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
+            warnings.extend(queue_warnings(&queue, &options.group));
+            warnings.extend(group_warnings(&group, is_new, level));
+            // The dead-letter queue of a redrive policy is a queue of its own.
+            if group.own(MAX_RECEIVES).and(dead_letters.own(QUEUE_GROUPS)).is_none() {
+                plan_dead_letters(&mut dead_letters, &queue);
+                dead_letters.check(cluster).await?;
+                warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
+                warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
+            }
+            let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
+            Ok(QueuePlan {
+                is_started_by_broker: level >= LONG_TIMES_SINCE,
+                dead_letters,
+                group,
+                queue,
+                converts_topic,
+                can_retry_long: level >= LONG_TIMES_SINCE,
+                warnings,
+            })
         })
     }
 
@@ -158,34 +162,39 @@ impl QueuePlan {
     }
 
     /// Plans only a dead-letter topic, for a queue that exists.
-    pub async fn dead_letter_topic(
-        cluster: &mut ClusterClient,
-        queue: &str,
-        name: &str,
-    ) -> Result<PlannedResource, QueuePlanError> {
-        let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, queue).await?;
-        adopt_layout(cluster, &mut queue).await?;
-        let mut topic = PlannedResource::read(cluster, ConfigOwner::Topic, name).await?;
-        plan_dead_letters(&mut topic, &queue);
-        Ok(topic)
+    pub fn dead_letter_topic<'a>(
+        cluster: &'a mut ClusterClient,
+        queue: &'a str,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<PlannedResource, QueuePlanError>> {
+        Box::pin(async move {
+            let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, queue).await?;
+            adopt_layout(cluster, &mut queue).await?;
+            let mut topic = PlannedResource::read(cluster, ConfigOwner::Topic, name).await?;
+            plan_dead_letters(&mut topic, &queue);
+            Ok(topic)
+        })
     }
 
     /// Has the coordinator start a group in its queue. Fails with UNKNOWN_TOPIC_OR_PARTITION until it knows the queue.
-    pub async fn start_group(
-        cluster: &mut ClusterClient,
-        topic: &str,
-        group: &str,
-    ) -> Result<(), ClientError> {
-        match cluster.start_in_queue(group, topic).await {
-            // The coordinator does not know the queue yet.
-            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {}
-            started => started?,
-        }
-        if cluster.shared_offsets(group).await?.keys().any(|(name, _)| name == topic) {
-            return Ok(());
-        }
-        let (code, why) = (ErrorCode::UnknownTopicOrPartition, "its coordinator has not started it".into());
-        Err(ClientError::Refused { subject: format!("group {group}"), code, why })
+    pub fn start_group<'a>(
+        cluster: &'a mut ClusterClient,
+        topic: &'a str,
+        group: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            match cluster.start_in_queue(group, topic).await {
+                // The coordinator does not know the queue yet.
+                Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {}
+                started => started?,
+            }
+            if cluster.shared_offsets(group).await?.keys().any(|(name, _)| name == topic) {
+                return Ok(());
+            }
+            let (code, why) =
+                (ErrorCode::UnknownTopicOrPartition, "its coordinator has not started it".into());
+            Err(ClientError::Refused { subject: format!("group {group}"), code, why })
+        })
     }
 }
 

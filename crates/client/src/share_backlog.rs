@@ -5,6 +5,7 @@ use super::groups::{id, subject};
 use super::{ClientError, OffsetAt, SourceTopic};
 use bytes::Bytes;
 use common::types::{ErrorCode, GivenUpIndex, NamedPartition, Offset};
+use futures_util::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use transport::messages::DescribeShareGroupOffsetsRequest;
@@ -60,21 +61,23 @@ impl ShareBacklog {
 
 impl ClusterClient {
     /// Omits the partitions that the group has not begun. Fails if one of the others is unavailable.
-    pub async fn share_backlogs(
-        &mut self,
-        group: &str,
-        topics: &BTreeMap<String, SourceTopic>,
-    ) -> Result<BTreeMap<NamedPartition, ShareBacklog>, ClientError> {
-        // The starts precede the lag and the ends follow it, so that a busy queue seems to have no redriven records.
-        let starts = self.source_offsets(topics, OffsetAt::Start).await?;
-        let partitions =
-            self.shared_partitions(group, &[SHARE_COUNTS], |topic| topics.contains_key(topic)).await?;
-        let (ends, mut found) = (self.source_offsets(topics, OffsetAt::End).await?, BTreeMap::new());
-        for (place, it) in partitions {
-            let (start, end) = starts.get(&place).zip(ends.get(&place)).ok_or_else(|| offline(&place))?;
-            found.insert(place, ShareBacklog::of(it.start_offset, it.lag, *start..*end, &counts(&it)));
-        }
-        Ok(found)
+    pub fn share_backlogs<'a>(
+        &'a mut self,
+        group: &'a str,
+        topics: &'a BTreeMap<String, SourceTopic>,
+    ) -> BoxFuture<'a, Result<BTreeMap<NamedPartition, ShareBacklog>, ClientError>> {
+        Box::pin(async move {
+            // The starts precede the lag and the ends follow it, so that a busy queue seems to have no redriven records.
+            let starts = self.source_offsets(topics, OffsetAt::Start).await?;
+            let partitions =
+                self.shared_partitions(group, &[SHARE_COUNTS], |topic| topics.contains_key(topic)).await?;
+            let (ends, mut found) = (self.source_offsets(topics, OffsetAt::End).await?, BTreeMap::new());
+            for (place, it) in partitions {
+                let (start, end) = starts.get(&place).zip(ends.get(&place)).ok_or_else(|| offline(&place))?;
+                found.insert(place, ShareBacklog::of(it.start_offset, it.lag, *start..*end, &counts(&it)));
+            }
+            Ok(found)
+        })
     }
 
     /// Omits the partitions for which the source reports none. Fails if a partition of these topics is unavailable.

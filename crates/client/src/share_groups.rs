@@ -7,6 +7,7 @@ use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
 use common::btree::IntoBTree;
 use common::types::{ErrorCode, NamedPartition, ShareOutcomes};
+use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeMap;
 use transport::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -54,13 +55,18 @@ pub struct SharedOffsets {
 
 impl ClusterClient {
     /// `None` if there is no share group with this name.
-    pub async fn share_group(&mut self, group: &str) -> Result<Option<DescribedShareGroup>, ClientError> {
-        let described = self.retry(async |client| client.describe_share_group(group).await).await;
-        match described {
-            Err(ClientError::Unsupported { .. }) => Ok(None),
-            Err(error) if error.code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
-            described => Ok(described?.filter(|group| group.state != DEAD)),
-        }
+    pub fn share_group<'a>(
+        &'a mut self,
+        group: &'a str,
+    ) -> LocalBoxFuture<'a, Result<Option<DescribedShareGroup>, ClientError>> {
+        Box::pin(async move {
+            let described = self.retry(async |client| client.describe_share_group(group).await).await;
+            match described {
+                Err(ClientError::Unsupported { .. }) => Ok(None),
+                Err(error) if error.code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
+                described => Ok(described?.filter(|group| group.state != DEAD)),
+            }
+        })
     }
 
     async fn describe_share_group(
@@ -76,11 +82,11 @@ impl ClusterClient {
     }
 
     /// The partitions that a share group reads.
-    pub async fn shared_offsets(
-        &mut self,
-        group: &str,
-    ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
-        self.retry(async |client| client.read_shared_offsets(group).await).await
+    pub fn shared_offsets<'a>(
+        &'a mut self,
+        group: &'a str,
+    ) -> LocalBoxFuture<'a, Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError>> {
+        Box::pin(async move { self.retry(async |client| client.read_shared_offsets(group).await).await })
     }
 
     /// Likewise, but fails unless the offsets of every partition can be read.
@@ -128,53 +134,62 @@ impl ClusterClient {
     }
 
     /// Sets the start offsets of a share group without members.
-    pub async fn set_shared_offsets(
-        &mut self,
-        group: &str,
-        offsets: &BTreeMap<NamedPartition, i64>,
-    ) -> Result<(), ClientError> {
-        let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
-        for ((topic, partition), offset) in offsets {
-            let partition =
-                AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*partition);
-            topics.entry(topic).or_default().push(partition.with_start_offset(*offset));
-        }
-        let topic = |(name, partitions): (&str, Vec<AlterShareGroupOffsetsRequestPartition>)| {
-            let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(name)));
-            topic.with_partitions(partitions)
-        };
-        let request = AlterShareGroupOffsetsRequest::default()
-            .with_group_id(id(group))
-            .with_topics(topics.into_iter().map(topic).collect());
-        self.retry(async |client| {
-            let coordinator = client.coordinator(group).await?;
-            let response = client.call(coordinator, i16::MAX, &request).await?;
-            ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
-            let mut outcomes = ItemOutcomes::default();
-            for topic in &response.responses {
-                for partition in &topic.partitions {
-                    let subject =
-                        format!("partition {}-{}", topic.topic_name.as_str(), partition.partition_index);
-                    outcomes.check(subject, partition.error_code, partition.error_message.as_deref());
-                }
+    pub fn set_shared_offsets<'a>(
+        &'a mut self,
+        group: &'a str,
+        offsets: &'a BTreeMap<NamedPartition, i64>,
+    ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
+            for ((topic, partition), offset) in offsets {
+                let partition =
+                    AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*partition);
+                topics.entry(topic).or_default().push(partition.with_start_offset(*offset));
             }
-            outcomes.finish("moved").map(drop)
+            let topic = |(name, partitions): (&str, Vec<AlterShareGroupOffsetsRequestPartition>)| {
+                let topic =
+                    AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(name)));
+                topic.with_partitions(partitions)
+            };
+            let request = AlterShareGroupOffsetsRequest::default()
+                .with_group_id(id(group))
+                .with_topics(topics.into_iter().map(topic).collect());
+            self.retry(async |client| {
+                let coordinator = client.coordinator(group).await?;
+                let response = client.call(coordinator, i16::MAX, &request).await?;
+                ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
+                let mut outcomes = ItemOutcomes::default();
+                for topic in &response.responses {
+                    for partition in &topic.partitions {
+                        let subject =
+                            format!("partition {}-{}", topic.topic_name.as_str(), partition.partition_index);
+                        outcomes.check(subject, partition.error_code, partition.error_message.as_deref());
+                    }
+                }
+                outcomes.finish("moved").map(drop)
+            })
+            .await
         })
-        .await
     }
 
     /// Has the coordinator start a share group in the partitions of its queue in which it has no offset. A coordinator
     /// that does not know the queue yet, or that runs release 0.5.0 or earlier, changes nothing.
-    pub async fn start_in_queue(&mut self, group: &str, queue: &str) -> Result<(), ClientError> {
-        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(queue)));
-        let request =
-            AlterShareGroupOffsetsRequest::default().with_group_id(id(group)).with_topics(vec![topic]);
-        self.retry(async |client| {
-            let coordinator = client.coordinator(group).await?;
-            let response = client.call(coordinator, i16::MAX, &request).await?;
-            ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())
+    pub fn start_in_queue<'a>(
+        &'a mut self,
+        group: &'a str,
+        queue: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(queue)));
+            let request =
+                AlterShareGroupOffsetsRequest::default().with_group_id(id(group)).with_topics(vec![topic]);
+            self.retry(async |client| {
+                let coordinator = client.coordinator(group).await?;
+                let response = client.call(coordinator, i16::MAX, &request).await?;
+                ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())
+            })
+            .await
         })
-        .await
     }
 
     /// Deletes the offsets of a share group without members, topic by topic. Returns the errors of single topics.

@@ -18,6 +18,9 @@ const WIDENINGS: &[(&str, &str)] = &[
     ("<const N: usize>(&mut self, [Value; N])", "(&mut self, impl IntoIterator<Item = Value>)"),
 ];
 
+/// The results that can replace `async`. The last one suits only a future that was not `Send`.
+const BOXED_FUTURES: [&str; 3] = ["BoxFuture<'static, ", "BoxFuture<", "LocalBoxFuture<"];
+
 /// The old and new names of types that no release exported. A caller sees only their members.
 const RENAMED: &[(&str, &str)] = &[("Mirrors", "MirrorServices"), ("Watch", "SessionChanges")];
 
@@ -150,9 +153,9 @@ impl PublicItems {
                 && new.next().is_none()
         };
         let widened = WIDENINGS.iter().map(|(from, to)| old.replacen(from, to, 1));
-        let boxed = old.split_once("async fn").map(|(name, rest)| {
+        let boxed = old.split_once("async fn").into_iter().flat_map(|(name, rest)| {
             let (inputs, output) = rest.rsplit_once(" -> ").unwrap_or((rest, "()"));
-            format!("{name}fn{inputs} -> BoxFuture<'static, {output}>")
+            BOXED_FUTURES.map(|future| format!("{name}fn{inputs} -> {future}{output}>"))
         });
         let new = [new, &new.replacen("const fn", "fn", 1)];
         widened.chain(boxed).chain([old.to_owned()]).any(|old| new.iter().any(|new| is_same(&old, new)))
