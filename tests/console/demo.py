@@ -1,6 +1,7 @@
-"""demo.py DRAVE PORT: three nodes with sample traffic, a mirror and backups, to look at the console. Runs until Ctrl-C.
+"""demo.py DRAVE PORT [DIRECTORY]: three nodes with sample traffic, a mirror and backups, to look at the console.
 
-Uses 30 ports from PORT on, and needs confluent-kafka.
+Runs until Ctrl-C, uses 30 ports from PORT on, and needs confluent-kafka. The data stays in DIRECTORY, which must be
+empty; by default, it is temporary. The console shows that path, and forecasts when its volume will be full.
 """
 
 import contextlib
@@ -48,7 +49,7 @@ def node(number, folder):
     voters = ",".join(f"{n + 1}@127.0.0.1:{PORT + 10 + n}" for n in range(3))
     settings = f"""process.roles=broker,controller node.id={number + 1} controller.quorum.voters={voters}
         listeners=PLAINTEXT://127.0.0.1:{PORT + number},CONTROLLER://127.0.0.1:{PORT + 10 + number}
-        controller.listener.names=CONTROLLER log.dirs={folder}/data{number} default.replication.factor=3
+        controller.listener.names=CONTROLLER log.dirs={folder}/node{number + 1} default.replication.factor=3
         min.insync.replicas=2 drave.http.listeners=127.0.0.1:{PORT + 20 + number}
         drave.remote.storage.url=file://{folder}/store"""
     return [DRAVE, *(word for setting in settings.split() for word in ("--override", setting))]
@@ -87,7 +88,8 @@ def traffic():
 
 
 signal.signal(signal.SIGTERM, signal.default_int_handler)
-with contextlib.suppress(KeyboardInterrupt), tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
+with contextlib.suppress(KeyboardInterrupt), contextlib.ExitStack() as stack:
+    folder = Path(sys.argv[3] if sys.argv[3:] else stack.enter_context(tempfile.TemporaryDirectory())).resolve()
 
     def start(command, name):
         log = stack.enter_context(Path(folder, name).open("w"))
