@@ -152,9 +152,16 @@ impl Broker {
         }
     }
 
-    /// The advertised listeners as `host:port`, with the bound port instead of port 0.
+    /// The advertised listeners as `host:port`, with the bound port instead of port 0. A node that is only a controller
+    /// gives the addresses of its controller listeners.
     pub fn addresses(&self) -> Vec<String> {
-        let listeners = self.components.config.advertised_listeners.iter();
+        let config = &self.components.config;
+        if self.registered.is_none() {
+            let own =
+                config.listeners.iter().filter(|it| config.controller_listener_names.contains(&it.name));
+            return own.map(|listener| listener.address.to_string()).collect();
+        }
+        let listeners = config.advertised_listeners.iter();
         let bound =
             listeners.filter_map(|listener| self.advertised.iter().find(|it| it.name == listener.name));
         bound.map(|it| format!("{}:{}", it.host, it.port)).collect()

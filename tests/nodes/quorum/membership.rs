@@ -2,7 +2,7 @@
 
 use crate::fixtures::user::{User, drave};
 use crate::support::broker::Broker;
-use crate::support::cluster::{BOTH, BROKER, Cluster, DEFAULT_TIMEOUTS};
+use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster, DEFAULT_TIMEOUTS};
 use crate::support::process::{poll, wait_until};
 use crate::support::quorum::{directory, quorum, until};
 use crate::support::tool_server::quick_tool;
@@ -41,6 +41,18 @@ fn check_majority(cluster: &mut Cluster, ask: i32, topic: &str) {
         std::panic::catch_unwind(|| Wire::connect(&address).create_topic(topic, 1)).ok()
     });
     assert!(made.is_some(), "no majority decides");
+}
+
+#[test]
+fn a_rolling_restart_waits_for_a_dedicated_controller_that_has_just_stopped() {
+    let mut cluster = Cluster::of(&[BROKER, CONTROLLER, CONTROLLER, CONTROLLER], &[]);
+    let broker = cluster.node(1).address();
+    cluster.node(2).await_log("ready on 127.0.0.1:");
+    drave(&broker, "ready --in-sync --wait 60s").ok();
+    cluster.node(2).kill9();
+    drave(&broker, "ready --in-sync").failed();
+    cluster.node(2).restart();
+    drave(&broker, "ready --in-sync --wait 60s").ok();
 }
 
 /// The active controller loses its disks.

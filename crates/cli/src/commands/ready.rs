@@ -1,6 +1,8 @@
 //! `drave ready`
 
-use crate::operations::health::{StatusRow, first_wrong_address, lost_quorum, missing_replicas};
+use crate::operations::health::{
+    StatusRow, first_wrong_address, lost_quorum, missing_replicas, unconfirmed_voter,
+};
 use crate::operations::target::{ClusterArgs, SILENT_TIME};
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
@@ -74,11 +76,13 @@ impl ReadyArgs {
         {
             return Ok(Some(wrong));
         }
-        Ok(if self.in_sync {
-            missing_replicas(&mut cluster).await?.into_iter().next()
-        } else {
-            lost_quorum(&cluster.optional().quorum().await)
-        })
+        if !self.in_sync {
+            return Ok(lost_quorum(&cluster.optional().quorum().await));
+        }
+        match missing_replicas(&mut cluster).await?.into_iter().next() {
+            None => Ok(unconfirmed_voter(&mut cluster).await?),
+            missing => Ok(missing),
+        }
     }
 }
 

@@ -2,9 +2,11 @@
 
 mod damage;
 mod row;
+mod voters;
 
 pub use damage::NodeDamage;
 pub use row::{StatusRow, report, table};
+pub(crate) use voters::unconfirmed_voter;
 
 use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
@@ -208,7 +210,7 @@ async fn missing_nodes_and_replicas(
     let mut nodes = missing_controllers(cluster, &fenced).await?;
     nodes.extend(fenced.iter().map(|broker| missing_node(broker.id, is_spare)));
     let mut replicas = Vec::from_iter(offline_partitions(&serving, &topics));
-    replicas.extend(partitions_out_of_sync(cluster, &topics).await?);
+    replicas.extend(partitions_out_of_sync(cluster, &serving, &topics).await?);
     Ok((nodes, replicas))
 }
 
@@ -346,6 +348,7 @@ fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Optio
 
 async fn partitions_out_of_sync(
     cluster: &mut ClusterClient,
+    serving: &BTreeSet<i32>,
     topics: &[ClusterTopic],
 ) -> Result<Vec<StatusRow>, ClientError> {
     let is_out_of_sync = |partition: &ClusterPartition| {
@@ -371,19 +374,33 @@ async fn partitions_out_of_sync(
             partition.isr.len() + replacements < partition.replicas.len()
         });
     }
-    let refused =
-        out_of_sync(&below, "writes with acks=all are rejected: the ISR is below min.insync.replicas");
-    let accepted = out_of_sync(&above, "new records are stored on fewer replicas");
+    let refused = out_of_sync(
+        serving,
+        &below,
+        "writes with acks=all are rejected: the ISR is below min.insync.replicas",
+    );
+    let accepted = out_of_sync(serving, &above, "new records are stored on fewer replicas");
     Ok([refused, accepted].into_iter().flatten().collect())
 }
 
 fn out_of_sync(
+    serving: &BTreeSet<i32>,
     partitions: &[(&ClusterTopic, &ClusterPartition)],
     consequence: &'static str,
 ) -> Option<StatusRow> {
     let problem = format!("under-replicated partitions: {}", names(partitions)?);
-    let remedy = "start any stopped nodes, or wait for their replicas to catch up".into();
-    Some(StatusRow { problem, consequence: consequence.into(), remedy, ..StatusRow::default() })
+    let mut replicas = partitions.iter().flat_map(|(_, partition)| &partition.replicas);
+    let remedy = if replicas.all(|node| serving.contains(node)) {
+        "solve any other problem of these partitions or their nodes, then wait for the replicas to catch up"
+    } else {
+        "start any stopped nodes, or wait for their replicas to catch up"
+    };
+    Some(StatusRow {
+        problem,
+        consequence: consequence.into(),
+        remedy: remedy.into(),
+        ..StatusRow::default()
+    })
 }
 
 fn min_insync(configs: &[DescribedConfig]) -> usize {
@@ -397,7 +414,10 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
         return Some(StatusRow {
             problem: format!("{place} is offline: {error}"),
             consequence: "its partitions are under-replicated".into(),
-            remedy: "repair the disk and restart the node; after a remount, first run drave node mark remounted DIR".into(),
+            remedy: format!(
+                "repair the disk and restart the node; after a remount, first run `drave node mark remounted {}`",
+                problems::shell_word(&dir.path)
+            ),
             ..StatusRow::default()
         });
     }

@@ -53,6 +53,17 @@ fn a_problem_names_the_topics_of_users_first_with_their_counts() {
 }
 
 #[test]
+fn under_replication_is_blamed_on_stopped_nodes_only_if_one_is_stopped() {
+    let topic =
+        ClusterTopic { name: "t".into(), id: Default::default(), is_internal: false, partitions: vec![] };
+    let partition = ClusterPartition { index: 0, leader: Some(1), replicas: vec![1, 2], isr: vec![1] };
+    let remedy =
+        |serving: [i32; 2]| out_of_sync(&serving.into(), &[(&topic, &partition)], "").unwrap().remedy;
+    assert!(remedy([1, 3]).starts_with("start any stopped nodes"));
+    assert!(remedy([1, 2]).starts_with("solve any other problem"));
+}
+
+#[test]
 fn an_absent_node_is_not_reported_again_as_a_voter_or_as_the_end_of_a_link() {
     for (problem, expected) in [
         ("controller 2 is not responding", true),
@@ -180,6 +191,12 @@ fn log_dir() -> DescribedLogDir {
         full_in_ms: None,
         replicas: vec![],
     }
+}
+
+#[test]
+fn the_remedy_for_an_offline_disk_has_a_complete_command() {
+    let dir = DescribedLogDir { error: Some(ErrorCode::KafkaStorageError), ..log_dir() };
+    assert!(disk_problem(1, &dir).unwrap().remedy.ends_with("`drave node mark remounted '/data'`"));
 }
 
 #[test]
