@@ -31,6 +31,8 @@ fn a_queue_is_shown_and_deleted_with_its_group_its_delayed_jobs_and_its_dead_let
         user.await_text("queue show jobs", row);
     }
     refuses(&user, "later", "no queue");
+    user.drave("group redrive workers").ok();
+    user.await_text("group list", "workers.redrive");
 
     let plan = user.drave("queue delete jobs");
     assert!(!plan.status.success() && plan.out.contains("dlq.jobs\t1\tdelete"), "{plan}");

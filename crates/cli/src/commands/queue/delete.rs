@@ -6,7 +6,7 @@ use crate::operations::topics;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
-use client::{ClusterClient, QueueInventory, QueueRemoval};
+use client::{ClientError, ClusterClient, QueueInventory, QueueRemoval};
 use common::btree::IntoBTree;
 use common::problems::shell_word;
 
@@ -43,7 +43,24 @@ pub(super) async fn delete(
         topics::delete(cluster, &topics, false).await?;
         removal.delete_group(cluster).await
     };
-    deletion.await.map_err(|error| CommandError::from(error).with_advice(advice))
+    deletion.await.map_err(|error| CommandError::from(error).with_advice(advice))?;
+    if let Err(error) = delete_redrive_group(cluster, &removal).await {
+        screen.warn(format!("the queue is deleted, but the position of its redrives remains: {error}"))?;
+    }
+    Ok(())
+}
+
+/// Deletes the group in which `drave group redrive` keeps its position.
+async fn delete_redrive_group(
+    cluster: &mut ClusterClient,
+    removal: &QueueRemoval,
+) -> Result<(), ClientError> {
+    let name = format!("{}.redrive", removal.group.name);
+    if removal.group.other_use.is_none() && cluster.groups().await?.iter().any(|listed| listed.group == name)
+    {
+        cluster.delete_group(&name).await?;
+    }
+    Ok(())
 }
 
 /// Fails if something else uses the queue, or if that cannot be ruled out.
