@@ -23,7 +23,7 @@ impl ObservedSchedule {
             problems.push(Problem::new(
                 format!("schedule {topic}-{partition} has set aside {} of its records", stats.set_aside),
                 "the target topic rejected these records",
-                format!("drave topic set-aside {topic} shows why; then add --resend or --discard"),
+                format!("`drave topic set-aside {topic}` shows why; then add --resend or --discard"),
             ));
         }
         if self.is_full {

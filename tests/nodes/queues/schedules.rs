@@ -143,7 +143,8 @@ fn a_rejected_record_is_set_aside_until_it_is_resent_or_discarded() {
     user.drave(&format!("topic create {TARGET} --config cleanup.policy=compact")).ok();
     wait_until("the valid record arrives", || delivered(&user) == "valid\n");
     assert!(user.run("drave", &["produce", TOPIC], "refused\n").failed().contains("has no key"));
-    assert!(user.drave("status").out.contains("has set aside 2"));
+    let status = user.drave("status").out;
+    assert!(status.contains("has set aside 2") && status.contains("`drave topic set-aside "), "{status}");
     let set_aside = |options: &str| user.drave(&format!("topic set-aside {TOPIC}{options}"));
     set_aside(" --resend").failed();
     set_aside(" --resend --partition 0 --offset 0 --key new").ok();

@@ -4,7 +4,7 @@ use super::{schedule_partitions, text};
 use crate::operations::completion::topic_names;
 use crate::operations::schedules::PendingRecords;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::Table;
+use crate::terminal::output::{Table, bytes, stdout};
 use crate::terminal::screen::Screen;
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
@@ -15,6 +15,9 @@ use schedule::SetAsideRecord;
 use storage::batch::{BatchBuilder, HEADER_LEN, ProducerFields, next_sequence};
 use storage::compress::Codec;
 use transport::wire::tagged;
+
+/// Bytes of a key or value that a terminal shows. Many records are set aside because they are too large.
+const SHOWN_BYTES: usize = 1000;
 
 #[derive(Clone, Debug, Args)]
 pub struct SetAsideArgs {
@@ -73,6 +76,7 @@ impl SetAsideArgs {
     ) -> Result<(), CommandError> {
         let mut table = Table::new(&["due", "partition", "offset", "reason", "key", "value"]);
         let (mut found, mut rejected) = (0, 0);
+        let limit = if screen.may_abridge(stdout()) { SHOWN_BYTES } else { usize::MAX };
         for partition in partitions {
             let mut pending = PendingRecords::find(cluster, partition).await?;
             self.check_unique(cluster, &pending).await?;
@@ -88,7 +92,7 @@ impl SetAsideArgs {
                     if !self.resend && !self.discard {
                         let SetAsideRecord { at, reason, record } = aside;
                         let [key, value] =
-                            [record.key, record.value].map(|part| text(part.as_deref()).into());
+                            [record.key, record.value].map(|part| abridged(part.as_deref(), limit).into());
                         table.push([
                             at.due.into(),
                             index.into(),
@@ -205,5 +209,27 @@ impl Writer {
         self.producer =
             Some(ProducerFields { base_sequence: next_sequence(batch.header.last_sequence()), ..producer });
         Ok(())
+    }
+}
+
+fn abridged(part: Option<&[u8]>, limit: usize) -> Option<String> {
+    match part {
+        Some(part) if part.len() > limit => {
+            let start = String::from_utf8_lossy(&part[..limit]);
+            Some(format!("{start}… ({}; --output json shows all)", bytes(part.len() as u64)))
+        }
+        _ => text(part),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_value_is_cut_and_says_how_to_see_the_rest() {
+        assert_eq!(abridged(None, 3), None);
+        assert_eq!(abridged(Some(b"abc"), 3).unwrap(), "abc");
+        assert_eq!(abridged(Some(b"abcd"), 3).unwrap(), "abc… (4 bytes; --output json shows all)");
     }
 }
