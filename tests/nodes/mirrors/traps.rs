@@ -242,3 +242,10 @@ fn records_that_only_one_cluster_has_removed_are_copied_again() {
     old.await_text("mirror promote back --yes", "topics made writable: 2");
     assert_eq!((old.values("emptied"), has_key(&old)), ("0 1".into(), false));
 }
+
+#[test]
+fn a_check_without_findings_prints_no_table() {
+    let (_source, old) = node();
+    let shown = old.drave(&format!("mirror check --from-bootstrap {} --output table", old.address)).ok();
+    assert_ne!(shown.lines().count(), 1, "{shown}");
+}

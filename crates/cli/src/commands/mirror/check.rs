@@ -58,7 +58,9 @@ pub async fn check(source: &MirrorSource, screen: &mut Screen) -> Result<(), Com
         let verdict = ["unsupported", "unchecked", "not mirrored", "no effect"][*verdict as usize];
         table.push([verdict.into(), subject.as_str().into(), advice.as_str().into()]);
     }
-    screen.show(table)?;
+    if !found.0.is_empty() {
+        screen.show(table)?;
+    }
     match found.0.iter().filter(|(verdict, ..)| *verdict <= Verdict::Unchecked).count() {
         0 => Ok(screen.tell("nothing unsupported was found".into())?),
         count => screen.incomplete(format!("unsupported or unchecked: {count}")),
