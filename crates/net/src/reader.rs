@@ -105,8 +105,8 @@ pub(super) enum ReceiveError {
     #[error("a frame of {len} bytes from another node exceeds the limit of {MAX_PEER_FRAME}")]
     TooLargeForPeers { len: usize },
     #[error(
-        "API key {0} is private, and this connection is for clients only; a node requires the ClusterAction \
-         permission on the cluster, and must use the inter-broker or controller listener"
+        "API key {0} is private, and this connection is for clients only; a node must be in super.users or have \
+         the ClusterAction permission on the cluster, and must use the inter-broker or controller listener"
     )]
     ForPeers(i16),
     #[error("the client uses TLS, but this listener does not")]
