@@ -103,6 +103,7 @@ fn a_signature_may_accept_more_callers_but_not_fewer() {
         ("fn f(&mut self)", "const fn f(&self)"),
         ("fn f()", "const fn f()"),
         ("async fn f() -> u8", "fn f() -> BoxFuture<'static, u8>"),
+        ("async fn f(&self) -> u8", "fn f(&self) -> LocalBoxFuture<'_, u8>"),
     ];
     for (narrow, wide) in pairs {
         assert_eq!(faults(&with(narrow), &items(&with(wide), ""), ""), [""; 0]);
