@@ -83,8 +83,10 @@ pub struct ClientTls {
 pub enum RenewalRefusal {
     #[error(transparent)]
     Unusable(#[from] TlsError),
-    #[error("{store}: the new certificate has another subject, or omits subject alternative names")]
-    Names { store: String },
+    #[error("{store}: the new certificate has the subject {new}, not {old}")]
+    Subject { store: String, old: String, new: String },
+    #[error("{store}: the new certificate omits the subject alternative names {lost}")]
+    AlternativeNames { store: String, lost: String },
     #[error("{store}: {why}")]
     Chain { store: String, why: ChainChange },
 }
@@ -173,10 +175,13 @@ fn check_renewed(
         return Ok(());
     }
     let store = settings.key_store.as_ref().map(name_of).unwrap_or_default();
-    if distinguished_name(&old[0]) != distinguished_name(&new[0])
-        || !alternative_names(&old[0]).is_subset(&alternative_names(&new[0]))
-    {
-        return Err(RenewalRefusal::Names { store });
+    let [old_name, new_name] = [old, new].map(|chain| distinguished_name(&chain[0]));
+    if old_name != new_name {
+        let (old, new) = (old_name.unwrap_or_default(), new_name.unwrap_or_default());
+        return Err(RenewalRefusal::Subject { store, old, new });
+    }
+    if let Some(lost) = lost_alternative_names(&old[0], &new[0]) {
+        return Err(RenewalRefusal::AlternativeNames { store, lost });
     }
     check_renewal(old, new, &known_authorities(settings), Clock::wall())
         .map_err(|why| RenewalRefusal::Chain { store, why })
@@ -299,17 +304,18 @@ impl ServerTls {
         if let Some((old, new)) = changed.filter(|_| !allowed.distinguished_name) {
             return Err(IdentityChange::Name { old, new });
         }
-        let kept = alternative_names(&new.keys.server.cert[0]);
-        let lost: Vec<String> = alternative_names(&self.keys.server.cert[0])
-            .into_iter()
-            .filter(|name| !kept.contains(name))
-            .collect();
-        if lost.is_empty() || allowed.fewer_alternative_names {
-            Ok(())
-        } else {
-            Err(IdentityChange::AlternativeNames(lost.join(", ")))
+        match lost_alternative_names(&self.keys.server.cert[0], &new.keys.server.cert[0]) {
+            Some(lost) if !allowed.fewer_alternative_names => Err(IdentityChange::AlternativeNames(lost)),
+            _ => Ok(()),
         }
     }
+}
+
+/// A list of the names that only the certificate `old` has.
+fn lost_alternative_names(old: &[u8], new: &[u8]) -> Option<String> {
+    let kept = alternative_names(new);
+    let lost = Vec::from_iter(alternative_names(old).into_iter().filter(|name| !kept.contains(name)));
+    (!lost.is_empty()).then(|| lost.join(", "))
 }
 
 fn alternative_names(certificate: &[u8]) -> BTreeSet<String> {

@@ -224,3 +224,18 @@ fn distinguished_names_have_the_form_of_java() {
         assert_eq!(distinguished_name(&der).as_deref(), Some(name));
     }
 }
+
+#[test]
+fn a_refused_renewal_names_the_difference() {
+    let authority = Authority::new();
+    let named = |name, hosts| settings(authority.key_store(name, hosts, 2999), authority.trust_store());
+    let current = ServerTls::new(&named("node", &["a", "b"])).unwrap();
+    for (renewed, expected) in [
+        (named("other", &["a", "b"]), "has the subject CN=other, not CN=node"),
+        (named("node", &["a"]), "omits the subject alternative names DNSName(b)"),
+    ] {
+        let mut refusals = vec![];
+        current.with_current_files(&renewed, &mut refusals).unwrap();
+        assert!(refusals[0].to_string().ends_with(expected), "{refusals:?}");
+    }
+}
