@@ -74,7 +74,8 @@ fn named_pages_exist() {
         for (at, _) in text.match_indices("docs/") {
             let name = text[at..].split(|c: char| !c.is_alphanumeric() && !"/-_.".contains(c)).next();
             let name = name.unwrap().trim_end_matches('.');
-            if name.ends_with(".md") && !root().join(name).exists() {
+            let is_in_url = text[..at].rsplit(char::is_whitespace).next().unwrap().contains("https://");
+            if name.ends_with(".md") && !is_in_url && !root().join(name).exists() {
                 wrong.push(format!("{}: {name} does not exist", path.display()));
             }
         }

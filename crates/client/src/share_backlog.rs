@@ -67,7 +67,8 @@ impl ClusterClient {
         topics: &'a BTreeMap<String, SourceTopic>,
     ) -> BoxFuture<'a, Result<BTreeMap<NamedPartition, ShareBacklog>, ClientError>> {
         Box::pin(async move {
-            // The starts precede the lag and the ends follow it, so that a busy queue seems to have no redriven records.
+            // The starts precede the lag and the ends follow it, so that a busy queue seems to have no redriven
+            // records.
             let starts = self.source_offsets(topics, OffsetAt::Start).await?;
             let partitions =
                 self.shared_partitions(group, &[SHARE_COUNTS], |topic| topics.contains_key(topic)).await?;
