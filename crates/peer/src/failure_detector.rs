@@ -17,10 +17,11 @@ use super::member_address::MemberAddress;
 use super::quorum_client::QuorumClient;
 use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, Mono};
-use metadata::Metadata;
+use futures_util::future::BoxFuture;
 use metadata::broker_sessions::BrokerSessions;
 use metadata::controller::FenceBroker;
 use metadata::image::BrokerRegistration;
+use metadata::{Metadata, MetadataImage};
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -215,22 +216,28 @@ impl FailureDetector {
 
     fn verify_broker(&self, crashes: &CrashCheck, (broker, epoch): (BrokerId, BrokerEpoch)) {
         let image = self.metadata.image();
-        // A broker that is shutting down fences itself.
-        let serves = |known: &&Arc<BrokerRegistration>| {
-            known.epoch == epoch && known.is_active() && known.id != self.node
-        };
-        let Some(known) = image.brokers.get(broker).filter(serves) else { return };
+        let Some(known) = serving(&image, broker, epoch).filter(|_| broker != self.node) else { return };
         if self.client.confirmed.may_be_of_original(epoch) {
             // Clients and followers must not be sent to a broker of the original, which accepts connections.
             return self.fence(broker, epoch, "it has not contacted this restored copy");
         }
         let limit = CONNECT_TIMEOUT + self.round_trip(broker);
         let Some(has_crashed) = crashes.has_crashed(known, limit) else { return };
-        let metadata = self.metadata.clone();
-        let logged_fences = self.logged_fences.clone();
-        seam::spawn(async move {
+        seam::spawn(self.fence_if(has_crashed, broker, epoch));
+    }
+
+    fn fence_if(
+        &self,
+        has_crashed: BoxFuture<'static, bool>,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+    ) -> impl Future<Output = ()> + use<> {
+        let (metadata, logged_fences) = (self.metadata.clone(), self.logged_fences.clone());
+        async move {
             if has_crashed.await {
-                if logged_fences.lock().insert(broker, epoch) != Some(epoch) {
+                // A broker that has shut down during the check has not failed.
+                let has_failed = serving(&metadata.image(), broker, epoch).is_some();
+                if has_failed && logged_fences.lock().insert(broker, epoch) != Some(epoch) {
                     tracing::warn!(
                         %broker,
                         "fencing a broker: it has no connection to this node and refuses a new one"
@@ -238,7 +245,7 @@ impl FailureDetector {
                 }
                 fence(metadata, broker, epoch).await;
             }
-        });
+        }
     }
 
     /// The round trip to a node, which is a member of the quorum like every broker.
@@ -320,6 +327,11 @@ fn election_delay(status: &QuorumStatus, round_trip: Duration) -> Duration {
 }
 
 /// Only as the active controller: a newer one has sessions of its own.
+/// `None` also for a broker that is shutting down, because it fences itself.
+fn serving(image: &MetadataImage, broker: BrokerId, epoch: BrokerEpoch) -> Option<&Arc<BrokerRegistration>> {
+    image.brokers.get(broker).filter(|known| known.epoch == epoch && known.is_active())
+}
+
 async fn fence(metadata: Metadata, id: BrokerId, epoch: BrokerEpoch) {
     if let Err(code) = metadata.submit_here(FenceBroker { id, epoch }).await {
         tracing::debug!(broker = %id, %code, "failed to fence a broker");
@@ -413,6 +425,19 @@ mod tests {
         let _probe = listener.accept().await.unwrap();
         drop(listener);
         wait_until_fenced(&metadata).await;
+    }
+
+    #[tokio::test]
+    async fn a_broker_that_shuts_down_during_the_check_is_not_reported_as_failed() {
+        let (detector, metadata) = detector().await;
+        let epoch = serve(&detector.quorum, &metadata, 1).await;
+        let shuts_down = async move {
+            fence(metadata.clone(), BrokerId(2), epoch).await;
+            wait_until_fenced(&metadata).await;
+            true
+        };
+        detector.fence_if(Box::pin(shuts_down), BrokerId(2), epoch).await;
+        assert!(detector.logged_fences.lock().is_empty());
     }
 
     #[tokio::test]
