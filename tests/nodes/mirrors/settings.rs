@@ -123,7 +123,7 @@ fn without_acls_a_source_lends_its_principal_only_for_what_the_owner_may_copy() 
     run_all(&new, &["topic create due -p 1", "acl add User:ANONYMOUS -a describe,read -t due"]);
     run_all(&old, &["topic create due -p 1", "topic create later -p 1 --config drave.schedule.target=due"]);
     new.drave(&format!("mirror create m --from-bootstrap {} --topic later --yes", old.address)).ok();
-    new.await_text("mirror show m", "wait until an authorized user sets their target again");
+    new.await_text("mirror show m", "wait until an authorized user sets their target topic again");
     new.drave("mirror failover m --yes").ok();
     new.drave("acl add User:ANONYMOUS -a write -t due").ok();
     new.write("later", 0..1);
