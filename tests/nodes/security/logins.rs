@@ -307,7 +307,7 @@ fn clients_cannot_send_the_requests_of_nodes() {
             wire.frame(&header).unwrap();
             assert!(wire.receive().is_err(), "node {id} responds to API {key}");
         }
-        node.await_log("is private, and this connection is for clients only");
+        node.await_log("is private, and this connection is for clients only; a node must be in super.users");
     }
 }
 
