@@ -5,7 +5,7 @@ import re
 # Process tests and simulation seeds carry their area in their name. Other tests are matched as "PROGRAM NAME", with
 # nextest's name of the program. The first match wins.
 UNIT_TESTS = {
-    "mirrors": r"drave-mirror |drave(-cli)? (\w+::)?mirrors?::",
+    "mirrors": r"drave-mirror\b|drave(-cli)? (\w+::)?mirrors?::",
     "tiering": r"drave-(backup|tiered) |drave(-cli|-replication)? (\w+::)*(backup|tiering)::",
     "schemas": r"drave-schema |drave(-cli)? (\w+::)?schemas?::",
     "queues": r"drave-(share|schedule|sqs)\b|"

@@ -18,6 +18,7 @@ pub const PACKAGES: &[&str] = &[
     "crates/host",
     "crates/metadata",
     "crates/mirror",
+    "crates/mirror-fetcher",
     "crates/net",
     "crates/peer",
     "crates/placement",

@@ -15,6 +15,7 @@ use common::seam;
 use common::types::{ErrorCode, Offset, TopicPartition};
 use config::TopicConfig;
 use digest::{CompactedLogs, LogDigest, Mismatches};
+use mirror_fetcher::SourceError;
 use std::time::Duration;
 use storage::batch::BatchCursor;
 use tokio::time::{Instant, sleep_until};
@@ -97,7 +98,9 @@ impl PartitionComparison<'_> {
         let mut next = end;
         if from < end {
             let (source, bytes) = match self.source.read(from).await {
-                Err(MirrorError::Source(error)) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                Err(MirrorError::Source(SourceError::Request(error)))
+                    if error.code() == Some(ErrorCode::OffsetOutOfRange) =>
+                {
                     // Retention may have passed the offset meanwhile.
                     let start = self.source.stable_offsets().await?.start;
                     return if start > from { Ok(Some(start)) } else { Err(error.into()) };

@@ -7,6 +7,7 @@ use config::SHARE_ORDER;
 use host::steps::StepError;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::ApiError;
+use mirror_fetcher::SourceError;
 use storage::batch::{CursorError, UnreadableBatch};
 
 pub(crate) const MAX_NAME_BYTES: usize = 100;
@@ -16,8 +17,8 @@ pub(crate) type MirrorResult<T> = Result<T, MirrorError>;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MirrorError {
     // The source.
-    #[error("the source cluster: {}", .0.with_config_option("--from-config"))]
-    Source(#[from] ClientError),
+    #[error(transparent)]
+    Source(#[from] SourceError),
     #[error("the source cluster is not responding")]
     SilentSource,
     #[error("the source has no address: set one with --from-bootstrap")]
@@ -26,12 +27,6 @@ pub(crate) enum MirrorError {
     OtherCluster { found: String, expected: String },
     #[error("the source advertises the addresses of this cluster: check --from-bootstrap and --bootstrap")]
     OwnCluster,
-    #[error("the mirror's user lacks the {0} permission at the source")]
-    SourceDenies(&'static str),
-    #[error("the source responds with {0}")]
-    SourceResponds(ErrorCode),
-    #[error("the source no longer contains it; the copy stays until you delete it or fail over")]
-    OriginalDeleted,
     #[error(
         "the source topic was deleted and created again; delete the topic at the target to copy the new one"
     )]
@@ -149,7 +144,13 @@ impl MirrorError {
 
     /// The error of a request that needs this `permission` at the source.
     pub fn of_request(error: ClientError, permission: &'static str) -> MirrorError {
-        error.code().map_or(MirrorError::Source(error), |code| source_error(code, permission))
+        error.code().map_or(error.into(), |code| source_error(code, permission))
+    }
+}
+
+impl From<ClientError> for MirrorError {
+    fn from(error: ClientError) -> MirrorError {
+        SourceError::Request(error).into()
     }
 }
 
@@ -175,15 +176,8 @@ impl Patterns for NamePatterns {
     }
 }
 
-/// Names the missing permission, if that is the cause.
 pub(crate) fn source_error(code: ErrorCode, permission: &'static str) -> MirrorError {
-    match code {
-        ErrorCode::TopicAuthorizationFailed
-        | ErrorCode::GroupAuthorizationFailed
-        | ErrorCode::ClusterAuthorizationFailed => MirrorError::SourceDenies(permission),
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => MirrorError::OriginalDeleted,
-        _ => MirrorError::SourceResponds(code),
-    }
+    SourceError::of_code(code, permission).into()
 }
 
 /// The line of a report for one topic or group of a response.

@@ -7,6 +7,7 @@ use super::{MirrorError, MirrorResult};
 use client::{ClusterClient, NamedPartition, SourceFetch, SourceTopic};
 use common::mirror::*;
 use common::types::{ErrorCode, Offset};
+use mirror_fetcher::SourceError;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -59,7 +60,9 @@ impl ForkedPartition<'_> {
             match client.source_batches(leader, &wanted, 0..=2, Duration::ZERO).await?.remove(0) {
                 Err(ErrorCode::OffsetOutOfRange) => (discard.has_diverged, discard.is_renewed) = (true, true),
                 Err(code) => {
-                    return Err(MirrorError::SourceResponds(code).about(&format!("{}-{}", place.0, place.1)));
+                    return Err(
+                        MirrorError::from(SourceError::Code(code)).about(&format!("{}-{}", place.0, place.1))
+                    );
                 }
                 Ok(_) => {}
             }

@@ -19,7 +19,8 @@
 //!
 //! # Invariants
 //!
-//! - A mirrored batch keeps its offsets. A partition stops rather than continue another history (`cursor`).
+//! - A mirrored batch keeps its offsets. A partition stops rather than continue another history
+//!   (`drave-mirror-fetcher`).
 //! - A topic appears only after its ACLs (`settings`), and an offset only after the records before it (`groups`).
 //! - A switch discards no record that its confirmed plan did not count (`discard`).
 //! - The metadata has everything that must outlast a broker, and the controller checks each edit against the state of
@@ -31,16 +32,13 @@
 mod acls;
 mod compare;
 mod create;
-mod cursor;
 mod deep;
 mod discard;
 mod error;
 mod failback;
 mod failover;
 mod fence;
-mod fetcher;
 mod fork;
-mod gaps;
 mod groups;
 mod link;
 mod logs;
@@ -56,7 +54,6 @@ mod schemas;
 mod selection;
 mod settings;
 mod source_log;
-mod status;
 mod supervisor;
 mod topics;
 mod verify;
@@ -81,6 +78,7 @@ use metadata::change::{AclResourceType, MirrorDefinition, Operation};
 use metadata::controller::{CLUSTER_NAME, EditMirror, ItemResult, MirrorEdit};
 use metadata::image::AclRequester;
 use metadata::principals::ConfigRequester;
+use mirror_fetcher::CopiedPartition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use storage::sync::Mutex;
@@ -131,7 +129,7 @@ struct Mirror {
     /// Held while offsets are compared and written, for the same reason.
     progress: tokio::sync::Mutex<groups::ProgressMemory>,
     /// The partitions that this broker copies.
-    partitions: Mutex<BTreeMap<TopicPartition, Arc<status::CopiedPartition>>>,
+    partitions: Mutex<BTreeMap<TopicPartition, Arc<CopiedPartition>>>,
     /// The outcome of the last pass, on the broker that supervises the mirrors.
     findings: Mutex<supervisor::SyncFindings>,
     seen_brokers: Mutex<link::SeenBrokers>,

@@ -10,6 +10,7 @@ use metadata::MetadataImage;
 use metadata::change::MirrorDefinition;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_5;
+use mirror_fetcher::SourceError;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -163,7 +164,7 @@ async fn first_success<T, E>(attempts: Vec<impl Future<Output = Result<T, E>>>) 
 
 /// A broker that has responded says more about the source than one that is down.
 fn main_cause(errors: Vec<MirrorError>) -> MirrorError {
-    let is_down = |error: &MirrorError| matches!(error, MirrorError::Source(error) if error.is_outage());
+    let is_down = |error: &MirrorError| matches!(error, MirrorError::Source(SourceError::Request(error)) if error.is_outage());
     errors.into_iter().min_by_key(is_down).unwrap_or(MirrorError::NoAddress)
 }
 

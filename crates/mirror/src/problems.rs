@@ -1,7 +1,6 @@
 //! The problems of mirrors. Leaders report their partitions, and the supervising broker everything else.
 
 use super::observe;
-use super::status::GRACE_TIME;
 use super::supervisor::SyncFindings;
 use crate::MirrorServices;
 use common::mirror::{MirrorState, TopicMirror};
@@ -10,6 +9,7 @@ use common::problems::abridged;
 use common::types::counted;
 use host::lowest_broker;
 use metadata::MetadataImage;
+use mirror_fetcher::GRACE_TIME;
 use std::collections::BTreeMap;
 
 const BEHIND: &str = "a failover would lose the newer records";

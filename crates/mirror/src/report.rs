@@ -1,6 +1,5 @@
 //! Gathers the positions of mirrored partitions from their leaders.
 
-use super::status::describe_log;
 use super::{Mirror, MirrorError, MirrorResult};
 use crate::MirrorServices;
 use common::btree::{IntoBTree, btree_set};
@@ -11,6 +10,7 @@ use host::private_call::PrivateCall;
 use metadata::MetadataImage;
 use metadata::principals::without_principals;
 use peer::LeaderRoute;
+use replication::partition::replica::Replica;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -61,6 +61,24 @@ pub fn local_positions(services: &MirrorServices, topics: &BTreeSet<Uuid>) -> Le
     let led = replicas.iter().filter(|it| topics.contains(&it.id().topic) && it.published_offsets().leads);
     led.map(|it| (it.id(), with_status(services, &image, it.id(), describe_log(services, &image, it))))
         .collect()
+}
+
+/// The part of a position that the leader's log determines.
+fn describe_log(services: &MirrorServices, image: &MetadataImage, replica: &Replica) -> MirrorPosition {
+    let (log, clock, at) = (replica.describe_for_mirror(), services.broker.clock, replica.id());
+    let link = image.topics.by_id(at.topic).and_then(|topic| topic.mirror.as_deref());
+    // After an earlier promotion, this replica has forgotten markers that others may have recovered.
+    let rejoined_at =
+        link.filter(|link| link.partition(at.partition).truncation.is_some()).map(|it| it.since);
+    // Replicas of earlier releases do not check these offsets themselves before a truncation.
+    let is_upgraded = metadata::features::has_format_6(image);
+    MirrorPosition {
+        unseen_by_cleaner: is_upgraded.then(|| replica.unseen_by_cleaner()),
+        local_start: is_upgraded.then(|| replica.local_log_start()),
+        last_marker_at: log.last_marker_at.max(rejoined_at.unwrap_or(-1)),
+        retained_from: replica.retained_from(clock.for_expiry(clock.now()).wall),
+        ..log
+    }
 }
 
 fn with_status(

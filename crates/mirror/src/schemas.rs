@@ -10,6 +10,7 @@ use common::btree::IntoBTree;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorState};
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Uuid};
+use mirror_fetcher::SourceError;
 use schema::registry::{ParsedSchemaRecord, RegistryState, SCHEMAS_TOPIC};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -69,7 +70,7 @@ impl SchemaState {
         };
         let unknown = |error| {
             let why = match error {
-                MirrorError::Source(error) => item_error(&error, "Read"),
+                MirrorError::Source(SourceError::Request(error)) => item_error(&error, "Read"),
                 error => error.to_string(),
             };
             SchemaState::Unknown(format!("{SCHEMAS_TOPIC} of the source cannot be read: {why}"))

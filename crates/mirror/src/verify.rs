@@ -4,7 +4,6 @@ use super::compare::{ClusterComparison, Differences, chosen_topics};
 use super::logs::LogState;
 use super::problems::late_records;
 use super::report::gather;
-use super::status::GRACE_TIME;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult};
 use client::ClusterClient;
@@ -13,6 +12,7 @@ use common::mirror::*;
 use common::sorting::SharedSort;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_5;
+use mirror_fetcher::GRACE_TIME;
 use std::collections::BTreeSet;
 
 /// An unchanged comparison is stored again after this time, which bounds its apparent age after a restart.

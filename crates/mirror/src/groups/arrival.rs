@@ -6,13 +6,13 @@
 use super::plan::{PositionChanges, SafeOffsets, SourceProgress};
 use super::slice::GroupSlice;
 use super::{Copies, SlicePass};
-use crate::status::GRACE_TIME;
 use crate::supervisor::SyncFindings;
 use crate::topics::SourceTopics;
 use crate::{Mirror, MirrorResult, Patterns};
 use client::{ClusterClient, NamedPartition, OffsetAt};
 use common::mirror::{MirrorPosition, MirrorState};
 use common::types::Offset;
+use mirror_fetcher::GRACE_TIME;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -16,6 +16,7 @@ use host::configs::{effective, overrides};
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{self, TTL, copy_target, is_principal_key, only_principals};
+use mirror_fetcher::SourceError;
 use std::collections::{BTreeMap, BTreeSet};
 
 const SCHEDULE_PAUSED: &str = "drave.schedule.paused";
@@ -70,7 +71,7 @@ impl SettingsState {
         let mut state = SettingsState { refused: mirror.findings().refused_settings, ..Default::default() };
         let outcome = state.read_each(mirror, source, topics, options).await;
         match outcome {
-            Err(MirrorError::Source(error)) if !error.is_outage() => {
+            Err(MirrorError::Source(SourceError::Request(error))) if !error.is_outage() => {
                 state.unknown.push((
                     DifferenceKind::Source,
                     "settings".into(),

@@ -1,10 +1,7 @@
 //! The lag of a partition, and the reason why it is not being copied.
 
-use crate::MirrorServices;
 use client::NamedPartition;
-use common::mirror::MirrorPosition;
 use common::types::{Offset, Wall};
-use metadata::MetadataImage;
 use replication::partition::replica::Replica;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,18 +9,18 @@ use storage::sync::Mutex;
 use tokio::time::Instant;
 
 /// An election at either cluster takes less time.
-pub(super) const GRACE_TIME: Duration = Duration::from_secs(10);
+pub const GRACE_TIME: Duration = Duration::from_secs(10);
 /// Longer than a fetch waits for records. Without news from the source, the lag grows.
 const SILENCE: Duration = Duration::from_secs(5);
 
-pub(super) struct CopiedPartition {
+pub struct CopiedPartition {
     pub place: NamedPartition,
     pub replica: Arc<Replica>,
     pub status: Mutex<CopyStatus>,
 }
 
 #[derive(Default)]
-pub(super) struct CopyStatus {
+pub struct CopyStatus {
     /// The source's high watermark, and the time of that response.
     pub source_end: Option<(Offset, Wall)>,
     /// An earlier value that the copy has not reached yet.
@@ -36,35 +33,13 @@ pub(super) struct CopyStatus {
     failure: Option<(String, Instant)>,
 }
 
-/// The part of a position that the leader's log determines.
-pub(super) fn describe_log(
-    services: &MirrorServices,
-    image: &MetadataImage,
-    replica: &Replica,
-) -> MirrorPosition {
-    let (log, clock, at) = (replica.describe_for_mirror(), services.broker.clock, replica.id());
-    let link = image.topics.by_id(at.topic).and_then(|topic| topic.mirror.as_deref());
-    // After an earlier promotion, this replica has forgotten markers that others may have recovered.
-    let rejoined_at =
-        link.filter(|link| link.partition(at.partition).truncation.is_some()).map(|it| it.since);
-    // Replicas of earlier releases do not check these offsets themselves before a truncation.
-    let is_upgraded = metadata::features::has_format_6(image);
-    MirrorPosition {
-        unseen_by_cleaner: is_upgraded.then(|| replica.unseen_by_cleaner()),
-        local_start: is_upgraded.then(|| replica.local_log_start()),
-        last_marker_at: log.last_marker_at.max(rejoined_at.unwrap_or(-1)),
-        retained_from: replica.retained_from(clock.for_expiry(clock.now()).wall),
-        ..log
-    }
-}
-
 impl CopyStatus {
-    pub fn intact_until(&mut self, time: Wall) {
+    pub(crate) fn intact_until(&mut self, time: Wall) {
         self.intact_at = self.intact_at.max(time);
     }
 
     /// The time in which the source's cleaner may have aged tombstones that the copy needs.
-    pub fn exposed_for(&self, now: Wall) -> Duration {
+    pub(crate) fn exposed_for(&self, now: Wall) -> Duration {
         now.since(self.intact_at)
     }
 
@@ -72,7 +47,7 @@ impl CopyStatus {
         self.complete_at = self.complete_at.max(time);
     }
 
-    pub fn observe(&mut self, source_end: Offset, own_end: Offset, now: Wall) {
+    pub(crate) fn observe(&mut self, source_end: Offset, own_end: Offset, now: Wall) {
         self.source_end = Some((source_end, now));
         for (_, time) in [self.goal, self.source_end].into_iter().flatten().filter(|(end, _)| *end <= own_end)
         {
@@ -98,7 +73,7 @@ impl CopyStatus {
         self.failure = Some((reason, self.failure.as_ref().map_or(due, |(_, earlier)| due.min(*earlier))));
     }
 
-    pub fn recover(&mut self) {
+    pub(crate) fn recover(&mut self) {
         self.failure = None;
     }
 

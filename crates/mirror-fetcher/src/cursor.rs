@@ -3,10 +3,9 @@
 //! Two checks keep different histories apart. The source compares the leader epoch of the last copied batch with its
 //! log (KIP-595, from Kafka 2.7 on). And after every interruption, the last batch is fetched again and compared.
 
-use super::gaps;
-use super::router::SourceRoute;
+use super::error::{FetchResult, SourceError};
 use super::status::GRACE_TIME;
-use super::{Mirror, MirrorResult, source_error};
+use super::{MirrorFetchers, SourceRoute, gaps};
 use client::{ClusterClient, SourceBatches, SourceFetch};
 use common::mirror::{MirrorEvent, PartitionMirror};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, PartitionTurn, Wall, millis};
@@ -30,7 +29,7 @@ const LONG_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const UNKNOWN: FetchedAt = FetchedAt { epoch: LeaderEpoch::NONE, offset: -1 };
 
 pub(super) struct MirrorCursor {
-    mirror: Arc<Mirror>,
+    shared: Arc<MirrorFetchers>,
     pub route: SourceRoute,
     pub turn: PartitionTurn,
     position: FetchedAt,
@@ -57,7 +56,7 @@ pub(super) struct ReceivedBatches {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CopyFailure {
-    #[error("{}", source_error(*.0, "Read"))]
+    #[error("{}", SourceError::of_code(*.0, "Read"))]
     Source(ErrorCode),
     #[error("this cluster cannot append its records: {0}")]
     Local(ErrorCode),
@@ -87,10 +86,10 @@ impl CopyFailure {
 }
 
 impl MirrorCursor {
-    pub fn new(mirror: Arc<Mirror>, route: SourceRoute) -> MirrorCursor {
+    pub fn new(shared: Arc<MirrorFetchers>, route: SourceRoute) -> MirrorCursor {
         let (stored, uncommitted, retry_at) = Default::default();
         MirrorCursor {
-            mirror,
+            shared,
             route,
             turn: PartitionTurn::default(),
             position: UNKNOWN,
@@ -106,11 +105,15 @@ impl MirrorCursor {
     }
 
     fn now(&self) -> Now {
-        self.mirror.services.broker.clock.now()
+        self.shared.local.clock.now()
     }
 
     fn settings(&self) -> TopicConfig {
-        configs::of_topic(&self.mirror.services.broker.config, &self.mirror.image(), self.replica().topic())
+        configs::of_topic(
+            &self.shared.local.config,
+            &self.shared.local.metadata.image(),
+            self.replica().topic(),
+        )
     }
 
     pub fn fail(&mut self, reason: String, grace: Duration) {
@@ -144,7 +147,8 @@ impl MirrorCursor {
         if position == self.position {
             return Ok(());
         }
-        let link = self.mirror.image().topics.by_id(at.topic).and_then(|topic| topic.mirror.clone());
+        let link =
+            self.shared.local.metadata.image().topics.by_id(at.topic).and_then(|topic| topic.mirror.clone());
         let link = link.ok_or(ErrorCode::UnknownTopicId)?;
         self.stored = link.partition(at.partition);
         let last = self.replica().header_before(position.offset)?;
@@ -213,11 +217,12 @@ impl MirrorCursor {
         if !has_gaps || self.stored.may_lack_tombstones {
             return false;
         }
-        let (exposure, image) = (status.lock().exposed_for(self.now().wall), self.mirror.image());
+        let (exposure, image) =
+            (status.lock().exposed_for(self.now().wall), self.shared.local.metadata.image());
         let link = image.topics.by_id(self.replica().id().topic).and_then(|topic| topic.mirror.as_deref());
         let Some(link) = link else { return false };
         let retention_ms =
-            TopicConfig::resolve(&self.mirror.services.broker.config, &link.settings).delete_retention_ms;
+            TopicConfig::resolve(&self.shared.local.config, &link.settings).delete_retention_ms;
         // A failback or rejoin keeps records only within half of that time after the promotion. An older batch shows
         // that the mirror lagged before.
         let promoted_at = link.since.saturating_sub(retention_ms / 2).min(batches[0].header.max_timestamp);
@@ -232,7 +237,7 @@ impl MirrorCursor {
         source: &mut ClusterClient,
         broker: i32,
         received: &mut ReceivedBatches,
-    ) -> MirrorResult<Result<(), CopyFailure>> {
+    ) -> FetchResult<Result<(), CopyFailure>> {
         let end = self.position.offset;
         // `Replica::skip_lost` aborts the transactions before deleted records.
         let skips = matches!(self.next, NextFetch::ResumeAt(start) if start > end);

@@ -1,9 +1,9 @@
 //! Fetches from one broker of the source as an ordinary consumer. A partition that fails does not delay the others.
 
-use super::MirrorResult;
 use super::cursor::{CopyFailure, MirrorCursor};
-use super::router::{MirrorRouter, SourceRoute};
+use super::error::FetchResult;
 use super::status::GRACE_TIME;
+use super::{MirrorFetchers, SourceRoute};
 use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches};
 use common::btree::btree_map;
 use common::mirror::MirrorEvent;
@@ -30,7 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 struct Fetcher {
-    router: Arc<MirrorRouter>,
+    shared: Arc<MirrorFetchers>,
     broker: i32,
     cursors: Vec<MirrorCursor>,
     order: FetchOrder,
@@ -40,13 +40,13 @@ struct Fetcher {
 }
 
 pub(super) async fn run(
-    router: Arc<MirrorRouter>,
+    shared: Arc<MirrorFetchers>,
     broker: i32,
     mut assigned: watch::Receiver<Vec<SourceRoute>>,
 ) {
     let (cursors, order, disk_share, mut source) = Default::default();
     let mut fetcher = Fetcher {
-        router,
+        shared,
         broker,
         cursors,
         order,
@@ -60,7 +60,7 @@ pub(super) async fn run(
         }
         if let Err(error) = fetcher.step(&mut source).await {
             fetcher.cursors.iter_mut().for_each(|cursor| cursor.fail(error.to_string(), GRACE_TIME));
-            fetcher.router.outdated.notify_one();
+            fetcher.shared.outdated.notify_one();
             sleep(RETRY_INTERVAL).await;
         }
         disk_turn(&fetcher.disk_share).await;
@@ -77,16 +77,14 @@ impl Fetcher {
                 |it: &SourceRoute| Arc::ptr_eq(&it.partition, partition) && it.leader_epoch == *leader_epoch;
             new.get(&partition.place).is_some_and(is_same) && new.remove(&partition.place).is_some()
         });
-        self.cursors
-            .extend(new.into_values().map(|route| MirrorCursor::new(self.router.mirror.clone(), route)));
+        self.cursors.extend(new.into_values().map(|route| MirrorCursor::new(self.shared.clone(), route)));
     }
 
-    async fn step(&mut self, known: &mut Option<ClusterClient>) -> MirrorResult<()> {
-        let MirrorRouter { mirror, throttle, .. } = &*self.router.clone();
+    async fn step(&mut self, known: &mut Option<ClusterClient>) -> FetchResult<()> {
+        let MirrorFetchers { mirror, local, throttle, .. } = &*self.shared.clone();
         let (mut source, definition) = (mirror.connect(known.take()).await?, mirror.definition()?);
         self.probe(&mut source).await?;
-        let (rate, now) =
-            (definition.options.throttle.unwrap_or(u64::MAX), mirror.services.broker.clock.now());
+        let (rate, now) = (definition.options.throttle.unwrap_or(u64::MAX), local.clock.now());
         throttle.set_rate(rate.try_into().unwrap_or(i64::MAX), now.mono);
         let pause = if definition.is_paused { MAX_WAIT } else { throttle.wait(now.mono, MAX_WAIT) };
         if pause.is_zero() {
@@ -98,7 +96,7 @@ impl Fetcher {
         Ok(())
     }
 
-    async fn fetch(&mut self, source: &mut ClusterClient, max_bytes: u64) -> MirrorResult<()> {
+    async fn fetch(&mut self, source: &mut ClusterClient, max_bytes: u64) -> FetchResult<()> {
         let mut ready = Vec::from_iter((0..self.cursors.len()).filter(|nth| self.cursors[*nth].prepare()));
         // The source fills a response in the order of the request.
         ready.sort_by_key(|nth| self.cursors[*nth].turn);
@@ -142,7 +140,7 @@ impl Fetcher {
             }
         }
         self.record(events).await?;
-        if !self.router.mirror.definition()?.is_paused {
+        if !self.shared.mirror.definition()?.is_paused {
             for (nth, mut batches) in received {
                 let settled =
                     self.cursors[nth].settle_transactions(source, self.broker, &mut batches).await?;
@@ -157,7 +155,7 @@ impl Fetcher {
     fn count(&mut self, nth: usize, found: &SourceBatches) {
         let (cursor, bytes) = (&mut self.cursors[nth], found.records.len());
         if bytes > 0 {
-            self.router.throttle.take(bytes, self.router.mirror.services.broker.clock.now().mono);
+            self.shared.throttle.take(bytes, self.shared.local.clock.now().mono);
             cursor.route.partition.replica.charge(&self.disk_share, WritePriority::Producer, bytes);
             self.last_response_bytes += bytes;
         }
@@ -165,9 +163,9 @@ impl Fetcher {
         self.order.update(&mut cursor.turn, bytes > 0, has_backlog);
     }
 
-    async fn record(&mut self, events: Vec<(usize, MirrorEvent)>) -> MirrorResult<()> {
+    async fn record(&mut self, events: Vec<(usize, MirrorEvent)>) -> FetchResult<()> {
         let edits = Vec::from_iter(events.iter().map(|(nth, event)| self.cursors[*nth].edit(event.clone())));
-        for ((nth, event), outcome) in events.iter().zip(self.router.mirror.edit(edits).await?) {
+        for ((nth, event), outcome) in events.iter().zip(self.shared.mirror.edit(edits).await?) {
             match outcome {
                 Ok(()) => self.cursors[*nth].recorded(event),
                 Err(error) => self.fail(*nth, CopyFailure::Local(error.code)),
@@ -178,17 +176,17 @@ impl Fetcher {
 
     fn fail(&mut self, nth: usize, failure: CopyFailure) {
         if matches!(failure, CopyFailure::Source(_)) {
-            self.router.outdated.notify_one();
+            self.shared.outdated.notify_one();
         }
         self.cursors[nth].fail(failure.to_string(), failure.grace());
     }
 
-    async fn probe(&mut self, source: &mut ClusterClient) -> MirrorResult<()> {
+    async fn probe(&mut self, source: &mut ClusterClient) -> FetchResult<()> {
         if Instant::now() < self.next_probe {
             return Ok(());
         }
         self.next_probe = Instant::now() + PROBE_INTERVAL;
-        let now = self.router.mirror.services.broker.clock.now().wall;
+        let now = self.shared.local.clock.now().wall;
         let is_stale = |nth: &usize| {
             let seen = self.cursors[*nth].route.partition.status.lock().source_end;
             seen.is_none_or(|(_, time)| now.since(time) >= PROBE_INTERVAL / 2)
@@ -208,7 +206,7 @@ impl Fetcher {
         source: &mut ClusterClient,
         of: &[usize],
         at: OffsetAt,
-    ) -> MirrorResult<BTreeMap<NamedPartition, Result<Offset, ErrorCode>>> {
+    ) -> FetchResult<BTreeMap<NamedPartition, Result<Offset, ErrorCode>>> {
         let places = Vec::from_iter(
             of.iter().map(|nth| (self.cursors[*nth].route.partition.place.clone(), self.broker)),
         );
