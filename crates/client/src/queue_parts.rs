@@ -1,5 +1,6 @@
 //! The topics and groups that belong to a queue, and those of them that its deletion must keep.
 
+use crate::queue_plan::dead_letter_name;
 use crate::{ClientError, ClusterClient, ConfigOwner, sqs_dead_letter_name};
 use common::btree::{IntoBTree, btree_set};
 use common::types::ErrorCode;
@@ -99,6 +100,13 @@ impl QueueInventory {
         let named = self.groups_of(queue).into_iter().filter_map(|group| self.dead_letter_topic(group));
         let names = btree_set(named.chain([former.as_str()]).filter(|name| *name != queue));
         names.into_iter().filter_map(|name| Some(self.topics.get_key_value(name)?.0.as_str())).collect()
+    }
+
+    /// The queue's default dead-letter topic, if no group writes to it any more. Only its name links it to the queue.
+    pub fn replaced_dead_letter_topic(&self, queue: &str) -> Option<String> {
+        let is_idle =
+            |name: &String| self.writers_of(name).next().is_none() && self.groups_of(name).is_empty();
+        Some(dead_letter_name(queue)).filter(|name| self.topics.contains_key(name) && is_idle(name))
     }
 
     /// The queues whose redrive policy names this one.
@@ -271,6 +279,7 @@ mod tests {
             "letters drave.queue.groups=mailers",
             "later drave.schedule.target=jobs",
             "dlq.sqs.jobs",
+            "dlq.jobs",
             "dlq.mails",
         ]);
         let groups = settings(&[
@@ -286,6 +295,8 @@ mod tests {
         let inventory = inventory();
         assert_eq!(inventory.schedules_of("jobs"), ["later"]);
         assert_eq!(inventory.dead_letter_topics_of("jobs"), ["dlq.sqs.jobs", "failed"]);
+        let replaced = ["jobs", "mails", "failed"].map(|queue| inventory.replaced_dead_letter_topic(queue));
+        assert_eq!(replaced, [Some("dlq.jobs".into()), None, None]);
         assert_eq!(inventory.redrive_sources("failed"), ["jobs"]);
         assert!(inventory.redrive_sources("mails").is_empty(), "the policy of a deleted queue names nothing");
     }

@@ -46,6 +46,11 @@ pub fn sqs_dead_letter_name(queue: &str) -> String {
     format!("dlq.sqs.{queue}")
 }
 
+/// The default of `drave queue create`.
+pub(crate) fn dead_letter_name(queue: &str) -> String {
+    format!("dlq.{queue}")
+}
+
 /// The wanted queue. `None` keeps the value of an existing queue, and gives a new one the default.
 #[derive(Clone, Debug, Default)]
 pub struct QueueSpec {
@@ -104,7 +109,7 @@ impl QueuePlan {
 
             let mut group = PlannedResource::read(cluster, ConfigOwner::Group, &options.group).await?;
             let named = options.dead_letter_topic.as_deref().or(group.own(DEAD_LETTER_TOPIC));
-            let name = named.map_or_else(|| format!("dlq.{}", options.topic), str::to_owned);
+            let name = named.map_or_else(|| dead_letter_name(&options.topic), str::to_owned);
             if name == options.topic {
                 return Err(QueuePlanError::Usage(format!(
                     "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"

@@ -1,6 +1,7 @@
 //! The reasons for which a connection closes.
 
 use std::io;
+use std::sync::Arc;
 
 use thiserror::Error;
 
@@ -16,6 +17,12 @@ use transport::wire::header::HeaderError;
 pub(super) enum CloseReason {
     #[error(transparent)]
     Read(#[from] ReceiveError),
+    #[error(
+        "{}; a node must be in super.users or have the ClusterAction permission on the cluster, and must use the \
+         inter-broker or controller listener. The principal is {principal:?}",
+        ReceiveError::ForPeers(*.key)
+    )]
+    NoNode { key: i16, principal: Arc<str> },
     #[error("sending failed: {0}")]
     Send(io::Error),
     #[error(transparent)]
@@ -51,6 +58,7 @@ impl CloseReason {
             // The client disconnected, unless a file ended early.
             CloseReason::Send(e) => e.kind() == io::ErrorKind::UnexpectedEof,
             CloseReason::Read(_)
+            | CloseReason::NoNode { .. }
             | CloseReason::Header(_)
             | CloseReason::Service { .. }
             | CloseReason::StreamFrameLength

@@ -98,6 +98,12 @@ pub(super) fn run(
                 break Box::pin(opened.connection.serve_stream(opened.stream, received, &*handler)).await;
             }
         };
+        let reason = match reason {
+            CloseReason::Read(ReceiveError::ForPeers(key)) => {
+                CloseReason::NoNode { key, principal: peer.principal() }
+            }
+            other => other,
+        };
         log_close(&shared, peer.remote, &peer.listener, &reason);
     }
 }

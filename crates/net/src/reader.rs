@@ -104,10 +104,7 @@ pub(super) enum ReceiveError {
     TooLarge { len: usize, max: usize },
     #[error("a frame of {len} bytes from another node exceeds the limit of {MAX_PEER_FRAME}")]
     TooLargeForPeers { len: usize },
-    #[error(
-        "API key {0} is private, and this connection is for clients only; a node must be in super.users or have \
-         the ClusterAction permission on the cluster, and must use the inter-broker or controller listener"
-    )]
+    #[error("API key {0} is private, and this connection is for clients only")]
     ForPeers(i16),
     #[error("the client uses TLS, but this listener does not")]
     Tls,

@@ -36,6 +36,7 @@ fn a_queue_is_shown_and_deleted_with_its_group_its_delayed_jobs_and_its_dead_let
 
     let plan = user.drave("queue delete jobs");
     assert!(!plan.status.success() && plan.out.contains("dlq.jobs\t1\tdelete"), "{plan}");
+    assert!(plan.out.contains("group\tworkers.redrive\t"), "{plan}");
     user.drave("queue delete jobs --yes").ok();
     assert_eq!([user.drave("topic list").ok(), user.drave("group list").ok()], ["", ""]);
     prints(&user, "queue create jobs --group workers", &["drave.share.backoff.ms 1000 set"]);

@@ -308,6 +308,7 @@ fn clients_cannot_send_the_requests_of_nodes() {
             assert!(wire.receive().is_err(), "node {id} responds to API {key}");
         }
         node.await_log("is private, and this connection is for clients only; a node must be in super.users");
+        node.await_log(r#"The principal is "User:al""#);
     }
 }
 

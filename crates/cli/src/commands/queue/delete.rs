@@ -17,11 +17,24 @@ pub(super) async fn delete(
     yes: bool,
 ) -> Result<(), CommandError> {
     let (inventory, removal) = prepare(cluster, queue).await?;
-    let parts = rows(cluster, &inventory, queue).await?;
+    let mut parts = rows(cluster, &inventory, queue).await?;
+    let redrive_group = redrive_group(cluster, &removal).await?;
+    parts.extend(redrive_group.clone().map(|name| PartRow {
+        kind: PartKind::Group,
+        name,
+        jobs: None,
+        details: vec!["the position of redrives".into()],
+    }));
     let deleted = Vec::from_iter(parts.iter().filter(|part| other_use(&removal, part).is_none()));
     let topics = deleted.iter().filter(|part| part.kind != PartKind::Group).map(|part| part.name.clone());
     let topics = Vec::from_iter(topics);
     screen.show(plan(&removal, &parts))?;
+    if let Some(topic) = inventory.replaced_dead_letter_topic(queue) {
+        screen.warn(format!(
+            "topic {topic} stays, because the queue does not use it now. If it has the queue's earlier dead letters, \
+             delete it with drave topic delete {topic}"
+        ))?;
+    }
     if let Some(note) = cluster.backup_overview().await.and_then(|it| deletion_note(&it, &topics, false)) {
         screen.warn(note)?;
     }
@@ -44,23 +57,22 @@ pub(super) async fn delete(
         removal.delete_group(cluster).await
     };
     deletion.await.map_err(|error| CommandError::from(error).with_advice(advice))?;
-    if let Err(error) = delete_redrive_group(cluster, &removal).await {
+    if let Some(name) = redrive_group
+        && let Err(error) = cluster.delete_group(&name).await
+    {
         screen.warn(format!("the queue is deleted, but the position of its redrives remains: {error}"))?;
     }
     Ok(())
 }
 
-/// Deletes the group in which `drave group redrive` keeps its position.
-async fn delete_redrive_group(
+/// The group in which `drave group redrive` keeps its position, if it is deleted too.
+async fn redrive_group(
     cluster: &mut ClusterClient,
     removal: &QueueRemoval,
-) -> Result<(), ClientError> {
+) -> Result<Option<String>, ClientError> {
     let name = format!("{}.redrive", removal.group.name);
-    if removal.group.other_use.is_none() && cluster.groups().await?.iter().any(|listed| listed.group == name)
-    {
-        cluster.delete_group(&name).await?;
-    }
-    Ok(())
+    let exists = cluster.groups().await?.iter().any(|listed| listed.group == name);
+    Ok((exists && removal.group.other_use.is_none()).then_some(name))
 }
 
 /// Fails if something else uses the queue, or if that cannot be ruled out.
