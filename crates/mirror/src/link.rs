@@ -164,7 +164,10 @@ async fn first_success<T, E>(attempts: Vec<impl Future<Output = Result<T, E>>>) 
 
 /// A broker that has responded says more about the source than one that is down.
 fn main_cause(errors: Vec<MirrorError>) -> MirrorError {
-    let is_down = |error: &MirrorError| matches!(error, MirrorError::Source(SourceError::Request(error)) if error.is_outage());
+    let is_down = |error: &MirrorError| match error {
+        MirrorError::Source(SourceError::Request(error)) => error.is_outage(),
+        _ => false,
+    };
     errors.into_iter().min_by_key(is_down).unwrap_or(MirrorError::NoAddress)
 }
 

@@ -34,8 +34,8 @@ pub(super) async fn run(mirror: Arc<Mirror>) {
     let (mut source, mut fetchers) = (None, BTreeMap::<i32, (watch::Sender<_>, JoinSet<()>)>::new());
     loop {
         roles.mark_unchanged();
-        let led = mirror.led();
-        let routes = timeout(TIMEOUT, mirror.route(&led, &mut source)).await;
+        let led = led_partitions(&mirror);
+        let routes = timeout(TIMEOUT, route(&mirror, &led, &mut source)).await;
         match routes.unwrap_or(Err(MirrorError::SilentSource)) {
             Ok(routes) => {
                 fetchers.retain(|broker, _| routes.contains_key(broker));
@@ -74,60 +74,54 @@ impl FetchingMirror for Mirror {
     }
 }
 
-impl Mirror {
-    fn led(&self) -> Led {
-        let (Mirror { services, name, partitions, .. }, image, mut led) = (self, self.image(), vec![]);
-        let mut all = partitions.lock();
-        let mut known = std::mem::take(&mut *all);
-        for (topic, link) in
-            image.topics.mirrored_by(name).into_iter().filter(|(topic, _)| topic.is_read_only())
-        {
-            for at in topic.partitions().map(|it| TopicPartition { topic: topic.id, partition: it.index }) {
-                let replica = services.broker.replicas.get(at).ok().filter(|it| it.published_offsets().leads);
-                let Some(replica) = replica else { continue };
-                let copied =
-                    known.remove(&at).filter(|it| Arc::ptr_eq(&it.replica, &replica)).unwrap_or_else(|| {
-                        let (mut status, place) = (CopyStatus::default(), (topic.name.clone(), at.partition));
-                        status.complete_until(Wall::from_unix_ms(link.since));
-                        Arc::new(CopiedPartition { place, replica, status: Mutex::new(status) })
-                    });
-                all.insert(at, copied.clone());
-                led.extend((link.state == MirrorState::Following).then(|| (copied, link.clone())));
-            }
+fn led_partitions(mirror: &Mirror) -> Led {
+    let (Mirror { services, name, partitions, .. }, image, mut led) = (mirror, mirror.image(), vec![]);
+    let mut all = partitions.lock();
+    let mut known = std::mem::take(&mut *all);
+    for (topic, link) in image.topics.mirrored_by(name).into_iter().filter(|(topic, _)| topic.is_read_only())
+    {
+        for at in topic.partitions().map(|it| TopicPartition { topic: topic.id, partition: it.index }) {
+            let replica = services.broker.replicas.get(at).ok().filter(|it| it.published_offsets().leads);
+            let Some(replica) = replica else { continue };
+            let copied =
+                known.remove(&at).filter(|it| Arc::ptr_eq(&it.replica, &replica)).unwrap_or_else(|| {
+                    let (mut status, place) = (CopyStatus::default(), (topic.name.clone(), at.partition));
+                    status.complete_until(Wall::from_unix_ms(link.since));
+                    Arc::new(CopiedPartition { place, replica, status: Mutex::new(status) })
+                });
+            all.insert(at, copied.clone());
+            led.extend((link.state == MirrorState::Following).then(|| (copied, link.clone())));
         }
-        led
     }
+    led
+}
 
-    async fn route(&self, led: &Led, known: &mut Option<ClusterClient>) -> MirrorResult<Routes> {
-        let (definition, mut routes) = (self.definition()?, Routes::new());
-        if led.is_empty() {
-            return Ok(routes);
-        }
-        let names = btree_set(led.iter().map(|(partition, _)| partition.place.0.clone()));
-        let mut source = self.connect(known.take()).await?;
-        let topics = source.source_topics(Some(Vec::from_iter(names))).await?;
-        check_cluster(&definition, known.insert(source))?;
-        for (partition, link) in led {
-            let (name, index) = &partition.place;
-            let permitted =
-                self.authorize(&definition.owner, &[Operation::Write], AclResourceType::Topic, name);
-            match permitted.and_then(|()| leader(topics.get(name), link, *index)) {
-                Ok((broker, leader_epoch)) => {
-                    let route = SourceRoute {
-                        partition: partition.clone(),
-                        topic_id: link.source_topic,
-                        leader_epoch,
-                    };
-                    routes.entry(broker).or_default().push(route);
-                }
-                Err(error) if topics.get(name).is_some_and(|it| link.is_replaced_by(it.id)) => {
-                    partition.status.lock().fail(error.to_string(), Duration::ZERO)
-                }
-                Err(error) => partition.status.lock().fail(error.to_string(), GRACE_TIME),
-            }
-        }
-        Ok(routes)
+async fn route(mirror: &Mirror, led: &Led, known: &mut Option<ClusterClient>) -> MirrorResult<Routes> {
+    let (definition, mut routes) = (mirror.definition()?, Routes::new());
+    if led.is_empty() {
+        return Ok(routes);
     }
+    let names = btree_set(led.iter().map(|(partition, _)| partition.place.0.clone()));
+    let mut source = mirror.connect(known.take()).await?;
+    let topics = source.source_topics(Some(Vec::from_iter(names))).await?;
+    check_cluster(&definition, known.insert(source))?;
+    for (partition, link) in led {
+        let (name, index) = &partition.place;
+        let permitted =
+            mirror.authorize(&definition.owner, &[Operation::Write], AclResourceType::Topic, name);
+        match permitted.and_then(|()| leader(topics.get(name), link, *index)) {
+            Ok((broker, leader_epoch)) => {
+                let route =
+                    SourceRoute { partition: partition.clone(), topic_id: link.source_topic, leader_epoch };
+                routes.entry(broker).or_default().push(route);
+            }
+            Err(error) if topics.get(name).is_some_and(|it| link.is_replaced_by(it.id)) => {
+                partition.status.lock().fail(error.to_string(), Duration::ZERO)
+            }
+            Err(error) => partition.status.lock().fail(error.to_string(), GRACE_TIME),
+        }
+    }
+    Ok(routes)
 }
 
 /// The leader of a partition at the source, with its epoch.
