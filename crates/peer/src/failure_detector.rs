@@ -326,12 +326,12 @@ fn election_delay(status: &QuorumStatus, round_trip: Duration) -> Duration {
     (ELECTION_STAGGER + round_trip) * others.take_while(|id| **id != status.node_id).count() as u32
 }
 
-/// Only as the active controller: a newer one has sessions of its own.
 /// `None` also for a broker that is shutting down, because it fences itself.
 fn serving(image: &MetadataImage, broker: BrokerId, epoch: BrokerEpoch) -> Option<&Arc<BrokerRegistration>> {
     image.brokers.get(broker).filter(|known| known.epoch == epoch && known.is_active())
 }
 
+/// Only as the active controller: a newer one has sessions of its own.
 async fn fence(metadata: Metadata, id: BrokerId, epoch: BrokerEpoch) {
     if let Err(code) = metadata.submit_here(FenceBroker { id, epoch }).await {
         tracing::debug!(broker = %id, %code, "failed to fence a broker");
