@@ -41,8 +41,9 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("damage", |node| node.quorum.file_problems()),
     ("jwks", node::token_keys),
     ("kerberos", access::missing_tickets),
+    // The alert NoActiveController takes an error of this kind for the loss of the majority.
     ("quorum", cluster::no_controller),
-    ("quorum", cluster::ignored_voters),
+    ("setting", cluster::ignored_voters),
     ("setting", node::contradictory_settings),
     ("setting", |node| Vec::from_iter(durability::ignored_minimum(&node.config, &node.metadata.image()))),
     ("setting", access::mistaken_secrets),
@@ -122,5 +123,16 @@ pub(super) fn register(node: &Node) {
     for &(kind, check) in stalls::CHECKS {
         let (broker, mut stalls) = (broker.clone(), Stalls::default());
         registry.register(kind, Box::new(move || check(&broker, &mut stalls)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_check_for_an_active_controller_has_the_kind_that_its_alert_reads() {
+        let kinds = NODE_CHECKS.iter().map(|it| it.0).chain(BROKER_CHECKS.iter().map(|it| it.0));
+        assert_eq!(kinds.filter(|kind| *kind == "quorum").count(), 1);
     }
 }
