@@ -3,7 +3,7 @@
 //! Two checks keep different histories apart. The source compares the leader epoch of the last copied batch with its
 //! log (KIP-595, from Kafka 2.7 on). And after every interruption, the last batch is fetched again and compared.
 
-use super::error::{FetchResult, SourceError};
+use super::error::{FetcherResult, SourceError};
 use super::status::GRACE_TIME;
 use super::{MirrorFetchers, SourceRoute, gaps};
 use client::{ClusterClient, SourceBatches, SourceFetch};
@@ -237,7 +237,7 @@ impl MirrorCursor {
         source: &mut ClusterClient,
         broker: i32,
         received: &mut ReceivedBatches,
-    ) -> FetchResult<Result<(), CopyFailure>> {
+    ) -> FetcherResult<Result<(), CopyFailure>> {
         let end = self.position.offset;
         // `Replica::skip_lost` aborts the transactions before deleted records.
         let skips = matches!(self.next, NextFetch::ResumeAt(start) if start > end);

@@ -6,7 +6,7 @@ use common::types::ErrorCode;
 /// An error of a [`FetchingMirror`](crate::FetchingMirror).
 pub type MirrorFailure = Box<dyn std::error::Error + Send + Sync>;
 
-pub(crate) type FetchResult<T> = Result<T, FetchError>;
+pub(crate) type FetcherResult<T> = Result<T, FetcherError>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
@@ -34,15 +34,15 @@ impl SourceError {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FetchError {
+pub(crate) enum FetcherError {
     #[error(transparent)]
     Source(SourceError),
     #[error(transparent)]
     Mirror(#[from] MirrorFailure),
 }
 
-impl From<ClientError> for FetchError {
-    fn from(error: ClientError) -> FetchError {
-        FetchError::Source(SourceError::Request(error))
+impl From<ClientError> for FetcherError {
+    fn from(error: ClientError) -> FetcherError {
+        FetcherError::Source(SourceError::Request(error))
     }
 }

@@ -1,7 +1,7 @@
 //! Fetches from one broker of the source as an ordinary consumer. A partition that fails does not delay the others.
 
 use super::cursor::{CopyFailure, MirrorCursor};
-use super::error::FetchResult;
+use super::error::FetcherResult;
 use super::status::GRACE_TIME;
 use super::{MirrorFetchers, SourceRoute};
 use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches};
@@ -80,7 +80,7 @@ impl Fetcher {
         self.cursors.extend(new.into_values().map(|route| MirrorCursor::new(self.shared.clone(), route)));
     }
 
-    async fn step(&mut self, known: &mut Option<ClusterClient>) -> FetchResult<()> {
+    async fn step(&mut self, known: &mut Option<ClusterClient>) -> FetcherResult<()> {
         let MirrorFetchers { mirror, local, throttle, .. } = &*self.shared.clone();
         let (mut source, definition) = (mirror.connect(known.take()).await?, mirror.definition()?);
         self.probe(&mut source).await?;
@@ -96,7 +96,7 @@ impl Fetcher {
         Ok(())
     }
 
-    async fn fetch(&mut self, source: &mut ClusterClient, max_bytes: u64) -> FetchResult<()> {
+    async fn fetch(&mut self, source: &mut ClusterClient, max_bytes: u64) -> FetcherResult<()> {
         let mut ready = Vec::from_iter((0..self.cursors.len()).filter(|nth| self.cursors[*nth].prepare()));
         // The source fills a response in the order of the request.
         ready.sort_by_key(|nth| self.cursors[*nth].turn);
@@ -163,7 +163,7 @@ impl Fetcher {
         self.order.update(&mut cursor.turn, bytes > 0, has_backlog);
     }
 
-    async fn record(&mut self, events: Vec<(usize, MirrorEvent)>) -> FetchResult<()> {
+    async fn record(&mut self, events: Vec<(usize, MirrorEvent)>) -> FetcherResult<()> {
         let edits = Vec::from_iter(events.iter().map(|(nth, event)| self.cursors[*nth].edit(event.clone())));
         for ((nth, event), outcome) in events.iter().zip(self.shared.mirror.edit(edits).await?) {
             match outcome {
@@ -181,7 +181,7 @@ impl Fetcher {
         self.cursors[nth].fail(failure.to_string(), failure.grace());
     }
 
-    async fn probe(&mut self, source: &mut ClusterClient) -> FetchResult<()> {
+    async fn probe(&mut self, source: &mut ClusterClient) -> FetcherResult<()> {
         if Instant::now() < self.next_probe {
             return Ok(());
         }
@@ -206,7 +206,7 @@ impl Fetcher {
         source: &mut ClusterClient,
         of: &[usize],
         at: OffsetAt,
-    ) -> FetchResult<BTreeMap<NamedPartition, Result<Offset, ErrorCode>>> {
+    ) -> FetcherResult<BTreeMap<NamedPartition, Result<Offset, ErrorCode>>> {
         let places = Vec::from_iter(
             of.iter().map(|nth| (self.cursors[*nth].route.partition.place.clone(), self.broker)),
         );

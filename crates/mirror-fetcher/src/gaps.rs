@@ -8,7 +8,7 @@
 //!   them any more, and an abort marker in the gap hides them here too.
 
 use super::cursor::{CopyFailure, complete_batches};
-use super::error::FetchResult;
+use super::error::FetcherResult;
 use client::{ClusterClient, SourceFetch};
 use common::types::{ErrorCode, Offset};
 use replication::partition::replica::OpenTransaction;
@@ -38,7 +38,7 @@ pub(super) async fn find_compacted(
     broker: i32,
     mut from: SourceFetch<'_>,
     mut open: Vec<OpenTransaction>,
-) -> FetchResult<Result<Vec<OpenTransaction>, CopyFailure>> {
+) -> FetcherResult<Result<Vec<OpenTransaction>, CopyFailure>> {
     while let Some(first) =
         open.iter().filter(|it| it.offsets.end > from.offset).map(|it| it.offsets.start).min()
     {
