@@ -65,7 +65,8 @@ pub use outcomes::ItemOutcomes;
 pub use planned_resource::PlannedResource;
 pub use queue_parts::{QueueInventory, QueuePart, QueueRemoval};
 pub use queue_plan::{
-    FIFO_SUFFIX, FOREVER, QueuePlan, QueuePlanError, QueueSpec, sqs_dead_letter_name, sqs_schedule_name,
+    FIFO_SUFFIX, FOREVER, QueuePlan, QueuePlanError, QueueSpec, redrive_group_name, sqs_dead_letter_name,
+    sqs_schedule_name,
 };
 pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};

@@ -1,6 +1,6 @@
 //! The topics and groups that belong to a queue, and those of them that its deletion must keep.
 
-use crate::queue_plan::dead_letter_name;
+use crate::queue_plan::{dead_letter_name, redrive_group_name};
 use crate::{ClientError, ClusterClient, ConfigOwner, sqs_dead_letter_name};
 use common::btree::{IntoBTree, btree_set};
 use common::types::ErrorCode;
@@ -104,9 +104,8 @@ impl QueueInventory {
 
     /// The queue's default dead-letter topic, if no group writes to it any more. Only its name links it to the queue.
     pub fn replaced_dead_letter_topic(&self, queue: &str) -> Option<String> {
-        let is_idle =
-            |name: &String| self.writers_of(name).next().is_none() && self.groups_of(name).is_empty();
-        Some(dead_letter_name(queue)).filter(|name| self.topics.contains_key(name) && is_idle(name))
+        Some(dead_letter_name(queue))
+            .filter(|name| self.topics.contains_key(name) && self.writers_of(name).next().is_none())
     }
 
     /// The queues whose redrive policy names this one.
@@ -139,7 +138,7 @@ impl QueueInventory {
     }
 
     fn other_use_of_dead_letters(&self, topic: &str, group: &QueuePart) -> Option<String> {
-        if !self.groups_of(topic).is_empty() {
+        if self.groups_of(topic).iter().any(|listed| *listed != redrive_group_name(&group.name)) {
             return Some("it is a queue of its own".into());
         }
         if self.is_protected(topic) {
@@ -181,8 +180,7 @@ impl QueueRemoval {
         cluster: &mut ClusterClient,
         is_ignored: impl Fn(&str) -> bool,
     ) -> Result<BTreeMap<String, String>, ClientError> {
-        // The second group has the position of `drave group redrive`.
-        let own = [self.group.name.clone(), format!("{}.redrive", self.group.name)];
+        let own = [self.group.name.clone(), redrive_group_name(&self.group.name)];
         let mut readers = BTreeMap::new();
         for listed in cluster.groups().await? {
             if !own.contains(&listed.group) && !is_ignored(&listed.group) {
@@ -279,7 +277,7 @@ mod tests {
             "letters drave.queue.groups=mailers",
             "later drave.schedule.target=jobs",
             "dlq.sqs.jobs",
-            "dlq.jobs",
+            "dlq.jobs drave.queue.groups=jobs.redrive",
             "dlq.mails",
         ]);
         let groups = settings(&[
@@ -315,6 +313,7 @@ mod tests {
         );
         for (topic, group, expected) in [
             ("dlq.sqs.jobs", &jobs, None),
+            ("dlq.jobs", &jobs, None),
             ("failed", &jobs, Some("it is a queue of its own")),
             ("dlq.mails", &jobs, Some("group mailers still writes to it")),
             ("dlq.mails", &mailers, Some("group mailers still writes to it")),

@@ -46,6 +46,11 @@ pub fn sqs_dead_letter_name(queue: &str) -> String {
     format!("dlq.sqs.{queue}")
 }
 
+/// The consumer group in which `drave group redrive` keeps its position for a share group.
+pub fn redrive_group_name(group: &str) -> String {
+    format!("{group}.redrive")
+}
+
 /// The default of `drave queue create`.
 pub(crate) fn dead_letter_name(queue: &str) -> String {
     format!("dlq.{queue}")
@@ -423,7 +428,7 @@ fn dead_letter_warnings(topic: &PlannedResource, queue: &PlannedResource, group:
              retention.ms=-1 retention.bytes=-1"
         ));
     }
-    let redrive = format!("{group}.redrive");
+    let redrive = redrive_group_name(group);
     if topic.own(QUEUE_GROUPS).is_some_and(|listed| !is_listed(listed, &redrive)) {
         warnings.push(format!(
             "topic {name} is a queue, and deletes dead letters before they are redriven: add {redrive} to its \

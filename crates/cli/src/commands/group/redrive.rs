@@ -268,7 +268,7 @@ async fn return_new(
 ) -> Result<usize, CommandError> {
     let (state_times, mut forgotten) = (StateTimes::of(cluster, group).await, 0);
     let topic = dead_letter_topic(cluster, group).await?;
-    let progress_group = format!("{group}.redrive");
+    let progress_group = client::redrive_group_name(group);
     let committed = inactive_group(cluster, &progress_group).await?.committed;
     let commit_deletes = commit_deletes_copies(cluster, &topic, &progress_group).await?;
     // The readers end before the dead letters of the records that return now and fail again.

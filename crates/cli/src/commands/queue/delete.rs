@@ -6,7 +6,7 @@ use crate::operations::topics;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
-use client::{ClientError, ClusterClient, QueueInventory, QueueRemoval};
+use client::{ClientError, ClusterClient, QueueInventory, QueueRemoval, redrive_group_name};
 use common::btree::IntoBTree;
 use common::problems::shell_word;
 
@@ -18,7 +18,7 @@ pub(super) async fn delete(
 ) -> Result<(), CommandError> {
     let (inventory, removal) = prepare(cluster, queue).await?;
     let mut parts = rows(cluster, &inventory, queue).await?;
-    let redrive_group = redrive_group(cluster, &removal).await?;
+    let redrive_group = deleted_redrive_group(cluster, &removal).await?;
     parts.extend(redrive_group.clone().map(|name| PartRow {
         kind: PartKind::Group,
         name,
@@ -31,7 +31,7 @@ pub(super) async fn delete(
     screen.show(plan(&removal, &parts))?;
     if let Some(topic) = inventory.replaced_dead_letter_topic(queue) {
         screen.warn(format!(
-            "topic {topic} stays, because the queue does not use it now. If it has the queue's earlier dead letters, \
+            "topic {topic} stays, because the queue does not use it now. If you no longer need its records, \
              delete it with drave topic delete {topic}"
         ))?;
     }
@@ -41,7 +41,9 @@ pub(super) async fn delete(
     screen.bind_consent(deleted.iter().map(|part| format!("the deletion of {}", part.name)).into_btree())?;
     screen.confirm(&format!("Delete queue {queue} with its jobs, as listed?"), yes)?;
     // A person can take any time to answer.
-    if prepare(cluster, queue).await?.1 != removal {
+    if prepare(cluster, queue).await?.1 != removal
+        || deleted_redrive_group(cluster, &removal).await? != redrive_group
+    {
         return Err(CommandError::Refused(
             "nothing was changed, because the plan is out of date: run the command again".into(),
         ));
@@ -65,12 +67,12 @@ pub(super) async fn delete(
     Ok(())
 }
 
-/// The group in which `drave group redrive` keeps its position, if it is deleted too.
-async fn redrive_group(
+/// `None` if the group does not exist, or outlives the queue.
+async fn deleted_redrive_group(
     cluster: &mut ClusterClient,
     removal: &QueueRemoval,
 ) -> Result<Option<String>, ClientError> {
-    let name = format!("{}.redrive", removal.group.name);
+    let name = redrive_group_name(&removal.group.name);
     let exists = cluster.groups().await?.iter().any(|listed| listed.group == name);
     Ok((exists && removal.group.other_use.is_none()).then_some(name))
 }
