@@ -93,7 +93,7 @@ fn repair_warning(node: BrokerId, repair: &LastRepair, now: Wall) -> Option<Prob
     let LastRepair { topic, partition, time } = repair;
     (now.since(*time) < REPAIR_NOTICE).then(|| {
         let problem = Problem::new(
-            format!("node {node} repaired a damaged replica of {topic}-{partition} in the last 24 hours"),
+            format!("node {node} had a damaged replica of {topic}-{partition} in the last 24 hours"),
             "the node's disk may be failing",
             format!(
                 "check the disk (kernel log, SMART data), and look for more damage: `drave check --node \

@@ -34,7 +34,7 @@ fn metrics_show_a_repair_and_an_accepted_loss() {
     let user = User::of(&address);
     wait_until("the status shows the repair and the loss", || {
         let shown = user.drave("status").out;
-        shown.contains("warning: node 1 repaired a damaged replica") && shown.contains("accept-loss alone 0`")
+        shown.contains("warning: node 1 had a damaged replica") && shown.contains("accept-loss alone 0`")
     });
     monitored.until("drave_damaged_replicas", |value| value == 1.0);
     user.drave("partition accept-loss alone 0 --yes").ok();

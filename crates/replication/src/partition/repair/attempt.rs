@@ -182,6 +182,7 @@ impl Attempt {
             tracing::warn!(partition = %self.replica.name(), offsets = inclusive(&lost), "skipped lost records");
             DeletionReason::AcceptedLoss.count();
             self.table.repairs().state.lock().totals.lost_offsets += (lost.end - lost.start) as u64;
+            self.table.repairs().note_end_of_damage(&self.replica, self.clock.now().wall);
         }
         self.inspect().await.map(|()| None)
     }

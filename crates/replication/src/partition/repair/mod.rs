@@ -158,9 +158,13 @@ impl ReplicaRepairs {
     }
 
     fn count_repair(&self, replica: &Replica, time: Wall) {
-        let mut state = self.state.lock();
-        state.totals.repaired += 1;
-        state.last_repair =
+        self.state.lock().totals.repaired += 1;
+        self.note_end_of_damage(replica, time);
+    }
+
+    /// The disk remains suspect, whether the records were recovered or skipped.
+    fn note_end_of_damage(&self, replica: &Replica, time: Wall) {
+        self.state.lock().last_repair =
             Some(LastRepair { topic: replica.topic().clone(), partition: replica.id().partition, time });
     }
 }

@@ -224,6 +224,7 @@ async fn a_range_that_no_replica_has_fails_until_its_loss_is_accepted() {
     assert_eq!(all.repair().await, []);
     expected.remove(5);
     all.0.iter().for_each(|node| assert_eq!(node.records(), expected));
+    assert!(all.0.iter().all(|node| node.process().table.repairs().last_repair().is_some()));
 }
 
 /// Damages the first replica while all are stopped. The others restart outside the ISR.
