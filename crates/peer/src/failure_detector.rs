@@ -266,7 +266,8 @@ impl FailureDetector {
 
     fn verify_leader(&self, member: u64) {
         let status = self.quorum.status().borrow().clone();
-        if status.leader != Some(member) || status.is_leader() {
+        if status.leader != Some(member) || status.is_leader() || !status.voters.contains_key(&status.node_id)
+        {
             return;
         }
         let Some(address) = status.leader_address().cloned() else { return };

@@ -163,8 +163,10 @@ fn forms_grows_and_restarts(roles: &[&'static str], security: Security) {
     layout.cluster.node(added).restart();
     layout.check_service(&user, "grown");
     for id in layout.nodes() {
-        assert!(layout.cluster.node(id).terminate().success());
-        layout.cluster.node(id).begin();
+        let node = layout.cluster.node(id);
+        assert!(node.value("process.roles") != Some(BROKER) || !node.log().contains("starting an election"));
+        assert!(node.terminate().success());
+        node.begin();
         layout.await_ready(id);
         layout.check_service(&user, &format!("restarted-{id}"));
     }
