@@ -128,6 +128,9 @@ impl TlsStream {
                             HandshakeError::NotTls
                         }
                     }
+                    rustls::Error::AlertReceived(rustls::AlertDescription::CloseNotify) => {
+                        HandshakeError::Closed
+                    }
                     error => HandshakeError::Tls(error),
                 }));
             }
