@@ -46,7 +46,7 @@ use schemas::ConsoleSchemas;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -314,11 +314,14 @@ impl DataRequest {
 
 /// The host in the link to the console. `None` if the console cannot be opened at this address.
 fn link_host(access: ConsoleAccess, address: IpAddr) -> Option<String> {
-    if address.is_loopback() || address.is_unspecified() {
-        return (access != ConsoleAccess::None).then(|| "localhost".to_owned());
-    }
-    let host = if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
-    (access == ConsoleAccess::All).then_some(host)
+    let host = match address {
+        IpAddr::V4(Ipv4Addr::LOCALHOST | Ipv4Addr::UNSPECIFIED)
+        | IpAddr::V6(Ipv6Addr::LOCALHOST | Ipv6Addr::UNSPECIFIED) => "localhost".to_owned(),
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => format!("[{address}]"),
+    };
+    let is_local = address.is_loopback() || address.is_unspecified();
+    (access == ConsoleAccess::All || (is_local && access != ConsoleAccess::None)).then_some(host)
 }
 
 fn with_cookie(cookie: String) -> Result<HttpResponse, ConsoleError> {
@@ -337,4 +340,23 @@ fn data(body: &impl Serialize) -> Result<HttpResponse, ConsoleError> {
 fn private(mut response: HttpResponse) -> HttpResponse {
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_link_names_an_address_on_which_the_console_listens() {
+        for (access, address, expected) in [
+            (ConsoleAccess::All, "0.0.0.0", Some("localhost")),
+            (ConsoleAccess::All, "2001:db8::1", Some("[2001:db8::1]")),
+            (ConsoleAccess::Local, "::1", Some("localhost")),
+            (ConsoleAccess::Local, "127.0.0.11", Some("127.0.0.11")),
+            (ConsoleAccess::Local, "192.0.2.1", None),
+            (ConsoleAccess::None, "127.0.0.1", None),
+        ] {
+            assert_eq!(link_host(access, address.parse().unwrap()).as_deref(), expected, "{address}");
+        }
+    }
 }
