@@ -249,7 +249,7 @@ fn start_a_cluster_with_tls(site: &mut Site) {
     site.run(OFFICE, "drave topic create orders");
     site.run(OFFICE, "cp certificates/ca.pem ca.pem");
     site.write(OFFICE, "client.properties", client);
-    let options = "--bootstrap node1:9094 --command-config client.properties";
+    let options = "--command-config client.properties";
     site.run(OFFICE, &format!("echo hello | drave produce orders {options}"));
     let read =
         site.run(OFFICE, &format!("drave consume orders --group readers --from start --exit {options}"));
