@@ -42,6 +42,9 @@ pub fn check(
     assert!(finished, "no progress: {count} of {of} clients finished\n{}", world.state());
     world.history.start_final_read();
     phase.send_replace(Phase::Verify);
-    let looked = within(world, |world, expected| world.history.final_reads() == expected.readers);
+    // An administrator's last reassignment can arrive after the cluster has healed.
+    within(world, |world, expected| world.history.final_reads() == expected.readers && world.is_healthy());
+    let looked = world.history.final_reads() == expected.readers;
     assert!(looked, "not all partitions could be read\n{}", world.state());
+    assert!(world.is_healthy(), "a replica does not catch up\n{}", world.state());
 }
