@@ -141,7 +141,7 @@ fn the_example_prints_what_the_page_shows() {
     let path = format!("{}:{}:/usr/bin:/bin", home.display(), python().parent().unwrap().display());
     assert_eq!(documented(PAGE).count(), 3);
     for (line, expected) in documented(PAGE) {
-        let mut command = user.command("sh", &["-ec", line]);
+        let mut command = user.command("sh", &["-ec", &format!("exec 2>&1; {line}")]);
         command.current_dir(home).env("PATH", &path).env("DRAVE_SQS_URL", sqs.endpoints.urls("http"));
         assert_eq!(run(command.env("AWS_EC2_METADATA_DISABLED", "true"), b"").ok(), expected, "{line}");
     }
