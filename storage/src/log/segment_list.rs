@@ -104,6 +104,11 @@ impl SegmentList {
         Ok(0)
     }
 
+    /// The listed base offset of the segment after the one at `base`.
+    pub fn end_of(&self, base: Offset) -> Option<Offset> {
+        self.rows.iter().find(|row| row.base == base).map(|row| row.end)
+    }
+
     /// Passes the listed state to a segment that was found on disk. `next` is the base offset of the following one.
     pub fn apply(&self, segment: &Segment, next: Option<Offset>) {
         let Ok(nth) = self.rows.binary_search_by_key(&segment.base_offset(), |row| row.base) else { return };

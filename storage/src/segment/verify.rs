@@ -43,7 +43,7 @@ pub(crate) struct Expected {
     /// The limits for the offset after the last batch.
     pub min_end: Offset,
     pub max_end: Offset,
-    /// The base offset of an empty segment that ends the log. It is no limit, because a failed roll leaves one too.
+    /// The base offset of an empty or lost segment that ends the log. It is no limit: a failed roll leaves one too.
     pub empty_successor: Option<Offset>,
     pub epochs: Arc<EpochCache>,
     /// The history may be outdated from this offset on.

@@ -119,11 +119,13 @@ impl Listing {
     /// The offsets before the first segment that were not deleted.
     pub fn missing_front(&self, start: LogCheckpoint) -> Option<Range<Offset>> {
         let listed = self.list.rows.first().map(|row| row.base);
+        // The list may still name a segment that recovery has replaced by one at the log start offset.
+        let has_first_file = |listed: Offset| {
+            self.of_kind(LOG).any(|(base, _)| (listed..=listed.max(start.log_start_offset)).contains(&base))
+        };
         let missing = match self.used_segments().first() {
             // A power failure can empty a segment that was listed before its sync.
-            Some((first, _))
-                if !start.has_all_writes() && self.files.contains_key(&(LOG.to_owned(), listed?)) =>
-            {
+            Some((first, _)) if !start.has_all_writes() && has_first_file(listed?) => {
                 listed?..start.recovery_point.min(*first)
             }
             Some((first, _)) => listed?..*first,

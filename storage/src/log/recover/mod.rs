@@ -259,7 +259,9 @@ impl Load<'_> {
         expected.epochs_end = if is_point_lost { Offset::MAX } else { self.start.recovery_point };
         if later.is_empty() || expected.min_end == Offset::MAX {
             expected.min_end = self.start.durable_end();
-            expected.empty_successor = later.last().map(|(base, _)| *base);
+            // A power failure during a truncation can leave no file after a compacted segment.
+            expected.empty_successor =
+                later.last().map(|(base, _)| *base).or_else(|| self.listing.list().end_of(base));
         }
         self.segments.push(segment.clone());
         self.log_end_offset = next.unwrap_or(base);

@@ -76,6 +76,17 @@ fn a_gap_before_the_last_batch_is_no_damage() {
     assert_eq!((read_all(&log, 0, 500), log.view().needs_repair()), (vec![(0, 0), (2, 2)], false));
 }
 
+#[test]
+fn a_gap_before_the_last_batch_is_no_damage_if_a_power_failure_has_lost_the_next_segment() {
+    let disk = FaultDisk::new(1);
+    let mut log = open(&disk, CLEAN);
+    put(&mut log, &[1, 2, 2, 9], 1);
+    compact_from(&mut log, 0);
+    disk.remove(&Path::new(DIR).join("00000000000000000003.log")).unwrap();
+    let log = open(&disk, LogCheckpoint { recovery_point: 2, ..CRASHED });
+    assert_eq!((read_all(&log, 0, 500), log.view().needs_repair()), (vec![(0, 0), (2, 2)], false));
+}
+
 /// A transaction spans the first two segments. Compaction removes its marker, but not the snapshot before it.
 fn without_marker(disk: &FaultDisk, before_compaction: impl FnOnce(&mut LogWriter)) {
     let mut log = open(disk, CLEAN);

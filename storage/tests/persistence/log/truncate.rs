@@ -194,3 +194,17 @@ fn an_emptied_log_does_not_miss_a_segment_that_was_truncated_before_a_crash() {
     let log = fixture.open(CRASHED);
     assert_eq!((log.log_start_offset(), log.view().damaged_ranges()), (40, vec![]));
 }
+
+#[test]
+fn a_log_that_recovery_has_emptied_does_not_miss_its_former_first_segment() {
+    let fixture = Fixture::new(small());
+    let start = LogCheckpoint { log_start_offset: 3, ..CRASHED };
+    let mut log = fixture.open(CLEAN);
+    for _ in 0..2 {
+        (0..20).for_each(|_| _ = append(&mut log, batch(1, 90, 0), 1));
+        // A power failure empties the first segment. The segment list keeps the one at 0 both times.
+        std::fs::write(fixture.dir.join(&fixture.logs()[0]), []).unwrap();
+        log = fixture.open(start);
+        assert_eq!((log.log_end_offset(), log.view().damaged_ranges()), (3, vec![]));
+    }
+}
