@@ -118,11 +118,13 @@ async fn both_sides_send_at_the_same_time() {
 /// A client that tries several brokers at once closes the connections that it no longer needs.
 #[tokio::test]
 async fn a_client_that_gives_up_its_handshake_has_only_closed_the_connection() {
-    const CLOSE_NOTIFY: [u8; 7] = [21, 3, 3, 0, 2, 1, 0];
     let server = ServerTls::new(&settings(Authority::new().key_store("node", &["localhost"], 4000), None));
     let listener = listen((Ipv4Addr::LOCALHOST, 0).into(), 1).unwrap();
-    let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    std::io::Write::write_all(&mut client, &CLOSE_NOTIFY).unwrap();
+    let socket = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let mut client = super::unverified::unverified_tls("localhost", socket).unwrap();
+    // The alert follows the ClientHello.
+    client.conn.send_close_notify();
+    client.conn.write_tls(&mut client.sock).unwrap();
     let accepted = server.unwrap().accept(listener.accept().await.unwrap().0).await;
     assert!(matches!(accepted.err(), Some(HandshakeError::Closed)));
 }
