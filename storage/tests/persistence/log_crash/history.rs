@@ -139,10 +139,14 @@ impl History {
         // A segment that a follower began after a gap may have survived without its first batch.
         assert!((end..=self.highest).contains(&offsets.end), "the log ends at {}", offsets.end);
         self.batches = kept.to_vec();
-        self.others.clear();
         self.durable = self.durable.min(self.batches.len());
         self.seen_by_cleaner = self.seen_by_cleaner.min(offsets.end);
         self.raised = self.raised.min(offsets.end);
+    }
+
+    /// Records that the survivors came from the device. After a kill, it may still hold a write that was undone.
+    pub fn read_from_device(&mut self) {
+        self.others.clear();
     }
 
     /// Whether `found` begins with all batches at these offsets.

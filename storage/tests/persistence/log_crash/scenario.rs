@@ -183,7 +183,10 @@ impl Scenario {
         let found = checks::read_all(log, &mut self.rng);
         let before = self.history.batches.len();
         self.history.check_survivors(&found, log.log_start_offset()..log.log_end_offset());
-        assert!(end != End::Kill || self.history.batches.len() >= before, "a kill must not lose data");
+        match end {
+            End::Kill => assert!(self.history.batches.len() >= before, "a kill must not lose data"),
+            End::PowerFailure => self.history.read_from_device(),
+        }
         match self.unfinished_emptying.take() {
             // The files of the former log are gone.
             Some(offset)
