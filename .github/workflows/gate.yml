@@ -33,8 +33,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          # The previous release is built from the history.
-          fetch-depth: ${{ inputs.part == 'upgrade' && '0' || '1' }}
+          # Tests read the sources and the chart of earlier releases from the history.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       # A cache that was saved with zstd is found only if zstd is installed.
       - run: apt-get update && apt-get install --yes --no-install-recommends python3 zstd
