@@ -1,4 +1,7 @@
-"""Checks with promtool that the rules and the dashboard in docs/monitoring keep clusters apart."""
+"""Checks with promtool that the rules and the dashboard in docs/monitoring keep clusters apart.
+
+Also checks that the manual has a remedy for each alert.
+"""
 
 import json
 import re
@@ -36,8 +39,15 @@ def check_dashboard() -> None:
         subprocess.run(["promtool", "check", "rules", file.name], check=True)
 
 
+def check_remedies() -> None:
+    page = (FILES.parent / "operate/troubleshooting.md").read_text()
+    for alert in re.findall(r"alert: (\w+)", (FILES / "alerts.yml").read_text()):
+        assert f"`{alert}`" in page, f"add {alert} to troubleshooting.md"
+
+
 if __name__ == "__main__":
     check_rules(FILES / "alerts.yml")
     check_rules(FILES / "other-names.yml")
     check_dashboard()
+    check_remedies()
     subprocess.run(["promtool", "test", "rules", HERE / "alerts.yml"], check=True)
