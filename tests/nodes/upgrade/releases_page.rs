@@ -1,10 +1,10 @@
-//! Runs the commands of docs/operate/upgrade.md that check a cluster before its upgrade.
+//! Runs the commands of docs/reference/early-releases.md that check a cluster before its upgrade.
 
 use crate::support::process::{require, run};
 use std::path::Path;
 use std::process::Command;
 
-const PAGE: &str = include_str!("../../../docs/operate/upgrade.md");
+const PAGE: &str = include_str!("../../../docs/reference/early-releases.md");
 
 #[test]
 #[ignore = "slow, needs openssl, keytool"]
