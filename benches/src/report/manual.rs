@@ -89,7 +89,6 @@ fn obsolete_plots(root: &Path, files: &Files) -> Result<Vec<PathBuf>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::JAVA;
     use crate::work::{TUNED_KAFKA, published};
 
     fn root() -> &'static Path {
@@ -106,11 +105,6 @@ mod tests {
         assert_eq!(obsolete_plots(root(), &files).unwrap(), [] as [PathBuf; 0]);
     }
 
-    /// Results without a Java version were measured before the tuned Kafka and several workloads existed.
-    fn predates_tuning(record: &Record) -> bool {
-        !record.machine.versions.contains_key(JAVA)
-    }
-
     #[test]
     fn the_results_contain_every_published_round() {
         let record = Record::read(&root().join(RESULTS)).unwrap();
@@ -120,25 +114,8 @@ mod tests {
             {
                 let expected = published::rounds(work.id).filter(|_| takes_part).unwrap_or(0);
                 let count = Rounds::of(&record, work.id).by(system).count();
-                let is_excused = count == 0 && predates_tuning(&record);
-                assert!(
-                    count == expected || is_excused,
-                    "{}: {count} of {expected} rounds of {system}",
-                    work.id
-                );
+                assert_eq!(count, expected, "{}: rounds of {system}", work.id);
             }
         }
-    }
-
-    #[test]
-    fn only_results_without_a_tuned_kafka_have_a_warning() {
-        const HEADING: &str = "## Limits of this run";
-        let record = Record::read(&root().join(RESULTS)).unwrap();
-        let page = std::fs::read_to_string(root().join(REFERENCE).join("performance.md")).unwrap();
-        assert_eq!(
-            page.contains(HEADING),
-            predates_tuning(&record),
-            "add or remove {HEADING:?} in performance.md"
-        );
     }
 }
