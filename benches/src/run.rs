@@ -8,6 +8,7 @@ use crate::system::{
 use crate::work::{BEDS, Bed, DRAVE, JIT_SHARE, Run, Scale, Work, published, warm_round};
 use crate::{Choice, Options};
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -129,12 +130,12 @@ impl Session {
             eprintln!("  {}", work.title);
             for round in 0..self.rounds(work) {
                 for nth in in_turn(kinds.len(), round) {
-                    let found = match work.run {
+                    let found = without_panic(|| match work.run {
                         Run::Shared(run) | Run::Client(_, run) => running(&systems[nth]).and_then(|system| {
                             warm_round(system, &self.scale, round, |number| run(system, &self.scale, number))
                         }),
                         Run::Alone(run) | Run::Confined(run) => run(&self.programs, &kinds[nth], &self.scale),
-                    };
+                    });
                     self.record.rounds.push(noted(work, &kinds[nth], round, found));
                 }
             }
@@ -187,6 +188,11 @@ impl Session {
 /// each takes a turn.
 fn in_turn(count: usize, round: usize) -> impl Iterator<Item = usize> {
     (0..count).map(move |nth| (round + nth) % count)
+}
+
+/// A panic fails its round, and not the hours of work that follow.
+fn without_panic(round: impl FnOnce() -> Result<Found>) -> Result<Found> {
+    catch_unwind(AssertUnwindSafe(round)).unwrap_or_else(|_| Err(anyhow!("the benchmark panicked")))
 }
 
 /// A system that did not start fails in all its work.
@@ -320,4 +326,15 @@ fn kafka_version(home: &Path) -> Option<String> {
 fn output(command: &mut Command) -> String {
     let output = command.output().map(|output| output.stdout).unwrap_or_default();
     String::from_utf8_lossy(&output).trim().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_fails_only_its_round() {
+        assert!(without_panic(|| panic!("a mistake in a workload")).is_err());
+        assert!(without_panic(|| Ok(Found::default())).is_ok());
+    }
 }

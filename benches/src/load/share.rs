@@ -126,13 +126,13 @@ impl ShareGroup {
     }
 
     /// Lets a team accept this many records, or as many as it can until `end`. Returns the time from `due` to the
-    /// acknowledgement of each record.
+    /// acknowledgement of each record. A record without a `due` time does not count.
     pub fn accept(
         &self,
         team: Team,
         records: i64,
         end: Instant,
-        due: impl Fn(i64) -> Instant + Sync,
+        due: impl Fn(i64) -> Option<Instant> + Sync,
     ) -> Result<Histogram<u64>> {
         let left = AtomicI64::new(records);
         let (left, due) = (&left, &due);
@@ -184,7 +184,7 @@ impl Member<'_> {
         team: Team,
         left: &AtomicI64,
         end: Instant,
-        due: impl Fn(i64) -> Instant,
+        due: impl Fn(i64) -> Option<Instant>,
     ) -> Result<Histogram<u64>> {
         let mut latencies = histogram();
         while left.load(Ordering::Relaxed) > 0 && Instant::now() < end {
@@ -198,8 +198,8 @@ impl Member<'_> {
             for batches in requests {
                 self.accept(&batches)?;
                 let now = Instant::now();
-                for offset in batches.into_iter().flatten() {
-                    latencies.saturating_record(now.saturating_duration_since(due(offset)).as_nanos() as u64);
+                for due in batches.into_iter().flatten().filter_map(&due) {
+                    latencies.saturating_record(now.saturating_duration_since(due).as_nanos() as u64);
                     left.fetch_sub(1, Ordering::Relaxed);
                 }
             }

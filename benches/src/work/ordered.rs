@@ -208,7 +208,7 @@ fn fill(leader: &str, topic: &str, records: usize, key_at: impl Fn(usize) -> u64
 fn drain(system: &System, scale: &Scale, group: &ShareGroup, team: Team, records: usize) -> Result<Found> {
     let begun = Instant::now();
     let end = begun + (scale.duration / 5).max(Duration::from_secs(1));
-    let (times, spent) = spent(&system.pids(), || group.accept(team, records as i64, end, |_| begun))?;
+    let (times, spent) = spent(&system.pids(), || group.accept(team, records as i64, end, |_| Some(begun)))?;
     let count = times.len() as f64;
     ensure!(count > 0.0, "no record was delivered");
     Ok(Found::default()

@@ -86,7 +86,7 @@ fn queue(system: &System, scale: &Scale, round: usize, load: Load, members: usiz
         let latencies = offered(scale.duration / 2)?;
         let records = fill(leader, &topic, scale)?;
         let begun = Instant::now();
-        let drain = || group.accept(team, records, begun + scale.duration / 2, |_| begun);
+        let drain = || group.accept(team, records, begun + scale.duration / 2, |_| Some(begun));
         let (accepted, spent) = spent(&system.pids(), drain)?;
         let count = accepted.len() as f64;
         ensure!(count > 0.0, "no record was delivered");
@@ -113,9 +113,9 @@ fn offered(
     let records = (duration.as_secs_f64() * rate) as i64;
     let first = topics::end(leader, topic)?;
     let begun = Instant::now() + Duration::from_millis(50);
-    let due = |offset: i64| begun + Duration::from_secs_f64((offset - first) as f64 / rate);
+    let due = |offset: i64| Some(begun + delay(offset, first, rate)?);
     std::thread::scope(|scope| {
-        let producer = scope.spawn(|| produce(leader, topic, (first..first + records).map(due)));
+        let producer = scope.spawn(|| produce(leader, topic, (first..first + records).filter_map(due)));
         let latencies = group.accept(team, records, begun + duration + TIMEOUT, due);
         producer.join().expect("a producer does not panic")?;
         let latencies = latencies?;
@@ -123,6 +123,12 @@ fn offered(
         ensure!(count == records as u64, "{count} of {records} records were accepted");
         Ok(latencies)
     })
+}
+
+/// The time between the records `first` and `offset`. `None` for a record of an earlier phase, which Kafka can still
+/// deliver.
+fn delay(offset: i64, first: i64, rate: f64) -> Option<Duration> {
+    Duration::try_from_secs_f64((offset - first) as f64 / rate).ok()
 }
 
 /// Sends a record at each of these times, or as soon as the one before is acknowledged.
@@ -144,4 +150,15 @@ fn fill(leader: &str, topic: &str, scale: &Scale) -> Result<i64> {
     let before = topics::end(leader, topic)?;
     closed::produce(leader, &Produce { topic, partition: 0, acks: 1, batch: &batch, requests, depth: 5 })?;
     Ok(topics::end(leader, topic)? - before)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_of_an_earlier_phase_has_no_due_time() {
+        let delays = [9, 10, 12].map(|offset| delay(offset, 10, 2.0));
+        assert_eq!(delays, [None, Some(Duration::ZERO), Some(Duration::from_secs(1))]);
+    }
 }
