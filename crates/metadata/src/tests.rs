@@ -59,14 +59,18 @@ impl Node {
         node
     }
 
-    /// Registers and unfences broker 1.
     async fn join(&self, incarnation: u128) -> BrokerEpoch {
+        self.join_as(BrokerId(1), incarnation).await
+    }
+
+    /// Registers and unfences a broker.
+    async fn join_as(&self, id: BrokerId, incarnation: u128) -> BrokerEpoch {
         let register = RegisterBroker {
-            id: BrokerId(1),
+            id,
             incarnation: Uuid::from_u128(incarnation),
             listeners: Vec::new(),
             rack: None,
-            directories: vec![Uuid::from_u128(7)],
+            directories: vec![Uuid::from_u128(6 + id.0 as u128)],
             features: features::supported(&BrokerConfig::default()),
             boot_id: "boot".into(),
             start: PreviousShutdown::Clean,
@@ -74,7 +78,7 @@ impl Node {
             copied_directories: vec![],
         };
         let epoch = self.metadata.submit(register).await.expect("a controller");
-        self.metadata.submit(UnfenceBroker { id: BrokerId(1), epoch }).await.expect("the newest epoch");
+        self.metadata.submit(UnfenceBroker { id, epoch }).await.expect("the newest epoch");
         epoch
     }
 
@@ -172,6 +176,42 @@ async fn concurrent_commands_share_entries() {
     let image = node.metadata.image();
     assert_eq!(image.topics.len(), 200);
     assert!(image.applied.index - before < 5, "{} entries", image.applied.index - before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_periodic_election_skips_a_broker_that_has_just_started() {
+    let pass = |seconds| tokio::time::sleep(Duration::from_secs(seconds));
+    let node = Node::lead(Arc::new(FaultDisk::new(1))).await;
+    tokio::spawn(super::rebalance_leaders(node.metadata.clone(), Duration::from_secs(300)));
+    let (old, new) = (BrokerId(1), BrokerId(2));
+    node.join_as(old, 1).await;
+    pass(270).await;
+    node.join_as(new, 2).await;
+
+    // Each broker leads the partition that prefers the other one.
+    let assignments = vec![(0, vec![old, new]), (1, vec![new, old])];
+    let reversed = |(partition, replicas): &(i32, Vec<BrokerId>)| Reassignment {
+        topic: "t".into(),
+        partition: *partition,
+        target: Some(replicas.iter().rev().copied().collect()),
+    };
+    let partitions = assignments.iter().map(reversed).collect();
+    let topic =
+        NewTopic { name: "t".into(), partitions: -1, replication_factor: -1, assignments, configs: vec![] };
+    let create = CreateTopics { topics: vec![topic], validate_only: false, requester: None };
+    node.metadata.submit(create).await.expect("a controller");
+    let reassign = AlterReassignments { partitions, allow_replication_factor_change: false };
+    node.metadata.submit(reassign).await.expect("a controller");
+    let leaders = || -> Vec<_> {
+        let image = node.metadata.image();
+        image.topics.by_name("t").expect("created").partitions().filter_map(|it| it.leader).collect()
+    };
+    assert_eq!(leaders(), [old, new]);
+
+    pass(60).await;
+    assert_eq!(leaders(), [old, old]);
+    pass(300).await;
+    assert_eq!(leaders(), [new, old]);
 }
 
 /// Its changes do not fit into an entry.

@@ -19,7 +19,8 @@ settings! {
         auto_join: bool = flag("controller.quorum.auto.join.enable").default("false"),
         /// Whether leadership automatically returns to the preferred replica once that replica is in sync.
         auto_leader_rebalance: bool = flag("auto.leader.rebalance.enable").default("true"),
-        /// How often the controller checks for partitions that need a preferred leader election.
+        /// How often the controller checks for partitions that need a preferred leader election. It skips brokers
+        /// that have started within the last minute, or within this interval if that is shorter.
         leader_imbalance_check_interval: Duration = long("leader.imbalance.check.interval.seconds")
             .default("300")
             .at_least(1),

@@ -12,7 +12,7 @@ use common::types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
 /// The number of leaders that one rebalancing command changes at once.
-const MAX_MOVED: usize = 1000;
+pub(crate) const MAX_MOVED: usize = 1000;
 
 /// Elects preferred leaders, or unclean leaders for partitions without one. Each partition has its own result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,6 +23,7 @@ pub struct ElectLeaders {
 }
 
 /// Moves leadership back to preferred leaders that are in sync again, in batches small enough not to disturb clients.
+/// Releases up to 0.6.0 submit it for their periodic elections.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RebalanceLeaders;
 

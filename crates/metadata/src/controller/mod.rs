@@ -67,6 +67,7 @@ pub use create_topics::{CreateTopics, CreatedTopic, NewTopic};
 pub use dead_letters::dead_letter_topic_fault;
 pub use delegation_tokens::{CreateDelegationToken, SetTokenExpiry};
 pub use delete_topics::{ConfirmDeletions, DeleteKeepingBackups, DeleteTopics, DeletedTopic, TopicRef};
+pub(crate) use elect_leaders::MAX_MOVED;
 pub use elect_leaders::{ElectLeaders, RebalanceLeaders};
 pub use failed_links::ReportFailedLinks;
 pub use failed_logs::{FailedLog, LogsFailed};
