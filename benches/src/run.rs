@@ -8,7 +8,7 @@ use crate::system::{
 use crate::work::{BEDS, Bed, DRAVE, JIT_SHARE, Run, Scale, Work, published, warm_round};
 use crate::{Choice, Options};
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use common::seam::catch_panic;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -192,7 +192,7 @@ fn in_turn(count: usize, round: usize) -> impl Iterator<Item = usize> {
 
 /// A panic fails its round, and not the hours of work that follow.
 fn without_panic(round: impl FnOnce() -> Result<Found>) -> Result<Found> {
-    catch_unwind(AssertUnwindSafe(round)).unwrap_or_else(|_| Err(anyhow!("the benchmark panicked")))
+    catch_panic(round).context("the benchmark panicked")?
 }
 
 /// A system that did not start fails in all its work.
