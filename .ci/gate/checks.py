@@ -70,7 +70,10 @@ INTERLEAVINGS = [
 HEAVY = [
     Check("packaging", "cargo-package", (), "cargo package --workspace --no-verify --allow-dirty"),
     Check(
-        "packaging", "helm", ("Docker", "Kubernetes", "S3 servers", "openssl"), f"python3 tests/helm/run.py {BINARY}"
+        "packaging",
+        "helm",
+        ("Docker", "Kubernetes", "S3 servers", "openssl", "previous release"),
+        f"python3 tests/helm/run.py {BINARY}",
     ),
     *(
         Check(

@@ -81,7 +81,7 @@ jobs:
           timeout 60 sh -c 'until docker info; do sleep 1; done' || { cat /var/log/dockerd.log; exit 1; }
 
       - name: Build the previous release
-        if: inputs.part == 'upgrade'
+        if: inputs.part == 'upgrade' || inputs.part == 'packaging'
         run: |
           binary=$(.ci/previous-release)
           echo "DRAVE_RELEASED=$binary" >>"$GITHUB_ENV"

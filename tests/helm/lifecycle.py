@@ -10,7 +10,7 @@ from release import Release
 
 def install(release: Release) -> None:
     run("kubectl", "label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
-    release.apply({}, "--wait")
+    release.apply({"minReadySeconds": 0}, "--wait")
     release.drave("ready --nodes 3 --wait 2m --bootstrap drave:9092")
     run("kubectl", "exec", "drave-0", "--", "drave", "topic", "create", "orders", "--partitions=6")
     for _ in range(6):

@@ -8,16 +8,17 @@ from pod_runner import PodRunner
 from processes import ROOT, CommandFailed, attempt, run, until
 
 CHART = ROOT / "packaging/helm/drave"
-# The commit of the chart from which an upgrade must work.
-RELEASED = "7fb1088"
 
 
 class Release:
     def __init__(self, runner: PodRunner) -> None:
         self.runner, self.api = runner, runner.api
+        self.reset()
+
+    def reset(self) -> None:
         self.records: list[str] = []
         self.values: dict[str, Any] = {
-            "image": {"repository": runner.name, "tag": "latest"},
+            "image": {"repository": self.runner.name, "tag": "latest"},
             # A busy machine must not fence brokers.
             "config": {"drave.balancer.interval.ms": 1000, "broker.session.timeout.ms": 4000},
         }
@@ -36,10 +37,15 @@ class Release:
         # On a busy machine, the default strategy of Helm 4.2.0 can give up long before its timeout.
         run("helm", "uninstall", "drave", "--cascade=foreground", "--wait=legacy")
 
-    def released_chart(self) -> Path:
-        archive, folder = self.api.folder / "released.tar", self.api.folder / "released"
+    def purge(self) -> None:
+        self.uninstall()
+        run("kubectl", "delete", "pvc", "--selector=app.kubernetes.io/instance=drave")
+        self.reset()
+
+    def chart_of(self, commit: str) -> Path:
+        archive, folder = self.api.folder / f"{commit}.tar", self.api.folder / commit
         folder.mkdir(exist_ok=True)
-        run("git", "-C", ROOT, "archive", f"--output={archive}", f"{RELEASED}:{CHART.relative_to(ROOT)}")
+        run("git", "-C", ROOT, "archive", f"--output={archive}", f"{commit}:{CHART.relative_to(ROOT)}")
         run("tar", "-C", folder, "-xf", archive)
         return folder
 

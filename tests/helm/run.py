@@ -2,6 +2,7 @@
 
 DRAVE_KUBERNETES names a directory with helm, kubectl, etcd, kube-apiserver and kube-controller-manager.
 DRAVE_S3_SERVERS names a directory with minio.
+DRAVE_RELEASED names the binary of the previous release, or a list with colons that ends with it.
 """
 
 import argparse
@@ -19,11 +20,14 @@ import manifests
 import pre_stop
 import rendering
 import security
+import upgrade
 import users
 from control_plane import ControlPlane
 from pod_runner import PodRunner
 from processes import ROOT, attempt, run
 from release import Release
+
+STEPS = [*rendering.STEPS, *upgrade.STEPS, *users.STEPS, *lifecycle.STEPS, *security.STEPS, *manifests.STEPS]
 
 
 def missing_tool() -> str | None:
@@ -59,7 +63,7 @@ def start(cleanup: ExitStack, binary: Path) -> PodRunner:
 
 def test(release: Release, begun: float) -> None:
     try:
-        for step in [*rendering.STEPS, *users.STEPS, *lifecycle.STEPS, *security.STEPS, *manifests.STEPS]:
+        for step in STEPS:
             print(f"{time.monotonic() - begun:5.0f} s  {step.__name__.replace('_', ' ')}", flush=True)
             step(release)
     except Exception:
@@ -86,8 +90,9 @@ def main() -> None:
     pre_stop.check()
     if missing := missing_tool():
         raise SystemExit(f"the test of the Helm chart needs {missing}")
-    if not arguments.serve and not os.environ.get("DRAVE_S3_SERVERS"):
-        raise SystemExit("the test of the Helm chart needs DRAVE_S3_SERVERS, a directory with minio")
+    for variable in ("DRAVE_S3_SERVERS", "DRAVE_RELEASED"):
+        if not arguments.serve and not os.environ.get(variable):
+            raise SystemExit(f"the test of the Helm chart needs {variable} (see --help)")
     prepare_environment()
     with ExitStack() as cleanup:
         runner = start(cleanup, arguments.binary)

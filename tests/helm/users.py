@@ -6,6 +6,8 @@ from typing import Any
 from processes import refused, run, until
 from release import Release
 
+# The commit of 0.5.0, whose chart does not record which users and ACLs it created.
+RELEASED = "7fb1088"
 ODD_NAME = "a/b 'c' $(POD_NAME) $$ [*] \\é "
 OLD = {"name": "old", "password": "old", "acls": [{"operations": ["read"], "topic": "orders"}]}
 KEPT_ACL = {"operations": ["read"], "topic": "orders"}
@@ -33,7 +35,7 @@ def await_access(release: Release, expected: set[str]) -> None:
 
 
 def scale_down_from_the_released_chart(release: Release) -> None:
-    release.apply({"replicas": 4, **auth(OLD)}, "--wait", chart=release.released_chart())
+    release.apply({"replicas": 4, **auth(OLD)}, "--wait", chart=release.chart_of(RELEASED))
     # That chart lacks this value.
     release.values["minReadySeconds"] = 0
     release.drave("topic create orders --partitions 4")
@@ -102,9 +104,7 @@ def hand_a_user_over(release: Release) -> None:
 
 
 def uninstall(release: Release) -> None:
-    release.uninstall()
-    run("kubectl", "delete", "pvc", "--selector=app.kubernetes.io/instance=drave")
-    del release.values["auth"]
+    release.purge()
 
 
 STEPS = [
