@@ -67,8 +67,12 @@ fn a_log_that_kafka_compacted_is_served_unchanged() {
     let mut kafka = start_kafka();
     write_compacted(&kafka.address());
     let checkpoint = kafka.data().join("cleaner-offset-checkpoint");
-    wait_until("the log is compacted", || {
-        std::fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains(COMPACTED))
+    // Kafka may need several passes, and the log must not change after it has been read.
+    let active = last_segment(&kafka.data().join(format!("{COMPACTED}-0")));
+    let base_offset: u64 = active.file_stem().unwrap().to_str().unwrap().parse().unwrap();
+    let cleaned = format!("{COMPACTED} 0 {base_offset}\n");
+    wait_until("the log is compacted up to its active segment", || {
+        std::fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains(&cleaned))
     });
     let values = contents(&kafka.address());
     kafka.stop();
