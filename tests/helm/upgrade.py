@@ -56,10 +56,21 @@ def upgrade_the_image(release: Release) -> None:
     assert_healthy(release, str(release.api.folder / "drave"))
 
 
-def roll_back_to_the_previous_release(release: Release) -> None:
+def roll_back_the_image(release: Release) -> None:
+    release.apply(image(release, "previous"))
+    assert_healthy(release, previous_binary())
+
+
+def roll_back_the_chart(release: Release) -> None:
     run("helm", "rollback", "drave", "1")
     assert_healthy(release, previous_binary())
     release.purge()
 
 
-STEPS = [install_the_previous_release, upgrade_only_the_chart, upgrade_the_image, roll_back_to_the_previous_release]
+STEPS = [
+    install_the_previous_release,
+    upgrade_only_the_chart,
+    upgrade_the_image,
+    roll_back_the_image,
+    roll_back_the_chart,
+]
