@@ -46,7 +46,7 @@ pub struct Cluster {
     /// Nodes with the broker role.
     brokers: Vec<i32>,
     controllers: Vec<Port>,
-    /// The ports of further listeners.
+    /// The ports of further listeners, and the former ports of controllers, which other nodes may still call.
     ports: Vec<Port>,
     /// Controller addresses of the initial nodes, for `controller.quorum.bootstrap.servers`.
     servers: String,
@@ -191,10 +191,9 @@ impl Cluster {
     pub fn move_controller(&mut self, id: i32) {
         let port = Port::reserve();
         let old = std::mem::replace(&mut self.controllers[id as usize - 1], port);
-        let old = format!(":{}", old.number());
         let new = self.controller(id);
-        let new = new.trim_start_matches("127.0.0.1");
-        self.node(id).replace(&old, new);
+        self.node(id).replace(&format!(":{}", old.number()), new.trim_start_matches("127.0.0.1"));
+        self.ports.push(old);
     }
 
     /// Writes the configuration of a node to a file, for tools that need it.

@@ -3,6 +3,7 @@
 use std::fs::{File, OpenOptions};
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Below the kernel's ephemeral ports, so that no outgoing connection takes a port between two starts.
 const FIRST: u16 = 20_000;
@@ -18,10 +19,12 @@ pub struct Port {
     _lock: Arc<File>,
 }
 
-/// Each process starts its search at a different number.
+/// Each process starts at a different number, and each search continues the previous one. A released port is thus the
+/// last to be reserved again: nodes of its test may still call it, such as the mirror of a cluster that is gone.
 fn numbers() -> impl Iterator<Item = u16> {
-    let start = std::process::id() as u16 % COUNT;
-    (0..COUNT).map(move |step| FIRST + (start + step) % COUNT)
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    let next = |_| (std::process::id() + TRIED.fetch_add(1, Ordering::Relaxed)) % u32::from(COUNT);
+    (0..COUNT).map(next).map(|offset| FIRST + offset as u16)
 }
 
 impl Port {

@@ -2,8 +2,10 @@
 
 use crate::fixtures::user::User;
 use crate::support::cluster::{BOTH, BROKER, Cluster};
+use crate::support::port::Port;
 use crate::support::process::{run, wait_until};
 use crate::support::quorum::until;
+use std::io::Read;
 use std::net::TcpListener;
 use std::process::Command;
 
@@ -11,6 +13,24 @@ const MARKER: &str = "drave-metadata/moved-copy";
 
 fn copy(from: &mut Cluster, to: &mut Cluster, id: i32) {
     run(Command::new("cp").arg("-a").args([from.node(id).data(), to.node(id).data()]), b"").ok();
+}
+
+/// Shows the request of a caller, which names the node and the cluster that it is meant for.
+fn assert_never_called(original: &TcpListener) {
+    original.set_nonblocking(true).unwrap();
+    let Ok((mut caller, _)) = original.accept() else { return };
+    caller.set_nonblocking(true).unwrap();
+    let mut request = vec![];
+    // Fails after the bytes that have arrived, if the connection is still open.
+    let _ = caller.read_to_end(&mut request);
+    panic!("the clone has called {original:?}: {}", request.escape_ascii());
+}
+
+/// Otherwise the nodes of another test could be taken for the clone.
+#[test]
+fn a_released_port_is_not_the_next_to_be_reserved() {
+    let released = Port::reserve().number();
+    assert_ne!(Port::reserve().number(), released);
 }
 
 /// The broker has no copy, so its address stays in the clone's log.
@@ -33,10 +53,7 @@ fn a_clone_forms_its_own_cluster_and_never_calls_the_original() {
         User::of(&clone.bootstrap()).await_success(&format!("topic create {topic} -r 3"));
         (1..=3).for_each(|id| clone.node(id).kill9());
     }
-    for listener in listeners {
-        listener.set_nonblocking(true).unwrap();
-        assert!(listener.accept().is_err(), "the clone has called {listener:?}");
-    }
+    listeners.iter().for_each(assert_never_called);
 }
 
 /// Voter 3 has no copy, so the broker receives its address with the clone's log.
@@ -59,8 +76,7 @@ fn a_new_broker_of_a_clone_never_calls_the_original() {
     [1, 2, 4].into_iter().for_each(|id| clone.node(id).begin());
     clone.node(4).await_ready();
     User::of(&clone.node(4).address()).await_success("topic create orders -r 3");
-    listener.set_nonblocking(true).unwrap();
-    assert!(listener.accept().is_err(), "the clone has called the original");
+    assert_never_called(&listener);
 }
 
 /// Node 3 has only node 1 in its configuration.
