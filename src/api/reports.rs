@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::seam;
 use host::private_call::{Encoded, Payload};
 use metadata::change::Operation;
+use transport::sasl::DelegationTokenKey;
 use transport::wire::tagged;
 
 pub struct NodeIdRequest;
@@ -44,13 +45,22 @@ pub(super) async fn report(cx: &Context<Node>, ReportName(name): ReportName) -> 
         tagged::PROBLEMS => Some(problems::report(cx)),
         tagged::CONTROLLER_PROBLEMS => Some(problems::controller_report(cx).await),
         tagged::DAMAGE => Some(problems::damage_report(cx)),
-        // A user who may alter the cluster can grant itself any other permission.
-        tagged::LOG if !cx.may(&cx.node.metadata.image(), Operation::Alter, Resource::Cluster) => {
-            process_report(cx, FILTERED_LOG.to_owned()).await
-        }
+        // With a fingerprint, a client could test guesses of the key.
+        tagged::TOKEN_KEY => cx.node.token_key.as_ref().filter(|_| is_admin(cx)).map(|key| fingerprint(key)),
+        tagged::LOG if !is_admin(cx) => process_report(cx, FILTERED_LOG.to_owned()).await,
         _ => process_report(cx, name).await,
     };
     text.map(|text| Encoded(text.into())).ok_or(CallError::Unknown)
+}
+
+/// A user who may alter the cluster can grant itself any other permission.
+fn is_admin(cx: &Context<Node>) -> bool {
+    cx.may(&cx.node.metadata.image(), Operation::Alter, Resource::Cluster)
+}
+
+/// Nodes of all releases must compute the same one. No token id contains a space, so it reveals no password.
+fn fingerprint(key: &DelegationTokenKey) -> String {
+    hex::encode(&key.hmac("drave key fingerprint")[..4])
 }
 
 async fn process_report(cx: &Context<Node>, name: String) -> Option<String> {

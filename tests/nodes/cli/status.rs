@@ -38,6 +38,17 @@ fn the_problems_of_a_dedicated_controller_are_listed() {
 }
 
 #[test]
+fn different_token_keys_are_a_problem_until_they_are_the_same() {
+    const KEY: &str = "delegation.token.secret.key";
+    let mut cluster = Cluster::steady(2, &[(KEY, "key-{id}")]);
+    let user = User::of(&cluster.bootstrap());
+    user.await_text("status", &format!("{KEY} has one value on node 1, and another on node 2"));
+    cluster.node(2).set(KEY, "key-1");
+    cluster.node(2).restart();
+    user.wait_for("status");
+}
+
+#[test]
 fn an_address_in_another_cluster_is_a_problem() {
     let other = Broker::start(&[]);
     let broker = Broker::start(&[("advertised.listeners", &format!("PLAINTEXT://{}", other.address()))]);

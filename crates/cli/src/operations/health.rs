@@ -44,6 +44,8 @@ struct NodeReport {
     problems: Vec<StatusRow>,
     clock_ahead_ms: Option<i64>,
     tiers: Option<String>,
+    /// See [`tagged::TOKEN_KEY`].
+    token_key: Option<String>,
 }
 
 /// The problems for people, without repetitions.
@@ -56,7 +58,7 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
     let mut problems = duplicate_addresses(cluster);
     let (missing, mut effects) = missing_nodes_and_replicas(cluster).await?;
     problems.extend(missing);
-    let (mut clocks, mut tiers, mut absent) = (vec![], vec![], vec![]);
+    let (mut clocks, mut token_keys, mut tiers, mut absent) = (vec![], vec![], vec![], vec![]);
     for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
         let report = check_node(cluster, node).await?;
         if !report.is_absent {
@@ -67,6 +69,7 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
         }
         tiers.extend(report.tiers);
         clocks.extend(report.clock_ahead_ms.map(|ahead_ms| (ahead_ms, node)));
+        token_keys.extend(report.token_key.map(|fingerprint| (fingerprint, node)));
     }
     problems.extend(effects);
     problems.extend(controller_problems(cluster, clocks.last().map(|(_, node)| *node)).await);
@@ -74,6 +77,7 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
         row.is_repetition = absent.iter().any(|node| repeats_absence(row, *node));
     }
     problems.extend(different_clocks(&clocks));
+    problems.extend(different_token_keys(&token_keys));
     // The requests above have connected to all of them.
     let now = Clock::wall();
     for (node, end) in cluster.certificate_ends() {
@@ -164,6 +168,7 @@ async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, 
         problems,
         clock_ahead_ms: cluster.clock_ahead(node).await?,
         tiers: tier_summary(node, &dirs),
+        token_key: report_if_any(cluster, node, tagged::TOKEN_KEY).await?,
     })
 }
 
@@ -453,6 +458,27 @@ fn different_clocks(clocks: &[(i64, i32)]) -> Option<StatusRow> {
         problem: format!("clock skew: node {fast} is {} ahead of node {slow}", duration_text(apart)),
         consequence: "timestamps are inaccurate, and records are deleted too early or too late".into(),
         remedy: "synchronise the clocks, for example with chrony".into(),
+        ..StatusRow::default()
+    })
+}
+
+/// `fingerprints` lacks the nodes without a key, because a rolling restart adds the key to one node at a time.
+fn different_token_keys(fingerprints: &[(String, i32)]) -> Option<StatusRow> {
+    let nodes_with = |wanted: &String| {
+        let same = fingerprints.iter().filter(|(fingerprint, _)| fingerprint == wanted);
+        Vec::from_iter(same.map(|(_, node)| node.to_string()))
+    };
+    let groups: BTreeSet<_> =
+        fingerprints.iter().map(|(fingerprint, _)| nodes_with(fingerprint)).into_btree();
+    let named =
+        |nodes: &Vec<String>| format!("node{} {}", if nodes.len() == 1 { "" } else { "s" }, nodes.join(", "));
+    (groups.len() > 1).then(|| StatusRow {
+        problem: format!(
+            "delegation.token.secret.key has one value on {}",
+            Vec::from_iter(groups.iter().map(named)).join(", and another on ")
+        ),
+        consequence: "some nodes refuse the SQS secrets and delegation tokens that others have issued".into(),
+        remedy: "set the same key on all nodes, and restart the changed nodes one at a time".into(),
         ..StatusRow::default()
     })
 }

@@ -106,3 +106,15 @@ fn only_administrators_get_the_log_lines_about_other_users() {
     assert_eq!(shows_actions("+cluster:alter"), [true; 3]);
     assert_eq!(shows_actions("+cluster:describe"), [false, false, true]);
 }
+
+#[test]
+fn only_administrators_get_the_fingerprint_of_the_token_key() {
+    let (broker, _ports) = start_broker();
+    let log_in = |user| Wire::log_in(&broker.address(), user, user);
+    grant(&mut log_in(ADMIN));
+    let fingerprint =
+        |user| log_in(user).call(0, &request(REPORT, TOKEN_KEY.into())).unknown_tagged_fields.remove(&REPORT);
+    // The first four bytes of HMAC-SHA512 with the key `secret`. `drave status` compares them across releases.
+    assert_eq!(fingerprint("+cluster:alter"), Some("289b4f79".into()));
+    assert_eq!(fingerprint("+cluster:describe"), None);
+}

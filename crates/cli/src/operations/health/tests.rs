@@ -152,6 +152,17 @@ fn clocks_may_differ_by_a_second() {
 }
 
 #[test]
+fn nodes_with_different_token_keys_are_listed_by_their_key() {
+    let problem = |keys: &str| {
+        let fingerprints = Vec::from_iter(keys.chars().map(String::from).zip(1..));
+        different_token_keys(&fingerprints).map(|row| row.problem)
+    };
+    assert_eq!(["", "a", "aaa"].map(problem), [None, None, None]);
+    let expected = "delegation.token.secret.key has one value on nodes 1, 3, and another on node 2";
+    assert_eq!(problem("bab").as_deref(), Some(expected));
+}
+
+#[test]
 fn a_certificate_is_a_problem_a_month_before_its_end() {
     let now = Wall::from_unix_ms(1_700_000_000_000);
     let day = Duration::from_secs(24 * 3600);
