@@ -46,7 +46,9 @@ pub(super) async fn report(cx: &Context<Node>, ReportName(name): ReportName) -> 
         tagged::CONTROLLER_PROBLEMS => Some(problems::controller_report(cx).await),
         tagged::DAMAGE => Some(problems::damage_report(cx)),
         // With a fingerprint, a client could test guesses of the key.
-        tagged::TOKEN_KEY => cx.node.token_key.as_ref().filter(|_| is_admin(cx)).map(|key| fingerprint(key)),
+        tagged::TOKEN_KEY => {
+            is_admin(cx).then(|| cx.node.token_key.as_deref().map(fingerprint).unwrap_or_default())
+        }
         tagged::LOG if !is_admin(cx) => process_report(cx, FILTERED_LOG.to_owned()).await,
         _ => process_report(cx, name).await,
     };

@@ -4,7 +4,7 @@
 use crate::fixtures::share::{Member, REJECT, begin_at_start, produce};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::cluster::{BROKER, CONTROLLER, Cluster};
+use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster};
 use crate::support::process::wait_until;
 use crate::support::wire::{Wire, batch_of};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,14 +38,23 @@ fn the_problems_of_a_dedicated_controller_are_listed() {
 }
 
 #[test]
-fn different_token_keys_are_a_problem_until_they_are_the_same() {
+fn a_missing_or_different_token_key_is_a_warning() {
     const KEY: &str = "delegation.token.secret.key";
-    let mut cluster = Cluster::steady(2, &[(KEY, "key-{id}")]);
+    let mut cluster = Cluster::prepared(&[BOTH, BROKER], &[]);
+    cluster.node(1).set(KEY, "first");
+    cluster.begin();
     let user = User::of(&cluster.bootstrap());
-    user.await_text("status", &format!("{KEY} has one value on node 1, and another on node 2"));
-    cluster.node(2).set(KEY, "key-1");
-    cluster.node(2).restart();
-    user.wait_for("status");
+    let mut status = user.wait_for("status");
+    for (found, next_key) in [("none", "second"), ("another", "first")] {
+        assert!(
+            status.contains(&format!("{KEY} has one value on node 1, and {found} on node 2")),
+            "{status}"
+        );
+        cluster.node(2).set(KEY, next_key);
+        cluster.node(2).restart();
+        status = user.wait_for("status");
+    }
+    assert!(!status.contains(KEY), "{status}");
 }
 
 #[test]

@@ -15,7 +15,9 @@ use client::{
     DescribedLogDir, DescribedQuorum, Destination, QuorumMember,
 };
 use common::btree::IntoBTree;
-use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, ProblemSubject};
+use common::problems::{
+    self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, ProblemSubject, Severity,
+};
 use common::seam::Clock;
 use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode, Wall, counted};
@@ -462,23 +464,29 @@ fn different_clocks(clocks: &[(i64, i32)]) -> Option<StatusRow> {
     })
 }
 
-/// `fingerprints` lacks the nodes without a key, because a rolling restart adds the key to one node at a time.
+/// Only a warning: the keys also differ during the rolling restart that adds or changes them, which must continue.
 fn different_token_keys(fingerprints: &[(String, i32)]) -> Option<StatusRow> {
-    let nodes_with = |wanted: &String| {
+    let nodes_with = |wanted: &str| {
         let same = fingerprints.iter().filter(|(fingerprint, _)| fingerprint == wanted);
         Vec::from_iter(same.map(|(_, node)| node.to_string()))
     };
-    let groups: BTreeSet<_> =
-        fingerprints.iter().map(|(fingerprint, _)| nodes_with(fingerprint)).into_btree();
-    let named =
-        |nodes: &Vec<String>| format!("node{} {}", if nodes.len() == 1 { "" } else { "s" }, nodes.join(", "));
-    (groups.len() > 1).then(|| StatusRow {
-        problem: format!(
-            "delegation.token.secret.key has one value on {}",
-            Vec::from_iter(groups.iter().map(named)).join(", and another on ")
-        ),
+    let groups: BTreeSet<_> = fingerprints.iter().map(|(it, _)| (it.is_empty(), nodes_with(it))).into_btree();
+    let values = Vec::from_iter(groups.iter().enumerate().map(|(nth, (has_no_key, nodes))| {
+        let value = match (has_no_key, nth) {
+            (true, _) => "none",
+            (false, 0) => "one value",
+            (false, _) => "another",
+        };
+        format!("{value} on node{} {}", if nodes.len() == 1 { "" } else { "s" }, nodes.join(", "))
+    }));
+    (values.len() > 1).then(|| StatusRow {
+        severity: Severity::Warning,
+        problem: format!("delegation.token.secret.key has {}", values.join(", and ")),
         consequence: "some nodes refuse the SQS secrets and delegation tokens that others have issued".into(),
-        remedy: "set the same key on all nodes, and restart the changed nodes one at a time".into(),
+        remedy:
+            "set the same key on all nodes, and restart the changed nodes one at a time; then replace the \
+                 tokens and SQS secrets (`drave user sqs-secret`) that were derived from another key"
+                .into(),
         ..StatusRow::default()
     })
 }

@@ -71,8 +71,8 @@ pub const MAX_PROBLEMS: usize = 100;
 pub const CONTROLLER_PROBLEMS: &str = "controller problems";
 /// A report of all replicas with damaged records that the client may see, since 0.5.0: `[["orders",3]]`.
 pub const DAMAGE: &str = "damage";
-/// A report of a fingerprint of `delegation.token.secret.key`, since 0.7.0. It is absent if the node has no key, or if
-/// the client lacks Alter on the cluster.
+/// A report of a fingerprint of `delegation.token.secret.key`, since 0.7.0. It is empty if the node has no key, and
+/// absent if the client lacks Alter on the cluster.
 pub const TOKEN_KEY: &str = "token key";
 /// The request is empty, and the response has the id of the responding node.
 pub const NODE_ID: i32 = 10_002;

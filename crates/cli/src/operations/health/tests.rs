@@ -154,12 +154,14 @@ fn clocks_may_differ_by_a_second() {
 #[test]
 fn nodes_with_different_token_keys_are_listed_by_their_key() {
     let problem = |keys: &str| {
-        let fingerprints = Vec::from_iter(keys.chars().map(String::from).zip(1..));
+        let fingerprints = Vec::from_iter(keys.chars().map(|key| key.to_string().replace('-', "")).zip(1..));
         different_token_keys(&fingerprints).map(|row| row.problem)
     };
-    assert_eq!(["", "a", "aaa"].map(problem), [None, None, None]);
+    assert_eq!(["", "--", "aaa"].map(problem), [None, None, None]);
     let expected = "delegation.token.secret.key has one value on nodes 1, 3, and another on node 2";
     assert_eq!(problem("bab").as_deref(), Some(expected));
+    let expected = "delegation.token.secret.key has one value on node 2, and none on node 1";
+    assert_eq!(problem("-a").as_deref(), Some(expected));
 }
 
 #[test]
