@@ -19,8 +19,8 @@ pub struct Port {
     _lock: Arc<File>,
 }
 
-/// Each process starts at a different number, and each search continues the previous one. A released port is thus the
-/// last to be reserved again: nodes of its test may still call it, such as the mirror of a cluster that is gone.
+/// Each process starts at a different number. Each search continues the previous one, so that the next test of this
+/// process does not get a port that was just released: nodes of the earlier test may still call it.
 fn numbers() -> impl Iterator<Item = u16> {
     static TRIED: AtomicU32 = AtomicU32::new(0);
     let next = |_| (std::process::id() + TRIED.fetch_add(1, Ordering::Relaxed)) % u32::from(COUNT);
