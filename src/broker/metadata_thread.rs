@@ -2,6 +2,7 @@
 
 use super::error::MetadataRuntimeError;
 use super::metadata_setup::MetadataSetup;
+use super::restore_guard::CopyMarker;
 use crate::api::{self, ControllerContext, Node};
 use crate::services::access::node_security::NodeSecurity;
 use common::seam;
@@ -54,6 +55,7 @@ pub async fn run(
     stopped: oneshot::Receiver<()>,
 ) {
     let bootstrap = setup.bootstrap.clone();
+    let copy_marker = setup.copy_marker.clone();
     let auto_join = setup.auto_join;
     let server = Server::within(setup.server.clone(), setup.descriptors.clone());
     let handles = match start(setup, &server).await {
@@ -66,7 +68,7 @@ pub async fn run(
         let PeerService { me, quorum, admin, .. } = handles.service.clone();
         seam::spawn(keep_vote(me.address, quorum, admin));
     }
-    seam::spawn(stay_in_cluster(bootstrap, handles.clone(), bootstrap_failed));
+    seam::spawn(stay_in_cluster(bootstrap, copy_marker, handles.clone(), bootstrap_failed));
     tokio::select! {
         _ = stopped => {}
         _ = failure(&handles.metadata) => {}
@@ -100,11 +102,10 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     let config = Arc::new(controller.policy.config.clone());
     let client = QuorumClient::new(settings.node_id, dialers);
     let restrict = || RestoredCopy::restrict(bootstrap.clone(), client.clone());
-    let copy = (settings.is_restored || copy_marker.exists()).then(restrict);
+    let copy = (settings.is_restored || copy_marker.may_have_moved()).then(restrict);
     let (events, queue) = mpsc::channel(EVENT_QUEUE);
     let transport = QuorumTransport::new(client.clone(), late.clone(), events.clone());
     let quorum = Quorum::start(settings, disk, Box::new(machine), transport.clone()).await?;
-    let copy = copy.or_else(|| (!bootstrap.me.address.is_controller && quorum.is_empty()).then(restrict));
     copy.map(|copy| copy_marker.keep_during(copy, quorum.clone())).transpose()?;
     let metadata = Metadata::start(quorum.clone(), images, controller, Arc::new(client.clone()));
     let admin = QuorumAdmin::new(quorum.clone(), client.with_own_connections(), clock, features);
@@ -203,16 +204,31 @@ fn serve(server: &Server, listener: BoundListener, service: &PeerService, contex
 
 async fn stay_in_cluster(
     bootstrap: Bootstrap,
+    copy_marker: CopyMarker,
     handles: MetadataHandles,
     bootstrap_failed: oneshot::Sender<MetadataRuntimeError>,
 ) {
     let MetadataHandles { metadata, quorum, client, .. } = handles;
-    if let Err(error) = bootstrap.run(&quorum, &client).await {
+    if let Err(error) = obtain_log(&bootstrap, copy_marker, &quorum, &client).await {
         // Fails only while the process ends.
-        return drop(bootstrap_failed.send(error.into()));
+        return drop(bootstrap_failed.send(error));
     }
     let Bootstrap { me, controllers, .. } = bootstrap;
     MembershipTask::new(me, controllers, quorum, metadata, client).run().await;
+}
+
+/// The cluster that this node joins may consist of restored copies, so the node is restricted like one.
+async fn obtain_log(
+    bootstrap: &Bootstrap,
+    copy_marker: CopyMarker,
+    quorum: &Quorum,
+    client: &QuorumClient,
+) -> Result<(), MetadataRuntimeError> {
+    if bootstrap.run_until_unrestricted_join(quorum, client).await? {
+        copy_marker.keep_during(RestoredCopy::restrict(bootstrap.clone(), client.clone()), quorum.clone())?;
+        bootstrap.run(quorum, client).await?;
+    }
+    Ok(())
 }
 
 /// Returns once this node receives no more metadata, with the reason.

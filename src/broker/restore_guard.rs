@@ -1,7 +1,7 @@
 //! Detects that the metadata log is a copy, as after a restore from a backup.
 //!
 //! The guard file has the identity of the directory's lock file, which a copy does not preserve. `drave node mark`
-//! deletes the guard file to let a restored controller lead without the missing voters.
+//! renames the guard file to let a restored controller lead without the missing voters.
 //!
 //! A copy at another address than its original also gets a marker file, until its log has no more addresses of the
 //! original's nodes. That can take longer than the guard lasts.
@@ -12,7 +12,7 @@ use raft::Quorum;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use storage::dirs::{LOCK, RESTORE_GUARD, read_text};
+use storage::dirs::{LIFTED_GUARD, LOCK, RESTORE_GUARD, read_text};
 use storage::disk::{Disk, replace_file};
 
 const MOVED_COPY: &str = "moved-copy";
@@ -66,11 +66,14 @@ impl RestoreGuard {
 }
 
 /// The marker file of a copy that has moved.
+#[derive(Clone)]
 pub struct CopyMarker {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     /// The content of the file: the index of the last log entry of the original.
     copied_through: Option<u64>,
+    /// The renamed guard file, if there is one. The copy may not have started since its move.
+    lifted_guard: Option<PathBuf>,
 }
 
 impl CopyMarker {
@@ -79,20 +82,31 @@ impl CopyMarker {
         let path = dir.join(MOVED_COPY);
         // If the index is unreadable, every entry may be one of the original.
         let parse = |text: String| text.trim().parse().unwrap_or(i64::MAX as u64);
-        Ok(CopyMarker { copied_through: read_text(&*disk, &path)?.map(parse), disk, path })
+        let lifted_guard = dir.join(LIFTED_GUARD);
+        let lifted_guard = read_text(&*disk, &lifted_guard)?.map(|_| lifted_guard);
+        Ok(CopyMarker { copied_through: read_text(&*disk, &path)?.map(parse), disk, path, lifted_guard })
     }
 
-    pub fn exists(&self) -> bool {
-        self.copied_through.is_some()
+    pub fn may_have_moved(&self) -> bool {
+        self.copied_through.is_some() || self.lifted_guard.is_some()
     }
 
-    /// Keeps the marker for as long as `copy` restricts this node's calls. Must precede the node's first response.
+    /// Keeps the marker for as long as `copy` restricts this node's calls. Must precede the node's first response
+    /// from a metadata log.
     pub fn keep_during(self, copy: RestoredCopy, quorum: Quorum) -> io::Result<()> {
-        let CopyMarker { disk, path, mut copied_through } = self;
+        let CopyMarker { disk, path, mut copied_through, lifted_guard } = self;
         if copy.has_moved(&quorum) {
             let index = quorum.last_index().unwrap_or(0);
             replace_file(&*disk, &path, format!("{index}\n").as_bytes())?;
             copied_through = Some(index);
+        }
+        if let Some(lifted_guard) = lifted_guard {
+            disk.remove(&lifted_guard)?;
+            if copied_through.is_none() {
+                // The lost controller may be the only configured one, so that no other address would be confirmed.
+                copy.end_restriction();
+                return Ok(());
+            }
         }
         seam::spawn(async move {
             if copy.run(quorum, copied_through).await

@@ -25,6 +25,8 @@ pub use name::{DirKind, PartitionName};
 pub const LOCK: &str = ".lock";
 /// The file by which a controller recognises a copy of its metadata log.
 pub const RESTORE_GUARD: &str = "restore.guard";
+/// The name that `drave node mark controller-lost` gives that file. The next start deletes it.
+pub const LIFTED_GUARD: &str = "restore.guard.lifted";
 
 /// The log directories cannot be used.
 #[derive(Debug, Error)]

@@ -11,7 +11,8 @@
 //! The restriction ends once the node has caught up and all addresses of its membership are confirmed. It also ends
 //! once a leader contacts the node at its original's address, because the copy has then replaced the original.
 //!
-//! A broker without a metadata log has the same restriction: the log that it receives may be that of a copy.
+//! A node that joins without a metadata log has the same restriction: the log that it receives may be that of a copy.
+//! An unrestricted controller would also confirm the original's addresses to all copies.
 
 use super::DESCRIBE_NODE;
 use super::bootstrap::Bootstrap;
@@ -52,6 +53,10 @@ impl ConfirmedAddresses {
     /// An address without a node id is that of a configured bootstrap server.
     pub fn permits(&self, member: &MemberAddress) -> bool {
         member.node == BrokerId::NONE || member.endpoints().any(|at| self.contains(at))
+    }
+
+    pub fn is_restricted(&self) -> bool {
+        self.0.lock().is_some()
     }
 
     fn contains(&self, at: &HostPort) -> bool {
@@ -110,6 +115,10 @@ impl RestoredCopy {
         !stored.is_some_and(|stored| stored.endpoints().any(|at| *at == me.address.at))
     }
 
+    pub fn end_restriction(&self) {
+        *self.client.confirmed.0.lock() = None;
+    }
+
     /// Has addresses confirmed until the restriction ends. Returns `false` if the quorum stops first. `copied_through`
     /// is the last index of the original's log, or `None` if this node has not moved.
     pub async fn run(self, quorum: Quorum, copied_through: Option<u64>) -> bool {
@@ -125,27 +134,39 @@ impl RestoredCopy {
             let is_complete =
                 has_caught_up && addresses(&status).all(|address| confirmed.is_confirmed(address));
             if is_complete || is_contacted && copied_through.is_none() {
-                *confirmed.0.lock() = None;
+                self.end_restriction();
                 return true;
             }
-            let endpoints = resolve_endpoints(&self.bootstrap.controllers).await;
-            let answers = join_all(endpoints.iter().map(|endpoint| self.ask(endpoint, &status))).await;
-            answers.iter().flatten().flatten().for_each(|address| confirmed.confirm(address));
+            confirm_addresses(&self.bootstrap, &self.client, &status).await;
             sleep(ROUND_INTERVAL).await;
         }
     }
+}
 
-    /// The addresses that a configured controller confirms.
-    async fn ask(&self, endpoint: &ControllerEndpoint, status: &QuorumStatus) -> Option<Vec<String>> {
-        let Bootstrap { me, cluster_id, .. } = &self.bootstrap;
-        let request = encode(&(me.describe_request(cluster_id.clone()), DescribeExtension::Addresses));
-        let response = self.client.call(&endpoint.address(), DESCRIBE_NODE, request, REQUEST_TIMEOUT).await;
-        let (controller, confirmed) = decode_description(&response.ok()?)?;
-        // Releases up to 0.6.0 call all stored addresses.
-        let all = || controller.voters.iter().map(|(_, at)| at).chain(addresses(status)).cloned().collect();
-        let is_same = cluster_id.is_none() || controller.cluster_id == *cluster_id;
-        (controller.has_log && is_same).then(|| confirmed.unwrap_or_else(all))
+/// Asks each configured controller once which addresses it confirms, if this node is restricted.
+pub(super) async fn confirm_addresses(bootstrap: &Bootstrap, client: &QuorumClient, status: &QuorumStatus) {
+    if client.confirmed.is_restricted() {
+        let endpoints = resolve_endpoints(&bootstrap.controllers).await;
+        let answers = join_all(endpoints.iter().map(|at| ask(bootstrap, client, at, status))).await;
+        answers.iter().flatten().flatten().for_each(|address| client.confirmed.confirm(address));
     }
+}
+
+/// The addresses that a configured controller confirms.
+async fn ask(
+    bootstrap: &Bootstrap,
+    client: &QuorumClient,
+    endpoint: &ControllerEndpoint,
+    status: &QuorumStatus,
+) -> Option<Vec<String>> {
+    let Bootstrap { me, cluster_id, .. } = bootstrap;
+    let request = encode(&(me.describe_request(cluster_id.clone()), DescribeExtension::Addresses));
+    let response = client.call(&endpoint.address(), DESCRIBE_NODE, request, REQUEST_TIMEOUT).await;
+    let (controller, confirmed) = decode_description(&response.ok()?)?;
+    // Releases up to 0.6.0 call all stored addresses.
+    let all = || controller.voters.iter().map(|(_, at)| at).chain(addresses(status)).cloned().collect();
+    let is_same = cluster_id.is_none() || controller.cluster_id == *cluster_id;
+    (controller.has_log && is_same).then(|| confirmed.unwrap_or_else(all))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Restored copies of a cluster's directories run at other addresses.
 
+use crate::fixtures::http::get;
 use crate::fixtures::user::User;
 use crate::support::cluster::{BOTH, BROKER, Cluster};
 use crate::support::port::Port;
@@ -13,6 +14,10 @@ const MARKER: &str = "drave-metadata/moved-copy";
 
 fn copy(from: &mut Cluster, to: &mut Cluster, id: i32) {
     run(Command::new("cp").arg("-a").args([from.node(id).data(), to.node(id).data()]), b"").ok();
+}
+
+fn mark(cluster: &mut Cluster, id: i32, event: &str) {
+    User::of("").drave(&format!("node mark {event} {}", cluster.node(id).data().display())).ok();
 }
 
 /// Shows the request of a caller, which names the node and the cluster that it is meant for.
@@ -56,27 +61,37 @@ fn a_clone_forms_its_own_cluster_and_never_calls_the_original() {
     listeners.iter().for_each(assert_never_called);
 }
 
-/// Voter 3 has no copy, so the broker receives its address with the clone's log.
-#[test]
-fn a_new_broker_of_a_clone_never_calls_the_original() {
+/// Voter 3 has no copy, so the empty node receives its address with the clone's log.
+fn check_empty_node(id: i32) {
     let roles = [BOTH, BOTH, BOTH, BROKER];
     let mut original = Cluster::of(&roles[..3], &[]);
     (1..=3).for_each(|id| original.node(id).kill9());
-    let listener = TcpListener::bind(original.controller(3)).unwrap();
+    let listeners = [1, 2, 3].map(|id| TcpListener::bind(original.controller(id)).unwrap());
 
     let mut clone = Cluster::prepared(&roles, &[]);
-    for id in [1, 2] {
-        copy(&mut original, &mut clone, id);
-        let data = clone.node(id).data();
-        clone.node(id).begin();
-        wait_until("the copy has noticed its move", || data.join(MARKER).exists());
-        clone.node(id).kill9();
-        User::of("").drave(&format!("node mark controller-lost {}", data.display())).ok();
+    [1, 2].into_iter().for_each(|id| copy(&mut original, &mut clone, id));
+    // Only one of the copies has started before it is marked.
+    clone.node(1).begin();
+    wait_until("the copy has noticed its move", || clone.node(1).data().join(MARKER).exists());
+    clone.node(1).kill9();
+    [1, 2].into_iter().for_each(|id| mark(&mut clone, id, "controller-lost"));
+    [1, 2, id].into_iter().for_each(|id| clone.node(id).begin());
+    clone.node(id).await_ready();
+    for topic in ["first-start", "second-start"] {
+        User::of(&clone.node(id).address()).await_success(&format!("topic create {topic} -r 3"));
+        clone.node(id).restart();
     }
-    [1, 2, 4].into_iter().for_each(|id| clone.node(id).begin());
-    clone.node(4).await_ready();
-    User::of(&clone.node(4).address()).await_success("topic create orders -r 3");
-    assert_never_called(&listener);
+    listeners.iter().for_each(assert_never_called);
+}
+
+#[test]
+fn a_new_broker_of_a_clone_never_calls_the_original() {
+    check_empty_node(4);
+}
+
+#[test]
+fn the_replacement_of_a_lost_controller_of_a_clone_never_calls_the_original() {
+    check_empty_node(3);
 }
 
 /// Node 3 has only node 1 in its configuration.
@@ -87,10 +102,30 @@ fn a_copy_at_a_new_address_finds_other_voters_through_a_configured_controller() 
     until(&mut cluster, 1, "three voters", |quorum| (quorum.voters.len() == 3).then_some(()));
     assert!(cluster.node(moved).terminate().success());
     let data = cluster.node(moved).data();
-    User::of("").drave(&format!("node mark restored {}", data.display())).ok();
+    mark(&mut cluster, moved, "restored");
     cluster.move_controller(moved);
     cluster.node(moved).restart();
     let at = cluster.controller(moved);
     until(&mut cluster, 1, "its new address", |quorum| quorum.endpoints.contains(&at).then_some(()));
     wait_until("the address of node 2 is confirmed", || !data.join(MARKER).exists());
+}
+
+/// Nodes 2 and 3 have only node 1 in their configuration.
+#[test]
+fn copies_at_their_own_addresses_find_each_other_after_the_configured_controller_is_lost() {
+    let mut cluster = Cluster::start(1, &[("controller.quorum.auto.join.enable", "true")]);
+    let (copies, ports) = ([BOTH; 2].map(|roles| cluster.add(roles)), [(); 2].map(|()| Port::reserve()));
+    for (id, port) in copies.into_iter().zip(&ports) {
+        cluster.node(id).set("drave.http.listeners", &format!("127.0.0.1:{}", port.number()));
+        cluster.node(id).restart();
+        let votes = || get(port.number(), "/health/ready").is_some_and(|(status, _)| status.contains("200"));
+        wait_until("the node is a voter", votes);
+        wait_until("its restriction has ended", || !cluster.node(id).data().join(MARKER).exists());
+    }
+    (1..=3).for_each(|id| cluster.node(id).kill9());
+    for id in copies {
+        ["restored", "controller-lost"].into_iter().for_each(|event| mark(&mut cluster, id, event));
+        cluster.node(id).begin();
+    }
+    copies.into_iter().for_each(|id| cluster.node(id).await_ready());
 }

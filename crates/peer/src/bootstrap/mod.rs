@@ -36,12 +36,13 @@ use super::member_address::MemberAddress;
 use super::membership::{LocalMember, describe_all, is_member_at};
 use super::message::{JoinQuorumResponse, NodeDescription, PledgeRequest, PledgeResponse, decode, encode};
 use super::quorum_client::QuorumClient;
+use super::restored_copy::confirm_addresses;
 use common::btree::IntoBTree;
 use common::sorting::SharedSort;
 use common::types::BrokerId;
 use config::HostPort;
 use decision::Step;
-use raft::{InitializeError, Quorum};
+use raft::{InitializeError, Quorum, QuorumStatus};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -107,6 +108,26 @@ pub struct Bootstrap {
 impl Bootstrap {
     /// Returns once this node has a metadata log.
     pub async fn run(&self, quorum: &Quorum, client: &QuorumClient) -> Result<(), BootstrapError> {
+        self.run_steps(quorum, client, true).await.map(drop)
+    }
+
+    /// Like [`Bootstrap::run`], but returns `true` instead of joining a cluster without the restriction of a
+    /// [`crate::RestoredCopy`]. A node that takes part in forming a cluster needs none.
+    pub async fn run_until_unrestricted_join(
+        &self,
+        quorum: &Quorum,
+        client: &QuorumClient,
+    ) -> Result<bool, BootstrapError> {
+        self.run_steps(quorum, client, client.confirmed.is_restricted()).await
+    }
+
+    /// Returns whether it has stopped before a join.
+    async fn run_steps(
+        &self,
+        quorum: &Quorum,
+        client: &QuorumClient,
+        may_join: bool,
+    ) -> Result<bool, BootstrapError> {
         let started = Instant::now();
         let (mut reported, mut reported_errors) = ((String::new(), false), (String::new(), started));
         let (mut is_observer, mut wrong_since) = (false, None);
@@ -120,11 +141,13 @@ impl Bootstrap {
                     match self.collect_pledges(client, &voters).await {
                         Ok(()) => {
                             tracing::info!(voters = voters.len(), "forming a new cluster");
-                            return Ok(quorum.initialize(voters).await?);
+                            quorum.initialize(voters).await?;
+                            return Ok(false);
                         }
                         Err(reason) => reason,
                     }
                 }
+                Step::Join(_) if !may_join => return Ok(true),
                 Step::Join(leader) => match self.check_join(client, &answers).await {
                     Ok(()) => self.join(client, &leader, &mut is_observer).await,
                     Err(reason) => reason,
@@ -146,7 +169,7 @@ impl Bootstrap {
             }
             sleep(RETRY_INTERVAL).await;
         }
-        Ok(())
+        Ok(false)
     }
 
     /// For a sole voter, which leads alone whatever is configured: fails if a configured controller belongs to
@@ -204,6 +227,8 @@ impl Bootstrap {
         client: &QuorumClient,
         answers: &[Option<NodeDescription>],
     ) -> Result<(), String> {
+        // A voter with this node's id would otherwise seem to be absent. An empty log has no members.
+        confirm_addresses(self, client, &QuorumStatus::default()).await;
         let request = self.me.describe_request(self.cluster_id.clone());
         for (member, at) in self.voters_with_own_id(answers) {
             if is_member_at(client, &request, &at, member).await {

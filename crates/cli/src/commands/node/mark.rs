@@ -8,7 +8,7 @@ use config::METADATA_DIR;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use storage::checkpoint::MetaProperties;
-use storage::dirs::{BOOT_FILE, LOCK, RESTORE_GUARD};
+use storage::dirs::{BOOT_FILE, LIFTED_GUARD, LOCK, RESTORE_GUARD};
 use storage::disk::{Disk, RealDisk};
 
 #[derive(Clone, Debug, Args)]
@@ -29,7 +29,7 @@ enum DirectoryEvent {
     Restored,
     /// Their file system has failed or was mounted again without a reboot, so unsynced records may be missing
     Remounted,
-    /// This controller was restored and has been started since, and the backup of another controller is lost for good
+    /// This controller was restored, and the backup of another controller is lost for good
     ControllerLost,
     /// The metadata log was damaged, and the node is to continue without the changes that it cannot fetch again
     MetadataLost,
@@ -56,7 +56,12 @@ impl MarkArgs {
             DirectoryEvent::MetadataLost => return give_up_metadata(&dirs, screen, self.yes),
         };
         for dir in &dirs {
-            match RealDisk.remove(&dir.join(name)) {
+            let removed = match name {
+                // Without a trace of it, a copy that has not started yet would call the nodes of its original.
+                RESTORE_GUARD => RealDisk.rename(&dir.join(name), &dir.join(LIFTED_GUARD)),
+                _ => RealDisk.remove(&dir.join(name)),
+            };
+            match removed {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 removed => removed.and_then(|()| RealDisk.sync_dir(dir))?,
             }
