@@ -32,9 +32,9 @@ impl Addressees {
         self.cluster.get_or_init(|| id.to_owned());
     }
 
-    /// Whether this node has joined its cluster since its start.
-    pub fn knows_cluster(&self) -> bool {
-        self.cluster.get().is_some()
+    /// `None` until this node has joined its cluster since its start.
+    pub fn cluster(&self) -> Option<&String> {
+        self.cluster.get()
     }
 
     /// `node` is [`BrokerId::NONE`] for a bootstrap server.

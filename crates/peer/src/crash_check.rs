@@ -13,6 +13,7 @@
 use super::member_address::MemberAddress;
 use super::peer_client::{CONNECT_TIMEOUT, PeerClient};
 use super::quorum_client::QuorumClient;
+use super::restored_copy::ConfirmedAddresses;
 use super::reverse::Lane;
 use common::concurrent::join_all;
 use common::seam;
@@ -80,19 +81,10 @@ impl CrashCheck {
     }
 
     fn probe(&self, broker: &BrokerRegistration) -> Option<PortProbe> {
-        let member = self.members(broker.id).into_iter().find(|member| !member.is_controller)?;
+        self.members(broker.id).iter().find(|member| !member.is_controller)?;
         let listener = broker.listener(&self.listener).or(broker.listeners.first())?;
         let at = HostPort { host: listener.host.clone(), port: listener.port };
-        let (port, confirmed) = (at.clone(), self.client.confirmed.clone());
-        let task = seam::spawn(async move {
-            let mut interval = MIN_INTERVAL;
-            while !(confirmed.permits(&member)
-                && matches!(timeout(CONNECT_TIMEOUT, connect(&port)).await, Ok(Ok(_))))
-            {
-                sleep(interval).await;
-                interval = MAX_INTERVAL.min(2 * interval);
-            }
-        });
+        let task = seam::spawn(reach(at.clone(), self.client.confirmed.clone()));
         Some(PortProbe { at, task })
     }
 
@@ -125,6 +117,17 @@ impl CrashCheck {
     }
 }
 
+/// Returns once `port` has accepted a connection. In a restored copy, a registration can still have the port of the
+/// original's broker although the member has moved.
+async fn reach(port: HostPort, confirmed: ConfirmedAddresses) {
+    let mut interval = MIN_INTERVAL;
+    while !(confirmed.contains(&port) && matches!(timeout(CONNECT_TIMEOUT, connect(&port)).await, Ok(Ok(_))))
+    {
+        sleep(interval).await;
+        interval = MAX_INTERVAL.min(2 * interval);
+    }
+}
+
 /// The reverse connection shows that the broker lives although a firewall has closed its port since.
 async fn has_broker_crashed(
     client: QuorumClient,
@@ -139,5 +142,25 @@ async fn has_broker_crashed(
             join(reverse.responds(limit), port.accepts_connections(limit)).await == (false, false)
         }
         None => !port.dial(limit).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restored_copy_tries_only_a_confirmed_port() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let port = HostPort::parse(&listener.local_addr().unwrap().to_string()).unwrap();
+        let confirmed = ConfirmedAddresses::restricted();
+        confirmed.confirm("4@clone:9092");
+        assert!(timeout(MAX_INTERVAL, reach(port.clone(), confirmed.clone())).await.is_err());
+        assert!(listener.accept().is_err());
+
+        confirmed.confirm(&format!("4@{port}"));
+        tokio::time::resume();
+        reach(port, confirmed).await;
     }
 }

@@ -6,7 +6,7 @@
 //! ```text
 //!   the address is configured, or this node's own
 //!   a node has called this one, and has named the address as its own
-//!   a configured controller calls the address itself
+//!   a configured controller, or a voter at a confirmed address, calls the address itself
 //! ```
 //! The restriction ends once the node has caught up and all addresses of its membership are confirmed. It also ends
 //! once a leader contacts the node at its original's address, because the copy has then replaced the original.
@@ -31,12 +31,12 @@ use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// Between two rounds of requests to the configured controllers.
+/// Between two rounds of requests to the controllers.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The error of a call to another address.
-pub(super) const UNCONFIRMED: &str = "none of the configured controllers has confirmed the address, which may \
-                                      belong to the original of a restored copy";
+pub(super) const UNCONFIRMED: &str = "the address may belong to the original of a restored copy; if it does not, \
+                                      add it to controller.quorum.voters or controller.quorum.bootstrap.servers";
 
 /// The addresses that a node may call. `None` stands for all. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -59,7 +59,7 @@ impl ConfirmedAddresses {
         self.0.lock().is_some()
     }
 
-    fn contains(&self, at: &HostPort) -> bool {
+    pub fn contains(&self, at: &HostPort) -> bool {
         self.0.lock().as_ref().is_none_or(|restriction| restriction.confirmed.contains(at))
     }
 
@@ -83,9 +83,17 @@ impl ConfirmedAddresses {
         MemberAddress::parse(address).is_some_and(|member| self.permits(&member))
     }
 
-    /// The confirmed addresses of the membership.
-    pub fn of_members(&self, status: &QuorumStatus) -> Vec<String> {
-        addresses(status).filter(|address| self.is_confirmed(address)).cloned().collect()
+    /// The confirmed addresses of the membership, including new addresses of voters that no leader has committed yet.
+    pub fn of_members(&self, quorum: &Quorum) -> Vec<String> {
+        let status = quorum.status().borrow().clone();
+        let present = status.voters.keys().filter_map(|voter| quorum.address_of(*voter));
+        present.chain(addresses(&status).cloned()).filter(|address| self.is_confirmed(address)).collect()
+    }
+
+    /// Confirms no address.
+    #[cfg(test)]
+    pub fn restricted() -> ConfirmedAddresses {
+        ConfirmedAddresses(Arc::new(Mutex::new(Some(Restriction::default()))))
     }
 }
 
@@ -125,7 +133,7 @@ impl RestoredCopy {
         let (confirmed, running) = (&self.client.confirmed, Instant::now());
         confirmed.0.lock().iter_mut().for_each(|restriction| restriction.copied_through = copied_through);
         loop {
-            let has_caught_up = self.client.addressees.knows_cluster();
+            let has_caught_up = self.client.addressees.cluster().is_some();
             let status = quorum.status().borrow().clone();
             if status.state != QuorumState::Running {
                 return false;
@@ -137,36 +145,59 @@ impl RestoredCopy {
                 self.end_restriction();
                 return true;
             }
-            confirm_addresses(&self.bootstrap, &self.client, &status).await;
+            let passed_on = confirm_addresses(&self.bootstrap, &self.client, &status).await;
+            let voters = status.voters.keys().filter(|voter| **voter != self.bootstrap.me.member);
+            join_all(voters.map(|voter| self.ask_voter(*voter, &quorum, &passed_on))).await;
             sleep(ROUND_INTERVAL).await;
         }
     }
-}
 
-/// Asks each configured controller once which addresses it confirms, if this node is restricted.
-pub(super) async fn confirm_addresses(bootstrap: &Bootstrap, client: &QuorumClient, status: &QuorumStatus) {
-    if client.confirmed.is_restricted() {
-        let endpoints = resolve_endpoints(&bootstrap.controllers).await;
-        let answers = join_all(endpoints.iter().map(|at| ask(bootstrap, client, at, status))).await;
-        answers.iter().flatten().flatten().for_each(|address| client.confirmed.confirm(address));
+    /// The request also tells the voter this node's address, so copies that configure only one controller find each
+    /// other. `passed_on` are the addresses that the configured controllers have just confirmed.
+    async fn ask_voter(&self, voter: u64, quorum: &Quorum, passed_on: &[String]) -> Option<()> {
+        let (confirmed, known) = (&self.client.confirmed, quorum.address_of(voter)?);
+        let owner = |at: &str| MemberAddress::parse(at).map(|member| (member.node, member.directory));
+        let mut candidates = [&known].into_iter().chain(passed_on);
+        let address = candidates.find(|at| owner(at) == owner(&known) && confirmed.is_confirmed(at))?;
+        let status = quorum.status().borrow().clone();
+        let (member, addresses) = ask(&self.bootstrap, &self.client, address, &status).await?;
+        // A node of the original may have taken over the address of a voter that is down.
+        (member == voter).then(|| addresses.iter().for_each(|address| confirmed.confirm(address)))
     }
 }
 
-/// The addresses that a configured controller confirms.
+/// Asks each configured controller once which addresses it confirms, if this node is restricted. Returns them.
+pub(super) async fn confirm_addresses(
+    bootstrap: &Bootstrap,
+    client: &QuorumClient,
+    status: &QuorumStatus,
+) -> Vec<String> {
+    if !client.confirmed.is_restricted() {
+        return vec![];
+    }
+    let endpoints = resolve_endpoints(&bootstrap.controllers).await;
+    let configured = Vec::from_iter(endpoints.iter().map(ControllerEndpoint::address));
+    let answers = join_all(configured.iter().map(|at| ask(bootstrap, client, at, status))).await;
+    let addresses = Vec::from_iter(answers.into_iter().flatten().flat_map(|(_, addresses)| addresses));
+    addresses.iter().for_each(|address| client.confirmed.confirm(address));
+    addresses
+}
+
+/// The member id of the controller at `address`, and the addresses that it confirms.
 async fn ask(
     bootstrap: &Bootstrap,
     client: &QuorumClient,
-    endpoint: &ControllerEndpoint,
+    address: &str,
     status: &QuorumStatus,
-) -> Option<Vec<String>> {
-    let Bootstrap { me, cluster_id, .. } = bootstrap;
-    let request = encode(&(me.describe_request(cluster_id.clone()), DescribeExtension::Addresses));
-    let response = client.call(&endpoint.address(), DESCRIBE_NODE, request, REQUEST_TIMEOUT).await;
+) -> Option<(u64, Vec<String>)> {
+    let cluster_id = bootstrap.cluster_id.clone().or_else(|| client.addressees.cluster().cloned());
+    let request = encode(&(bootstrap.me.describe_request(cluster_id.clone()), DescribeExtension::Addresses));
+    let response = client.call(address, DESCRIBE_NODE, request, REQUEST_TIMEOUT).await;
     let (controller, confirmed) = decode_description(&response.ok()?)?;
     // Releases up to 0.6.0 call all stored addresses.
     let all = || controller.voters.iter().map(|(_, at)| at).chain(addresses(status)).cloned().collect();
-    let is_same = cluster_id.is_none() || controller.cluster_id == *cluster_id;
-    (controller.has_log && is_same).then(|| confirmed.unwrap_or_else(all))
+    let is_same = cluster_id.is_none() || controller.cluster_id == cluster_id;
+    (controller.has_log && is_same).then(|| (controller.member, confirmed.unwrap_or_else(all)))
 }
 
 #[cfg(test)]
@@ -188,8 +219,8 @@ mod tests {
     async fn a_copy_calls_only_confirmed_addresses() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let original = format!("2@{}", listener.local_addr().unwrap());
-        let client = QuorumClient::new(1, Dialers::default());
-        *client.confirmed.0.lock() = Some(Restriction::default());
+        let mut client = QuorumClient::new(1, Dialers::default());
+        client.confirmed = ConfirmedAddresses::restricted();
         for client in [client.clone(), client.with_own_connections()] {
             let refused = client.call(&original, DESCRIBE_NODE, encode(&()), hang_limit()).await.unwrap_err();
             assert_eq!((&*refused.reason, refused.unsent), (UNCONFIRMED, true));

@@ -61,7 +61,7 @@ impl PeerService {
                 Some((request, None)) => reply(id, Some(encode(&self.describe(request)))),
                 Some((request, Some(DescribeExtension::Addresses))) => {
                     let description = self.describe(request);
-                    let addresses = self.client.confirmed.of_members(&self.quorum.status().borrow());
+                    let addresses = self.client.confirmed.of_members(&self.quorum);
                     reply(id, Some(encode(&(description, addresses))))
                 }
                 Some((request, Some(DescribeExtension::Reverse(offer)))) => {

@@ -110,6 +110,40 @@ fn a_copy_at_a_new_address_finds_other_voters_through_a_configured_controller() 
     wait_until("the address of node 2 is confirmed", || !data.join(MARKER).exists());
 }
 
+/// Node 1 has the oldest copy, so it cannot lead.
+#[test]
+fn copies_that_configure_only_one_controller_find_each_other_and_a_replacement() {
+    let (mut original, mut clone) = (Cluster::start(3, &[]), Cluster::prepared(&[BOTH], &[]));
+    original.node(1).kill9();
+    User::of(&original.node(2).address()).await_success("topic create later -r 1");
+    (2..=3).for_each(|id| original.node(id).kill9());
+    let listeners = [1, 2, 3].map(|id| TcpListener::bind(original.controller(id)).unwrap());
+
+    clone.set("controller.quorum.auto.join.enable", "true");
+    let [second, replacement] = [BOTH; 2].map(|roles| clone.add(roles));
+    for id in [1, second] {
+        copy(&mut original, &mut clone, id);
+        mark(&mut clone, id, "controller-lost");
+        clone.node(id).begin();
+    }
+    clone.node(second).await_ready();
+
+    // A node of the original could take over the address that node 2 leaves.
+    let left = clone.controller(second);
+    clone.node(second).kill9();
+    clone.move_controller(second);
+    clone.node(second).restart();
+    let at = clone.controller(second);
+    until(&mut clone, 1, "its new address", |quorum| quorum.endpoints.contains(&at).then_some(()));
+    let left = TcpListener::bind(left).unwrap();
+
+    clone.node(replacement).restart();
+    for id in 1..=3 {
+        wait_until("the restriction has ended", || !clone.node(id).data().join(MARKER).exists());
+    }
+    listeners.iter().chain([&left]).for_each(assert_never_called);
+}
+
 /// Nodes 2 and 3 have only node 1 in their configuration.
 #[test]
 fn copies_at_their_own_addresses_find_each_other_after_the_configured_controller_is_lost() {
