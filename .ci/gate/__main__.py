@@ -7,12 +7,12 @@ import threading
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 
-from .areas import AREAS, CASES, NIGHTLY
+from .areas import AREAS, CASES, NIGHTLY, selects_simulation
 from .builds import SIMULATION, WORKSPACE, Build, BuildError, build
 from .cases import list_cases, run_cases
 from .checks import HEAVY, INTERLEAVINGS, LINTERS, NIGHTLY_SEED, RELEASED, run_checks
 from .commands import DRAVE, OUTPUT, echo, shell, step, stop_children_on_signals
-from .prerequisites import PROVIDERS, SHARED, AnyItem, provide, runnable
+from .prerequisites import IS_CI, PROVIDERS, SHARED, AnyItem, provide, runnable
 from .report import Item, Outcome, Report
 from .rust_tests import cargo_test, nextest
 
@@ -49,16 +49,16 @@ def prepare_and_lint(report: Report) -> None:
 
 def simulate_in_idle_time(cargo_is_free: threading.Event, report: Report) -> Build:
     cargo_is_free.wait()
-    simulation = build_simulation_in_idle_time()
+    work_in_idle_time()
+    simulation = build(SIMULATION)
     nextest("simulation", simulation, (test for test in simulation.tests if test.is_plain), report)
     return simulation
 
 
-def build_simulation_in_idle_time() -> Build:
+def work_in_idle_time() -> None:
     """Process tests often wait. The simulation needs only CPU time, and does not depend on when it gets it."""
     # On Linux, this applies to the calling thread and to the processes that it starts from now on.
     os.nice(19)
-    return build(SIMULATION)
 
 
 def run_areas(areas: list[str], only: list[str], report: Report) -> None:
@@ -66,12 +66,15 @@ def run_areas(areas: list[str], only: list[str], report: Report) -> None:
         return [item for item in items if item.area in areas and (not only or item.name in only)]
 
     def simulate() -> None:
-        simulation = build_simulation_in_idle_time()
-        nextest("simulation", simulation, select(simulation.tests), report)
+        work_in_idle_time()
+        if selects_simulation(areas, only, {item.name for item in others}):
+            simulation = build(SIMULATION)
+            nextest("simulation", simulation, select(simulation.tests), report)
         run_checks(select(INTERLEAVINGS), report)
 
     built = build(WORKSPACE)
-    tests = select(built.tests)
+    tests, cases = select(built.tests), select(list_cases(SHARED / "cases"))
+    others = [*tests, *cases, *select(LINTERS + RELEASED + INTERLEAVINGS + HEAVY)]
     with ThreadPoolExecutor() as pool:
         simulating = pool.submit(simulate)
         crash_seeds = "DRAVE_CRASH_SEEDS=${DRAVE_CRASH_SEEDS:-4000}"
@@ -79,7 +82,7 @@ def run_areas(areas: list[str], only: list[str], report: Report) -> None:
         nextest("soak", built, (test for test in tests if "soak::" in test.name), report, "PROPTEST_CASES=400")
         run_checks(select(LINTERS + RELEASED), report)
         runnable(select(Item(area, f"cases-of-{area}", ("cases",)) for area in sorted(set(CASES.values()))), report)
-        run_cases(SHARED / "cases", DRAVE, select(list_cases(SHARED / "cases")), report)
+        run_cases(SHARED / "cases", DRAVE, cases, report)
         run_checks(select(HEAVY), report, at_once=1)
         simulating.result()
     for name in set(only) - {result.item.name for result in report.results}:
@@ -105,8 +108,9 @@ def main() -> None:
     areas, only = parse_arguments()
     stop_children_on_signals()
     OUTPUT.mkdir(parents=True, exist_ok=True)
-    # A clean checkout gains nothing from incremental compilation.
-    os.environ.setdefault("CARGO_INCREMENTAL", "0")
+    if IS_CI:
+        # A clean checkout gains nothing from incremental compilation.
+        os.environ.setdefault("CARGO_INCREMENTAL", "0")
     os.environ.setdefault("CLIPPY_ARGS", "-Dwarnings")
     for missing in provide(["cargo-nextest"]):
         sys.exit(f"the gate {missing.reason}")

@@ -1,6 +1,7 @@
 """Assigns each test and each case to one area."""
 
 import re
+from pathlib import Path
 
 # Process tests and simulation seeds carry their area in their name. Other tests are matched as "PROGRAM NAME", with
 # nextest's name of the program. The first match wins.
@@ -27,6 +28,7 @@ UNIT_TESTS = {
 AREAS = sorted([*UNIT_TESTS, "interleavings", "upgrade"])
 # Not an area of `all`.
 NIGHTLY = "nightly"
+SEED_TABLE = Path("tests/sim/seeds/table.rs")
 
 # By the first word of a case's name. Other cases belong to `protocol`.
 CASES = {
@@ -66,3 +68,10 @@ def area_of_test(program: str, name: str) -> str:
 
 def area_of_case(name: str) -> str:
     return CASES.get(name.partition("-")[0], "protocol")
+
+
+def selects_simulation(areas: list[str], only: list[str], other_names: set[str]) -> bool:
+    """Whether a run may include a test of the simulation. Listing these would compile most packages a second time."""
+    with_seeds = re.findall(r"(?m)^    (\w+) \{$", SEED_TABLE.read_text())
+    has_area = not set(areas).isdisjoint([*with_seeds, area_of_test("drave-sim::sim", "")])
+    return has_area and not (only and set(only) <= other_names)

@@ -5,6 +5,7 @@ from pathlib import Path
 from unittest import mock
 
 from gate import prerequisites
+from gate.areas import selects_simulation
 from gate.builds import BuildError, declare
 from gate.cases import judge
 from gate.commands import Finished, shell
@@ -42,6 +43,17 @@ class Declarations(unittest.TestCase):
     def test_a_test_outside_all_areas_is_refused(self):
         self.assertRaises(BuildError, declare, "drave::nodes", "elsewhere::lists", None)
         self.assertRaises(BuildError, declare, "drave-new", "tests::works", None)
+
+    def test_the_simulation_is_built_only_if_one_of_its_tests_may_be_selected(self):
+        seed = "seeds::table::queues::fifo::seed_0"
+        for areas, only, expected in [
+            (["queues"], [], True),
+            (["replication"], [], True),
+            (["lint", "cli"], [], False),
+            (["queues"], [QUEUE.name], False),
+            (["queues"], [QUEUE.name, seed], True),
+        ]:
+            self.assertEqual(selects_simulation(areas, only, {QUEUE.name}), expected, (areas, only))
 
 
 class Outcomes(unittest.TestCase):
