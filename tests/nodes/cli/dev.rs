@@ -67,7 +67,8 @@ fn entries(temp: &TempDir) -> Vec<PathBuf> {
     fs::read_dir(temp).unwrap().map(|entry| entry.unwrap().path()).collect()
 }
 
-/// The live processes that have inherited this `TMPDIR`.
+/// The live processes that have inherited this `TMPDIR`. A process has an empty `environ` during an `exec`, so a count
+/// can be too low for a moment.
 fn processes(temp: &TempDir) -> usize {
     let variable = format!("TMPDIR={}\0", temp.path().display());
     let all = fs::read_dir("/proc").unwrap().flatten();
@@ -136,7 +137,7 @@ fn nothing_remains_after_the_parent_is_killed() {
         shell.args(["-c", &format!("\"$0\" dev {arguments} & wait")]).arg(this_build());
         let mut parent = Session::start(shell.env("TMPDIR", temp.path()));
         assert_ne!(parent.line(), "");
-        assert!(processes(&temp) >= 4);
+        wait_until("all processes run", || processes(&temp) >= 4);
         parent.signal(Signal::KILL);
         wait_until("all processes end", || processes(&temp) == 0);
         assert_nothing_remains(&temp);
@@ -210,7 +211,8 @@ fn a_consumer_in_a_group_outlasts_its_coordinator() {
 fn the_next_start_removes_only_the_directory_of_a_killed_supervisor() {
     let (temp, elsewhere) = (tempdir().unwrap(), tempdir().unwrap());
     let mut killed = Session::start(&mut dev(&temp, &["--", "sh", "-c", "echo started; exec sleep 1000"]));
-    assert_eq!((killed.line().as_str(), processes(&temp)), ("started\n", 3));
+    assert_eq!(killed.line(), "started\n");
+    wait_until("the supervisor, the node and the command run", || processes(&temp) == 3);
     killed.signal(Signal::KILL);
     wait_until("all processes end", || processes(&temp) == 0);
     assert_eq!(entries(&temp).len(), 1);
