@@ -43,8 +43,8 @@ const FEATURES: &[Feature] = &[
     Feature { name: METADATA_VERSION, min: 7, max: 30, unstable: 33 },
     // 2 allows ACLs and SCRAM users, 3 quotas and delegation tokens, 4 to 6 the settings in `SETTINGS_SINCE`, 5 the
     // restore of deleted topics and requests of other nodes for the users of their consoles, 6 format 4,
-    // 7 format 5, 8 format 6, and 9 format 7.
-    Feature { name: DRAVE_VERSION, min: 1, max: 9, unstable: 9 },
+    // 7 format 5, 8 format 6, 9 format 7, and 10 keeps release 0.7.0 out.
+    Feature { name: DRAVE_VERSION, min: 1, max: 10, unstable: 10 },
     // 1 enables transactions, 2 gives each of them its own producer epoch (KIP-890).
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2, unstable: 2 },
     // 1 enables the consumer protocol (KIP-848).
@@ -62,7 +62,7 @@ const FIRST_RELEASE: &[Feature] = &[
 ];
 
 /// The levels of `metadata.version` with which the levels of `drave.version` come, from level 2 on.
-const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30, 30, 30, 30];
+const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30, 30, 30, 30, 30];
 
 /// First level of `drave.version` with ACLs and SCRAM users.
 const ACCESS_SINCE: i16 = 2;
@@ -111,6 +111,8 @@ const FORMAT_5_SINCE: i16 = 7;
 pub(crate) const FORMAT_6_SINCE: i16 = 8;
 /// First level of `drave.version` with the records and messages that release 0.6.0 cannot read or honour.
 const FORMAT_7_SINCE: i16 = 9;
+/// First level of `drave.version` at which release 0.7.0 does not start.
+const RELEASE_0_8_SINCE: i16 = 10;
 
 /// Whether every node supports transactions. Until then no broker accepts one: 0.1.0 refuses them with
 /// errors that end a producer.
@@ -181,6 +183,12 @@ pub fn has_format_6(image: &MetadataImage) -> bool {
 /// Whether every node reads and honours the stored state and the messages of release 0.7.0.
 pub fn has_format_7(image: &MetadataImage) -> bool {
     image.drave_version() >= FORMAT_7_SINCE
+}
+
+/// Whether a node can still be downgraded to release 0.7.0, which can leave stale indexes.
+#[doc(hidden)]
+pub fn allows_release_0_7(image: &MetadataImage) -> bool {
+    image.drave_version() < RELEASE_0_8_SINCE
 }
 
 /// Whether backups contain the records of untiered topics, on a broker with this effective configuration.

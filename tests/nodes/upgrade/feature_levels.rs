@@ -20,7 +20,7 @@ const CONTROLLERS: [i32; 3] = [1, 2, 3];
 const BROKER_ID: i32 = 4;
 /// The node that is upgraded last.
 const OLD: i32 = 3;
-/// The levels of this release. Level 30 of `metadata.version` comes with level 9 of `drave.version`.
+/// The levels of this release. Level 30 of `metadata.version` comes with level 10 of `drave.version`.
 const RAISED: [(&str, i16); 5] = [
     ("metadata.version", 30),
     ("transaction.version", 2),
@@ -66,7 +66,7 @@ fn upgrade(finalise: impl FnOnce(&mut Cluster, &str)) {
     assert_eq!(command, expected);
     finalise(&mut cluster, &command);
     let finalised = finalised(&mut cluster);
-    let mut raised = [&RAISED[..], &[("drave.version", 9)]].concat();
+    let mut raised = [&RAISED[..], &[("drave.version", 10)]].concat();
     raised.sort_unstable();
     let raised: Vec<_> = raised.into_iter().map(|(name, level)| (name.to_owned(), level)).collect();
     assert_eq!(finalised, raised);

@@ -124,10 +124,10 @@ fn rolling_upgrades_and_downgrades_keep_schedules_queues_and_share_groups() {
             clients.endure(step, || roll(&mut cluster, program));
         }
         wait_until("the controller names the new level", || {
-            NODES.iter().any(|id| cluster.node(*id).log().contains("upgrade --feature drave.version=9"))
+            NODES.iter().any(|id| cluster.node(*id).log().contains("upgrade --feature drave.version=10"))
         });
         clients.endure("finalise", || _ = drave(&bootstrap, "feature upgrade --yes"));
-        assert!(drave(&bootstrap, "feature list").contains("drave.version\t9\t"));
+        assert!(drave(&bootstrap, "feature list").contains("drave.version\t10\t"));
         clients.endure("restart", || roll(&mut cluster, this_build()));
         clients.end();
         wait_until("the queue deletes the finished jobs", || {

@@ -16,7 +16,7 @@ use std::fs;
 use std::process::Command;
 
 /// The commits of the releases, from 0.1.0.
-const RELEASES: &[&str] = &["b68020b", "cff76da", "4aed864", "7dbf9c8", "7fb1088", "4d6c07a"];
+const RELEASES: &[&str] = &["b68020b", "cff76da", "4aed864", "7dbf9c8", "7fb1088", "4d6c07a", "700715d"];
 
 #[test]
 fn released_items_keep_their_paths_and_signatures() {
