@@ -22,8 +22,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use crate::batch::BatchHeader;
-use crate::disk::{File, Open, is_damaged};
-use crate::index::{AbortedTxn, Index, IndexError, OffsetEntry, TimeEntry};
+use crate::disk::{File, Open, is_damaged, replace_file};
+use crate::index::{AbortedTxn, Index, IndexError, OffsetEntry, TimeEntry, encode};
 use crate::log::Offset;
 use crate::sync::{AtomicBool, AtomicI64, AtomicU64, Mutex};
 use crate::time::Wall;
@@ -263,6 +263,25 @@ impl Segment {
 
     pub(crate) fn add_aborted(&self, txn: AbortedTxn) {
         self.aborted.in_memory(|index| index.push(txn));
+    }
+
+    /// Replaces the `.txnindex` of a sealed segment durably. Returns the segment that takes the place of this one,
+    /// because readers verify the file with the checksum that they know.
+    pub(crate) fn with_aborted(&self, aborted: &[AbortedTxn]) -> io::Result<Segment> {
+        let (path, bytes) = (self.dir.join(self.aborted.name()), encode(aborted, self.base_offset));
+        let successor = Segment::new(self.dir.clone(), self.base_offset, self.len());
+        {
+            let (old, mut new) = (self.health.lock(), successor.health.lock());
+            new.traits = Traits { aborted: AbortedIndex::Crc(crc32c::crc32c(&bytes)), ..old.traits };
+            (new.damage, new.faulty_files) = (old.damage.clone(), old.faulty_files.clone());
+            // A check may have found more since the caller has read them.
+            new.missing_aborts.extend(old.missing_aborts.iter().filter(|txn| !txn.is_listed_in(aborted)));
+        }
+        self.verified_latest().into_iter().for_each(|latest| successor.observe_timestamp(latest));
+        self.dir.files().with_free_descriptors(|| replace_file(self.dir.disk(), &path, &bytes))?;
+        self.mark_removed();
+        self.dir.files().forget_file(&path);
+        Ok(successor)
     }
 
     /// Writes the index files and returns those to sync. With `complete` no batch follows, so the latest timestamp gets

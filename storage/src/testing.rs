@@ -6,6 +6,13 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::Write;
 
+use crate::disk::Open;
+use crate::index::{Index, IndexEntry, checksum, read_all};
+use crate::log::{LogReader, LogWriter};
+use crate::segment::Segment;
+use crate::segment::directory::if_exists;
+use crate::segment::slot::IndexSlot;
+
 thread_local! {
     static BYTES: Cell<isize> = const { Cell::new(0) };
     static PEAK: Cell<isize> = const { Cell::new(0) };
@@ -78,4 +85,27 @@ pub fn skipped(why: impl Display) {
         // In one write, because other tests append too.
         file.write_all(format!("{name}\t{why}\n").as_bytes()).expect("DRAVE_SKIPS is writable");
     }
+}
+
+/// The index files whose entries differ from those in memory. A missing file has none. Skips unreadable files.
+pub fn stale_index_files(log: &LogWriter) -> Vec<String> {
+    let of_segment = |segment: &Segment| {
+        [stale(segment, &segment.offsets), stale(segment, &segment.times), stale(segment, &segment.aborted)]
+    };
+    log.view().segments.iter().flat_map(|segment| of_segment(segment)).flatten().collect()
+}
+
+fn stale<E: IndexEntry>(segment: &Segment, slot: &IndexSlot<E>) -> Option<String> {
+    let (dir, base) = (segment.dir(), segment.base_offset());
+    let in_memory = slot.in_memory(Index::checksum)?;
+    let stored: Vec<E> = match if_exists(dir.disk().open(&dir.join(slot.name()), Open::Read)).ok()? {
+        Some(file) => read_all(&*file, base).ok()?,
+        None => vec![],
+    };
+    (checksum(&stored, base) != in_memory).then(|| slot.name().to_owned())
+}
+
+/// Empties the transaction index of the active segment, as a crash and a restart of release 0.7.0 could.
+pub fn forget_aborts(log: &LogReader) {
+    log.view().segments.last().inspect(|active| active.aborted.replace(&[]));
 }

@@ -16,6 +16,7 @@ use std::net::TcpStream;
 use std::sync::LazyLock;
 use storage::batch::{BatchBuilder, Prepared};
 use storage::compress::Compression;
+use transport::wire::tagged;
 pub use transport::wire::text;
 
 /// Last version that names topics instead of topic ids.
@@ -163,6 +164,13 @@ impl Wire {
         let answer = self.try_call(6, &request).ok()?;
         let partition = &answer.topics[0].partitions[0];
         (partition.error_code == 0).then_some(partition.offset)
+    }
+
+    /// The node's metrics in the text format of Prometheus.
+    pub fn metrics(&mut self) -> String {
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(tagged::REPORT, tagged::METRICS.into());
+        String::from_utf8_lossy(&self.call(0, &request).unknown_tagged_fields[&tagged::REPORT]).into()
     }
 
     /// Fetches records from `offset` on, as a consumer.

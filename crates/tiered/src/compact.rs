@@ -34,7 +34,9 @@ pub struct CompactionPolicy {
 pub struct RemoteCompaction {
     log: Arc<RemoteLog>,
     compactor: Arc<Mutex<BatchCompactor>>,
-    indexed_end: Offset,
+    first_indexed: Offset,
+    /// `None` once the index is complete.
+    indexed_end: Option<Offset>,
     filtered_end: Offset,
     _permit: OwnedSemaphorePermit,
 }
@@ -90,10 +92,12 @@ impl RemoteCompaction {
         Ok(due_below(first_open.unwrap_or(Offset::MAX)).map(|dirty| {
             let compactor = BatchCompactor::new(rules, OffsetMap::new(map_bytes, random()), dirty.clone());
             let compactor = Arc::new(Mutex::new(compactor));
+            let first_indexed = if follows_own_round { dirty.start } else { head.log_start };
             RemoteCompaction {
                 log: log.clone(),
                 compactor,
-                indexed_end: if follows_own_round { dirty.start } else { head.log_start },
+                first_indexed,
+                indexed_end: Some(first_indexed),
                 filtered_end: 0,
                 _permit,
             }
@@ -115,8 +119,8 @@ impl RemoteCompaction {
         policy: &CompactionPolicy,
         guard: Guard<'_>,
     ) -> Result<Option<RemoteSegment>, TierError> {
-        if let Some(segment) = head.within(self.indexed_end..self.end()).first() {
-            self.indexed_end = segment.end;
+        if let Some(segment) = self.next_to_index(head) {
+            self.indexed_end = Some(segment.end);
             return self.index(segment, guard).await.map(|()| None);
         }
         let group = policy.group(head.within(self.filtered_end..self.end()));
@@ -133,13 +137,31 @@ impl RemoteCompaction {
         Ok(Some(RemoteSegment { uploaded_at, ..segment }))
     }
 
+    /// A footer of release 0.7.0 can lack aborted transactions, so the index also reads on to their markers.
+    fn next_to_index<'a>(&mut self, head: &'a PartitionHead) -> Option<&'a RemoteSegment> {
+        let mut compactor = self.compactor.lock();
+        let end = if compactor.awaits_markers() { Offset::MAX } else { compactor.end() };
+        if let Some(next) = head.within(self.indexed_end.take()?..end).first() {
+            return Some(next);
+        }
+        let unlisted = compactor.finish_index();
+        let (transactions, from) = (unlisted.len(), unlisted.iter().map(|txn| txn.first_offset).min()?);
+        tracing::warn!(objects = %self.log.prefix, transactions, from, "found aborted transactions that counted as committed");
+        head.within(self.first_indexed..compactor.end()).first()
+    }
+
     async fn index(&self, segment: &RemoteSegment, guard: Guard<'_>) -> Result<(), TierError> {
         let footer = self.log.load_footer(segment).await?;
         self.compactor.lock().set_aborted(footer.aborted);
         let mut blocks = self.log.scan(*segment, footer.blocks).await;
         while let Some(block) = blocks.next().await {
             guard()?;
-            self.for_each(block?, |compactor, batch| compactor.index(&batch)).await?;
+            let block = block?;
+            let is_beyond_round = block.last().is_some_and(|last| last.header.base_offset >= self.end());
+            self.for_each(block, |compactor, batch| compactor.index(&batch)).await?;
+            if is_beyond_round && !self.compactor.lock().awaits_markers() {
+                break;
+            }
         }
         Ok(())
     }
@@ -156,7 +178,8 @@ impl RemoteCompaction {
             if segment.end == offset {
                 producers = self.log.load_producers(segment, &footer).await?;
             }
-            self.compactor.lock().set_aborted(footer.aborted.clone());
+            let listed = self.compactor.lock().all_aborted(footer.aborted);
+            self.compactor.lock().set_aborted(listed.clone());
             let (mut blocks, mut transactional) =
                 (self.log.scan(*segment, footer.blocks).await, BTreeSet::new());
             while let Some(block) = blocks.next().await {
@@ -180,7 +203,7 @@ impl RemoteCompaction {
                 let next = transactional.range((txn.producer_id, txn.first_offset)..).next();
                 next.is_some_and(|batch| *batch < (txn.producer_id, txn.last_offset))
             };
-            aborted.extend(footer.aborted.into_iter().filter(has_records));
+            aborted.extend(listed.into_iter().filter(has_records));
         }
         Ok(ObjectEnd { offset, aborted, producers })
     }

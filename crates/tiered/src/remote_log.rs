@@ -8,14 +8,18 @@ use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::{Block, Footer, ObjectId, SCANNED_BLOCKS};
 use crate::read::RemoteView;
 use crate::store::{RemoteStore, random};
+use common::btree::IntoBTree;
 use common::metrics::TopicCounters;
 use common::seam;
 use common::seam::bucket::{BucketError, ObjectVersion, PutCondition};
 use common::types::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::stream::{self, BoxStream, StreamExt};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{RawBatch, batches};
+use storage::index::AbortedTxn;
 use storage::log::{LogReader, LogView, RemoteStart, marker_of};
 use storage::producers::Producers;
 use storage::sync::Mutex;
@@ -200,6 +204,24 @@ impl RemoteLog {
             Some((own, remote)) if own != remote => Err(TierError::Diverged(offset)),
             _ => Ok(()),
         }
+    }
+
+    /// Checks that the object lists the aborted transactions of the local log. Release 0.7.0 could omit some.
+    #[doc(hidden)]
+    pub async fn verify_aborts(&self, segment: &RemoteSegment, local: LogReader) -> Result<(), TierError> {
+        let Range { start, end } = segment.offsets();
+        // An index that awaits its repair proves nothing.
+        let own = seam::run_blocking(move || local.stored_aborted(start, end)).await.unwrap_or_default();
+        if own.is_empty() {
+            return Ok(());
+        }
+        let listed = self.load_footer(segment).await?.aborted;
+        let first_offsets: BTreeMap<_, _> =
+            listed.iter().map(|txn| (txn.last_offset, txn.first_offset)).into_btree();
+        let is_listed = |txn: &AbortedTxn| {
+            first_offsets.get(&txn.last_offset).is_some_and(|first| *first <= txn.first_offset.max(start))
+        };
+        if own.iter().all(is_listed) { Ok(()) } else { Err(TierError::Corrupt(self.object_name(segment.id))) }
     }
 
     /// The batches of each block, without the cache. Waits for a buffer, which the stream holds.

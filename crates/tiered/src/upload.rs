@@ -13,7 +13,7 @@ use common::seam::{self, Clock, YIELD_BYTES};
 use common::types::{LeaderEpoch, Offset};
 use std::ops::Range;
 use storage::index::AbortedTxn;
-use storage::log::{LogReader, ReadError, StoredRange, marker_of};
+use storage::log::{LogReader, MarkerCheck, ReadError, StoredRange, marker_of};
 use storage::producers::Producers;
 use tokio::sync::SemaphorePermit;
 
@@ -145,6 +145,7 @@ struct Source {
     unread: Range<Offset>,
     /// The state before the unread batches, or already after them.
     producers: Option<Producers>,
+    markers: MarkerCheck,
 }
 
 impl Source {
@@ -162,6 +163,7 @@ impl Source {
                 {
                     producers.apply(&batch.header, marker_of(&batch));
                 }
+                self.markers.add(&batch);
                 let before = encoder.buffered();
                 encoder.push(&batch);
                 if before / YIELD_BYTES != encoder.buffered() / YIELD_BYTES {
@@ -182,8 +184,11 @@ impl Source {
             (self, object.encoder) = filled.map_err(local)?.map_err(local)?;
             object.send_full_parts().await?;
         }
+        // The guard confirms that the markers in this view follow the uploaded batches.
+        let view = self.log.view();
+        guard()?;
         // A queue deletes records all the time.
-        let aborted = move || self.log.stored_aborted(start, end);
+        let aborted = move || self.markers.complete(self.log.stored_aborted(start, end)?, &view, end);
         let aborted = seam::run_blocking(aborted).await.map_err(local)?;
         guard().map(|()| ObjectEnd { offset: end, aborted, producers: self.producers })
     }
@@ -200,7 +205,8 @@ impl RemoteLog {
     ) -> Result<RemoteSegment, TierError> {
         let mut object = NewObject::begin(self, offsets.start, head.leader_epoch).await;
         let producers = self.producers_for(log.clone(), offsets.clone(), head).await;
-        let end = Source { log: log.clone(), unread: offsets, producers }.send(&mut object, guard).await;
+        let source = Source { log: log.clone(), unread: offsets, producers, markers: MarkerCheck::default() };
+        let end = source.send(&mut object, guard).await;
         object.finish(end).await
     }
 

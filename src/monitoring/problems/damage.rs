@@ -1,10 +1,11 @@
 //! Damaged replicas on this broker, and their repairs.
 
 use crate::api::BrokerContext;
-use common::problems::{Problem, ProblemSubject, coordinator_loss, id_list};
+use common::problems::{Problem, ProblemSubject, abridged, coordinator_loss, id_list};
 use common::types::{BrokerId, Offset, Wall};
 use replication::partition::repair::{DamagedReplica, LastRepair, RepairState};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a repair is reported. Most repairs end before anyone sees the damage, but the disk may be failing.
@@ -103,6 +104,26 @@ fn repair_warning(node: BrokerId, repair: &LastRepair, now: Wall) -> Option<Prob
         let subject = ProblemSubject::SuspectReplica { topic: topic.to_string(), partition: *partition };
         problem.about(subject).warning().topic(topic)
     })
+}
+
+/// One warning for each topic.
+pub(super) fn added_aborts(node: &BrokerContext) -> Vec<Problem> {
+    let since = Wall::from_unix_ms(node.clock.now().wall.unix_ms() - REPAIR_NOTICE.as_millis() as i64);
+    let warning = |replicas: &[(Arc<str>, i32)]| {
+        let names = Vec::from_iter(replicas.iter().map(|(topic, partition)| format!("{topic}-{partition}")));
+        let problem = Problem::new(
+            format!(
+                "node {} has corrected the transaction index of {} in the last 24 hours",
+                node.id,
+                abridged(&names)
+            ),
+            "until then, read_committed consumers of this replica could receive aborted records",
+            "find the offsets in the node's log, in the line `found aborted transactions that counted as committed`, \
+             and check what your applications did with those records",
+        );
+        problem.warning().topic(&replicas[0].0)
+    };
+    node.replicas.repairs().added_aborts_since(since).chunk_by(|a, b| a.0 == b.0).map(warning).collect()
 }
 
 #[cfg(test)]

@@ -62,6 +62,8 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("damage", damage::recent_repair),
     ("mirror", |node| mirror::problems(&node.services.mirrors)),
     ("damage", |node| node.services.scrubber.problems()),
+    ("upgrade_check", |node| node.services.scrubber.upgrade_checks()),
+    ("aborted_records", damage::added_aborts),
     ("data_loss", replicas::data_loss),
     ("truncation", elections::truncated_records),
     ("log", elections::conflicts),

@@ -1,11 +1,14 @@
-//! Checks of stored data that no client reads: the scrubber in the background, and `drave check` on request.
+//! Checks of stored data that no client reads: the scrubber in the background, one pass after an upgrade, and
+//! `drave check` on request.
 //!
-//! Both only find damaged logs. Their findings start the repair.
+//! They only find damaged logs. Their findings start the repair.
 
+mod after_upgrade;
 pub mod checks;
 pub mod identity;
 mod passes;
 mod progress;
+mod upgrade_progress;
 mod walk;
 
 use super::Services;
@@ -38,6 +41,8 @@ struct DirStatus {
     slow: Option<Problem>,
     /// Lasts until a pass ends without a failure.
     failure: Option<Problem>,
+    /// The progress of the check after an upgrade.
+    upgrade: Option<Problem>,
 }
 
 impl Scrubber {
@@ -54,15 +59,29 @@ impl Scrubber {
     pub fn problems(&self) -> Vec<Problem> {
         self.dirs.lock().values().flat_map(|dir| dir.slow.iter().chain(&dir.failure)).cloned().collect()
     }
+
+    pub(crate) fn upgrade_checks(&self) -> Vec<Problem> {
+        self.dirs.lock().values().filter_map(|dir| dir.upgrade.clone()).collect()
+    }
+
+    fn update(&self, dir: &DirHandle, change: impl FnOnce(&mut DirStatus)) {
+        change(self.dirs.lock().entry(dir.path().to_owned()).or_default());
+    }
 }
 
 /// Scrubs all log directories, and runs the requested checks.
 pub async fn run(services: Arc<Services>, dirs: Arc<LogDirs>) {
-    let mut scrubs = vec![];
-    if services.broker.config.scrub.enabled {
-        scrubs.extend(dirs.all().iter().map(|dir| passes::run(services.clone(), dir.clone())));
-    }
+    let scrubs: Vec<_> = dirs.all().iter().map(|dir| scrub(services.clone(), dir.clone())).collect();
     join(join_all(scrubs), services.scrubber.checks.run()).await;
+}
+
+async fn scrub(services: Arc<Services>, dir: Arc<DirHandle>) {
+    let upgrade_check = after_upgrade::run(services.clone(), dir.clone());
+    if services.broker.config.scrub.enabled {
+        passes::run(services, dir, upgrade_check).await;
+    } else {
+        upgrade_check.await;
+    }
 }
 
 /// Rewrites damaged checkpoints. At the normal priority, because their other writers wait meanwhile.

@@ -9,6 +9,7 @@ use super::{DirStatus, check_checkpoints};
 use crate::services::Services;
 use common::problems::Problem;
 use common::seam::{self, Clock};
+use futures_util::future::join;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,11 +19,11 @@ use tokio::time::{Instant, sleep};
 /// Leaves the disk to replicas that catch up after a restart.
 const STARTUP_DELAY: Duration = Duration::from_secs(60);
 /// Less than a full step, so that a burst in a large log is one read.
-const BURST_COST: u64 = 512 << 10;
+pub const BURST_COST: u64 = 512 << 10;
 /// The longest pause within a log. The check may keep the files of a deleted topic open.
 const MAX_OPEN_PAUSE: Duration = Duration::from_secs(10);
 /// Limits the syncs for the progress file.
-const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+pub const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 const CONSEQUENCE: &str = "damage in records that nobody reads stays undetected for longer";
 
 struct DirScrubber {
@@ -35,8 +36,8 @@ struct DirScrubber {
     has_failed: bool,
 }
 
-/// Runs until the directory is offline.
-pub async fn run(services: Arc<Services>, dir: Arc<DirHandle>) {
+/// Runs until the directory is offline. The first pass follows `upgrade_check`, with which it shares the rate limit.
+pub async fn run(services: Arc<Services>, dir: Arc<DirHandle>, upgrade_check: impl Future<Output = ()>) {
     let interval = services.broker.config.scrub.interval;
     let (handle, now) = (dir.clone(), Clock::wall());
     let stored = seam::run_blocking(move || ScrubProgress::read(&handle, now)).await;
@@ -45,7 +46,7 @@ pub async fn run(services: Arc<Services>, dir: Arc<DirHandle>) {
     let progress = stored.unwrap_or(ScrubProgress { began: now, last_pass: None, next: None });
     let mut scrubber = DirScrubber { services, dir, progress, saved: None, has_failed: false };
     scrubber.update(|status| status.last_pass = progress.last_pass);
-    sleep(STARTUP_DELAY.min(interval).max(rest.unwrap_or_default())).await;
+    join(upgrade_check, sleep(STARTUP_DELAY.min(interval).max(rest.unwrap_or_default()))).await;
     while let Some(rest) = scrubber.pass().await {
         scrubber.save_and_sleep(rest).await;
     }
@@ -86,7 +87,7 @@ impl DirScrubber {
             let time_left = time.saturating_sub(burst_began - started);
             let even = share(time_left, burst.cost, walk.cost_left());
             let even = if walk.has_open_log() { even.min(MAX_OPEN_PAUSE) } else { even };
-            let pause = even.max(self.least_time(burst.bytes)).saturating_sub(burst_began.elapsed());
+            let pause = even.max(least_time(&services, burst.bytes)).saturating_sub(burst_began.elapsed());
             if self.progress.next.is_none() {
                 self.finish();
                 return Some(pause);
@@ -100,16 +101,11 @@ impl DirScrubber {
         let broker = &self.services.broker;
         let mut replicas = broker.replicas.all();
         replicas.retain(|replica| replica.dir().id() == self.dir.id());
-        let needed = self.least_time(replicas.iter().map(|replica| replica.size()).sum());
+        let needed = least_time(&self.services, replicas.iter().map(|replica| replica.size()).sum());
         (
             LogWalk::new(broker.replicas.clone(), &replicas, self.progress.next),
             needed > broker.config.scrub.interval,
         )
-    }
-
-    /// The time for `bytes` at the rate limit.
-    fn least_time(&self, bytes: u64) -> Duration {
-        Duration::from_secs_f64(bytes as f64 / self.services.broker.config.scrub.max_bytes_per_second as f64)
     }
 
     fn finish(&mut self) {
@@ -134,14 +130,7 @@ impl DirScrubber {
 
     fn fail(&mut self, topic: Option<&str>, what: &str) {
         self.has_failed = true;
-        let (node, path) = (self.services.broker.id, self.dir.path().display());
-        let summary = format!("the scrubber of {path} on node {node} could not check {what}");
-        let remedy = format!(
-            "fix the cause, and verify the files with `drave check --node {node}`; the warning ends with the \
-             scrubber's next complete pass"
-        );
-        let problem = Problem::new(summary, CONSEQUENCE, remedy).warning().key(format!("failed {path}"));
-        self.update(|status| status.failure = Some(topic.into_iter().fold(problem, Problem::topic)));
+        note_failure(&self.services, &self.dir, topic, what);
     }
 
     fn slow_problem(&self) -> Problem {
@@ -154,8 +143,26 @@ impl DirScrubber {
     }
 
     fn update(&self, change: impl FnOnce(&mut DirStatus)) {
-        change(self.services.scrubber.dirs.lock().entry(self.dir.path().to_owned()).or_default());
+        self.services.scrubber.update(&self.dir, change);
     }
+}
+
+/// The time for `bytes` at the rate limit.
+pub fn least_time(services: &Services, bytes: u64) -> Duration {
+    Duration::from_secs_f64(bytes as f64 / services.broker.config.scrub.max_bytes_per_second as f64)
+}
+
+pub fn note_failure(services: &Services, dir: &DirHandle, topic: Option<&str>, what: &str) {
+    let (node, path) = (services.broker.id, dir.path().display());
+    let summary = format!("the scrubber of {path} on node {node} could not check {what}");
+    let remedy = format!(
+        "fix the cause, and verify the files with `drave check --node {node}`; the warning ends with the \
+         scrubber's next complete pass"
+    );
+    let problem = Problem::new(summary, CONSEQUENCE, remedy).warning().key(format!("failed {path}"));
+    services
+        .scrubber
+        .update(dir, |status| status.failure = Some(topic.into_iter().fold(problem, Problem::topic)));
 }
 
 /// The part of `time` that belongs to work of this `cost`, if `cost_left` follows it.

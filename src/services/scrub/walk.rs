@@ -15,8 +15,38 @@ use storage::log::{Finding, LogCheck};
 /// The least cost of a step, in bytes. It spreads out the work for many small logs.
 const MIN_STEP_COST: u64 = 32 << 10;
 
+/// The segments of each log that a walk checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogPart {
+    Whole,
+    Active,
+    Sealed,
+}
+
+impl LogPart {
+    fn check(self, replica: &Replica, from: Offset) -> LogCheck {
+        match self {
+            LogPart::Whole => replica.check(from),
+            LogPart::Active => replica.check(replica.log_view().active_base_offset()),
+            LogPart::Sealed => replica.check(from).of_sealed_segments(),
+        }
+    }
+
+    fn cost(self, replica: &Replica, from: Offset) -> u64 {
+        let view = replica.log_view();
+        let (rest, active) = (view.size_from(from), view.size_from(view.active_base_offset()));
+        let bytes = match self {
+            LogPart::Whole => rest,
+            LogPart::Active => active,
+            LogPart::Sealed => rest.saturating_sub(active),
+        };
+        bytes + 2 * MIN_STEP_COST
+    }
+}
+
 pub struct LogWalk {
     table: Arc<PartitionTable>,
+    part: LogPart,
     /// The remaining logs with their remaining cost. The first one is being checked.
     queue: VecDeque<(TopicPartition, u64)>,
     cost_left: u64,
@@ -49,16 +79,25 @@ impl LogWalk {
         replicas: &[Arc<Replica>],
         from: Option<(TopicPartition, Offset)>,
     ) -> LogWalk {
-        let mut queue: Vec<_> =
-            replicas.iter().map(|replica| (replica.id(), replica.size() + 2 * MIN_STEP_COST)).collect();
+        LogWalk::of_part(table, replicas, from, LogPart::Whole)
+    }
+
+    pub fn of_part(
+        table: Arc<PartitionTable>,
+        replicas: &[Arc<Replica>],
+        from: Option<(TopicPartition, Offset)>,
+        part: LogPart,
+    ) -> LogWalk {
+        let offset = |id| from.filter(|(first, _)| *first == id).map_or(0, |(_, offset)| offset);
+        let mut queue: Vec<_> = replicas.iter().map(|it| (it.id(), part.cost(it, offset(it.id())))).collect();
         queue.retain(|(id, _)| from.is_none_or(|(first, _)| *id >= first));
         queue.shared_sort();
-        let resumed = from.filter(|(first, _)| queue.first().is_some_and(|(id, _)| id == first));
         LogWalk {
             table,
+            part,
+            offset: queue.first().map_or(0, |(id, _)| offset(*id)),
             cost_left: queue.iter().map(|(_, cost)| *cost).sum(),
             queue: queue.into(),
-            offset: resumed.map_or(0, |(_, offset)| offset),
             open: None,
             disk_share: DiskShare::default(),
         }
@@ -104,10 +143,15 @@ impl LogWalk {
         let mut check = match open {
             Some((known, check)) if Arc::ptr_eq(&known, &replica) => check,
             // The log was opened again, and may not know of the findings so far.
-            Some(_) => replica.check(0),
-            None => replica.check(self.offset),
+            Some(_) => self.part.check(&replica, 0),
+            None => self.part.check(&replica, self.offset),
         };
-        let outcome = match check.step() {
+        let known = check.findings().len();
+        let mut stepped = check.step().map_err(|error| error.to_string());
+        if check.findings().len() > known {
+            stepped = stepped.and_then(|bytes| self.store_missing_aborts(&replica).map(|()| bytes));
+        }
+        let outcome = match stepped {
             Ok(Some(bytes)) => {
                 replica.charge(&self.disk_share, WritePriority::Background, bytes as usize);
                 self.offset = check.position();
@@ -120,12 +164,22 @@ impl LogWalk {
                     Err(format!("the leader epoch history is wrong, and cannot be corrected: {code}"))
                 }
             },
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error),
         };
         if self.table.get(id).is_ok() {
             finished.push(WalkedLog { id, name: replica.partition_name(), outcome });
         }
         None
+    }
+
+    /// The position must not pass aborted transactions that a restart would forget.
+    fn store_missing_aborts(&self, replica: &Replica) -> Result<(), String> {
+        let cause = match self.table.repairs().add_missing_aborts(replica) {
+            Ok(()) if !replica.log_view().has_missing_aborts() => return Ok(()),
+            Ok(()) => "the file is unreadable".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(format!("a transaction index lacks aborted transactions, and cannot be corrected: {cause}"))
     }
 
     fn pay(&mut self, cost: u64) {

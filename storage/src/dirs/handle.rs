@@ -30,6 +30,15 @@ pub struct PartitionDir {
     pub kind: DirKind,
 }
 
+/// The broker epochs in which a log directory has been used.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct BrokerEpochs {
+    /// That of the previous process, of any release. `None` if it is unknown.
+    pub previous: Option<i64>,
+    pub current: i64,
+}
+
 /// A locked log directory. After a failure it stays offline until the next start.
 pub struct DirHandle {
     disk: Arc<dyn Disk>,
@@ -39,6 +48,7 @@ pub struct DirHandle {
     meta: Mutex<MetaProperties>,
     failure: OnceLock<String>,
     on_failure: OnFailure,
+    broker_epochs: OnceLock<BrokerEpochs>,
     space: Arc<Space>,
     _lock: Box<dyn Send + Sync>,
 }
@@ -61,9 +71,19 @@ impl DirHandle {
         on_failure: OnFailure,
     ) -> DirHandle {
         let id = meta.directory_id.unwrap_or_default();
-        let failure = OnceLock::new();
+        let (failure, broker_epochs) = Default::default();
         let space = disk.space(&path);
-        DirHandle { disk, path, id, meta: Mutex::new(meta), failure, on_failure, space, _lock: lock }
+        DirHandle {
+            disk,
+            path,
+            id,
+            meta: Mutex::new(meta),
+            failure,
+            on_failure,
+            broker_epochs,
+            space,
+            _lock: lock,
+        }
     }
 
     pub fn path(&self) -> &Path {
@@ -203,9 +223,18 @@ impl DirHandle {
     /// counts as one after a reboot.
     pub fn record_boot(&self, boot_id: &str, broker_epoch: i64) -> io::Result<()> {
         let _one_writer = self.meta.lock();
+        let last = read_text(&*self.disk, &self.path.join(BOOT_FILE)).ok().flatten();
+        let previous = last.and_then(|text| text.rsplit(' ').nth(1)?.parse().ok());
+        self.broker_epochs.get_or_init(|| BrokerEpochs { previous, current: broker_epoch });
         let text = format!("{boot_id} {broker_epoch}{}", self.identity_suffix()?);
         let written = self.run(|disk| replace_file(disk, &self.path.join(BOOT_FILE), text.as_bytes()));
         written.inspect_err(|_| self.remove_boot_file())
+    }
+
+    /// `None` before [`Self::record_boot`].
+    #[doc(hidden)]
+    pub fn broker_epochs(&self) -> Option<BrokerEpochs> {
+        self.broker_epochs.get().copied()
     }
 
     /// The end of the boot file, which identifies this directory and no copy.

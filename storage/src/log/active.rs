@@ -27,6 +27,8 @@ pub(super) struct Active {
     /// The position and the CRC of the last batch that this process has appended.
     pub last_batch: Option<(u64, u32)>,
     pub saved: SavedPoints,
+    /// The index files have the entries that are in memory, and are durable or await a sync. A missing file has none.
+    pub has_stored_indexes: bool,
 }
 
 /// The size and range of an append.
@@ -42,6 +44,7 @@ impl Active {
     pub fn new(segment: Arc<Segment>, bytes_since_index: u64, created: Wall) -> Active {
         segment.evict_index_entries();
         Active {
+            has_stored_indexes: segment.is_empty(),
             segment,
             file: None,
             held: None,
@@ -99,6 +102,7 @@ impl Active {
 
     /// Registers a written batch.
     pub fn apply(&mut self, header: &BatchHeader, config: &LogConfig) {
+        self.has_stored_indexes = false;
         self.first_timestamp.get_or_insert(header.max_timestamp);
         self.last_batch = Some((self.segment.len(), header.crc));
         self.segment.add_batch(

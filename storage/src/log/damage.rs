@@ -10,12 +10,13 @@ use super::reader::LogReader;
 use super::recover::can_replay;
 use super::writer::LogWriter;
 use super::wrong_epochs::{check_epoch, log_correction};
-use super::{Finding, LogView, Offset, WrongEpochs};
+use super::{Finding, LogView, Offset, RESUME_POINTS, WrongEpochs};
 use crate::batch::RawBatch;
 use crate::checkpoint::write_topic_id;
 use crate::disk::{MOST_LOADED, create_dir_durably, parent};
 use crate::epochs::{EpochRun, LeaderEpoch};
 use crate::index::AbortedTxn;
+use crate::segment::directory::if_exists;
 use crate::time::Now;
 
 /// A notification for the owner of a log. It comes from any thread, which may hold the writer's lock.
@@ -46,6 +47,12 @@ pub struct StoredRange {
 impl LogView {
     pub fn needs_repair(&self) -> bool {
         self.segments.iter().any(|segment| segment.needs_repair())
+    }
+
+    /// Whether the writer has to add aborted transactions to an index.
+    #[doc(hidden)]
+    pub fn has_missing_aborts(&self) -> bool {
+        self.segments.iter().any(|segment| !segment.health.lock().missing_aborts.is_empty())
     }
 
     pub fn findings(&self) -> Vec<Finding> {
@@ -198,6 +205,50 @@ impl LogWriter {
         epochs.truncate_from_start(self.log_start_offset);
         log_correction(&self.shared.dir, run);
         true
+    }
+
+    /// Stores the aborted transactions that checks have found missing in an index, and appends them to `added`.
+    /// After an error, reads still find the others. Blocks.
+    #[doc(hidden)]
+    pub fn add_missing_aborts(&mut self, added: &mut Vec<AbortedTxn>) -> Result<(), LogError> {
+        for nth in 0..self.segments.len() {
+            let segment = self.segments[nth].clone();
+            let missing = segment.health.lock().missing_aborts.clone();
+            if missing.is_empty() {
+                continue;
+            }
+            match segment.aborted_txns() {
+                // The repair inspects the index first, and derives all of it again if it is damaged.
+                Err(error) if error.is_damage() => continue,
+                all => self.replace_aborted(nth, &all?)?,
+            }
+            added.extend(missing);
+        }
+        Ok(())
+    }
+
+    fn replace_aborted(&mut self, nth: usize, aborted: &[AbortedTxn]) -> Result<(), LogError> {
+        self.check_alive()?;
+        let (segment, shared) = (self.segments[nth].clone(), self.shared.clone());
+        // Recovery would take the incomplete index from a resume point.
+        if if_exists(shared.dir.remove_file(RESUME_POINTS))?.is_some() {
+            shared.dir.sync().inspect_err(|error| shared.sync_failed(error))?;
+        }
+        if nth + 1 == self.segments.len() {
+            segment.aborted.replace(aborted);
+            segment.health.lock().missing_aborts.retain(|txn| !txn.is_listed_in(aborted));
+            self.active.has_stored_indexes = false;
+            return Ok(());
+        }
+        // A full disk must not fail the log.
+        let mut replaced = Ok(());
+        self.change_files(|log| {
+            let successor = segment.with_aborted(aborted).map(Arc::new);
+            replaced = successor.map(|successor| Arc::make_mut(&mut log.segments)[nth] = successor);
+            Ok(())
+        })?;
+        replaced.inspect_err(|error| shared.replacement_failed(error))?;
+        Ok(shared.store_list()?)
     }
 
     /// Creates the directory again if it was deleted while the log was open. Blocks.

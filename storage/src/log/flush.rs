@@ -10,17 +10,41 @@ use super::Offset;
 use super::error::LogError;
 use super::unsynced::{Synced, Unsynced};
 use super::writer::LogWriter;
-use crate::disk::File;
+use crate::disk::{File, Open};
+use crate::segment::names::{SNAPSHOT, file_name};
+use std::io::{self, IoSlice};
 use std::sync::Arc;
+
+/// A reason to store the files beside a log.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Occasion {
+    Roll,
+    /// The indexes stay in memory: a full disk may have no space for them, and recovery can build them.
+    RollBeforeRemoval,
+    /// The next start trusts the files. Those of an unchanged log are not written again.
+    Close,
+    /// Recovery or a truncation has rebuilt the state. The files must not wait for the next sync, which in a quiet
+    /// partition may never come. The indexes can, because no start trusts them before a roll or a close.
+    Rebuild {
+        /// The producer state depends on a sealed segment, from which compaction can remove a transaction marker.
+        needs_snapshot: bool,
+    },
+}
 
 impl LogWriter {
     /// The data to sync so that everything appended so far is durable. `None` if it already is.
     pub fn unsynced(&mut self) -> Result<Option<Unsynced>, LogError> {
         self.check_alive()?;
-        if self.synced_end_offset >= self.log_end_offset && self.pending.is_empty() {
+        if self.is_synced() {
             return Ok(None);
         }
-        Ok(Some(self.take_unsynced()))
+        self.save_resume_point_if_due();
+        let active = self.active.unsynced_file();
+        Ok(Some(self.pending.start_sync(&self.shared, active, &self.epochs, self.log_end_offset)))
+    }
+
+    fn is_synced(&self) -> bool {
+        self.synced_end_offset >= self.log_end_offset && self.pending.is_empty()
     }
 
     /// Leaves a file to the next sync. Without a descriptor to keep it open, syncs it now.
@@ -46,16 +70,47 @@ impl LogWriter {
         self.shared.sync_alone(|_| file.sync()).inspect_err(|_| self.shared.fail())
     }
 
-    /// The last step of recovery and of every truncation. The files beside the log must not wait for the next sync,
-    /// which in a quiet partition may never come.
-    ///
-    /// The log `needs_snapshot` if its producer state depends on a sealed segment, from which compaction can remove the
-    /// marker of a transaction.
-    pub(super) fn store_side_files(&mut self, needs_snapshot: bool) -> Result<(), LogError> {
-        if needs_snapshot && let Some(file) = self.write_snapshot_file()? {
-            self.sync_now(&*file)?;
+    /// Stores the active segment's indexes, the producer snapshot and the epochs, as far as the occasion needs them.
+    /// The presence of one file says nothing about another.
+    pub(super) fn store_side_files(&mut self, occasion: Occasion) -> Result<(), LogError> {
+        let (needs_indexes, needs_snapshot) = match occasion {
+            Occasion::Roll => (true, true),
+            Occasion::RollBeforeRemoval => (false, true),
+            Occasion::Close if self.is_synced() && self.snapshot_at == Some(self.log_end_offset) => {
+                (!self.active.has_stored_indexes, false)
+            }
+            Occasion::Close => (true, true),
+            Occasion::Rebuild { needs_snapshot } => (false, needs_snapshot),
+        };
+        if needs_indexes {
+            self.pending.names_changed();
+            for file in self.active.segment.write_indexes(true)? {
+                self.sync_later(file)?;
+            }
+            self.active.has_stored_indexes = true;
         }
-        self.store_epochs(self.log_end_offset)
+        let snapshot = if needs_snapshot { self.write_snapshot()? } else { None };
+        if let Occasion::Rebuild { .. } = occasion {
+            snapshot.map_or(Ok(()), |file| self.sync_now(&*file))?;
+            return self.store_epochs(self.log_end_offset);
+        }
+        // The next sync also stores the epochs.
+        snapshot.map_or(Ok(()), |file| self.sync_later(file))
+    }
+
+    /// Returns the file, which is not synced. `None` if the producer state is incomplete.
+    fn write_snapshot(&mut self) -> io::Result<Option<Arc<dyn File>>> {
+        self.pending.names_changed();
+        if self.lacks_producer_state {
+            return Ok(None);
+        }
+        self.producers.advance_to(self.log_end_offset);
+        let bytes = self.producers.encode(self.config.has_complete_snapshots);
+        let file = self.shared.dir.open_file(&file_name(self.log_end_offset, SNAPSHOT), Open::Create)?;
+        file.write_at(&[IoSlice::new(&bytes)], 0)?;
+        file.set_len(bytes.len() as u64)?;
+        self.snapshot_at = Some(self.log_end_offset);
+        Ok(Some(file))
     }
 
     /// Makes the epochs that start below `end` durable.
@@ -64,24 +119,15 @@ impl LogWriter {
         self.shared.sync_alone(|state| state.epochs.store(&self.shared.dir, round, entries))
     }
 
-    fn take_unsynced(&mut self) -> Unsynced {
-        self.save_resume_point_if_due();
-        let active = self.active.unsynced_file();
-        self.pending.start_sync(&self.shared, active, &self.epochs, self.log_end_offset)
-    }
-
     /// Syncs everything and writes indexes and snapshot, so that the next open need not scan the log. Blocks.
     pub fn close(&mut self) -> Result<(), LogError> {
         self.check_alive()?;
         self.forget_unwritten_epoch();
-        let unchanged = self.synced_end_offset >= self.log_end_offset && self.pending.is_empty();
-        if unchanged && self.snapshot_at == Some(self.log_end_offset) {
-            self.store_epochs(self.log_end_offset)?;
-            return Ok(self.shared.store_final_list()?);
+        self.store_side_files(Occasion::Close)?;
+        match self.unsynced()? {
+            Some(unsynced) => self.synced(unsynced.sync()?),
+            None => self.store_epochs(self.log_end_offset)?,
         }
-        self.close_active()?;
-        let synced = self.take_unsynced().sync()?;
-        self.synced(synced);
         Ok(self.shared.store_final_list()?)
     }
 

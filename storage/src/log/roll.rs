@@ -1,17 +1,18 @@
 //! Closes the active segment and creates the next one.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 
-use crate::disk::{File, Open};
+use crate::disk::Open;
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::health::AbortedIndex;
-use crate::segment::names::{LOG, SNAPSHOT, file_name};
+use crate::segment::names::{LOG, file_name};
 use crate::time::Now;
 
 use super::active::{Active, Addition};
 use super::error::{AppendError, LogError};
+use super::flush::Occasion;
 use super::writer::LogWriter;
 use super::{LogConfig, Offset};
 
@@ -66,7 +67,7 @@ impl LogWriter {
     /// Closes the active segment and starts a new one at the log end offset, even if a gap follows: recovery relies on
     /// contiguous segments. On an error the log is unchanged or has failed.
     pub(super) fn roll(&mut self, now: Now) -> Result<(), LogError> {
-        self.close_active()?;
+        self.store_side_files(Occasion::Roll)?;
         let closed = self.active.segment.clone();
         self.start_next(now)?;
         closed.seal();
@@ -74,10 +75,9 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Like [`Self::roll`], for an active segment that is removed next. Its indexes stay in memory: a full disk may
-    /// have no space for them, and recovery can build them.
+    /// Like [`Self::roll`], for an active segment that is removed next.
     pub(super) fn roll_before_removal(&mut self, now: Now) -> Result<(), LogError> {
-        self.write_snapshot()?;
+        self.store_side_files(Occasion::RollBeforeRemoval)?;
         self.start_next(now)
     }
 
@@ -113,6 +113,7 @@ impl LogWriter {
         let last = self.segments.len() - 1;
         Arc::make_mut(&mut self.segments)[last] = fresh.clone();
         self.activate(fresh, now);
+        self.active.has_stored_indexes = false;
         self.pending.names_changed();
         Ok(())
     }
@@ -125,33 +126,6 @@ impl LogWriter {
             self.shared.fail();
         }
         self.pending.names_changed();
-    }
-
-    /// Writes the active segment's indexes and the producer snapshot. Both must be synced.
-    pub(super) fn close_active(&mut self) -> Result<(), LogError> {
-        for file in self.active.segment.write_indexes(true)? {
-            self.sync_later(file)?;
-        }
-        self.write_snapshot()
-    }
-
-    fn write_snapshot(&mut self) -> Result<(), LogError> {
-        self.write_snapshot_file()?.map_or(Ok(()), |file| self.sync_later(file))
-    }
-
-    /// Returns the file, which is not synced. `None` if the producer state is incomplete.
-    pub(super) fn write_snapshot_file(&mut self) -> io::Result<Option<Arc<dyn File>>> {
-        self.pending.names_changed();
-        if self.lacks_producer_state {
-            return Ok(None);
-        }
-        self.producers.advance_to(self.log_end_offset);
-        let bytes = self.producers.encode(self.config.has_complete_snapshots);
-        let file = self.shared.dir.open_file(&file_name(self.log_end_offset, SNAPSHOT), Open::Create)?;
-        file.write_at(&[IoSlice::new(&bytes)], 0)?;
-        file.set_len(bytes.len() as u64)?;
-        self.snapshot_at = Some(self.log_end_offset);
-        Ok(Some(file))
     }
 
     /// A deterministic jitter for each log and segment.

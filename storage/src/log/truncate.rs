@@ -22,6 +22,7 @@ use crate::time::Now;
 
 use super::active::Active;
 use super::error::LogError;
+use super::flush::Occasion;
 use super::recover::{Durability, rebuild, replay, replay_onto, resume, snapshots_in};
 use super::resume_point::ResumePoint;
 use super::roll::new_segment;
@@ -196,7 +197,9 @@ impl LogWriter {
         self.pending.invalidate_running();
         Arc::make_mut(&mut self.epochs).truncate_from_end(offset);
         self.restore_producers_at(offset, point, now)?;
-        self.store_side_files(nth > 0 && self.snapshot_at != Some(offset))?;
+        self.store_side_files(Occasion::Rebuild {
+            needs_snapshot: nth > 0 && self.snapshot_at != Some(offset),
+        })?;
         self.shared.dir.sync()?;
         if let Some(marker) = marker {
             self.shared.dir.remove_file(&marker)?;
@@ -279,6 +282,8 @@ fn truncated_segment(
     let file = segment.open(Open::Create)?;
     let closed = Arc::new(Segment::new(segment.dir().clone(), segment.base_offset(), kept));
     closed.health.lock().traits = Traits { ends_exactly: true, ..segment.traits() };
+    let missing_aborts = segment.health.lock().missing_aborts.clone();
+    closed.health.lock().missing_aborts.extend(missing_aborts.iter().filter(|txn| txn.last_offset < offset));
     if segment.is_trusted(0..kept) {
         closed.health.lock().trust(0..kept);
     }

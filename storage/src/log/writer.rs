@@ -7,6 +7,7 @@ use crate::epochs::{EpochCache, LeaderEpoch};
 use crate::producers::Producers;
 use crate::segment::Segment;
 use crate::segment::directory::Directory;
+use crate::segment::health::AbortedIndex;
 
 use super::active::Active;
 use super::error::LogError;
@@ -145,6 +146,17 @@ impl LogWriter {
     /// The state of each producer.
     pub fn producers(&self) -> &Producers {
         &self.producers
+    }
+
+    /// Whether the state in memory shows a transaction. That of an expired producer may go unnoticed.
+    #[doc(hidden)]
+    pub fn has_transactions(&self) -> bool {
+        let has_aborts = |segment: &Arc<Segment>| {
+            !matches!(segment.traits().aborted, AbortedIndex::Unknown | AbortedIndex::EMPTY)
+        };
+        self.producers.first_open().is_some()
+            || self.segments.iter().any(has_aborts)
+            || self.producers.iter().any(|(_, state)| state.coordinator_epoch.known().is_some())
     }
 
     /// The start offset of each leader epoch.

@@ -6,6 +6,7 @@
 //! A reader only raises a suspicion. An inspection of the whole segment determines the damage.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use rustix::param::page_size;
 
@@ -14,6 +15,8 @@ use super::bypassed::BypassedReads;
 use super::scan::ScanError;
 use super::verify::Cursor;
 use crate::disk::File;
+use crate::index::AbortedTxn;
+use crate::log::markers::FirstMarkers;
 use crate::log::{DamageEvent, Finding, Offset};
 
 /// More ranges are merged, which costs only a repeated verification.
@@ -70,6 +73,10 @@ pub(crate) struct Health {
     pub damage: Vec<Damage>,
     /// Files that the intact batches can replace.
     pub faulty_files: Vec<Finding>,
+    /// Transactions with an abort marker in this segment that its index lacks, in the order of the markers.
+    pub missing_aborts: Vec<AbortedTxn>,
+    /// Kept while uploads wait within a transaction that spans this segment.
+    pub first_markers: Option<Arc<FirstMarkers>>,
     /// Bytes in the page cache that this process has neither written nor verified, in order.
     unverified: Vec<Range<u64>>,
     cursors: Vec<Cursor>,
@@ -85,7 +92,10 @@ impl Health {
     }
 
     pub fn needs_repair(&self) -> bool {
-        self.traits.is_suspect || !self.damage.is_empty() || self.needs_rewrite()
+        self.traits.is_suspect
+            || !self.damage.is_empty()
+            || !self.missing_aborts.is_empty()
+            || self.needs_rewrite()
     }
 
     /// Whether there is a fault that needs no other replica.
@@ -161,6 +171,19 @@ impl Segment {
         if is_new {
             self.dir.report(DamageEvent::NeedsRepair);
         }
+    }
+
+    /// Requests a repair if the index lacks any of these transactions, whose abort markers are in this segment.
+    pub(crate) fn note_aborts(&self, aborted: &[AbortedTxn]) -> Result<(), ScanError> {
+        let listed = if aborted.is_empty() { vec![] } else { self.aborted_txns()? };
+        let missing: Vec<_> = aborted.iter().copied().filter(|txn| !txn.is_listed_in(&listed)).collect();
+        if !missing.is_empty() {
+            let mut health = self.health.lock();
+            health.missing_aborts = AbortedTxn::merged(std::mem::take(&mut health.missing_aborts), &missing);
+            drop(health);
+            self.dir.report(DamageEvent::NeedsRepair);
+        }
+        Ok(())
     }
 
     /// Requests an inspection if the error shows new damage.

@@ -92,6 +92,12 @@ impl Segment {
 
     /// The aborted transactions whose markers are in this segment. Fails with `NotFound` if the segment was removed.
     pub(crate) fn aborted_txns(&self) -> Result<Vec<AbortedTxn>, ScanError> {
+        // First, because the writer clears them once they are in the index.
+        let missing = self.health.lock().missing_aborts.clone();
+        Ok(AbortedTxn::merged(self.indexed_aborts()?, &missing))
+    }
+
+    fn indexed_aborts(&self) -> Result<Vec<AbortedTxn>, ScanError> {
         // First, because the checksum is final only once the index has left memory.
         let in_memory = self.aborted.in_memory(Index::entries);
         let expected = self.expected_aborted()?;
@@ -112,6 +118,14 @@ impl Segment {
     /// The first of [`Self::aborted_txns`] whose markers are at `offset` or later, by a binary search. Empty only if
     /// there are none.
     pub(crate) fn aborted_txns_from(&self, offset: Offset) -> Result<Vec<AbortedTxn>, ScanError> {
+        let is_complete = self.health.lock().missing_aborts.is_empty();
+        let mut entries =
+            if is_complete { self.indexed_aborts_around(offset)? } else { self.aborted_txns()? };
+        entries.drain(..entries.partition_point(|txn| txn.last_offset < offset));
+        Ok(entries)
+    }
+
+    fn indexed_aborts_around(&self, offset: Offset) -> Result<Vec<AbortedTxn>, ScanError> {
         let is_earlier = |txn: &AbortedTxn| txn.last_offset < offset;
         let select = |index: &Index<AbortedTxn>| index.excerpt_around(is_earlier, BLOCK_ENTRIES);
         let excerpt = match (self.aborted.in_memory(select), self.expected_aborted()?) {
@@ -120,9 +134,7 @@ impl Segment {
             (None, expected) => select(&*self.aborted_outline(expected)?),
         };
         let entries = self.unless_corrupt(self.aborted.read_excerpt(&self.dir, excerpt).map(Some))?;
-        let mut entries = entries.ok_or(ScanError::AwaitsRepair)?;
-        entries.drain(..entries.partition_point(is_earlier));
-        Ok(entries)
+        entries.ok_or(ScanError::AwaitsRepair)
     }
 
     /// Reads and verifies the whole file at the first call.
@@ -131,7 +143,7 @@ impl Segment {
         if let Some((_, outline)) = known.filter(|(content, _)| *content == expected) {
             return Ok(outline);
         }
-        let outline = Arc::new(Index::outline_of(self.base_offset, self.aborted_txns()?));
+        let outline = Arc::new(Index::outline_of(self.base_offset, self.indexed_aborts()?));
         *self.aborted_outline.lock() = Some((expected, outline.clone()));
         Ok(outline)
     }

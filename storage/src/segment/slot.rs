@@ -33,6 +33,13 @@ impl<E: IndexEntry> IndexSlot<E> {
         *self.memory.write() = Some(Index::new(self.base, max_bytes));
     }
 
+    /// Replaces all entries in memory at once. Writing them replaces the file.
+    pub fn replace(&self, entries: &[E]) {
+        let index = Index::new(self.base, usize::MAX);
+        entries.iter().for_each(|entry| _ = index.push(*entry));
+        *self.memory.write() = Some(index);
+    }
+
     /// Loads the file for appending. A missing file is an empty index.
     pub fn load(&self, dir: &Directory, max_bytes: usize) -> Result<(), IndexError> {
         let index = match if_exists(dir.open_file(&self.name, Open::Read))? {

@@ -6,21 +6,17 @@ use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::{coordinated, wait_until};
 use crate::support::wire::{Wire, text};
-use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest};
+use kafka_protocol::messages::FindCoordinatorRequest;
 use std::collections::BTreeSet;
 use std::fs;
 use storage::batch::{Outcome, batches};
 use storage::log::marker_of;
-use transport::wire::tagged;
 
 const SMALL: [(&str, &str); 2] =
     [("transaction.state.log.num.partitions", "1"), ("offsets.topic.num.partitions", "1")];
 
 fn log_flushes(address: &str) -> u64 {
-    let request =
-        DescribeClusterRequest::default().with_unknown_tagged_field(tagged::REPORT, tagged::METRICS.into());
-    let response = Wire::connect(address).call(0, &request);
-    let metrics = String::from_utf8_lossy(&response.unknown_tagged_fields[&tagged::REPORT]).to_lowercase();
+    let metrics = Wire::connect(address).metrics().to_lowercase();
     let count = metrics
         .lines()
         .find(|line| !line.starts_with('#') && line.contains("logflush") && line.contains("_count"));

@@ -1,5 +1,6 @@
 //! Upgrades from earlier releases, and downgrades.
 
+mod aborted_records;
 mod feature_levels;
 mod kafka_4_4;
 mod mirrors;

@@ -56,7 +56,8 @@ settings! {
 settings! {
     /// The scrubber, which finds damage in data that nobody reads.
     pub struct ScrubSettings {
-        /// Whether the scrubber reads all stored data in the background to find damage.
+        /// Whether the scrubber reads all stored data in the background to find damage. The one check after an upgrade
+        /// from 0.7.0 or earlier runs regardless.
         enabled: bool = flag("drave.scrub.enable").default("true"),
         /// The time within which the scrubber checks all data. It spreads each pass over half of this time.
         interval: Duration = long("drave.scrub.interval.ms").default("604800000").at_least(100),

@@ -389,12 +389,18 @@ impl TieringTask {
         Ok(writer)
     }
 
-    /// Uploads a segment again if its object is lost while the records are still on disk.
+    /// Uploads a segment again if its object is lost or lacks aborted transactions while the records are still on disk.
     async fn verify_or_replace(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
         let head = writer.head().clone();
         for (segment, end) in self.to_verify(&head, head.end()) {
-            let verified = self.verify(&segment, end, head.leader_epoch).await;
-            match (verified, self.replaceable(&head, &segment)) {
+            let verified = async {
+                // If the object cannot be replaced, keeping the local segment would only fill the disk.
+                if self.replaceable(&head, &segment).is_some() {
+                    self.tier.log.verify_aborts(&segment, self.replica.reader().clone()).await?;
+                }
+                self.verify(&segment, end, head.leader_epoch).await
+            };
+            match (verified.await, self.replaceable(&head, &segment)) {
                 (Err(error), Some(offsets)) if error.is_lost_object() => {
                     writer = self.upload_again(writer, offsets).await.map_err(|_| error.clone())?;
                     tracing::warn!(partition = %self.replica.name(), %error, "uploaded a segment again");

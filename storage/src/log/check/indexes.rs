@@ -1,10 +1,10 @@
 //! Compares the indexes of a segment with their checksums and with its batches.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 
 use super::Finding;
-use crate::batch::{BatchHeader, Outcome, RawBatch};
+use crate::batch::{Outcome, RawBatch};
 use crate::disk::is_damaged;
 use crate::index::{AbortedTxn, IndexEntry, IndexError, OffsetEntry, TimeEntry, checksum};
 use crate::log::Offset;
@@ -25,8 +25,8 @@ pub(super) struct IndexCheck {
     aborted: CheckedIndex<AbortedTxn>,
     /// The timestamp of the last entry in the time index.
     latest: Option<i64>,
-    /// The first offset of each producer's records since its last marker.
-    open_transactions: BTreeMap<i64, Offset>,
+    /// The latest timestamp of the batches so far.
+    newest: Option<i64>,
     end_offset: Offset,
     /// A gap has no index entry, or an entry has the offset of a later batch, as Kafka writes them.
     is_inexact: bool,
@@ -112,33 +112,28 @@ impl IndexCheck {
         self.is_inexact |= !is_confirmed;
         while let Some(entry) = self.times.entries.pop_front_if(|entry| entry.offset <= header.last_offset())
         {
-            self.times.require(entry.timestamp == header.max_timestamp, MISMATCH);
+            let is_newest = Some(entry.timestamp) >= self.newest;
+            self.times.require(entry.timestamp == header.max_timestamp && is_newest, MISMATCH);
         }
+        self.newest = self.newest.max((header.count > 0).then_some(header.max_timestamp));
         if self.is_sealed && header.count > 0 {
             self.times.require(header.max_timestamp <= self.latest.unwrap_or(-1), MISMATCH);
         }
-        self.add_to_transaction(header, marker_of(batch).map(|marker| marker.outcome));
-        self.end_offset = header.next_offset();
-    }
-
-    fn add_to_transaction(&mut self, header: &BatchHeader, outcome: Option<Outcome>) {
-        if header.attributes.is_control() {
-            let first = self.open_transactions.remove(&header.producer_id);
-            let Some(first) = first.filter(|_| outcome == Some(Outcome::Abort)) else { return };
-            let entries = &self.aborted.entries;
-            let found = entries.binary_search_by_key(&header.last_offset(), |txn| txn.last_offset);
-            let covers = |txn: AbortedTxn| txn.producer_id == header.producer_id && txn.first_offset <= first;
-            self.aborted.require(found.is_ok_and(|nth| covers(entries[nth])), MISMATCH);
-        } else if header.attributes.is_transactional() && header.count > 0 {
-            self.open_transactions.entry(header.producer_id).or_insert(header.base_offset);
+        while let Some(txn) = self.aborted.entries.pop_front_if(|txn| txn.last_offset <= header.last_offset())
+        {
+            // A missing marker refutes nothing, but another batch in its place does.
+            let is_missing = txn.last_offset < header.base_offset || header.count == 0;
+            let is_abort = marker_of(batch).is_some_and(|marker| marker.outcome == Outcome::Abort);
+            self.aborted.require(is_missing || (is_abort && txn.producer_id == header.producer_id), MISMATCH);
         }
+        self.end_offset = header.next_offset();
     }
 
     pub fn skip(&mut self, damage: &Damage) {
         let end = damage.offsets.end;
         while self.offsets.entries.pop_front_if(|entry| entry.offset < end).is_some() {}
         while self.times.entries.pop_front_if(|entry| entry.offset < end).is_some() {}
-        self.open_transactions.clear();
+        while self.aborted.entries.pop_front_if(|txn| txn.last_offset < end).is_some() {}
         self.is_inexact = true;
     }
 
@@ -147,6 +142,7 @@ impl IndexCheck {
         let end = if self.is_sealed { Offset::MAX } else { self.end_offset };
         self.offsets.require(self.offsets.entries.iter().all(|entry| entry.offset >= end), MISMATCH);
         self.times.require(self.times.entries.iter().all(|entry| entry.offset >= end), MISMATCH);
+        self.aborted.require(self.aborted.entries.iter().all(|txn| txn.last_offset >= end), MISMATCH);
         if self.offsets.fault.is_some() {
             traits.indexes_gaps = false;
         } else if self.is_sealed {

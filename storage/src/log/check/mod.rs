@@ -5,6 +5,7 @@ mod offline;
 mod segment;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::epoch_file::EpochFile;
@@ -12,8 +13,9 @@ use super::error::LogError;
 use super::reader::LogReader;
 use super::recover::{read_snapshot, snapshots_in};
 use super::segment_list::{SEGMENT_LIST, SegmentList};
-use super::{DamageEvent, LogView, Offset, WrongEpochs};
+use super::{DamageEvent, LogView, MarkerCheck, Offset, WrongEpochs};
 use crate::disk::is_damaged;
+use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{SNAPSHOT, file_name};
 pub use offline::check_partition_dir;
@@ -42,17 +44,39 @@ pub struct LogCheck {
     /// The offsets of the remaining segments. `None` at the end.
     rest: Option<Range<Offset>>,
     only_suspects: bool,
+    /// The check ends with the segment before this offset, unless transactions continue there.
+    wanted_end: Offset,
     current: Option<SegmentCheck>,
+    continued: ContinuedTransactions,
     findings: Vec<Finding>,
     wrong_epochs: WrongEpochs,
+}
+
+/// The transactions that are open at the end of the checked segments.
+#[derive(Debug, Default)]
+struct ContinuedTransactions {
+    markers: MarkerCheck,
+    /// The segments that these transactions span. If one has left the log, a marker may have gone unseen.
+    segments: Vec<Arc<Segment>>,
+}
+
+impl ContinuedTransactions {
+    fn pass(&mut self, segment: Arc<Segment>, markers: MarkerCheck) {
+        self.segments.push(segment);
+        let begun = |first| self.segments.partition_point(|segment| segment.base_offset() <= first);
+        let ended = markers.first_open().map_or(self.segments.len(), |first| begun(first).saturating_sub(1));
+        self.segments.drain(..ended);
+        self.markers = markers;
+    }
 }
 
 impl LogReader {
     /// Checks the segments from the one with the offset `from` on, and then the other files.
     pub fn check(&self, from: Offset) -> LogCheck {
         let rest = Some(from..self.view().log_end_offset);
-        let (findings, wrong_epochs) = Default::default();
-        LogCheck { reader: self.clone(), rest, only_suspects: false, current: None, findings, wrong_epochs }
+        let (current, continued, findings, wrong_epochs) = Default::default();
+        let (reader, only_suspects, wanted_end) = (self.clone(), false, Offset::MAX);
+        LogCheck { reader, rest, only_suspects, wanted_end, current, continued, findings, wrong_epochs }
     }
 
     /// Inspects the segments in which a check has failed.
@@ -62,6 +86,12 @@ impl LogReader {
 }
 
 impl LogCheck {
+    /// Omits the active segment, unless it has the markers of earlier records.
+    #[doc(hidden)]
+    pub fn of_sealed_segments(self) -> LogCheck {
+        LogCheck { wanted_end: self.reader.view().active_base_offset(), ..self }
+    }
+
     /// Returns the number of bytes that were read, or `None` at the end. Blocks.
     pub fn step(&mut self) -> Result<Option<u64>, LogError> {
         let Some(rest) = self.rest.clone() else { return Ok(None) };
@@ -70,22 +100,48 @@ impl LogCheck {
             Some(check) => check,
             None => {
                 let Some(nth) = self.next_segment(&view, &rest) else { return self.finish().map(|()| None) };
-                self.rest = Some(view.segments[nth].base_offset()..rest.end);
-                SegmentCheck::begin(&view, nth)?
+                let base = view.segments[nth].base_offset();
+                if self.only_suspects && base != rest.start {
+                    self.continued = ContinuedTransactions::default();
+                }
+                self.rest = Some(base..rest.end);
+                let mut check = SegmentCheck::begin(&view, nth)?;
+                check.markers = self.continued.markers.clone();
+                check
             }
         };
         let (bytes, is_complete) = check.step()?;
-        if !is_complete {
+        if is_complete {
+            self.conclude(check, rest.end)?;
+        } else {
             self.current = Some(check);
-        } else if self.reader.settled_view().contains(check.segment()) {
-            // Otherwise the segment was replaced while it was read, and its successor is checked next.
-            self.rest = Some(check.end_offset()..rest.end);
-            self.findings.extend(check.conclude(&mut self.wrong_epochs));
         }
         Ok(Some(bytes))
     }
 
+    fn conclude(&mut self, check: SegmentCheck, end: Offset) -> Result<(), LogError> {
+        let (view, segment) = (self.reader.settled_view(), check.segment().clone());
+        if !view.contains(&segment) {
+            // It was replaced while it was read, and its successor is checked next.
+            return Ok(());
+        }
+        let is_outdated = !self.continued.segments.iter().all(|earlier| view.contains(earlier));
+        if is_outdated && check.markers.has_unlisted_abort_from_before(&segment) {
+            self.rest = Some(self.position()..end);
+            self.continued = ContinuedTransactions::default();
+            return Ok(());
+        }
+        self.rest = Some(check.end_offset()..end);
+        let (findings, markers) = check.conclude(&mut self.wrong_epochs)?;
+        self.findings.extend(findings);
+        self.continued.pass(segment, markers);
+        Ok(())
+    }
+
     fn next_segment(&self, view: &LogView, rest: &Range<Offset>) -> Option<usize> {
+        if rest.start >= self.wanted_end && self.continued.segments.is_empty() {
+            return None;
+        }
         (view.segment_of(rest.start)..view.segments.len()).find(|nth| {
             let segment = &view.segments[*nth];
             segment.base_offset().max(rest.start) < view.end_offset_of(*nth).min(rest.end)
@@ -93,9 +149,10 @@ impl LogCheck {
         })
     }
 
-    /// The offset from which a later check can continue.
+    /// The offset from which a later check can continue. It precedes the transactions whose markers are still ahead.
     pub fn position(&self) -> Offset {
-        self.rest.as_ref().map_or(Offset::MAX, |rest| rest.start)
+        let first_open = self.continued.segments.first().map(|segment| segment.base_offset());
+        self.rest.as_ref().map_or(Offset::MAX, |rest| first_open.unwrap_or(rest.start))
     }
 
     pub fn findings(&self) -> &[Finding] {

@@ -12,7 +12,7 @@ use crate::epochs::{EpochCache, EpochRun};
 use crate::files::FileCache;
 use crate::log::recover::Listing;
 use crate::log::segment_list::SEGMENT_LIST;
-use crate::log::{LogCheckpoint, LogEnv, LogError, Offset, WrongEpochs};
+use crate::log::{LogCheckpoint, LogEnv, LogError, MarkerCheck, Offset, WrongEpochs};
 use crate::segment::Segment;
 use crate::segment::directory::Directory;
 use crate::segment::names::{LOG, file_name};
@@ -47,6 +47,7 @@ pub fn check_partition_dir(
         findings.push(Finding { offsets: Some(offsets), ..missing });
     }
     let (found, mut wrong_epochs) = (listing.used_segments(), WrongEpochs::default());
+    let mut markers = MarkerCheck::default();
     for (nth, &(base, len)) in found.iter().enumerate() {
         let next = found.get(nth + 1).map(|(next, _)| *next);
         let segment = Arc::new(Segment::new(dir.clone(), base, len));
@@ -58,8 +59,10 @@ pub fn check_partition_dir(
         let has_indexes = start.clean || next.is_some_and(|next| next < durable_end);
         let has_indexes = has_indexes && !listing.has_swap(base);
         let indexes = if has_indexes { IndexCheck::load(&segment, true)? } else { IndexCheck::default() };
-        let found =
-            run(SegmentCheck::new(&segment, expected, indexes)?, progress)?.conclude(&mut wrong_epochs);
+        let mut check = SegmentCheck::new(&segment, expected, indexes)?;
+        check.markers = markers;
+        let found;
+        (found, markers) = run(check, progress)?.conclude(&mut wrong_epochs)?;
         findings.extend(found.into_iter().filter(|finding| match &finding.offsets {
             Some(offsets) => {
                 offsets.end > start.log_start_offset && offsets.start < durable_end.max(start.durable_end())

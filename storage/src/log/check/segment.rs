@@ -7,12 +7,13 @@ use super::Finding;
 use super::indexes::IndexCheck;
 use crate::disk::{Open, evict};
 use crate::epochs::{EpochCache, EpochRun};
-use crate::log::{DamageEvent, LogView, Offset, WrongEpochs};
+use crate::log::{DamageEvent, LogView, MarkerCheck, Offset, WrongEpochs};
 use crate::segment::Segment;
 use crate::segment::directory::if_exists;
 use crate::segment::health::Damage;
 use crate::segment::inspect::{Found, Inspection};
 use crate::segment::names::{LOG, file_name};
+use crate::segment::scan::ScanError;
 use crate::segment::verify::Expected;
 use crate::segment::window::ReadPath;
 
@@ -29,6 +30,7 @@ pub(super) struct SegmentCheck {
     damage: Vec<Damage>,
     history: Arc<EpochCache>,
     runs: Vec<EpochRun>,
+    pub markers: MarkerCheck,
 }
 
 impl SegmentCheck {
@@ -53,6 +55,7 @@ impl SegmentCheck {
             is_replaced: file.map(|file| file.len()).transpose()? < Some(expected.len),
             history: expected.epochs.clone(),
             runs: vec![],
+            markers: MarkerCheck::default(),
             inspection: Inspection::new(segment, expected, ReadPath::Direct, indexes.index_use()),
             indexes,
             damage: vec![],
@@ -74,10 +77,12 @@ impl SegmentCheck {
             match self.inspection.advance()? {
                 Some(Found::Batch { at, batch }) => {
                     self.indexes.add_batch(at, &batch);
+                    self.markers.add(&batch);
                     EpochRun::extend(&mut self.runs, &batch.header);
                 }
                 Some(Found::Damage { damage, .. }) => {
                     self.indexes.skip(&damage);
+                    self.markers.skip_damage();
                     self.damage.push(damage);
                 }
                 None => break true,
@@ -90,8 +95,12 @@ impl SegmentCheck {
         Ok((self.inspection.position() - start, is_complete))
     }
 
-    /// Records the result in the segment, and requests the repair.
-    pub fn conclude(self, wrong_epochs: &mut WrongEpochs) -> Vec<Finding> {
+    /// Records the result in the segment, and requests the repair. Also returns the transactions that continue in the
+    /// next segment.
+    pub fn conclude(
+        mut self,
+        wrong_epochs: &mut WrongEpochs,
+    ) -> Result<(Vec<Finding>, MarkerCheck), ScanError> {
         let segment = &self.segment;
         self.runs.into_iter().for_each(|run| wrong_epochs.add(segment, run, &self.history));
         let mut health = segment.health.lock();
@@ -115,7 +124,11 @@ impl SegmentCheck {
             segment.health.lock().distrust(0..segment.len());
             segment.dir().report(DamageEvent::NeedsRepair);
         }
-        segment.findings()
+        match segment.note_aborts(&self.markers.take_aborted()) {
+            // The repair derives a damaged index from the markers.
+            Err(error) if !error.is_damage() => Err(error),
+            _ => Ok((segment.findings(), self.markers)),
+        }
     }
 }
 
@@ -127,6 +140,11 @@ impl Segment {
             offsets: Some(damage.offsets.clone()).filter(|offsets| !offsets.is_empty()),
             cause: damage.cause.clone(),
         });
-        in_log.chain(health.faulty_files.iter().cloned()).collect()
+        let missing = health.missing_aborts.first().map(|first| {
+            let (count, offset) = (health.missing_aborts.len(), first.first_offset);
+            let cause = format!("the index lacks aborted transactions: {count}, from offset {offset} on");
+            Finding::of_file(self.aborted.name(), cause)
+        });
+        in_log.chain(health.faulty_files.iter().cloned()).chain(missing).collect()
     }
 }

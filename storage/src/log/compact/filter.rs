@@ -14,7 +14,7 @@ use crate::batch::{
 };
 use crate::compress::Compression;
 use crate::index::AbortedTxn;
-use crate::log::Offset;
+use crate::log::{MarkerCheck, Offset};
 
 use super::offset_map::OffsetMap;
 use super::{CompactionError, CompactionRules};
@@ -38,6 +38,13 @@ impl AbortedTxns {
     pub fn contain(&self, header: &BatchHeader) -> bool {
         let next = || self.0.range((header.producer_id, header.base_offset)..).next();
         header.attributes.is_transactional() && next().is_some_and(|(_, txn)| txn.includes(header))
+    }
+
+    /// Follows the transaction of a batch that counts as committed, whose keys are about to replace earlier records.
+    pub fn check_marker(&self, batch: &RawBatch, markers: &mut MarkerCheck) {
+        if batch.header.attributes.is_control() || !self.contain(&batch.header) {
+            markers.add(batch);
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::batch::RawBatch;
 use crate::index::AbortedTxn;
-use crate::log::Offset;
+use crate::log::{MarkerCheck, Offset};
 
 use super::filter::{AbortedTxns, Filter, Kept, emptied};
 use super::keys::add_keys;
@@ -19,12 +19,16 @@ pub struct BatchCompactor {
     dirty: Range<Offset>,
     aborted: AbortedTxns,
     with_data: BTreeSet<i64>,
+    markers: MarkerCheck,
+    /// The aborted transactions that only their markers have revealed.
+    unlisted: Vec<AbortedTxn>,
 }
 
 impl BatchCompactor {
     pub fn new(rules: CompactionRules, latest: OffsetMap, dirty: Range<Offset>) -> BatchCompactor {
         let aborted = AbortedTxns::new(vec![]);
-        BatchCompactor { rules, latest, dirty, aborted, with_data: BTreeSet::new() }
+        let (with_data, markers, unlisted) = Default::default();
+        BatchCompactor { rules, latest, dirty, aborted, with_data, markers, unlisted }
     }
 
     /// The end of the round. It falls when the map becomes full.
@@ -34,16 +38,44 @@ impl BatchCompactor {
 
     /// Sets the aborted transactions that overlap the next batches.
     pub fn set_aborted(&mut self, aborted: Vec<AbortedTxn>) {
-        self.aborted = AbortedTxns::new(aborted);
+        self.aborted = AbortedTxns::new(self.all_aborted(aborted));
+    }
+
+    /// Adds the aborted transactions that the round has found.
+    #[doc(hidden)]
+    pub fn all_aborted(&self, listed: Vec<AbortedTxn>) -> Vec<AbortedTxn> {
+        AbortedTxn::merged(listed, &self.unlisted)
     }
 
     pub fn index(&mut self, batch: &RawBatch) -> Result<(), CompactionError> {
-        if batch.header.base_offset < self.dirty.end
-            && let Some(end) = add_keys(&mut self.latest, batch, self.dirty.start, &self.aborted)?
+        let is_in_round = batch.header.base_offset < self.dirty.end;
+        if is_in_round || batch.header.attributes.is_control() {
+            self.aborted.check_marker(batch, &mut self.markers);
+        }
+        if is_in_round && let Some(end) = add_keys(&mut self.latest, batch, self.dirty.start, &self.aborted)?
         {
             self.dirty.end = end;
         }
         Ok(())
+    }
+
+    /// Whether the batches after the end of the round must be indexed too, for the markers of its transactions.
+    #[doc(hidden)]
+    pub fn awaits_markers(&self) -> bool {
+        self.markers.first_open().is_some()
+    }
+
+    /// Returns the indexed transactions that were aborted although they were not listed. If there are any, all batches
+    /// must be indexed again.
+    #[doc(hidden)]
+    pub fn finish_index(&mut self) -> Vec<AbortedTxn> {
+        let mut found = std::mem::take(&mut self.markers).take_aborted();
+        found.retain(|txn| !txn.is_listed_in(&self.unlisted));
+        if !found.is_empty() {
+            self.unlisted = self.all_aborted(found.clone());
+            self.latest.clear();
+        }
+        found
     }
 
     /// The part of the batch that stays. One that ends at `segment_end` always does, if necessary without records,

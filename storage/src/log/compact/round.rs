@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::log::Offset;
 use crate::log::append::marker_of;
+use crate::log::{MarkerCheck, Offset};
 use crate::segment::Segment;
 
 use super::filter::{AbortedTxns, Filter, Kept};
@@ -96,6 +96,7 @@ impl Compactable {
 
     /// Adds the batches from offset `from` on to the map. Returns the offset after the last added record.
     fn fill(&self, from: Offset, map: &mut OffsetMap, pace: Pace<'_>) -> Result<Offset, CompactionError> {
+        let mut markers = MarkerCheck::default();
         for nth in 0..self.count {
             if self.view.end_offset_of(nth) <= from {
                 continue;
@@ -104,12 +105,18 @@ impl Compactable {
             let aborted = self.aborted_in(nth)?;
             while let Some(batch) = source.next_batch()? {
                 proceed(pace, batch.bytes.len())?;
+                aborted.check_marker(&batch, &mut markers);
                 if let Some(end) = add_keys(map, &batch, self.first_dirty, &aborted)? {
-                    return Ok(end);
+                    return self.confirm_commits(markers, batch.header.next_offset()).map(|()| end);
                 }
             }
         }
-        Ok(self.end())
+        self.confirm_commits(markers, self.end()).map(|()| self.end())
+    }
+
+    /// Fails if the map has keys of an aborted transaction that the index lacked. The next round knows of it.
+    fn confirm_commits(&self, markers: MarkerCheck, end: Offset) -> Result<(), CompactionError> {
+        if markers.finish(&self.view, end)?.is_empty() { Ok(()) } else { Err(CompactionError::Outdated) }
     }
 
     /// Copies the segments at these indexes through the filter, or only the first ones if it `may_end_early`. Returns

@@ -205,6 +205,11 @@ impl Listing {
         whole(OFFSET_INDEX, OffsetEntry::SIZE) && whole(TIME_INDEX, TimeEntry::SIZE)
     }
 
+    pub fn has_index_entries(&self, base: Offset) -> bool {
+        let len = |kind: &str| self.files.get(&(kind.to_owned(), base)).copied();
+        [OFFSET_INDEX, TIME_INDEX, TXN_INDEX].into_iter().any(|kind| len(kind) > Some(0))
+    }
+
     fn of_kind(&self, kind: &str) -> impl Iterator<Item = (Offset, u64)> {
         self.files.iter().filter(move |((k, _), _)| k == kind).map(|((_, offset), len)| (*offset, *len))
     }

@@ -34,6 +34,7 @@ use super::active::Active;
 use super::epoch_file::EpochFile;
 use super::error::LogError;
 use super::expiry_file::ExpiryFile;
+use super::flush::Occasion;
 use super::offset_mark::OffsetMark;
 use super::resume_point::{RESUME_POINTS, ResumePoint};
 use super::roll::new_segment;
@@ -45,7 +46,9 @@ use super::{LogConfig, LogEnv, Offset, WrongEpochs};
 pub use cut::ReplicaCheckpoint;
 pub use listing::stored_segments;
 pub(super) use listing::{Listing, MARKER_FILE};
-pub(super) use replay::{ReplayedProducers, can_replay, read_snapshot, replay, replay_onto, snapshots_in};
+pub(super) use replay::{
+    ReplayedProducers, can_replay, next_with_marker, read_snapshot, replay, replay_onto, snapshots_in,
+};
 pub(super) use scan::{Durability, ScannedSegment, rebuild, resume};
 
 /// The state of the log according to the broker's checkpoints.
@@ -169,6 +172,8 @@ struct Load<'a> {
     first_rebuilt: Option<Offset>,
     /// Where the scan of that segment began.
     resume_point: Option<ResumePoint>,
+    /// Base offset of the last segment, if its indexes come from their files.
+    resumed: Option<Offset>,
     pending: Pending,
 }
 
@@ -199,6 +204,7 @@ impl Load<'_> {
             bytes_since_index: 0,
             first_rebuilt: None,
             resume_point: None,
+            resumed: None,
             pending: Pending::default(),
         }
     }
@@ -295,6 +301,7 @@ impl Load<'_> {
             return Ok(None);
         }
         let resumed = if has_valid_indexes { self.try_resume(segment, &expected)? } else { None };
+        self.resumed = resumed.is_some().then_some(segment.base_offset());
         let scanned = match resumed {
             Some(scanned) => scanned,
             None => self.rebuild(segment, expected, !is_trusted || next.is_none())?,
@@ -455,8 +462,7 @@ impl Load<'_> {
             self.pending.names_changed();
         }
         let synced = if self.start.clean { self.log_end_offset } else { self.start.recovery_point };
-        let active =
-            Active::new(self.segments[self.segments.len() - 1].clone(), self.bytes_since_index, now.wall);
+        let active = self.active(now.wall);
         let view = LogView {
             log_start_offset,
             log_end_offset: self.log_end_offset,
@@ -479,7 +485,8 @@ impl Load<'_> {
         // Earlier releases stored the epoch of an idle leader when they stopped. That entry describes no record, and
         // must not cost the first start two fsyncs for each partition.
         let is_unchanged = self.start.clean && !needs_snapshot && log.has_stored_written_epochs();
-        let stored = if is_unchanged { Ok(()) } else { log.store_side_files(needs_snapshot) };
+        let stored =
+            if is_unchanged { Ok(()) } else { log.store_side_files(Occasion::Rebuild { needs_snapshot }) };
         match stored.and_then(|()| log.check_sealed_epoch()) {
             // Only an open log can free space. The recovery point does not advance until the epochs are stored.
             Err(LogError::Io(error))
@@ -489,6 +496,14 @@ impl Load<'_> {
             }
             stored => stored.map(|()| log),
         }
+    }
+
+    fn active(&self, now: Wall) -> Active {
+        let segment = &self.segments[self.segments.len() - 1];
+        let mut active = Active::new(segment.clone(), self.bytes_since_index, now);
+        active.has_stored_indexes = self.resumed == Some(segment.base_offset())
+            || (segment.is_empty() && !self.listing.has_index_entries(segment.base_offset()));
+        active
     }
 
     /// Starts from the resume point, or else from a snapshot at or below `newest`.

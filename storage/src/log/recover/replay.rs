@@ -124,7 +124,7 @@ pub fn read_snapshot(dir: &Directory, offset: Offset) -> io::Result<Producers> {
 }
 
 /// Only a control batch is loaded.
-fn next_with_marker(batches: &mut Verifier) -> Result<Option<(BatchHeader, Option<EndTxn>)>, ScanError> {
+pub fn next_with_marker(batches: &mut Verifier) -> Result<Option<(BatchHeader, Option<EndTxn>)>, ScanError> {
     if batches.peek().is_ok_and(|next| next.is_some_and(|header| header.attributes.is_control())) {
         return Ok(batches.next_batch()?.map(|batch| (batch.header, marker_of(&batch))));
     }

@@ -18,6 +18,7 @@ use storage::disk::fault::{Errno, Fault, FaultDisk, Op, Rng, When};
 use storage::disk::{Disk, create_dir_durably};
 use storage::files::FileCache;
 use storage::log::{LogCheckpoint, LogConfig, LogCopy, LogEnv, LogError, LogWriter};
+use storage::testing::stale_index_files;
 use storage::time::{Mono, Now, Wall};
 
 use super::checks;
@@ -263,6 +264,7 @@ impl Scenario {
         self.journal.note("close", log);
         log.close()?;
         checks::check_stored_epochs(log, &self.disk, "a clean shutdown");
+        assert_eq!(stale_index_files(log), [""; 0], "after a clean shutdown");
         self.history.synced(log.log_end_offset());
         // The process may end before it has written its checkpoints and the marker of a clean shutdown.
         if !self.rng.one_in(8) {

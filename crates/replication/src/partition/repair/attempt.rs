@@ -99,8 +99,9 @@ impl Attempt {
     }
 
     async fn inspect(&self) -> Result<(), RepairError> {
-        let now = self.clock.now();
+        let (table, now) = (self.table.clone(), self.clock.now());
         let prepared = self.blocking(move |replica| {
+            table.repairs().add_missing_aborts(replica)?;
             replica.change_for_repair(&mut |log| {
                 log.restore_directory(replica.id().topic)?;
                 log.prepare_repair(now)

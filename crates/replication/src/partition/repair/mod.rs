@@ -21,11 +21,12 @@ mod tests;
 pub use task::{RepairContext, run};
 
 use super::replica::Replica;
+use common::seam::Clock;
 use common::types::{BrokerId, Offset, TopicPartition, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
-use storage::log::{DamageEvent, Finding};
+use storage::log::{DamageEvent, Finding, LogError};
 use storage::sync::Mutex;
 use tokio::sync::Notify;
 use transport::wire::integrity::LossConsent;
@@ -87,6 +88,8 @@ struct State {
     accepted: BTreeMap<TopicPartition, LossConsent>,
     totals: RepairTotals,
     last_repair: Option<LastRepair>,
+    /// When the index of each partition, by topic, last gained aborted transactions.
+    added_aborts: BTreeMap<(Arc<str>, i32), Wall>,
 }
 
 /// New work for the task.
@@ -110,6 +113,35 @@ impl ReplicaRepairs {
 
     pub fn last_repair(&self) -> Option<LastRepair> {
         self.state.lock().last_repair.clone()
+    }
+
+    /// The replicas whose indexes have gained aborted transactions since `time`, by topic and partition.
+    #[doc(hidden)]
+    pub fn added_aborts_since(&self, time: Wall) -> Vec<(Arc<str>, i32)> {
+        let added = &mut self.state.lock().added_aborts;
+        added.retain(|_, at| *at >= time);
+        added.keys().cloned().collect()
+    }
+
+    /// Stores the aborted transactions that an index lacks. That is no sign of a failing disk, so it does not count as
+    /// a repair. Blocks.
+    #[doc(hidden)]
+    pub fn add_missing_aborts(&self, replica: &Replica) -> Result<(), LogError> {
+        if !replica.reader().view().has_missing_aborts() {
+            return Ok(());
+        }
+        let mut added = vec![];
+        let stored = replica.change_for_repair(&mut |log| log.add_missing_aborts(&mut added));
+        if let Some(last) = added.last() {
+            let from = added.iter().map(|txn| txn.first_offset).fold(last.first_offset, Offset::min);
+            tracing::warn!(
+                partition = %replica.name(), transactions = added.len(), from, to = last.last_offset,
+                "found aborted transactions that counted as committed"
+            );
+            let name = (replica.topic().clone(), replica.id().partition);
+            self.state.lock().added_aborts.insert(name, Clock::wall());
+        }
+        stored
     }
 
     /// Counts a damaged file that needed no other replica.

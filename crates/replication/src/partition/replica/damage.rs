@@ -8,8 +8,11 @@ use common::types::{ErrorCode, LeaderEpoch, Offset};
 use peer::{RepairRange, RepairRefusal, RepairResponse};
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use storage::batch::RawBatch;
-use storage::log::{LogCheck, LogError, LogWriter, ReadError, SegmentRewrite, StoredRange, WrongEpochs};
+use storage::log::{
+    LogCheck, LogError, LogView, LogWriter, ReadError, SegmentRewrite, StoredRange, WrongEpochs,
+};
 
 impl Replica {
     /// Checks the files from the segment with the offset `from` on.
@@ -38,6 +41,18 @@ impl Replica {
         end: Offset,
     ) -> Result<bool, ErrorCode> {
         self.correct_epochs(&self.reader.check_epoch(epoch, end).map_err(|error| self.read_error(&error))?)
+    }
+
+    /// The present segments, from which a walk plans its checks.
+    #[doc(hidden)]
+    pub fn log_view(&self) -> Arc<LogView> {
+        self.reader.view()
+    }
+
+    /// See [`LogWriter::has_transactions`]. Blocks.
+    #[doc(hidden)]
+    pub fn has_transactions(&self) -> bool {
+        self.inner.lock().log.has_transactions()
     }
 
     pub fn needs_repair(&self) -> bool {

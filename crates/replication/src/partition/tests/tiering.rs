@@ -3,6 +3,7 @@
 mod backup;
 mod compaction;
 mod lease;
+mod missing_aborts;
 mod pins;
 mod reattach;
 

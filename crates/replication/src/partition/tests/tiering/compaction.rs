@@ -12,9 +12,27 @@ pub(super) type Entry = (u8, Option<u8>);
 
 impl Node {
     /// `transaction` is the epoch of its producer, and whether it commits.
-    pub(super) fn put(&self, (key, value): Entry, transaction: Option<(i16, bool)>) {
+    pub(super) fn put(&self, entry: Entry, transaction: Option<(i16, bool)>) {
+        let Some((epoch, committed)) = transaction else { return self.append_entry(entry, None) };
+        let marker = TransactionMarker { committed, ..self.begin_put(entry, epoch) };
+        self.replica.append_marker(marker, None, NOW).unwrap();
+    }
+
+    /// Returns the marker that aborts the transaction.
+    pub(super) fn begin_put(&self, entry: Entry, epoch: i16) -> TransactionMarker {
+        let producer = ProducerIdAndEpoch { id: 7, epoch };
+        self.append_entry(entry, Some(producer));
+        TransactionMarker {
+            producer,
+            committed: false,
+            coordinator_epoch: LeaderEpoch(0),
+            bumps_epoch: false,
+            tag: None,
+        }
+    }
+
+    fn append_entry(&self, (key, value): Entry, producer: Option<ProducerIdAndEpoch>) {
         let mut batch = BatchBuilder::new(Compression::NONE);
-        let producer = transaction.map(|(epoch, _)| ProducerIdAndEpoch { id: 7, epoch });
         if let Some(ProducerIdAndEpoch { id, epoch }) = producer {
             batch = batch.producer(ProducerFields { id, epoch, base_sequence: 0 }).transactional();
         }
@@ -22,16 +40,6 @@ impl Node {
         let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
         let guard = producer.and_then(|producer| self.replica.begin_verification(producer, 0).unwrap());
         assert!(self.replica.append_verified(&append, guard, NOW, &mut Default::default()).is_ok());
-        if let Some((producer, (_, committed))) = producer.zip(transaction) {
-            let marker = TransactionMarker {
-                producer,
-                committed,
-                coordinator_epoch: LeaderEpoch(0),
-                bumps_epoch: false,
-                tag: None,
-            };
-            self.replica.append_marker(marker, None, NOW).unwrap();
-        }
     }
 
     /// Reads as a client with `read_committed` does.
@@ -75,7 +83,7 @@ impl Node {
         }
     }
 
-    async fn steps(&mut self, count: usize) {
+    pub(super) async fn steps(&mut self, count: usize) {
         for _ in 0..count {
             self.task.step().await.unwrap();
         }
