@@ -38,6 +38,7 @@ pub struct RemoteCompaction {
     /// `None` once the index is complete.
     indexed_end: Option<Offset>,
     filtered_end: Offset,
+    unlisted_aborts: Vec<AbortedTxn>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -99,6 +100,7 @@ impl RemoteCompaction {
                 first_indexed,
                 indexed_end: Some(first_indexed),
                 filtered_end: 0,
+                unlisted_aborts: vec![],
                 _permit,
             }
         }))
@@ -144,10 +146,14 @@ impl RemoteCompaction {
         if let Some(next) = head.within(self.indexed_end.take()?..end).first() {
             return Some(next);
         }
-        let unlisted = compactor.finish_index();
-        let (transactions, from) = (unlisted.len(), unlisted.iter().map(|txn| txn.first_offset).min()?);
-        tracing::warn!(objects = %self.log.prefix, transactions, from, "found aborted transactions that counted as committed");
-        head.within(self.first_indexed..compactor.end()).first()
+        self.unlisted_aborts = compactor.finish_index();
+        head.within(self.first_indexed..compactor.end()).first().filter(|_| !self.unlisted_aborts.is_empty())
+    }
+
+    /// The aborted transactions that the last step has found to be missing in the footers.
+    #[doc(hidden)]
+    pub fn take_unlisted_aborts(&mut self) -> Vec<AbortedTxn> {
+        std::mem::take(&mut self.unlisted_aborts)
     }
 
     async fn index(&self, segment: &RemoteSegment, guard: Guard<'_>) -> Result<(), TierError> {

@@ -206,14 +206,14 @@ impl RemoteLog {
         }
     }
 
-    /// Checks that the object lists the aborted transactions of the local log. Release 0.7.0 could omit some.
+    /// Whether the object lacks aborted transactions of the local log. Release 0.7.0 could omit some.
     #[doc(hidden)]
-    pub async fn verify_aborts(&self, segment: &RemoteSegment, local: LogReader) -> Result<(), TierError> {
+    pub async fn lacks_aborts(&self, segment: &RemoteSegment, local: LogReader) -> Result<bool, TierError> {
         let Range { start, end } = segment.offsets();
         // An index that awaits its repair proves nothing.
         let own = seam::run_blocking(move || local.stored_aborted(start, end)).await.unwrap_or_default();
         if own.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         let listed = self.load_footer(segment).await?.aborted;
         let first_offsets: BTreeMap<_, _> =
@@ -221,7 +221,7 @@ impl RemoteLog {
         let is_listed = |txn: &AbortedTxn| {
             first_offsets.get(&txn.last_offset).is_some_and(|first| *first <= txn.first_offset.max(start))
         };
-        if own.iter().all(is_listed) { Ok(()) } else { Err(TierError::Corrupt(self.object_name(segment.id))) }
+        Ok(!own.iter().all(is_listed))
     }
 
     /// The batches of each block, without the cache. Waits for a buffer, which the stream holds.

@@ -30,6 +30,7 @@ pub async fn run(services: Arc<Services>, dir: Arc<DirHandle>) {
     let handle = dir.clone();
     let stored = seam::run_blocking(move || UpgradeProgress::read(&handle)).await;
     if stored.as_ref().is_some_and(UpgradeProgress::is_final) {
+        services.broker.replicas.repairs().set_checked(dir.id());
         return;
     }
     let (is_resumed, progress) = (stored.is_some(), stored.unwrap_or_default());
@@ -41,6 +42,9 @@ pub async fn run(services: Arc<Services>, dir: Arc<DirHandle>) {
     if !check.progress.is_done() {
         check.check_logs(is_resumed).await;
         check.services.scrubber.update(&check.dir, |status| status.upgrade = None);
+    }
+    if check.progress.is_done() {
+        check.services.broker.replicas.repairs().set_checked(check.dir.id());
     }
 }
 
@@ -62,6 +66,8 @@ impl UpgradeCheck {
             self.check_phase(phase, self.walk(phase, &replicas), cost_from(self, phase + 1), total).await?;
         }
         self.save().await;
+        // An earlier leader may have uploaded segments with an incomplete index of its own.
+        replicas.iter().for_each(|replica| replica.tiering().compare_aborts());
         if !replicas.is_empty() && !self.has_failed {
             tracing::info!(dir = %self.dir.path().display(), "checked all logs after the upgrade");
         }

@@ -5,11 +5,12 @@
 //! entry whose marker is missing stays: the producer's next marker says nothing about that transaction.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::append::marker_of;
 use super::recover::next_with_marker;
-use super::{LogView, Offset, ReadError};
+use super::{LogReader, LogView, Offset, ReadError, StoredRange};
 use crate::batch::{BatchHeader, EndTxn, Outcome, RawBatch};
 use crate::index::AbortedTxn;
 use crate::log::reader::ViewError;
@@ -42,6 +43,21 @@ pub struct MarkerCheck {
 }
 
 impl MarkerCheck {
+    /// Reads these offsets of a log, and notes the aborts that its index lacks for them. Blocks.
+    pub fn run(log: &LogReader, offsets: Range<Offset>) -> Result<(), ReadError> {
+        let (mut markers, mut unread) = (MarkerCheck::default(), offsets.clone());
+        while !unread.is_empty() {
+            let StoredRange { end, batches } = log.read_stored(unread.clone())?;
+            match batches {
+                Some(batches) => batches.iter().for_each(|batch| markers.add(batch)),
+                None => markers.skip_damage(),
+            }
+            unread.start = end;
+        }
+        let view = log.view();
+        markers.complete(log.stored_aborted(offsets.start, offsets.end)?, &view, offsets.end).map(drop)
+    }
+
     pub fn add(&mut self, batch: &RawBatch) {
         let header = &batch.header;
         if header.attributes.is_control() {

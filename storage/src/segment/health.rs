@@ -175,15 +175,21 @@ impl Segment {
 
     /// Requests a repair if the index lacks any of these transactions, whose abort markers are in this segment.
     pub(crate) fn note_aborts(&self, aborted: &[AbortedTxn]) -> Result<(), ScanError> {
+        if self.note_aborts_quietly(aborted)? {
+            self.dir.report(DamageEvent::NeedsRepair);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the index lacks any of them, and leaves the request for the repair to the caller.
+    pub(crate) fn note_aborts_quietly(&self, aborted: &[AbortedTxn]) -> Result<bool, ScanError> {
         let listed = if aborted.is_empty() { vec![] } else { self.aborted_txns()? };
         let missing: Vec<_> = aborted.iter().copied().filter(|txn| !txn.is_listed_in(&listed)).collect();
         if !missing.is_empty() {
             let mut health = self.health.lock();
             health.missing_aborts = AbortedTxn::merged(std::mem::take(&mut health.missing_aborts), &missing);
-            drop(health);
-            self.dir.report(DamageEvent::NeedsRepair);
         }
-        Ok(())
+        Ok(!missing.is_empty())
     }
 
     /// Requests an inspection if the error shows new damage.

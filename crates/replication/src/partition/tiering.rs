@@ -8,6 +8,7 @@
 //! ```
 //! Only the segments that local retention is about to remove are verified. An idle partition sends no requests.
 
+mod aborts;
 mod download;
 mod followers;
 mod pin;
@@ -55,6 +56,8 @@ pub struct TieringTask {
     /// The leader epoch in which the untiered partition was found to have no head.
     headless_in: Option<LeaderEpoch>,
     staged: Option<StagedTail>,
+    /// The objects from this offset on may lack aborted transactions.
+    uncompared: Option<Offset>,
     unused: UnusedObjects,
     compaction: Option<RemoteCompaction>,
     next_compaction: Mono,
@@ -92,6 +95,7 @@ impl TieringTask {
             writer: None,
             headless_in: None,
             staged: None,
+            uncompared: None,
             unused: UnusedObjects::default(),
             compaction: None,
             next_compaction: Mono::MIN,
@@ -226,6 +230,7 @@ impl TieringTask {
             let start = writer.head().log_start;
             writer = self.replace_from(writer, start).await?;
         }
+        writer = self.complete_objects(writer).await?;
         writer = self.verify_or_replace(writer).await?;
         let due_end = self.upload_due_end(&local).await;
         for segment in local.sealed_segments().into_iter().filter(|segment| segment.start < due_end) {
@@ -373,7 +378,9 @@ impl TieringTask {
         }
         let Some(mut round) = round else { return Ok(writer) };
         self.tier.has_work.notify_one();
-        if let Some(segment) = round.step(writer.head(), policy, &|| self.may_write(epoch)).await? {
+        let rewritten = round.step(writer.head(), policy, &|| self.may_write(epoch)).await;
+        self.table.repairs().report_aborts(&self.replica, &round.take_unlisted_aborts());
+        if let Some(segment) = rewritten? {
             let (compacted_end, local) = (segment.end.min(round.end()), self.led_log(epoch)?);
             writer = if round.is_done() {
                 writer.finish_round(segment, compacted_end, &local).await?
@@ -389,18 +396,52 @@ impl TieringTask {
         Ok(writer)
     }
 
+    /// Replaces the objects that lack aborted transactions, so that readers of the store and new backups get them.
+    async fn complete_objects(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
+        if self.tier.take_new_aborts() {
+            self.uncompared = Some(self.replica.local_log_start());
+        }
+        while let Some(from) = self.uncompared {
+            let next = writer.head().within(from..Offset::MAX).first().copied();
+            if let Some(segment) = &next
+                && let Some(offsets) = self.replaceable(writer.head(), segment)
+                && aborts::are_missing(&self.tier.log, segment, &self.replica).await?
+            {
+                writer = self.upload_with_aborts(writer, offsets).await?;
+            }
+            self.uncompared = next.map(|segment| segment.end);
+        }
+        Ok(writer)
+    }
+
+    async fn upload_with_aborts(
+        &mut self,
+        writer: HeadWriter,
+        offsets: Range<Offset>,
+    ) -> Result<HeadWriter, TierError> {
+        let from = offsets.start;
+        let writer = self.upload_again(writer, offsets).await?;
+        tracing::warn!(
+            partition = %self.replica.name(), from,
+            "uploaded a segment again: its object lacked aborted transactions"
+        );
+        self.tier.has_work.notify_one();
+        Ok(writer)
+    }
+
     /// Uploads a segment again if its object is lost or lacks aborted transactions while the records are still on disk.
     async fn verify_or_replace(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
         let head = writer.head().clone();
         for (segment, end) in self.to_verify(&head, head.end()) {
-            let verified = async {
-                // If the object cannot be replaced, keeping the local segment would only fill the disk.
-                if self.replaceable(&head, &segment).is_some() {
-                    self.tier.log.verify_aborts(&segment, self.replica.reader().clone()).await?;
+            // If the object cannot be replaced, keeping the local segment would only fill the disk.
+            if let Some(offsets) = self.replaceable(&head, &segment) {
+                aborts::check_markers(&self.table, &self.replica, offsets.clone()).await;
+                if aborts::are_missing(&self.tier.log, &segment, &self.replica).await? {
+                    return self.upload_with_aborts(writer, offsets).await;
                 }
-                self.verify(&segment, end, head.leader_epoch).await
-            };
-            match (verified.await, self.replaceable(&head, &segment)) {
+            }
+            let verified = self.verify(&segment, end, head.leader_epoch).await;
+            match (verified, self.replaceable(&head, &segment)) {
                 (Err(error), Some(offsets)) if error.is_lost_object() => {
                     writer = self.upload_again(writer, offsets).await.map_err(|_| error.clone())?;
                     tracing::warn!(partition = %self.replica.name(), %error, "uploaded a segment again");

@@ -117,6 +117,9 @@ impl SegmentCheck {
         let is_new = health.damage != self.damage;
         health.damage = self.damage;
         drop(health);
+        let noted = segment.note_aborts_quietly(&self.markers.take_aborted());
+        // Before the repair is requested, which clears them.
+        let findings = segment.findings();
         if is_new && self.inspection.unreadable_blocks > 0 {
             segment.dir().report(DamageEvent::Unreadable);
         }
@@ -124,10 +127,10 @@ impl SegmentCheck {
             segment.health.lock().distrust(0..segment.len());
             segment.dir().report(DamageEvent::NeedsRepair);
         }
-        match segment.note_aborts(&self.markers.take_aborted()) {
+        match noted {
             // The repair derives a damaged index from the markers.
             Err(error) if !error.is_damage() => Err(error),
-            _ => Ok((segment.findings(), self.markers)),
+            _ => Ok((findings, self.markers)),
         }
     }
 }

@@ -51,6 +51,7 @@ struct TierProgress {
     skip: Option<(FetchedAt, Offset)>,
     /// A backup waits for the upload of the records below this offset, even from the active segment.
     backup_end: Offset,
+    has_new_aborts: bool,
 }
 
 /// A replica's use of the object store. Without a store, the replica has no remote records and requests do nothing.
@@ -81,6 +82,11 @@ impl ReplicaTier {
         self.progress.lock().verified = verified;
     }
 
+    /// Whether [`ReplicaTiering::compare_aborts`] was called since the last call.
+    pub(in crate::partition) fn take_new_aborts(&self) -> bool {
+        std::mem::take(&mut self.progress.lock().has_new_aborts)
+    }
+
     pub fn take_skip(&self) -> Option<(FetchedAt, Offset)> {
         self.progress.lock().skip.take()
     }
@@ -103,6 +109,15 @@ impl<'a> ReplicaTiering<'a> {
     /// `None` without a store.
     pub(in crate::partition) fn backup(&self) -> Option<ReplicaBackup<'a>> {
         self.tier.get().map(|tier| ReplicaBackup::new(&tier.backup, tier, self.replica))
+    }
+
+    /// Makes the leader upload those segments again whose objects lack aborted transactions of the local log.
+    #[doc(hidden)]
+    pub fn compare_aborts(&self) {
+        if let Some(tier) = self.tier.get() {
+            tier.progress.lock().has_new_aborts = true;
+            tier.has_work.notify_one();
+        }
     }
 
     /// Local retention would remove the records below `end` if their remote copy were verified.

@@ -22,10 +22,11 @@ pub use task::{RepairContext, run};
 
 use super::replica::Replica;
 use common::seam::Clock;
-use common::types::{BrokerId, Offset, TopicPartition, Wall};
+use common::types::{BrokerId, Offset, TopicPartition, Uuid, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use storage::index::AbortedTxn;
 use storage::log::{DamageEvent, Finding, LogError};
 use storage::sync::Mutex;
 use tokio::sync::Notify;
@@ -90,6 +91,7 @@ struct State {
     last_repair: Option<LastRepair>,
     /// When the index of each partition, by topic, last gained aborted transactions.
     added_aborts: BTreeMap<(Arc<str>, i32), Wall>,
+    checked_dirs: BTreeSet<Uuid>,
 }
 
 /// New work for the task.
@@ -132,16 +134,33 @@ impl ReplicaRepairs {
         }
         let mut added = vec![];
         let stored = replica.change_for_repair(&mut |log| log.add_missing_aborts(&mut added));
-        if let Some(last) = added.last() {
-            let from = added.iter().map(|txn| txn.first_offset).fold(last.first_offset, Offset::min);
-            tracing::warn!(
-                partition = %replica.name(), transactions = added.len(), from, to = last.last_offset,
-                "found aborted transactions that counted as committed"
-            );
-            let name = (replica.topic().clone(), replica.id().partition);
-            self.state.lock().added_aborts.insert(name, Clock::wall());
+        self.report_aborts(replica, &added);
+        if !added.is_empty() {
+            replica.tiering().compare_aborts();
         }
         stored
+    }
+
+    /// Reports transactions that an index or an object of the partition has lacked.
+    pub(super) fn report_aborts(&self, replica: &Replica, aborted: &[AbortedTxn]) {
+        let from = aborted.iter().map(|txn| txn.first_offset).min();
+        let Some((from, to)) = from.zip(aborted.iter().map(|txn| txn.last_offset).max()) else { return };
+        tracing::warn!(
+            partition = %replica.name(), transactions = aborted.len(), from, to,
+            "found aborted transactions that counted as committed"
+        );
+        let name = (replica.topic().clone(), replica.id().partition);
+        self.state.lock().added_aborts.insert(name, Clock::wall());
+    }
+
+    /// The indexes in this log directory are known to be complete: the check after an upgrade has ended.
+    #[doc(hidden)]
+    pub fn set_checked(&self, dir: Uuid) {
+        self.state.lock().checked_dirs.insert(dir);
+    }
+
+    pub(super) fn is_checked(&self, dir: Uuid) -> bool {
+        self.state.lock().checked_dirs.contains(&dir)
     }
 
     /// Counts a damaged file that needed no other replica.
