@@ -76,16 +76,24 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     let mount_point = Path::new(place.next()?);
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
     let mut groups = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-    let (file, group) = match kind.split(' ').next()? {
-        "cgroup2" => ("memory.max", groups.find(|(controllers, _)| controllers.is_empty())?.1),
+    let (files, group): (&[&str], _) = match kind.split(' ').next()? {
+        // Beyond `memory.high`, the kernel slows the process down to a crawl.
+        "cgroup2" => {
+            (&["memory.max", "memory.high"], groups.find(|(controllers, _)| controllers.is_empty())?.1)
+        }
         "cgroup" if has_memory(kind.rsplit(' ').next()?) => {
-            ("memory.limit_in_bytes", groups.find(|(controllers, _)| has_memory(controllers))?.1)
+            (&["memory.limit_in_bytes"], groups.find(|(controllers, _)| has_memory(controllers))?.1)
         }
         _ => return None,
     };
     // A container sees its own group as the root, or by its path on the host.
     let below = Path::new(group).strip_prefix(mounted_group).unwrap_or(Path::new(""));
-    Some(below.ancestors().map(|group| mount_point.join(group).join(file)).collect())
+    Some(
+        below
+            .ancestors()
+            .flat_map(|group| files.iter().map(move |file| mount_point.join(group).join(file)))
+            .collect(),
+    )
 }
 
 #[cfg(test)]
@@ -136,6 +144,9 @@ mod tests {
         assert_eq!(limit_of(V2, SERVICE, &[(slice, "500\n"), (service, "1000\n")]), Some(500));
         assert_eq!(limit_of(V2, SERVICE, &[(slice, "max\n"), (service, "max\n")]), None);
         assert_eq!(limit_of("", "", &[]), None);
+        let high = "sys/fs/cgroup/system.slice/drave.service/memory.high";
+        assert_eq!(limit_of(V2, SERVICE, &[(service, "max\n"), (high, "800\n")]), Some(800));
+        assert_eq!(limit_of(V2, SERVICE, &[(service, "700\n"), (high, "800\n")]), Some(700));
     }
 
     #[test]
