@@ -35,7 +35,7 @@ pub async fn run_dedicated<F: Future<Output = ()> + Send + 'static>(name: &'stat
             _ = dropped => {}
         }
     };
-    match Thread::spawn(name, on_thread, ()) {
+    match Thread::spawn_alone(name, on_thread, ()) {
         Ok(thread) => {
             // The thread waits for it.
             let _ = handover.send(work);

@@ -8,6 +8,7 @@ use std::marker::PhantomData;
 use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use storage::disk::without_blocking;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -137,6 +138,23 @@ impl Thread {
         work: impl Future<Output = ()> + Send + 'static,
         held: impl Send + 'static,
     ) -> io::Result<Thread> {
+        // If no thread can be started for blocking work, tokio lets the work wait for one that exists. Without any, it
+        // panics.
+        let with_blocking_thread = async move {
+            if can_block() {
+                blocking(|| ());
+            }
+            work.await
+        };
+        Thread::spawn_alone(name, with_blocking_thread, held)
+    }
+
+    /// For work whose blocking parts run on another runtime.
+    pub(super) fn spawn_alone(
+        name: &str,
+        work: impl Future<Output = ()> + Send + 'static,
+        held: impl Send + 'static,
+    ) -> io::Result<Thread> {
         let (end, ended) = oneshot::channel();
         #[cfg(feature = "simulation")]
         if super::simulation::host().is_some() {
@@ -147,7 +165,7 @@ impl Thread {
             });
             return Ok(Thread { ended });
         }
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let runtime = Builder::new_current_thread().enable_all().thread_keep_alive(Duration::MAX).build()?;
         std::thread::Builder::new().name(name.into()).spawn(move || {
             runtime.block_on(work);
             drop(runtime);
