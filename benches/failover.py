@@ -7,6 +7,7 @@ During each fault one idempotent producer sends a record per millisecond to PART
 factor 3, acks=all). A gap is the time between two acknowledgements for one partition. At the end all records are consumed
 and compared with the acknowledgements. --clients repeats some of the faults with other client libraries, one at a time
 (tests/clients/requirements.txt). The first run injects no fault: it shows the gaps that the clients and the machine cause.
+--needless counts the failovers that stalls and pauses cause, with acks=1, instead of injecting faults.
 --earlier starts another cluster with an earlier build and performs a rolling upgrade to DRAVE.
 Exits with 1 if Drave lost, duplicated or reordered a record, or if its run was cut short; missed targets are only printed.
 --trace writes the figures, and the acknowledgements over time around a leader failure, to FILE for `drave-bench`.
@@ -30,7 +31,8 @@ from typing import Any, NamedTuple
 
 import failover_clients as clients
 import failover_faults
-from failover_faults import BASELINE, FAULTS, TRACED, UPGRADE, Fault, Roles, await_in_sync
+import failover_needless
+from failover_faults import BASELINE, FAULTS, TRACED, UPGRADE, Fault, Roles, balance_leaders
 from failover_nodes import NODES, Cluster, Epochs, Network, create_network, run, until
 from failover_report import Result, tables, verdict
 
@@ -57,13 +59,6 @@ def targets(cluster: Cluster, topic: str, fault: Fault) -> tuple[list[int], list
     roles = Roles(controller, [node for node in NODES if node != controller], coordinator)
     nodes = fault.targets(roles)
     return nodes, [partition for node in nodes for partition in led[node]], group
-
-
-def balance_leaders(cluster: Cluster, topic: str) -> None:
-    """Elects the preferred leaders, so that every node leads the same number of partitions."""
-    await_in_sync(cluster, topic)
-    clients.elect_preferred(cluster.bootstrap)
-    until("balanced leaders", lambda: len({len(led) for led in cluster.led(topic).values()}) == 1)
 
 
 class Measurement(NamedTuple):
@@ -147,9 +142,7 @@ def measure(
     log(name, f"three nodes start: {cluster.folder}")
     result = Result({}, {}, [])
     measured: dict[str, Measurement] = {}
-    for node in NODES:
-        cluster.start(node)
-    until("three nodes", cluster.is_up)
+    cluster.start_all()
     clients.create(cluster.bootstrap, TOPIC, PARTITIONS)
     try:
         for fault in own:
@@ -208,6 +201,7 @@ def arguments() -> argparse.Namespace:
         default=failover_faults.harmless_time,
         help="duration of the faults that should not cause a leader change",
     )
+    parser.add_argument("--needless", action="store_true", help="measure needless failovers instead")
     parser.add_argument("--earlier", metavar="PATH", help="earlier Drave binary to start a rolling upgrade from")
     parser.add_argument(
         "--keep", metavar="DIRECTORY", type=pathlib.Path, help="keep the nodes' logs and data in this directory"
@@ -241,15 +235,28 @@ def three_nodes(
         shutil.rmtree(folder)
 
 
-def all_systems(given: argparse.Namespace, network: Network) -> tuple[dict[str, Result], dict[str, Any]]:
-    """Results and traces of all systems."""
-    systems = {"Drave": lambda cluster: [given.drave]}
+def programs(given: argparse.Namespace) -> dict[str, Callable[[Cluster], list[str]]]:
+    systems: dict[str, Callable[[Cluster], list[str]]] = {"Drave": lambda cluster: [given.drave]}
     if given.kafka:
         os.environ["DRAVE_KAFKA_HOME"] = str(given.kafka)
         systems["Apache Kafka"] = lambda cluster: kafka_program(given.kafka, cluster)
+    return systems
+
+
+def needless_failovers(given: argparse.Namespace, network: Network) -> None:
+    costs = {}
+    for name, program in programs(given).items():
+        with three_nodes(given, network, program) as cluster:
+            log(name, f"stalls and pauses: {cluster.folder}")
+            costs[name] = failover_needless.measure(cluster)
+    failover_needless.table(costs)
+
+
+def all_systems(given: argparse.Namespace, network: Network) -> tuple[dict[str, Result], dict[str, Any]]:
+    """Results and traces of all systems."""
     results, traces = {}, {}
     others = {client: [one for one in given.faults if one.for_all] for client in given.clients}
-    for name, program in systems.items():
+    for name, program in programs(given).items():
         with three_nodes(given, network, program) as cluster:
             results[name], measured = measure(name, cluster, given.faults, others)
         if TRACED.what in measured:
@@ -273,6 +280,8 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     network = create_network()
     try:
+        if given.needless:
+            return needless_failovers(given, network)
         given.faults = [one for one in given.faults if network.can_cut or not one.cuts]
         results, traces = all_systems(given, network)
         if given.earlier and is_chosen(UPGRADE, given.only):

@@ -23,6 +23,7 @@ QUIET = logging.getLogger("librdkafka")
 QUIET.addHandler(logging.NullHandler())
 QUIET.propagate = False
 IDEMPOTENT = {"enable.idempotence": True, "linger.ms": 0}
+LEADER_ONLY = {"acks": 1, "linger.ms": 0}
 # Other clients with producers that can take part, and their names in tests/clients/survive.py.
 OTHERS = {name: name for name in ["java", "kafka-python", "aiokafka"]} | {"librdkafka": "confluent-kafka"}
 SURVIVE = pathlib.Path(__file__).parents[1] / "tests" / "clients" / "survive.py"
@@ -87,9 +88,12 @@ class Gaps:
 class Producer(threading.Thread):
     """Sends a record per millisecond to the partitions in turn. The records are numbered from `first` on."""
 
-    def __init__(self, bootstrap: str, topic: str, partitions: int, first: int) -> None:
+    def __init__(
+        self, bootstrap: str, topic: str, partitions: int, first: int, more: dict[str, Any] = IDEMPOTENT
+    ) -> None:
         super().__init__(daemon=True)
-        self.bootstrap, self.topic, self.partitions, self.first, self.next = bootstrap, topic, partitions, first, first
+        self.settings = settings(bootstrap, more)
+        self.topic, self.partitions, self.first, self.next = topic, partitions, first, first
         self.acknowledged: dict[int, tuple[int, int | None]] = {}
         self.failed: list[str] = []
         self.gaps = Gaps()
@@ -97,7 +101,7 @@ class Producer(threading.Thread):
         self.ended = threading.Event()
 
     def run(self) -> None:
-        producer = confluent_kafka.Producer(settings(self.bootstrap, IDEMPOTENT), logger=QUIET)
+        producer = confluent_kafka.Producer(self.settings, logger=QUIET)
         while not self.ended.is_set():
             number, self.next = self.next, self.next + 1
             producer.produce(

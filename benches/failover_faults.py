@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
+import failover_clients as clients
 from failover_load import all_busy
 from failover_nodes import NODES, Cluster, Namespaces, until
 
@@ -22,6 +23,13 @@ def await_in_sync(cluster: Cluster, topic: str) -> float:
     begun = time.monotonic()
     until("a full ISR", lambda: cluster.is_in_sync(topic))
     return time.monotonic() - begun
+
+
+def balance_leaders(cluster: Cluster, topic: str) -> None:
+    """Elects the preferred leaders, so that every node leads the same number of partitions."""
+    await_in_sync(cluster, topic)
+    clients.elect_preferred(cluster.bootstrap)
+    until("balanced leaders", lambda: len({len(led) for led in cluster.led(topic).values()}) == 1)
 
 
 def nothing(cluster: Cluster, topic: str, nodes: list[int]) -> float:

@@ -129,6 +129,25 @@ class Namespaces:
         chosen = [word for option, node in ends if node is not None for word in (option, self.host(node))]
         run(*self.enter(self.ROUTER), "iptables", "-w", "-A", "FORWARD", *chosen, "-j", "DROP")
 
+    def drop_between_nodes(self) -> None:
+        """Drops the packets on all links between nodes at the same moment."""
+        clients = f"to-{self.CLIENTS}"
+        run(
+            *self.enter(self.ROUTER),
+            "iptables",
+            "-w",
+            "-A",
+            "FORWARD",
+            "!",
+            "-i",
+            clients,
+            "!",
+            "-o",
+            clients,
+            "-j",
+            "DROP",
+        )
+
     def heal(self) -> None:
         run(*self.enter(self.ROUTER), "iptables", "-w", "-F", "FORWARD")
 
@@ -190,6 +209,11 @@ class Cluster:
         environment = {**os.environ, "KAFKA_HEAP_OPTS": "-Xmx1g -Xms1g"}
         with open(self.folder / f"node{node}.log", "ab") as log:
             self.running[node] = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+
+    def start_all(self) -> None:
+        for node in NODES:
+            self.start(node)
+        until("three nodes", self.is_up)
 
     def send_signal(self, nodes: Iterable[int], which: signal.Signals) -> None:
         for node in nodes:

@@ -18,6 +18,8 @@ mod metadata_dir;
 mod metadata_runtime;
 mod metadata_setup;
 mod metadata_thread;
+mod overload;
+mod pauses;
 mod registered_broker;
 mod registration;
 mod request_gate;
@@ -138,6 +140,7 @@ impl Broker {
         };
         if let Some(registered) = &registered {
             gate.report_unreachable(&registered.context().problems);
+            overload::report(registered.context(), server.load());
             let is_suspended = registered.is_suspended.subscribe();
             seam::spawn(gate.clone().close_while_unreachable(is_suspended, server.disconnector()));
         }

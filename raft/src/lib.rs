@@ -28,6 +28,7 @@ mod gaps;
 mod golden;
 mod heartbeats;
 mod keep_alive;
+mod leader_contact;
 mod machine;
 mod message;
 mod network;
@@ -48,7 +49,7 @@ mod transport;
 mod types;
 mod voters;
 
-pub use gaps::MessageGaps;
+pub use gaps::{MAX_RESUME_TIME, MAX_TIMEOUT, MessageGaps, PeerGaps};
 pub use heartbeats::LeaderHeartbeats;
 pub use machine::{CommandFilter, FrozenState, LogPosition, RestoreError, StateMachine};
 pub use quorum::{Committed, InitializeError, MAX_COMMAND, ProposeError, Quorum, StartError};

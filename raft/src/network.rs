@@ -24,6 +24,7 @@ use crate::candidates::Candidates;
 use crate::codec::weight;
 use crate::elections::ForcedElections;
 use crate::heartbeats::LeaderHeartbeats;
+use crate::leader_contact::Reception;
 use crate::message::{Request, Response, SnapshotChunk, is_implausible};
 use crate::reachability::LeaderProbes;
 use crate::round_trips::RoundTrips;
@@ -42,8 +43,9 @@ const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 /// Timeout of a snapshot chunk. The last one includes installing the snapshot.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout for the answer whether a member misses the leader. Round trips come on top.
-const QUERY_TIMEOUT: Duration = Duration::from_millis(50);
+/// Timeout for the answer whether a member misses the leader. Round trips come on top. It is shorter than TCP's first
+/// retransmission, so that a lost packet shows.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(150);
 /// Between two measurements of a round trip.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -136,24 +138,34 @@ impl PeerNetwork {
         }
     }
 
-    /// Whether `count` of these members miss the leader too.
-    pub async fn miss_leader(mut self, member: u64, others: Vec<(u64, String)>, count: usize) -> bool {
-        let mut asked = FuturesUnordered::new();
-        for (id, addr) in others {
-            let link = self.new_client(id, &Member { addr }).await;
-            asked.push(async move {
-                let response =
-                    link.call_measured(&Request::PreVote(leader_query(member)), QUERY_TIMEOUT).await;
-                response.is_ok_and(|response| matches!(response, Response::Vote(vote) if vote.vote_granted))
-            });
-        }
-        let mut missing = 0;
+    /// Whether `count` of these members miss the leader too, and whether this member hears as many.
+    pub async fn miss_leader(
+        self,
+        member: u64,
+        others: Vec<(u64, String)>,
+        count: usize,
+    ) -> (bool, Reception) {
+        let (query, begun) = (&Request::PreVote(leader_query(member)), Instant::now());
+        let ask = |(id, address)| {
+            let link = self.link(PeerMember { id, address });
+            let prompt_until = begun + QUERY_TIMEOUT + self.round_trips.expected(id) * 2;
+            async move { (link.call_measured(query, QUERY_TIMEOUT).await, Instant::now() < prompt_until) }
+        };
+        let mut asked: FuturesUnordered<_> = others.into_iter().map(ask).collect();
+        let (mut missing, mut heard, mut is_any_late) = (0, 0, false);
         while missing < count
-            && let Some(misses_leader) = asked.next().await
+            && let Some((response, is_prompt)) = asked.next().await
         {
-            missing += usize::from(misses_leader);
+            missing += usize::from(matches!(&response, Ok(Response::Vote(vote)) if vote.vote_granted));
+            heard += usize::from(response.is_ok() && is_prompt);
+            is_any_late |= !is_prompt;
         }
-        missing >= count
+        let reception = match is_any_late {
+            _ if heard >= count => Reception::HearsOthers,
+            true => Reception::CutOff,
+            false => Reception::Unknown,
+        };
+        (missing >= count, reception)
     }
 
     /// Measures the round trips between the leader and the other members. The response to a pre-vote needs no disk.
@@ -226,6 +238,7 @@ impl PeerLink {
         let response = self.network.transport.call(&peer, request.encode(), limit).await;
         let response =
             Response::decode(response.map_err(|e| Failure::new(&e))?).map_err(|e| Failure::new(&e))?;
+        self.network.round_trips.note_response(*id);
         if response.vote().is_some_and(|vote| is_implausible(vote, request.vote().leader_id.term)) {
             Err(Failure::from_string(format!("peer {id} claims an implausible term")))
         } else {

@@ -12,12 +12,13 @@ use openraft::{Config, LinearizerOption, ReadPolicy};
 use storage::disk::Disk;
 use storage::log::Finding;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::applier::{Applier, at};
 use crate::candidates::Candidates;
 use crate::elections::{ForcedElections, elect_after_start};
 use crate::eraser::SecretEraser;
+use crate::gaps::PeerGaps;
 use crate::heartbeats::LeaderHeartbeats;
 use crate::machine::{LogPosition, StateMachine};
 use crate::network::{Addresses, PeerNetwork};
@@ -406,7 +407,38 @@ impl Quorum {
     /// The time until another leader counts as silent; zero if it does. The limit adapts to the gaps between its
     /// requests.
     pub fn time_until_silent(&self) -> Duration {
-        self.incoming.time_until_silent()
+        self.incoming.leader.lock().time_until_silent()
+    }
+
+    /// The time until this member should [ask the other voters](Quorum::majority_misses_leader) about the leader; zero
+    /// if it should. Their responses also show whether the silence is the leader's alone.
+    #[doc(hidden)]
+    pub fn time_until_late(&self) -> Duration {
+        let is_unreachable = self.incoming.leader_probes.is_unreachable(self.status.borrow().term);
+        if is_unreachable { Duration::ZERO } else { self.incoming.time_until_late() }
+    }
+
+    /// Whether this member has just been cut off from the other voters, which may explain the silence of the leader.
+    #[doc(hidden)]
+    pub fn was_cut_off(&self) -> bool {
+        !self.incoming.leader.lock().time_to_resume().is_zero()
+    }
+
+    /// On the leader: the time since it last heard a majority of the voters. `None` if there is no other voter.
+    #[doc(hidden)]
+    pub fn majority_silence(&self) -> Option<Duration> {
+        let status = self.status.borrow();
+        let others = status.voters.keys().filter(|id| **id != status.node_id);
+        let silences: Vec<_> = others.map(|id| self.network.round_trips.silence(*id)).collect();
+        let needed = status.voters.len() / 2;
+        let is_enough =
+            |limit: &Duration| silences.iter().filter(|silence| *silence <= limit).count() >= needed;
+        silences.iter().copied().filter(is_enough).min()
+    }
+
+    #[doc(hidden)]
+    pub fn gaps(&self) -> &PeerGaps {
+        &self.incoming.gaps
     }
 
     /// Whether the leader is silent, or the requests of this member do not reach it.
@@ -421,7 +453,11 @@ impl Quorum {
         let QuorumStatus { node_id, leader, voters, .. } = self.status.borrow().clone();
         let majority = voters.len() / 2 + 1;
         let others = voters.into_iter().filter(|(id, _)| *id != node_id && Some(*id) != leader);
-        self.network.clone().miss_leader(node_id, others.collect(), majority - 1).await
+        let asked = Instant::now();
+        let (misses, reception) =
+            self.network.clone().miss_leader(node_id, others.collect(), majority - 1).await;
+        self.incoming.leader.lock().note_query(asked, reception);
+        misses
     }
 
     pub fn heartbeats(&self) -> &LeaderHeartbeats {

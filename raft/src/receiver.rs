@@ -8,12 +8,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use crate::applier::Applier;
 use crate::candidates::Candidates;
-use crate::gaps::MessageGaps;
+use crate::gaps::PeerGaps;
 use crate::heartbeats::LeaderHeartbeats;
+use crate::leader_contact::LeaderContact;
 use crate::message::{Request, Response, SnapshotChunk, is_implausible};
 use crate::network::is_leader_query;
 use crate::reachability::LeaderProbes;
@@ -21,7 +21,7 @@ use crate::runtime::spawn;
 use crate::settings::QuorumSettings;
 use crate::snapshot::Data;
 use crate::store::Store;
-use crate::types::{LeaderId, LogId, Types, Vote};
+use crate::types::{LogId, Types, Vote};
 
 type Raft = openraft::Raft<Types, Applier>;
 
@@ -33,20 +33,13 @@ const MAX_SNAPSHOT: u64 = 1 << 30;
 pub(crate) struct Incoming {
     /// The received part of a snapshot.
     snapshot: Mutex<Vec<u8>>,
-    leader: Mutex<LeaderContact>,
+    pub leader: Mutex<LeaderContact>,
+    pub gaps: PeerGaps,
     settings: QuorumSettings,
     candidates: Candidates,
     store: Store,
     pub heartbeats: LeaderHeartbeats,
     pub leader_probes: LeaderProbes,
-}
-
-/// The requests of the present leader.
-#[derive(Debug)]
-struct LeaderContact {
-    started: Instant,
-    leader: Option<LeaderId>,
-    gaps: MessageGaps,
 }
 
 /// Handles a request of a peer. `None` if there is no response: the connection should be closed.
@@ -154,11 +147,12 @@ enum Received {
 
 impl Incoming {
     pub fn new(candidates: Candidates, store: Store, settings: QuorumSettings) -> Incoming {
-        let leader = LeaderContact { started: Instant::now(), leader: None, gaps: MessageGaps::default() };
+        let gaps = PeerGaps::default();
         let heartbeats = LeaderHeartbeats::new(settings.heartbeat);
         Incoming {
             snapshot: Mutex::default(),
-            leader: Mutex::new(leader),
+            leader: Mutex::new(LeaderContact::new(gaps.clone(), settings.silence)),
+            gaps,
             settings,
             candidates,
             store,
@@ -169,31 +163,31 @@ impl Incoming {
 
     /// Time since the last request of a leader.
     pub fn silence(&self) -> Duration {
-        let known = self.leader.lock();
-        known.gaps.silence(known.started.elapsed())
+        self.leader.lock().silence()
     }
 
-    /// The time until the leader counts as silent; zero if it does.
-    pub fn time_until_silent(&self) -> Duration {
-        let known = self.leader.lock();
-        let timeout = known.gaps.timeout(self.settings.silence);
-        timeout.saturating_sub(known.gaps.silence(known.started.elapsed()))
+    /// The time until a leader without gaps would count as silent; zero if it would.
+    pub fn time_until_late(&self) -> Duration {
+        self.settings.silence.saturating_sub(self.silence())
     }
 
-    /// Whether more than one heartbeat of the leader of `term` is missing, or requests do not reach it.
+    /// Whether more than one heartbeat of the leader of `term` is missing, beyond the gaps that it is known for, or
+    /// requests do not reach it.
     fn misses_leader(&self, term: u64) -> bool {
-        self.silence() > self.settings.heartbeat * 5 / 2 || self.leader_probes.is_unreachable(term)
+        let leader = self.leader.lock();
+        let known_gaps = leader.timeout() - self.settings.silence;
+        leader.silence() > self.settings.heartbeat * 5 / 2 + known_gaps
+            || self.leader_probes.is_unreachable(term)
     }
 
     fn note_leader(&self, leader: &Vote, committed: Option<LogId>) {
-        let mut known = self.leader.lock();
-        let now = known.started.elapsed();
-        if known.leader == Some(leader.leader_id) {
-            known.gaps.note(now, self.settings.silence);
-        } else {
-            (known.leader, known.gaps) = (Some(leader.leader_id), MessageGaps::new(now));
+        let mut contact = self.leader.lock();
+        if !contact.time_to_resume().is_zero() {
+            // The probes have failed because this member was cut off.
+            self.leader_probes.note(leader.leader_id.term, true);
         }
-        drop(known);
+        contact.note_request(leader.leader_id);
+        drop(contact);
         self.candidates.note_committed(leader.leader_id.term, committed);
         self.heartbeats.note();
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// For a member that has not responded yet.
 const DEFAULT_ROUND_TRIP: Duration = Duration::from_millis(500);
@@ -14,6 +15,8 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 const MIN_EXTRA: Duration = Duration::from_millis(50);
 /// A heartbeat confirms a round trip if its response has taken at most this much longer.
 const TOLERANCE: Duration = Duration::from_millis(2);
+/// A single measurement that exceeds the estimate by this much has met a pause, unless the next one confirms it.
+const OUTLIER: Duration = Duration::from_millis(100);
 
 /// The round trips from this member. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -21,11 +24,13 @@ pub(crate) struct RoundTrips(Arc<Mutex<BTreeMap<u64, RoundTrip>>>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct RoundTrip {
-    /// Rises at once and falls slowly.
+    /// Rises quickly and falls slowly.
     estimate: Option<Duration>,
     extra: Duration,
     /// The time until the response to the last heartbeat, if there was one since the last measurement.
     heartbeat: Option<Duration>,
+    was_outlier: bool,
+    responded: Option<Instant>,
 }
 
 impl RoundTrips {
@@ -44,6 +49,12 @@ impl RoundTrips {
         self.0.lock().get(&member).and_then(|known| known.estimate).unwrap_or(DEFAULT_ROUND_TRIP)
     }
 
+    /// Like [`RoundTrips::of`], but a member without a measurement is taken to be as far as the farthest other one.
+    pub fn expected(&self, member: u64) -> Duration {
+        let estimate = self.0.lock().get(&member).and_then(|known| known.estimate);
+        estimate.unwrap_or_else(|| self.longest())
+    }
+
     /// Only of members that have responded.
     pub fn longest(&self) -> Duration {
         self.0.lock().values().filter_map(|known| known.estimate).max().unwrap_or_default()
@@ -52,8 +63,23 @@ impl RoundTrips {
     pub fn record(&self, member: u64, time: Duration) {
         let mut known = self.0.lock();
         let known = known.entry(member).or_default();
+        if !known.was_outlier && known.estimate.is_some_and(|estimate| time > estimate + OUTLIER) {
+            (known.was_outlier, known.heartbeat) = (true, None);
+            return;
+        }
         let fallen = known.estimate.map_or(Duration::ZERO, |before| before - before.saturating_sub(time) / 8);
-        *known = RoundTrip { estimate: Some(time.min(MAX_ROUND_TRIP).max(fallen)), ..RoundTrip::default() };
+        let estimate = Some(time.min(MAX_ROUND_TRIP).max(fallen));
+        *known = RoundTrip { estimate, responded: known.responded, ..RoundTrip::default() };
+    }
+
+    pub fn note_response(&self, member: u64) {
+        self.0.lock().entry(member).or_default().responded = Some(Instant::now());
+    }
+
+    /// The time since the last response of a member, less the time that its distance explains.
+    pub fn silence(&self, member: u64) -> Duration {
+        let responded = self.0.lock().get(&member).and_then(|known| known.responded);
+        responded.map_or(Duration::MAX, |at| at.elapsed().saturating_sub(self.of(member) * 2))
     }
 
     /// Notes the time until the response to a heartbeat; `None` without a response.
@@ -94,6 +120,12 @@ mod tests {
         trips.timed_out(1);
         trips.timed_out(1);
         assert_eq!(trips.probe_timeout(1, ms(100)), ms(202), "the round trip may have grown");
+        trips.record(1, ms(200));
+        assert_eq!(
+            (trips.of(1), trips.probe_timeout(1, ms(100))),
+            (ms(1), ms(202)),
+            "it may have been a pause"
+        );
         trips.record(1, ms(200));
         assert_eq!((trips.of(1), trips.timeout(1, ms(100))), (ms(200), ms(500)));
         (0..100).for_each(|_| trips.record(1, ms(1)));

@@ -64,7 +64,11 @@ impl Timers {
         let mut metrics = self.raft.server_metrics();
         loop {
             let role = Role::of(&metrics.borrow_watched());
-            let until_silent = self.settings.silence.saturating_sub(self.incoming.silence());
+            // A member that was cut off waits no longer here: the others refuse its pre-vote if they hear a leader.
+            let until_silent = {
+                let leader = self.incoming.leader.lock();
+                leader.timeout().saturating_sub(leader.silence())
+            };
             let misses_leader = role == Role::Other && until_silent.is_zero();
             self.raft.runtime_config().tick(misses_leader);
             if role == Role::Leader {

@@ -21,6 +21,7 @@ use metadata::image::{BrokerRegistration, TopicImage};
 use metadata::{Metadata, MetadataImage};
 use net::DescriptorBudget;
 use peer::{MemberAddress, QuorumAdmin};
+use replication::partition::changes::LeaderCertainty;
 use replication::partition::replica::Replica;
 use replication::partition::table::PartitionTable;
 use replication::replica::{IsrProposals, LeaderReachability};
@@ -77,6 +78,8 @@ pub struct BrokerContext {
     /// Refreshes that prove the leadership of coordinators.
     pub leader_proof: MetadataWait,
     pub telemetry: TelemetryQueue,
+    #[doc(hidden)]
+    pub certainty: LeaderCertainty,
 }
 
 /// The node that received a request, by the kind of listener.

@@ -5,6 +5,7 @@ use super::components::{Advertised, BrokerComponents};
 use super::error::{BrokerError, MetadataRuntimeError};
 use super::hanging_disks::HangingDiskFence;
 use super::metadata_runtime::MetadataRuntime;
+use super::pauses::PauseWatch;
 use super::registration::{RETRY_INTERVAL, Registration, register};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
@@ -82,6 +83,9 @@ impl RegisteredBroker {
         self.unfence(metadata).await?;
         // If the broker is fenced from here on, the sender of its heartbeats unfences it.
         metadata.spawn(heartbeats.run(self.desired.subscribe()));
+        let pauses =
+            PauseWatch { node: self.context.clone(), heartbeats: self.heartbeats(components, metadata) };
+        metadata.spawn(pauses.run(self.desired.subscribe()));
         metadata.spawn(self.hanging_disk_fence(components, metadata).run());
         Ok(())
     }

@@ -3,6 +3,7 @@
 use super::components::{Advertised, BrokerComponents};
 use super::error::BrokerError;
 use super::metadata_runtime::MetadataRuntime;
+use common::retries::RetryBackoff;
 use common::types::{BrokerEpoch, ErrorCode, Uuid};
 use metadata::controller::{FenceBroker, RegisterBroker};
 use metadata::features;
@@ -46,15 +47,17 @@ pub async fn register(
         copied_directories: copied_directories(components)?,
     };
     let deadline = Instant::now() + PREDECESSOR_TIMEOUT;
+    let (mut images, mut backoff) = (metadata.metadata().watch(), RetryBackoff::new(RETRY_INTERVAL));
     // The command is idempotent.
     loop {
+        images.mark_unchanged();
         match metadata.metadata().submit(command.clone()).await {
             Err(ErrorCode::DuplicateBrokerRegistration) if metadata.is_sole_voter() => {
                 fence_predecessor(components, metadata).await?;
             }
             // The previous process ended a moment ago, and is not fenced yet.
             Err(ErrorCode::DuplicateBrokerRegistration) if Instant::now() < deadline => {
-                sleep(RETRY_INTERVAL).await;
+                backoff.wait_unless(images.changed()).await;
             }
             Err(ErrorCode::DuplicateBrokerRegistration) => return Err(BrokerError::SameId(id)),
             Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => {

@@ -12,6 +12,7 @@ mod firewall;
 mod found_directory;
 mod full_restart;
 mod held_stream;
+mod hiccups;
 mod in_doubt;
 mod late_requests;
 mod lost_log;
@@ -99,7 +100,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 37] = [
+pub const SCENARIOS: [Scenario; 38] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("quiet", quiet::run),
@@ -136,6 +137,7 @@ pub const SCENARIOS: [Scenario; 37] = [
     ("firewall", firewall::run),
     ("lost_rack", lost_rack::run),
     ("silent_broker", silent_broker::run),
+    ("hiccups", hiccups::run),
     ("sustained_load", sustained_load::run),
 ];
 

@@ -10,6 +10,8 @@ pub mod metrics;
 pub mod mirror;
 pub mod problems;
 pub mod quota;
+#[doc(hidden)]
+pub mod retries;
 pub mod seam;
 pub mod sorting;
 pub mod store_lease;

@@ -14,6 +14,8 @@ use storage::sync::Mutex;
 /// Kinds that `drave status` derives from the standard APIs instead, so that it finds them in any Kafka cluster.
 pub const AVAILABILITY: &str = "availability";
 pub const DISK: &str = "disk";
+#[doc(hidden)]
+pub const OVERLOAD: &str = "overload";
 /// The kind that commands look for to tell whether deletions are held back.
 pub const CLOCK: &str = "clock";
 /// A busy disk can take seconds for a sync.
@@ -190,6 +192,12 @@ pub fn missing_node(id: BrokerId) -> Problem {
     );
     Problem::new(format!("node {id} is not serving clients"), "its partitions are under-replicated", remedy)
         .key(id.to_string())
+}
+
+/// The summary by which `drave status` recognises the cause of a node's silence.
+#[doc(hidden)]
+pub fn overloaded_node(id: BrokerId) -> String {
+    format!("node {id} is overloaded")
 }
 
 pub fn lost_quorum() -> Problem {

@@ -3,14 +3,15 @@
 //! ```text
 //!   heartbeat        ──► extends the session; the close of its connection reveals a dead broker at once
 //!   half of the time ──► the broker is late: its clients wait for the next leaders
-//!   no heartbeat     ──► the session expires. Broker machines that are slow get longer sessions
+//!   no heartbeat     ──► the session expires. A broker that returns from a pause gets longer sessions
+//!   most are silent  ──► a stall: the fault may be the network's or the controller's, so the sessions start anew
 //!   no connection    ──► only the session timeout would reveal it: the controller dials the broker at intervals
 //! ```
 
 use super::MetadataImage;
 use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, BrokerId, Mono};
-use raft::MessageGaps;
+use raft::{MAX_RESUME_TIME, MAX_TIMEOUT, PeerGaps};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -24,6 +25,12 @@ const GRACE: Duration = Duration::from_millis(20);
 /// A broker stays late this long after its session has expired. Until all brokers have applied its fencing, their
 /// metadata still names it as a leader.
 const FENCING_TIME: Duration = Duration::from_secs(1);
+/// Between two checks whether a stall goes on.
+const STALL_INTERVAL: Duration = Duration::from_millis(100);
+/// The voters respond every 100 ms. If a majority is silent for longer than this, the controller is stalled.
+const MAJORITY_LATE: Duration = Duration::from_millis(175);
+/// Beyond this silence of a majority, there is no quorum. Otherwise it is only slow.
+const MAJORITY_LOST: Duration = Duration::from_secs(1);
 
 /// The brokers' sessions while this node is the active controller.
 #[derive(Debug)]
@@ -34,6 +41,25 @@ pub struct BrokerSessions {
     connected: BTreeMap<BrokerId, BrokerEpoch>,
     /// When sessions expired, for brokers that have sent no heartbeat since.
     expired: BTreeMap<BrokerId, Mono>,
+    gaps: PeerGaps,
+    /// The last heartbeats since the last stall. Includes fenced brokers.
+    heard: BTreeMap<BrokerId, (BrokerEpoch, Mono)>,
+    stall: Option<Stall>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Stall {
+    noticed: Mono,
+    checked: Mono,
+}
+
+/// The sender of a heartbeat, as a member of the quorum.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct HeartbeatSource {
+    pub member: u64,
+    /// The next heartbeat follows the response to this one, so the round trip comes on top of the timeout.
+    pub round_trip: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,8 +71,11 @@ struct BrokerSession {
     is_late: bool,
     /// The session has expired, and [`GRACE`] is running.
     is_suspected: bool,
-    /// `None` until the first heartbeat.
-    gaps: Option<MessageGaps>,
+    timeout: Duration,
+    /// From then on the broker counts towards a stall. Unlike `late_at`, this time does not adapt.
+    silent_at: Mono,
+    /// Stalls do not extend the session beyond this time while a quorum exists.
+    limit: Mono,
     /// When to dial the broker next, if it has no heartbeat connection by then.
     next_dial: Mono,
 }
@@ -59,30 +88,33 @@ impl BrokerSessions {
             brokers: BTreeMap::new(),
             connected: BTreeMap::new(),
             expired: BTreeMap::new(),
+            gaps: PeerGaps::default(),
+            heard: BTreeMap::new(),
+            stall: None,
         };
         sessions.update(image, now);
         sessions
     }
 
+    /// Uses and adds to what this node has learned about its peers in other roles and terms.
+    #[doc(hidden)]
+    pub fn with_gaps(self, gaps: PeerGaps) -> BrokerSessions {
+        BrokerSessions { gaps, ..self }
+    }
+
     /// Starts the missing sessions of unfenced brokers, and removes those of all others.
     pub fn update(&mut self, image: &MetadataImage, now: Mono) {
         self.brokers.retain(|broker, _| image.brokers.is_alive(*broker));
-        self.connected.retain(|broker, epoch| {
-            image.brokers.get(*broker).is_some_and(|registration| registration.epoch == *epoch)
-        });
+        let is_registered = |broker: &BrokerId, epoch: BrokerEpoch| {
+            image.brokers.get(*broker).is_some_and(|registration| registration.epoch == epoch)
+        };
+        self.connected.retain(|broker, epoch| is_registered(broker, *epoch));
+        self.heard.retain(|broker, (epoch, _)| is_registered(broker, *epoch));
         for broker in image.brokers.alive() {
             if self.brokers.get(&broker.id).is_none_or(|session| session.epoch < broker.epoch) {
-                let expires = now.plus(self.session.max(MIN_FIRST_SESSION));
-                let first = BrokerSession {
-                    epoch: broker.epoch,
-                    expires,
-                    late_at: expires,
-                    is_late: false,
-                    is_suspected: false,
-                    gaps: None,
-                    next_dial: now,
-                };
-                self.brokers.insert(broker.id, first);
+                let timeout = self.session.max(MIN_FIRST_SESSION);
+                let first = BrokerSession::new(broker.epoch, timeout, timeout, now);
+                self.brokers.insert(broker.id, BrokerSession { late_at: first.expires, ..first });
             }
         }
     }
@@ -96,27 +128,74 @@ impl BrokerSessions {
         round_trip: Duration,
         now: Mono,
     ) {
+        self.record_heartbeat_from(
+            broker,
+            epoch,
+            HeartbeatSource { member: broker.0 as u64, round_trip },
+            now,
+        );
+    }
+
+    #[doc(hidden)]
+    pub fn record_heartbeat_from(
+        &mut self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        HeartbeatSource { member, round_trip }: HeartbeatSource,
+        now: Mono,
+    ) {
         self.connected.insert(broker, epoch);
-        let timeout = self.session + round_trip * 2;
-        let time = now.since(Mono::MIN);
         let known = self.brokers.get(&broker).copied();
         if known.is_some_and(|known| known.epoch > epoch) {
             return;
         }
-        let mut gaps = known.filter(|known| known.epoch == epoch).and_then(|known| known.gaps);
-        let gaps = gaps.get_or_insert_with(|| MessageGaps::new(time));
-        gaps.note(time, timeout);
-        let session = BrokerSession {
-            epoch,
-            expires: now.plus(gaps.timeout(timeout)),
-            late_at: now.plus(gaps.timeout(timeout) / 2),
-            is_late: false,
-            is_suspected: false,
-            gaps: Some(*gaps),
-            next_dial: known.map_or(now, |known| known.next_dial),
-        };
-        self.brokers.insert(broker, session);
+        let base = self.session + round_trip * 2;
+        let previous = self.heard.insert(broker, (epoch, now)).filter(|(previous, _)| *previous == epoch);
+        self.gaps.note(member, previous.map(|(_, at)| now.since(at)), base);
+        let session = BrokerSession::new(epoch, base, self.gaps.timeout(member, base), now);
+        let next_dial = known.map_or(now, |known| known.next_dial);
+        self.brokers.insert(broker, BrokerSession { next_dial, ..session });
         self.expired.remove(&broker);
+    }
+
+    /// Starts the sessions anew if this node does not hear most others. Call it before recording the heartbeats that
+    /// have arrived, because they hide a stall that has just ended. `majority_silence` is `None` for the only voter.
+    #[doc(hidden)]
+    pub fn check_for_stall(&mut self, me: BrokerId, majority_silence: Option<Duration>, now: Mono) {
+        if !self.hears_too_few(me, majority_silence, now) {
+            self.stall = None;
+            return;
+        }
+        let noticed = self.stall.map_or(now, |stall| stall.noticed);
+        self.stall = Some(Stall { noticed, checked: now });
+        self.heard.clear();
+        let time_to_resume = (now.since(noticed) + MAJORITY_LATE).min(MAX_RESUME_TIME);
+        let has_quorum = majority_silence.is_none_or(|silence| silence < MAJORITY_LOST);
+        for session in self.brokers.values_mut() {
+            if !has_quorum {
+                session.limit = now.plus(session.timeout.max(MAX_TIMEOUT));
+            }
+            let anew = now.plus(session.timeout.max(time_to_resume)).min(session.limit);
+            if anew > session.expires {
+                (session.expires, session.is_suspected) = (anew, false);
+            }
+        }
+    }
+
+    fn hears_too_few(&self, me: BrokerId, majority_silence: Option<Duration>, now: Mono) -> bool {
+        let others = || self.brokers.iter().filter(|(broker, _)| **broker != me);
+        let silent = others().filter(|(_, session)| session.silent_at <= now).count();
+        let hears_few_voters = match majority_silence {
+            Some(silence) => silence > MAJORITY_LATE.max(self.session / 2),
+            None => silent > 0 && silent == others().count(),
+        };
+        hears_few_voters || silent * 2 > self.brokers.len()
+    }
+
+    /// Whether a connection attempt that has timed out says something about the broker.
+    #[doc(hidden)]
+    pub fn is_unreachable_alone(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
+        self.stall.is_none() && self.connected.get(&broker) != Some(&epoch)
     }
 
     /// The broker's heartbeat connection has closed. It may have another one, which its next heartbeat will show.
@@ -134,6 +213,8 @@ impl BrokerSessions {
         if let Some(session) = self.brokers.get_mut(&broker) {
             session.expires = now.plus(self.session.saturating_sub(silence));
             session.late_at = now;
+            let heard_at = Mono::from_ms(now.ms().saturating_sub(silence.as_millis() as u64));
+            self.heard.insert(broker, (session.epoch, heard_at));
         }
     }
 
@@ -181,13 +262,31 @@ impl BrokerSessions {
         untied.map(dial).collect()
     }
 
-    /// When the next session expires, or the next broker is to be dialled.
+    /// When the next session expires, the next broker is to be dialled, or a stall is to be checked again.
     pub fn next_deadline(&self) -> Option<Mono> {
         let next = |(broker, session): (&BrokerId, &BrokerSession)| match self.connected.get(broker) {
             Some(epoch) if *epoch == session.epoch => session.expires,
             _ => session.expires.min(session.next_dial),
         };
-        self.brokers.iter().map(next).min()
+        let next_check = self.stall.map(|stall| stall.checked.plus(STALL_INTERVAL));
+        self.brokers.iter().map(next).chain(next_check).min()
+    }
+}
+
+impl BrokerSession {
+    /// `base` is the timeout of a broker without gaps.
+    fn new(epoch: BrokerEpoch, base: Duration, timeout: Duration, now: Mono) -> BrokerSession {
+        BrokerSession {
+            epoch,
+            expires: now.plus(timeout),
+            late_at: now.plus(timeout / 2),
+            is_late: false,
+            is_suspected: false,
+            timeout,
+            silent_at: now.plus(base / 2),
+            limit: now.plus(timeout.max(MAX_TIMEOUT)),
+            next_dial: now,
+        }
     }
 }
 
@@ -279,6 +378,68 @@ mod tests {
         assert_eq!(sessions.next_deadline(), Some(time(90 + 180)));
         sessions.record_heartbeat(BrokerId(2), BrokerEpoch(5), Duration::from_millis(10), time(100));
         assert_eq!(sessions.next_deadline(), Some(time(100 + 120)));
+    }
+
+    /// Runs the controller of broker 1 for 20 s, with default sessions and `brokers` in all. Each sends a heartbeat
+    /// every 100 ms unless it `is_silent`. Returns the brokers whose sessions have expired, with the times.
+    fn fencings(
+        brokers: i32,
+        is_silent: impl Fn(i32, u64) -> bool,
+        majority_silence: impl Fn(u64) -> u64,
+    ) -> Vec<(i32, u64)> {
+        let mut sessions = BrokerSessions { session: Duration::from_millis(350), ..empty() };
+        let mut fenced = vec![];
+        for now in (0..20_000).step_by(10) {
+            let silence = Duration::from_millis(majority_silence(now));
+            sessions.check_for_stall(BrokerId(1), Some(silence), time(now));
+            let heard = (1..=brokers).filter(|broker| now % 100 == 0 && !is_silent(*broker, now));
+            heard.for_each(|broker| heartbeat(&mut sessions, broker, 5, now));
+            fenced.extend(due(&mut sessions, now).into_iter().map(|(broker, _)| (broker, now)));
+        }
+        fenced
+    }
+
+    #[test]
+    fn a_stall_fences_nobody_and_teaches_nothing() {
+        for end in [1_500, 4_000, 9_000, 13_000] {
+            // The connection of broker 3 resumes later, and broker 2 fails in the end.
+            let is_silent = |broker, now| match broker {
+                2 => (1_001..end).contains(&now) || now > 19_000,
+                _ => broker == 3 && (1_001..end + 200).contains(&now),
+            };
+            let silence = |now| if (1_000..end).contains(&now) { now - 1_000 } else { 0 };
+            assert_eq!(fencings(3, is_silent, silence), [(2, 19_370)], "{end}");
+        }
+    }
+
+    #[test]
+    fn brokers_that_stay_silent_are_fenced_within_nine_seconds_even_if_they_are_most() {
+        let is_silent = |broker, now| broker > 1 && now > 1_000;
+        assert_eq!(fencings(3, is_silent, |_| 0), [(2, 9_520), (3, 9_520)]);
+        let slow_quorum = |now| now % 500;
+        assert_eq!(fencings(2, is_silent, slow_quorum), [(2, 9_520)]);
+    }
+
+    #[test]
+    fn only_the_first_pause_of_a_broker_fences_it() {
+        let is_silent = |broker, now| match broker {
+            2 => now % 2_000 > 1_300,
+            _ => broker == 3 && now > 19_000,
+        };
+        assert_eq!(fencings(5, is_silent, |_| 0), [(2, 1_670), (3, 19_370)]);
+    }
+
+    #[test]
+    fn the_next_term_knows_the_pauses_of_a_broker_and_a_restart_is_none() {
+        let mut first = empty();
+        [(1, 5, 0), (2, 5, 0), (1, 5, 700), (2, 6, 700)]
+            .into_iter()
+            .for_each(|(broker, epoch, now)| heartbeat(&mut first, broker, epoch, now));
+        let mut next = empty().with_gaps(first.gaps);
+        heartbeat(&mut next, 1, 5, 1_000);
+        assert_eq!(next.next_deadline(), Some(time(2_400)));
+        heartbeat(&mut next, 2, 6, 1_000);
+        assert_eq!(next.next_deadline(), Some(time(1_100)));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::forward::{self, CommandOutcome, ControllerChannel, ErasedCommand, Not
 use super::machine::PublishedImages;
 use arc_swap::Guard;
 use bytes::Bytes;
+use common::retries::RetryBackoff;
 use common::types::ErrorCode;
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::future::pending;
@@ -22,7 +23,7 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the response of a controller after another one was elected.
 const REPLACED_CONTROLLER_TIMEOUT: Duration = Duration::from_millis(200);
-/// Between two attempts, unless the state of the quorum changes first.
+/// Between the first attempts, unless the state of the quorum changes first.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The handle of all higher layers on the cluster's metadata. Cheap to clone, and usable from any thread and runtime.
@@ -113,13 +114,13 @@ impl Metadata {
         request: Bytes,
         deadline: Instant,
     ) -> CommandOutcome {
-        let mut status = self.status.clone();
+        let (mut status, mut backoff) = (self.status.clone(), RetryBackoff::new(RETRY_INTERVAL));
         loop {
             // A change during the attempt counts too: a former controller refuses commands once it knows its successor.
             status.mark_unchanged();
             match self.attempt(command.clone(), request.clone()).await {
                 Err(ErrorCode::NotController) if self.can_retry(deadline) => {
-                    wait_to_retry(&mut status, deadline).await
+                    wait_to_retry(&mut status, &mut backoff, deadline).await
                 }
                 answered => return answered,
             }
@@ -199,11 +200,17 @@ impl Metadata {
 }
 
 /// Waits until a retry may succeed.
-async fn wait_to_retry(status: &mut watch::Receiver<QuorumStatus>, deadline: Instant) {
-    let until = deadline.min(Instant::now() + RETRY_INTERVAL);
-    if timeout_at(until, status.changed()).await.is_ok_and(|changed| changed.is_err()) {
+async fn wait_to_retry(
+    status: &mut watch::Receiver<QuorumStatus>,
+    backoff: &mut RetryBackoff,
+    deadline: Instant,
+) {
+    let until = deadline.min(Instant::now() + backoff.interval());
+    match timeout_at(until, status.changed()).await {
+        Ok(Ok(())) => backoff.restart(),
         // The quorum has stopped, and its state no longer changes.
-        sleep_until(until).await;
+        Ok(Err(_)) => sleep_until(until).await,
+        Err(_) => {}
     }
 }
 

@@ -108,7 +108,7 @@ async fn start_connection(
     match service {
         ListenerProtocol::Kafka(service) => {
             let task = CatchPanic(Box::pin(connection::run(accepted, service.clone(), shared.clone())));
-            tokio::spawn(time_slice::timed(task));
+            tokio::spawn(time_slice::timed(task, shared.load.clone()));
         }
         ListenerProtocol::Foreign(protocol) => {
             tokio::spawn(CatchPanic(Box::pin(foreign::run(accepted, protocol.clone(), shared.clone()))));

@@ -71,6 +71,16 @@ const WAITING_READS: [i16; 11] = [
     messages::ListTransactionsRequest::KEY,
     messages::DescribeTransactionsRequest::KEY,
 ];
+/// Further APIs whose response is all that a client wants from them. A topic that a Metadata request would have created
+/// automatically is created by the next one.
+const OTHER_READS: [i16; 6] = [
+    messages::MetadataRequest::KEY,
+    messages::ListOffsetsRequest::KEY,
+    messages::DescribeConfigsRequest::KEY,
+    messages::DescribeLogDirsRequest::KEY,
+    messages::DescribeProducersRequest::KEY,
+    messages::DescribeTopicPartitionsRequest::KEY,
+];
 
 /// Serves a connection until it closes. Dropping the slot then frees its place under the connection limits.
 pub(super) fn run(
@@ -240,7 +250,7 @@ impl Connection {
             yield_now().await;
         }
         let BegunRequest { produced, waiting } = self.begin_request(source.reader, bytes, service)?;
-        if let Some(frame) = waiting {
+        if let Some(frame) = waiting.filter(|frame| !self.is_abandoned(&frame.header, output)) {
             self.finish_request(frame, charge, output, service).await?;
             if self.pending_login.is_some() && self.peer.is_identified() {
                 self.idle = IdleTimer::new(self.shared.settings.max_idle);
@@ -249,6 +259,17 @@ impl Connection {
         }
         self.replies.count_produced(produced, self.idle.last_active);
         Ok(())
+    }
+
+    /// Whether to skip a request that changes nothing. A client that has closed only its own side still waits for the
+    /// response, so a node that keeps up serves it.
+    fn is_abandoned(&self, RequestHeader { api_key, .. }: &RequestHeader, output: Output<'_>) -> bool {
+        // ShareFetch carries acknowledgements.
+        let changes_nothing = || {
+            *api_key != messages::ShareFetchRequest::KEY
+                && (WAITING_READS.contains(api_key) || OTHER_READS.contains(api_key))
+        };
+        self.shared.load.is_overloaded() && changes_nothing() && output.has_hung_up()
     }
 
     /// Handles a request unless its handler may wait.

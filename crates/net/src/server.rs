@@ -16,6 +16,7 @@ use super::budget::MemoryBudgets;
 use super::descriptors::DescriptorBudget;
 use super::foreign::ForeignProtocol;
 use super::listener::BoundListener;
+use super::load::RequestLoad;
 use super::login::PendingLogins;
 use super::registry::{ConnectionLimits, ConnectionRegistry, ShutdownPhase};
 use common::metrics::LogThrottle;
@@ -98,6 +99,7 @@ pub(super) struct ConnectionContext {
     pub descriptors: Arc<DescriptorBudget>,
     pub registry: Arc<ConnectionRegistry>,
     pub logins: Arc<PendingLogins>,
+    pub load: Arc<RequestLoad>,
     pub clients: Arc<OpenClients>,
     pub warnings: LogThrottle,
 }
@@ -119,6 +121,7 @@ impl Server {
             registry: Arc::new(ConnectionRegistry::new(limits)),
             descriptors,
             logins: Arc::default(),
+            load: Arc::default(),
             clients: Arc::default(),
             warnings: LogThrottle::default(),
             settings,
@@ -145,6 +148,11 @@ impl Server {
     #[cfg(test)]
     pub fn connections(&self) -> usize {
         self.shared.registry.len()
+    }
+
+    #[doc(hidden)]
+    pub fn load(&self) -> Arc<RequestLoad> {
+        self.shared.load.clone()
     }
 
     /// A function that closes the connections that are open at its call.

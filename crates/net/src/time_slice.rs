@@ -2,10 +2,13 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::time::Instant;
+
+use super::load::RequestLoad;
 
 /// The time after which a connection lets the other tasks run.
 const TIME_SLICE: Duration = Duration::from_millis(2);
@@ -16,9 +19,14 @@ thread_local! {
 }
 
 /// The task of a connection. Each time that it is resumed, a new slice begins.
-pub(crate) fn timed(mut task: impl Future<Output = ()> + Unpin) -> impl Future<Output = ()> {
+pub(crate) fn timed(
+    mut task: impl Future<Output = ()> + Unpin,
+    load: Arc<RequestLoad>,
+) -> impl Future<Output = ()> {
     poll_fn(move |cx| {
-        BEGUN.set(Some(Instant::now()));
+        let now = Instant::now();
+        BEGUN.set(Some(now));
+        load.probe_if_due(now);
         let polled = task.poll_unpin(cx);
         BEGUN.set(None);
         polled

@@ -11,7 +11,7 @@
 //! Every controller tries the ports in advance, because the crash may be what makes it the leader.
 
 use super::member_address::MemberAddress;
-use super::peer_client::{CONNECT_TIMEOUT, PeerClient};
+use super::peer_client::PeerClient;
 use super::quorum_client::QuorumClient;
 use super::restored_copy::ConfirmedAddresses;
 use super::reverse::Lane;
@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
-use transport::dialer::connect;
+use transport::dialer::{CONNECT_TIMEOUT, connect};
 
 /// Between the first two attempts to reach a port. It doubles, because a firewall may log each one.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,8 +8,9 @@
 //!   no response of the leader ──► the same
 //! ```
 //!
-//! A process that dies closes its connections. A machine that is cut off or suspended does not. Fencing a broker that
-//! is alive does no harm: the broker unfences itself and can lead again.
+//! A process that dies closes its connections. A machine that is cut off or suspended does not, so there the timeout is
+//! a guess. A wrong one moves leaderships and can cost records with `acks=1`. So silence counts only while this node
+//! hears others, and a peer that returns from a pause gets a longer timeout.
 
 use super::crash_check::CrashCheck;
 use super::late_brokers::LateBrokers;
@@ -18,7 +19,9 @@ use super::quorum_client::QuorumClient;
 use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, Mono};
 use futures_util::future::BoxFuture;
-use metadata::broker_sessions::BrokerSessions;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use metadata::broker_sessions::{BrokerSessions, HeartbeatSource};
 use metadata::controller::FenceBroker;
 use metadata::image::BrokerRegistration;
 use metadata::{Metadata, MetadataImage};
@@ -29,7 +32,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// Timeout for opening a connection to a node that may have failed. One round trip comes on top.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -91,6 +94,15 @@ impl Drop for PeerIdentities {
     }
 }
 
+/// A broker without a heartbeat connection that has not accepted a new connection.
+#[derive(Clone, Copy, Debug)]
+struct FailedDial {
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+    /// Unlike a refusal, a timeout can be the fault of the network.
+    has_timed_out: bool,
+}
+
 /// Runs on every node. Fences brokers while this node leads the quorum, and replaces the leader while it does not.
 pub struct FailureDetector {
     pub node: BrokerId,
@@ -116,6 +128,7 @@ impl FailureDetector {
         let mut leadership: Option<(u64, BrokerSessions)> = None;
         let mut previous_leader = None;
         let mut crashes = CrashCheck::new(self.quorum.clone(), self.client.clone(), self.listener.clone());
+        let mut dials = FuturesUnordered::new();
         loop {
             {
                 let now = status.borrow_and_update();
@@ -127,24 +140,28 @@ impl FailureDetector {
                 sessions.next_deadline().into_iter().chain(sessions.next_late()).min()
             };
             let deadline = leadership.as_ref().and_then(next);
-            let first = tokio::select! {
-                changed = status.changed() => if changed.is_err() { return } else { None },
-                Some(event) = events.recv() => Some(event),
+            let (mut first, mut failed_dial) = (None, None);
+            tokio::select! {
+                changed = status.changed() => if changed.is_err() { return },
+                Some(event) = events.recv() => first = Some(event),
+                Some(outcome) = dials.next() => failed_dial = outcome,
                 // A broker may have been unfenced, and need a connection.
-                Ok(()) = images.changed(), if leadership.is_some() => None,
-                () = sleep(self.time_until(deadline)) => None,
-            };
+                Ok(()) = images.changed(), if leadership.is_some() => {}
+                () = sleep(self.time_until(deadline)) => {}
+            }
+            if let Some((_, sessions)) = &mut leadership {
+                sessions.check_for_stall(self.node, self.quorum.majority_silence(), self.clock.mono());
+            }
             // All queued heartbeats count before any session expires.
             for event in first.into_iter().chain(std::iter::from_fn(|| events.try_recv().ok())) {
                 self.handle(event, leadership.as_mut().map(|(_, sessions)| sessions));
             }
             if let Some((_, sessions)) = &mut leadership {
+                failed_dial.into_iter().for_each(|dial| self.fence_crashed(dial, sessions));
                 self.fence_expired(sessions);
                 self.report_late(sessions);
-                sessions
-                    .to_dial(self.clock.mono())
-                    .into_iter()
-                    .for_each(|broker| self.verify_broker(&crashes, broker));
+                let unconnected = sessions.to_dial(self.clock.mono()).into_iter();
+                dials.extend(unconnected.filter_map(|broker| self.dial_broker(&crashes, broker)));
             }
         }
     }
@@ -189,8 +206,9 @@ impl FailureDetector {
         }
         let image = self.metadata.image();
         let now = self.clock.mono();
-        let mut sessions = BrokerSessions::take_over(&image, now, self.session);
-        if let Some(previous_leader) = previous_leader {
+        let mut sessions =
+            BrokerSessions::take_over(&image, now, self.session).with_gaps(self.quorum.gaps().clone());
+        if let Some(previous_leader) = previous_leader.filter(|_| !self.quorum.was_cut_off()) {
             sessions.was_silent(previous_leader, self.quorum.other_leader_silence(), now);
         }
         self.logged_fences.lock().clear();
@@ -203,7 +221,7 @@ impl FailureDetector {
                 let image = self.metadata.image();
                 if image.brokers.get(broker).is_some_and(|known| known.epoch == epoch) {
                     self.logged_fences.lock().remove(&broker);
-                    sessions.record_heartbeat(broker, epoch, self.round_trip(broker), self.clock.mono());
+                    sessions.record_heartbeat_from(broker, epoch, self.source(broker), self.clock.mono());
                 }
             }
             (PeerEvent::Disconnected(PeerIdentity::Broker { broker, epoch }), Some(sessions)) => {
@@ -214,47 +232,47 @@ impl FailureDetector {
         }
     }
 
-    fn verify_broker(&self, crashes: &CrashCheck, (broker, epoch): (BrokerId, BrokerEpoch)) {
+    fn dial_broker(
+        &self,
+        crashes: &CrashCheck,
+        (broker, epoch): (BrokerId, BrokerEpoch),
+    ) -> Option<BoxFuture<'static, Option<FailedDial>>> {
         let image = self.metadata.image();
-        let Some(known) = serving(&image, broker, epoch).filter(|_| broker != self.node) else { return };
+        let known = serving(&image, broker, epoch).filter(|_| broker != self.node)?;
         if self.client.confirmed.may_be_of_original(epoch) {
             // Clients and followers must not be sent to a broker of the original, which accepts connections.
-            return self.fence(broker, epoch, "it has not contacted this restored copy");
+            self.fence(broker, epoch, "it has not contacted this restored copy");
+            return None;
         }
-        let limit = CONNECT_TIMEOUT + self.round_trip(broker);
-        let Some(has_crashed) = crashes.has_crashed(known, limit) else { return };
-        seam::spawn(self.fence_if(has_crashed, broker, epoch));
+        let (limit, begun) = (CONNECT_TIMEOUT + self.source(broker).round_trip, Instant::now());
+        let failure = move || FailedDial { broker, epoch, has_timed_out: begun.elapsed() >= limit };
+        Some(crashes.has_crashed(known, limit)?.map(move |has_crashed| has_crashed.then(failure)).boxed())
     }
 
-    fn fence_if(
+    fn fence_crashed(
         &self,
-        has_crashed: BoxFuture<'static, bool>,
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-    ) -> impl Future<Output = ()> + use<> {
-        let (metadata, logged_fences) = (self.metadata.clone(), self.logged_fences.clone());
-        async move {
-            if has_crashed.await {
-                // A broker that has shut down during the check has not failed.
-                let has_failed = serving(&metadata.image(), broker, epoch).is_some();
-                if has_failed && logged_fences.lock().insert(broker, epoch) != Some(epoch) {
-                    tracing::warn!(
-                        %broker,
-                        "fencing a broker: it has no connection to this node and refuses a new one"
-                    );
-                }
-                fence(metadata, broker, epoch).await;
-            }
+        FailedDial { broker, epoch, has_timed_out }: FailedDial,
+        sessions: &BrokerSessions,
+    ) {
+        if has_timed_out && !sessions.is_unreachable_alone(broker, epoch) {
+            return;
+        }
+        // A broker that has shut down during the check has not failed.
+        if serving(&self.metadata.image(), broker, epoch).is_some() {
+            self.fence(broker, epoch, "it has no connection to this node and refuses a new one");
+        } else {
+            seam::spawn(fence(self.metadata.clone(), broker, epoch));
         }
     }
 
-    /// The round trip to a node, which is a member of the quorum like every broker.
-    fn round_trip(&self, node: BrokerId) -> Duration {
+    /// Every broker is a member of the quorum.
+    fn source(&self, node: BrokerId) -> HeartbeatSource {
         let status = self.quorum.status();
         let status = status.borrow();
         let mut members = status.voters.iter().chain(&status.learners);
         let found = members.find(|(_, at)| MemberAddress::node_of(at) == Some(node));
-        self.quorum.round_trip(found.map_or(status.node_id, |(member, _)| *member))
+        let member = found.map_or(status.node_id, |(member, _)| *member);
+        HeartbeatSource { member, round_trip: self.quorum.round_trip(member) }
     }
 
     fn fence(&self, broker: BrokerId, epoch: BrokerEpoch, why: &str) {
@@ -303,13 +321,16 @@ pub async fn replace_silent_leaders(quorum: Quorum) {
         if now.state != QuorumState::Running {
             return;
         }
-        if !quorum.misses_leader() {
-            quorum.heartbeats().within(quorum.time_until_silent()).await;
+        if !quorum.time_until_late().is_zero() {
+            quorum.heartbeats().within(quorum.time_until_late()).await;
             continue;
         }
         // If this process was delayed, requests of the leader may have arrived and wait to be read.
         sleep(SILENCE_GRACE).await;
-        if quorum.misses_leader() && quorum.majority_misses_leader().await {
+        if quorum.time_until_late().is_zero()
+            && quorum.majority_misses_leader().await
+            && quorum.misses_leader()
+        {
             let round_trip = now.leader.map_or(Duration::ZERO, |leader| quorum.round_trip(leader));
             sleep(election_delay(&now, round_trip)).await;
             if quorum.misses_leader() {
@@ -432,13 +453,24 @@ mod tests {
     async fn a_broker_that_shuts_down_during_the_check_is_not_reported_as_failed() {
         let (detector, metadata) = detector().await;
         let epoch = serve(&detector.quorum, &metadata, 1).await;
-        let shuts_down = async move {
-            fence(metadata.clone(), BrokerId(2), epoch).await;
-            wait_until_fenced(&metadata).await;
-            true
-        };
-        detector.fence_if(Box::pin(shuts_down), BrokerId(2), epoch).await;
+        let sessions = BrokerSessions::take_over(&metadata.image(), detector.clock.mono(), MAX_SLEEP);
+        fence(metadata.clone(), BrokerId(2), epoch).await;
+        wait_until_fenced(&metadata).await;
+        detector.fence_crashed(FailedDial { broker: BrokerId(2), epoch, has_timed_out: false }, &sessions);
         assert!(detector.logged_fences.lock().is_empty());
+    }
+
+    #[tokio::test]
+    async fn only_a_refusal_counts_during_a_stall() {
+        let (detector, metadata) = detector().await;
+        let (broker, epoch) = (BrokerId(2), serve(&detector.quorum, &metadata, 1).await);
+        let mut sessions = BrokerSessions::take_over(&metadata.image(), detector.clock.mono(), MAX_SLEEP);
+        sessions.check_for_stall(detector.node, Some(MAX_SLEEP), detector.clock.mono());
+        let fences = |has_timed_out| {
+            detector.fence_crashed(FailedDial { broker, epoch, has_timed_out }, &sessions);
+            detector.logged_fences.lock().contains_key(&broker)
+        };
+        assert_eq!([true, false].map(fences), [false, true]);
     }
 
     #[tokio::test]

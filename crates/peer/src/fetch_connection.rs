@@ -75,16 +75,16 @@ impl FetchConnection {
 
     /// Connects, unless the connection is open.
     pub async fn open(&mut self, timeout: Duration) -> Result<(), PeerUnreachable> {
-        self.idle = Some(self.take_or_connect(timeout).await?);
+        let opened = tokio::time::timeout(timeout, self.take_or_connect()).await;
+        self.idle = Some(opened.map_err(|_| self.unreachable(&io::ErrorKind::TimedOut.into(), true))??);
         Ok(())
     }
 
-    async fn take_or_connect(&mut self, timeout: Duration) -> Result<Box<IdleStream>, PeerUnreachable> {
+    async fn take_or_connect(&mut self) -> Result<Box<IdleStream>, PeerUnreachable> {
         if let Some(idle) = self.take_valid() {
             return Ok(idle);
         }
-        let connected = limit(timeout, self.dialer.dial(&self.address)).await;
-        let dialed = connected.map_err(|error| self.unreachable(&error, true))?;
+        let dialed = self.dialer.dial(&self.address).await.map_err(|error| self.unreachable(&error, true))?;
         Ok(Box::new(IdleStream::new(dialed, self.addressee.clone(), self.address.clone())))
     }
 
@@ -98,7 +98,7 @@ impl FetchConnection {
         idle_timeout: Duration,
         on_progress: OnProgress<'_>,
     ) -> Result<Bytes, PeerUnreachable> {
-        let mut idle = self.take_or_connect(idle_timeout).await?;
+        let mut idle = self.take_or_connect().await?;
         let response = idle.call(key, version, body, idle_timeout, on_progress).await;
         let response = response.map_err(|error| self.unreachable(&error, false))?;
         self.idle = Some(idle);

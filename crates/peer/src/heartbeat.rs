@@ -122,7 +122,8 @@ impl HeartbeatSender {
     }
 
     /// Returns whether the leader accepted the heartbeat.
-    async fn send(&mut self) -> bool {
+    #[doc(hidden)]
+    pub async fn send(&mut self) -> bool {
         let status = self.metadata.status().borrow().clone();
         let HeartbeatRequest { broker, epoch } = HeartbeatRequest { broker: self.broker, epoch: self.epoch };
         let Some(leader) = status.leader else { return false };

@@ -26,8 +26,6 @@ use transport::wire::node_identity::NodeIdentity;
 const QUEUE_CAPACITY: usize = 64;
 /// A connection without a byte for this time after a request counts as broken.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for opening a connection. The next attempt resolves the host name again.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two replacements of a connection that may well lead to the right node.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that the first attempt of a request has to arrive. A closed connection delays its caller for this long.
@@ -265,8 +263,7 @@ impl PeerClient {
         // In a task of its own, which outlives the caller's timeout. On a slow link a heartbeat times out before the
         // connection is open, and the next one finds it open.
         let opening = tokio::spawn(async move {
-            let dialed = timeout(CONNECT_TIMEOUT, dialer.dial(&address)).await;
-            let opened = Arc::new(OpenConnection::open(dialed.map_err(|_| io::ErrorKind::TimedOut)??));
+            let opened = Arc::new(OpenConnection::open(dialer.dial(&address).await?));
             *connection = Some(opened.clone());
             Ok(opened)
         });

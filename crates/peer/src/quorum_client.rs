@@ -4,7 +4,7 @@ use super::addressee::Addressees;
 use super::last_attempts::LastAttempts;
 use super::member_address::MemberAddress;
 use super::message::{NodeDescription, decode};
-use super::peer_client::{CONNECT_TIMEOUT, LateDelivery, PeerClient, PeerUnreachable};
+use super::peer_client::{LateDelivery, PeerClient, PeerUnreachable};
 use super::restored_copy::{ConfirmedAddresses, UNCONFIRMED};
 use super::reverse::{Lane, ReverseConnections};
 use super::{COMMAND, DESCRIBE_NODE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION};
@@ -22,7 +22,7 @@ use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use transport::dialer::{Dialed, Dialer, Dialers};
 use transport::wire::node_identity::NodeIdentity;
 
@@ -179,7 +179,7 @@ impl QuorumClient {
         if !self.confirmed.permits(member) {
             return Err(io::Error::other(UNCONFIRMED));
         }
-        timeout(CONNECT_TIMEOUT, self.dialer(member).dial(self.endpoint(member))).await?
+        self.dialer(member).dial(self.endpoint(member)).await
     }
 
     /// The listener of `member` that this node uses.

@@ -13,13 +13,19 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The largest response during a login, in bytes.
 const MAX_LOGIN_RESPONSE: usize = 64 << 10;
 /// A connection is replaced after this part of its login's lifetime: requests in flight must be answered before its
 /// end.
 const USED_LIFETIME: f64 = 0.85;
+/// The limits for the steps of a connection to another node. They allow for round trips of well over 500 ms. After a
+/// timeout, the next attempt resolves the host name again.
+#[doc(hidden)]
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Opens connections to the listeners of one name. Clones share the TLS and SASL state, which can change.
 #[derive(Clone, Debug, Default)]
@@ -55,6 +61,16 @@ enum RemoteKind {
     /// The versions of a login are known, which saves a round trip.
     Node,
     AnyBroker,
+}
+
+impl RemoteKind {
+    /// Other brokers may need any time for a step, so their callers limit the whole.
+    async fn step<T>(self, limit: Duration, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        match self {
+            RemoteKind::Node => timeout(limit, step).await.map_err(|_| io::ErrorKind::TimedOut)?,
+            RemoteKind::AnyBroker => step.await,
+        }
+    }
 }
 
 /// An open connection.
@@ -165,7 +181,8 @@ impl Dialer {
         }
     }
 
-    /// Connects to the node at `address`, and logs in. Closing the connection discards its undelivered requests.
+    /// Connects to the node at `address`, and logs in. Each step has a limit of its own, so callers need none. Closing
+    /// the connection discards its undelivered requests.
     pub async fn dial(&self, address: &HostPort) -> io::Result<Dialed> {
         let dialed = self.open(address, RemoteKind::Node).await?;
         net::reset_on_close(dialed.stream.socket())?;
@@ -178,18 +195,25 @@ impl Dialer {
     }
 
     async fn open(&self, address: &HostPort, remote: RemoteKind) -> io::Result<Dialed> {
-        let socket = connect(address).await?;
+        let socket = remote.step(CONNECT_TIMEOUT, connect(address)).await?;
         let security = self.security.load_full();
         let Some(ClientSecurity { tls, login }) = security.as_deref() else {
             return Ok(Dialed { stream: Stream::Plain(socket), expires: None });
         };
         let mut stream = match tls {
             None => Stream::Plain(socket),
-            Some(tls) => tls.connect(&address.host, socket).await.map_err(io::Error::other)?,
+            Some(tls) => {
+                let handshake = async { tls.connect(&address.host, socket).await.map_err(io::Error::other) };
+                remote.step(HANDSHAKE_TIMEOUT, Box::pin(handshake)).await?
+            }
         };
         let lifetime = match login {
             None => None,
-            Some(login) => log_in(&mut stream, login, &address.host, remote).await?,
+            Some(login) => {
+                remote
+                    .step(LOGIN_TIMEOUT, Box::pin(log_in(&mut stream, login, &address.host, remote)))
+                    .await?
+            }
         };
         let expires = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(USED_LIFETIME));
         Ok(Dialed { stream, expires })
@@ -328,6 +352,25 @@ mod tests {
             checks_host_names: false,
             principal_rules: PrincipalRules::parse("").unwrap(),
         }
+    }
+
+    #[tokio::test]
+    async fn the_handshake_with_a_node_has_a_limit_of_its_own() {
+        let node = identity("node");
+        let listener = net::listen((Ipv4Addr::LOCALHOST, 0).into(), 8).unwrap();
+        let address = HostPort { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };
+        let dialer =
+            Dialer::new(&PeerSecurity { tls: Some(tls(&node, &[&node])), ..PeerSecurity::default() });
+        let (dialer, begun) = (dialer.unwrap(), Instant::now());
+        let silent = async {
+            let mut stream = Stream::Plain(listener.accept().await.unwrap().0);
+            stream.read_u8().await.unwrap();
+            tokio::time::pause();
+            stream
+        };
+        let (_open, dialed) = tokio::join!(silent, dialer.dial(&address));
+        assert_eq!(dialed.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert!(begun.elapsed() >= HANDSHAKE_TIMEOUT);
     }
 
     #[tokio::test]

@@ -59,12 +59,22 @@ impl<'a> ClientAppend<'a> {
             return None;
         }
         let results = self.replica.append_batches(&self.append, self.now, &mut UnsentAppends::default());
-        (!needs_schemas(&results)).then(|| self.charged(results))
+        (!needs_schemas(&results)).then(|| self.held_in_doubt(self.charged(results)))
     }
 
     async fn run(self, unsent: &mut UnsentAppends) -> AppendResults {
         let schemas = &self.cx.node.services.schemas;
-        self.charged(producer_append::append(schemas, self.replica, &self.append, self.now, unsent).await)
+        let results = producer_append::append(schemas, self.replica, &self.append, self.now, unsent).await;
+        self.held_in_doubt(self.charged(results))
+    }
+
+    /// Reads the clock again, because the process may have paused during the append.
+    fn held_in_doubt(&self, mut results: AppendResults) -> AppendResults {
+        if self.append.acks == Acks::Leader {
+            let (certainty, now) = (&self.cx.node.certainty, self.cx.node.clock.mono());
+            results.iter_mut().flatten().for_each(|outcome| outcome.hold_in_doubt(certainty, now));
+        }
+        results
     }
 
     /// If the disk is saturated, the connection may have to wait for its turn before its next request. The connection

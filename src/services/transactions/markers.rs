@@ -4,6 +4,7 @@ use super::durable_transactions::{is_durable, sync_all, sync_state};
 use super::hanging_transactions::abort_older;
 use crate::services::Services;
 use common::concurrent::join_all;
+use common::retries::RetryBackoff;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch, TopicPartition, Uuid};
 use coordinator::transaction::command::{EndingTransaction, MarkedPartitions};
 use coordinator::transaction::record::NamedPartition;
@@ -24,7 +25,7 @@ use transport::wire::txn_markers::{self, MarkerTags, TxnMarker};
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a coordinator waits for a response. It includes [`COMMIT_TIMEOUT`].
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two attempts to write a marker.
+/// Between the first attempts to write a marker.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Writes a marker to partitions that this broker leads, and waits until it is committed. Returns the outcomes in the
@@ -137,7 +138,10 @@ impl MarkerWriter {
         while self.syncs && sync_state(&self.services, self.partition).await.is_err() {
             sleep(RETRY_INTERVAL).await;
         }
+        let (mut images, mut backoff) =
+            (self.services.broker.metadata.watch(), RetryBackoff::new(RETRY_INTERVAL));
         loop {
+            images.mark_unchanged();
             let marked = self.send(&ending).await;
             for (transaction, partitions) in ending.iter_mut().zip(&marked) {
                 transaction.partitions.retain(|partition| !partitions.contains(partition));
@@ -154,7 +158,7 @@ impl MarkerWriter {
             if ending.is_empty() {
                 return;
             }
-            sleep(RETRY_INTERVAL).await;
+            backoff.wait_unless(images.changed()).await;
         }
     }
 

@@ -62,6 +62,7 @@ seeds! {
         in_doubt: seed_0, seed_1;
         lost_rack: seed_0, seed_1;
         silent_broker: seed_0, seed_1, seed_2;
+        hiccups: seed_0, seed_1, seed_2, seed_3;
         balancing: seed_0, seed_1, seed_2, seed_3, seed_4;
     }
     queues {

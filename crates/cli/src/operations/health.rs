@@ -75,8 +75,16 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
     }
     problems.extend(effects);
     problems.extend(controller_problems(cluster, clocks.last().map(|(_, node)| *node)).await);
+    let is_overloaded = |node: &i32| {
+        let summary = problems::overloaded_node(BrokerId(*node));
+        problems.iter().any(|row| row.problem == summary && !row.is_warning())
+    };
+    let overloaded: Vec<i32> = cluster.brokers.keys().copied().filter(is_overloaded).collect();
     for row in &mut problems {
-        row.is_repetition = absent.iter().any(|node| repeats_absence(row, *node));
+        let follows_overload =
+            |node: &i32| repeats_absence(row, *node) || row.problem == silent_node(*node).problem;
+        row.is_repetition =
+            absent.iter().any(|node| repeats_absence(row, *node)) || overloaded.iter().any(follows_overload);
     }
     problems.extend(different_clocks(&clocks));
     problems.extend(different_token_keys(&token_keys));
@@ -97,7 +105,7 @@ fn repeats_absence(row: &StatusRow, node: i32) -> bool {
     row.problem == silent_voter(node) || row.problem.contains(&format!(" cannot reach node {node} at "))
 }
 
-/// The problems of the nodes that are only controllers, from a broker that has just responded.
+/// The problems that controllers report on their own listeners, from a broker that has just responded.
 async fn controller_problems(cluster: &mut ClusterClient, responding: Option<i32>) -> Vec<StatusRow> {
     let Some(node) = responding else { return vec![] };
     let report = timeout(MAX_RESPONSE_TIME, report_if_any(cluster, node, tagged::CONTROLLER_PROBLEMS)).await;

@@ -1,14 +1,18 @@
 //! The connection limits and the memory budget for requests.
 
+use std::io::Write;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::service::{Client, TestService, in_time, peer_request, request, serve, serve_clients, settings};
+use super::service::{
+    Client, TestService, fetch_request, in_time, peer_request, request, serve, serve_clients, settings,
+};
 use crate::{BoundListener, ConnectionSettings, Server};
 use common::testing::until;
+use kafka_protocol::messages::ApiKey;
 use transport::wire::header::SHARE_STATE;
 
 #[tokio::test]
@@ -27,6 +31,27 @@ async fn a_thousand_connections_are_served() {
     assert_eq!(server.connections(), 1_000);
     drop(clients);
     until(|| server.connections() == 0).await;
+}
+
+#[tokio::test]
+async fn only_an_overloaded_server_skips_the_reads_of_a_client_that_has_hung_up() {
+    let mut share_fetch = request(3, b"\0x");
+    share_fetch[4..6].copy_from_slice(&(ApiKey::ShareFetch as i16).to_be_bytes());
+    let requests = [fetch_request(1, b"x"), request(2, b"x"), share_fetch].concat();
+    for (is_overloaded, hangs_up, served) in [(false, true, 3), (true, false, 3), (true, true, 2)] {
+        let service = TestService::default();
+        let (server, address) = serve(settings(), &service);
+        // The server runs only once this task waits, and then finds the requests and the hang-up together.
+        let mut client = std::net::TcpStream::connect(address).unwrap();
+        if is_overloaded {
+            (0..3).for_each(|_| server.load().record(Duration::from_secs(60)));
+        }
+        client.write_all(&requests).unwrap();
+        let _open = (!hangs_up).then_some(client);
+        let started = || service.started.load(Ordering::SeqCst);
+        until(|| started() >= served && server.connections() == usize::from(!hangs_up)).await;
+        assert_eq!(started(), served);
+    }
 }
 
 #[tokio::test]

@@ -38,6 +38,7 @@ use super::message::{JoinQuorumResponse, NodeDescription, PledgeRequest, PledgeR
 use super::quorum_client::QuorumClient;
 use super::restored_copy::confirm_addresses;
 use common::btree::IntoBTree;
+use common::retries::RetryBackoff;
 use common::sorting::SharedSort;
 use common::types::BrokerId;
 use config::HostPort;
@@ -49,7 +50,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
-/// Between two rounds of requests to the controllers.
+/// Between the first rounds of requests to the controllers.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a request for a pledge, which the voter writes to its disk.
 const PLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -131,6 +132,7 @@ impl Bootstrap {
         let started = Instant::now();
         let (mut reported, mut reported_errors) = ((String::new(), false), (String::new(), started));
         let (mut is_observer, mut wrong_since) = (false, None);
+        let mut backoff = RetryBackoff::new(RETRY_INTERVAL);
         while quorum.is_empty() {
             let endpoints = resolve_endpoints(&self.controllers).await;
             let request = self.me.describe_request(self.cluster_id.clone());
@@ -166,8 +168,9 @@ impl Bootstrap {
                     (reason, true) => tracing::warn!("still waiting for the cluster: {reason}{errors}"),
                 }
                 (reported, reported_errors) = (report, (errors, Instant::now()));
+                backoff.restart();
             }
-            sleep(RETRY_INTERVAL).await;
+            sleep(backoff.interval()).await;
         }
         Ok(false)
     }

@@ -58,14 +58,14 @@ impl QuorumAdmin {
         self.problems.get_or_init(|| source);
     }
 
-    /// The problems of the controllers that are not brokers. Those that do not answer, or run 0.5.0 or an earlier
-    /// release, are left out.
+    /// The problems of the controllers that are not brokers, and the overload of the others. Those that do not answer,
+    /// or run 0.5.0 or an earlier release, are left out.
     pub async fn controller_problems(&self, brokers: &Brokers) -> Vec<ReportedProblem> {
         let status = self.quorum.status().borrow().clone();
-        let is_dedicated = |at: &str| {
-            MemberAddress::parse(at).is_some_and(|it| it.is_controller && brokers.get(it.node).is_none())
-        };
-        let members = status.voters.iter().chain(&status.learners).filter(|(_, at)| is_dedicated(at));
+        let is_fenced = |node| brokers.get(node).is_some_and(|broker| broker.fenced);
+        let is_asked =
+            |at: &str| MemberAddress::parse(at).is_some_and(|it| it.is_controller && !is_fenced(it.node));
+        let members = status.voters.iter().chain(&status.learners).filter(|(_, at)| is_asked(at));
         let answers = members.map(|(member, at)| self.problems_of(*member, at));
         join_all(answers).await.into_iter().flatten().flatten().collect()
     }

@@ -313,7 +313,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         let report = || (self.reporter)(self.context.progress(&self.session, &self.partitions, &transfer));
         let timeout = max_wait + self.response_grace;
         let call = async {
-            connection.open(max_wait + RESPONSE_GRACE).await.then_some(())?;
+            connection.open(MAX_RESPONSE_GRACE).await.then_some(())?;
             connection.call(replica_fetch::KEY, replica_fetch::VERSION, body, timeout, &report).await
         };
         let by = if self.was_interrupted { InterruptedBy::Nothing } else { InterruptedBy::NewPartition };

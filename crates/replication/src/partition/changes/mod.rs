@@ -24,6 +24,7 @@
 //! ```
 //! No change is lost: one that comes before the read is read, one that comes after it is in the next set.
 
+mod certainty;
 mod dirty;
 mod notifier;
 mod offsets;
@@ -32,6 +33,7 @@ mod published;
 mod tests;
 mod wake_ups;
 
+pub use certainty::LeaderCertainty;
 pub use dirty::{BackgroundTask, DirtyByTask, DirtyMarker, DirtyPartitions};
 pub use notifier::{ChangeNotifier, InlineReader};
 pub use offsets::{AwaitedOffset, PartitionOffsets};

@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use storage::sync::Mutex;
+use tokio::sync::futures::OwnedNotified;
 
 /// The current offsets of one partition. Only the partition publishes, after its log has what the offsets say.
 #[derive(Debug)]
@@ -73,6 +74,8 @@ pub struct OffsetWait {
     epoch: LeaderEpoch,
     /// Set while it may be among the waiters.
     key: Option<WaiterKey>,
+    /// From then on, the wait is only for the leader's own log.
+    confirmation: Option<Pin<Box<OwnedNotified>>>,
 }
 
 impl Interest {
@@ -175,12 +178,23 @@ impl PublishedOffsets {
         target: Offset,
         epoch: LeaderEpoch,
     ) -> OffsetWait {
-        OffsetWait { published: self, awaited, target, epoch, key: None }
+        OffsetWait { published: self, awaited, target, epoch, key: None, confirmation: None }
     }
 
     /// Waits until all records below `end` are committed, within the leader epoch `epoch`.
     pub fn wait_for_commit(self: Arc<Self>, end: Offset, epoch: LeaderEpoch) -> OffsetWait {
         self.wait_for(AwaitedOffset::HighWatermark, end, epoch)
+    }
+
+    /// The wait of `acks=1` on a leader that may have been replaced: for the commit, or for the `confirmation`.
+    pub(in crate::partition) fn wait_for_commit_or(
+        self: Arc<Self>,
+        confirmation: OwnedNotified,
+        (end, epoch): (Offset, LeaderEpoch),
+    ) -> OffsetWait {
+        let mut wait = self.wait_for_commit(end, epoch);
+        wait.confirmation = Some(Box::pin(confirmation));
+        wait
     }
 
     #[cfg(test)]
@@ -201,8 +215,13 @@ impl Future for OffsetWait {
 
     /// Checks the offsets and adds the waiter under the same lock, so that no change is missed.
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let OffsetWait { published, awaited, target, epoch, key } = self.get_mut();
+        let OffsetWait { published, awaited, target, epoch, key, confirmation } = self.get_mut();
+        let is_confirmed = confirmation.take_if(|notified| notified.as_mut().poll(cx).is_ready()).is_some();
         let mut inner = published.inner.lock();
+        if is_confirmed {
+            key.take().map(|key| inner.waiters[*awaited as usize].remove(&key));
+            *awaited = AwaitedOffset::AcknowledgedEnd;
+        }
         if let Some(outcome) = inner.offsets.outcome(*awaited, *target, *epoch) {
             *key = None;
             return Poll::Ready(outcome);

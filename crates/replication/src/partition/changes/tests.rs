@@ -1,7 +1,7 @@
 //! Notifications, and the races between a partition that changes and its readers.
 
 use super::*;
-use common::types::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, TopicPartition, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch, TopicPartition, Uuid};
 use futures_util::FutureExt;
 use std::sync::Arc;
 
@@ -202,4 +202,31 @@ async fn a_dropped_wait_is_removed() {
     assert!(wait.as_mut().now_or_never().is_none());
     drop(wait);
     assert_eq!(published.waiters(), 0);
+}
+
+#[test]
+fn a_leader_in_doubt_acknowledges_after_the_commit_or_a_confirmation_unless_it_was_replaced() {
+    let (certainty, now) = (LeaderCertainty::default(), Mono::from_ms(1_000));
+    assert!(certainty.doubt(now).is_none());
+    let outcome_after = |event: &dyn Fn(&PublishedOffsets)| {
+        certainty.renew(now);
+        let published = published();
+        let mut wait =
+            published.clone().wait_for_commit_or(certainty.doubt(now).unwrap(), (10, LeaderEpoch(1)));
+        assert_eq!((&mut wait).now_or_never(), None);
+        event(&published);
+        let outcome = wait.now_or_never();
+        assert_eq!(published.waiters(), 0);
+        outcome
+    };
+    let confirm = |_: &PublishedOffsets| certainty.renew(Mono::from_ms(1_001));
+    assert_eq!(outcome_after(&|published| drop(publish(published, offsets(1, 9)))), None);
+    assert_eq!(outcome_after(&|published| drop(publish(published, offsets(1, 10)))), Some(Ok(())));
+    let replace = |published: &PublishedOffsets| {
+        publish(published, offsets(2, 5));
+        confirm(published);
+    };
+    assert_eq!(outcome_after(&replace), Some(Err(ErrorCode::NotLeaderOrFollower)));
+    assert_eq!(outcome_after(&confirm), Some(Ok(())));
+    assert!(certainty.doubt(now).is_none());
 }

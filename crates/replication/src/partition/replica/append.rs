@@ -2,12 +2,13 @@
 
 use super::rejected::{AppendRejected, producer_error};
 use super::{Inner, ProduceRequestId, Replica, ReplicaSettings, UnsentAppends, VerificationGuard};
-use crate::partition::changes::{AwaitedOffset, OffsetWait, PublishedOffsets, WakeUps};
+use crate::partition::changes::{AwaitedOffset, LeaderCertainty, OffsetWait, PublishedOffsets, WakeUps};
 use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::seam::{self, Clock};
-use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, Wall};
 use smallvec::SmallVec;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchHeader, Prepared, TimestampType};
@@ -75,9 +76,19 @@ pub struct AppendOutcome {
     /// The stored message for each record of a deduplicated batch.
     pub deduplicated: Option<Box<[StoredMessage]>>,
     published: Arc<PublishedOffsets>,
+    /// The offset after the records, and the leader epoch of their append.
+    end: (Offset, LeaderEpoch),
 }
 
 impl AppendOutcome {
+    /// For `acks=1`: makes the acknowledgement wait if this broker may have been replaced as the leader.
+    #[doc(hidden)]
+    pub fn hold_in_doubt(&mut self, certainty: &LeaderCertainty, now: Mono) {
+        if let Some(confirmation) = certainty.doubt(now) {
+            self.pending = Some(self.published.clone().wait_for_commit_or(confirmation, self.end));
+        }
+    }
+
     /// The error for a producer whose timeout has expired.
     pub fn timed_out(&self) -> ErrorCode {
         if self.published.current().is_in_sync {
@@ -191,13 +202,11 @@ impl Replica {
             unsent.add(wake_ups, acks, bytes);
             Ok(written.remove(0)?.0.base_offset)
         });
-        let result = appended.map(|(epoch, stored)| AppendOutcome {
-            base_offset: stored[0].offset,
-            log_append_time: None,
-            log_start: self.published_offsets().log_start,
-            pending: self.pending(acks, stored.iter().fold(0, |end, it| end.max(it.offset + 1)), epoch),
-            deduplicated: Some(stored.into()),
-            published: self.published.clone(),
+        let result = appended.map(|(epoch, stored)| {
+            let end = stored.iter().fold(0, |end, it| end.max(it.offset + 1));
+            let outcome =
+                self.outcome_of(stored[0].offset..end, epoch, acks, self.published_offsets().log_start);
+            AppendOutcome { deduplicated: Some(stored.into()), ..outcome }
         });
         self.record_result(batch, request, &result, now);
         result
@@ -252,14 +261,8 @@ impl Replica {
         let decision = inner.log.producers().check(&header, AppendOrigin::Client);
         drop(inner);
         let Ok(AppendDecision::Duplicate(stored)) = decision else { return Err(rejected) };
-        Ok(AppendOutcome {
-            base_offset: stored.base_offset(),
-            log_append_time: None,
-            log_start: self.published_offsets().log_start,
-            pending: self.pending(acks, stored.last_offset + 1, epoch),
-            deduplicated: None,
-            published: self.published.clone(),
-        })
+        let offsets = stored.base_offset()..stored.last_offset + 1;
+        Ok(self.outcome_of(offsets, epoch, acks, self.published_offsets().log_start))
     }
 
     /// Counts a request, and notes its batch if it was refused.
@@ -296,13 +299,25 @@ impl Replica {
         // From the log: a duplicate has the time of the first attempt.
         let log_append_time = Some(Wall::from_unix_ms(appended.max_timestamp))
             .filter(|_| settings.rules.timestamp_type == TimestampType::LogAppendTime);
+        let offsets = appended.base_offset..appended.last_offset + 1;
+        AppendOutcome { log_append_time, ..self.outcome_of(offsets, epoch, acks, appended.log_start_offset) }
+    }
+
+    fn outcome_of(
+        &self,
+        offsets: Range<Offset>,
+        epoch: LeaderEpoch,
+        acks: Acks,
+        log_start: Offset,
+    ) -> AppendOutcome {
         AppendOutcome {
-            base_offset: appended.base_offset,
-            log_append_time,
-            log_start: appended.log_start_offset,
-            pending: self.pending(acks, appended.last_offset + 1, epoch),
+            base_offset: offsets.start,
+            log_append_time: None,
+            log_start,
+            pending: self.pending(acks, offsets.end, epoch),
             deduplicated: None,
             published: self.published.clone(),
+            end: (offsets.end, epoch),
         }
     }
 

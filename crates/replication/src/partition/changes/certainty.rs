@@ -1,0 +1,36 @@
+//! Whether this broker can be sure that it has not been replaced as a leader while its process stood still.
+
+use common::types::Mono;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::Notify;
+use tokio::sync::futures::OwnedNotified;
+
+/// A task renews it all the time. So a request sees a pause at once, even if that task has not run yet.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct LeaderCertainty {
+    until_ms: AtomicU64,
+    renewed: Arc<Notify>,
+}
+
+impl Default for LeaderCertainty {
+    fn default() -> LeaderCertainty {
+        LeaderCertainty { until_ms: Mono::MAX.ms().into(), renewed: Arc::default() }
+    }
+}
+
+impl LeaderCertainty {
+    /// Also releases the acknowledgements that wait.
+    pub fn renew(&self, until: Mono) {
+        self.until_ms.store(until.ms(), Ordering::SeqCst);
+        self.renewed.notify_waiters();
+    }
+
+    /// `None` without a doubt, or else a future for its end.
+    pub(in crate::partition) fn doubt(&self, now: Mono) -> Option<OwnedNotified> {
+        let is_expired = || now.ms() >= self.until_ms.load(Ordering::SeqCst);
+        // The future misses a renewal from before its creation.
+        is_expired().then(|| self.renewed.clone().notified_owned()).filter(|_| is_expired())
+    }
+}
