@@ -19,11 +19,14 @@ pub fn map<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R
     let share = items.len().div_ceil(threads.max(1));
     let work = &work;
     std::thread::scope(|scope| {
-        let chunks = items.chunks(share);
-        let running: Vec<_> =
-            chunks.map(|chunk| scope.spawn(move || chunk.iter().map(work).collect::<Vec<R>>())).collect();
-        let results =
-            running.into_iter().map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        let run = move |chunk: &[T]| chunk.iter().map(work).collect::<Vec<R>>();
+        let start = |chunk| (chunk, std::thread::Builder::new().spawn_scoped(scope, move || run(chunk)));
+        let running: Vec<_> = items.chunks(share).map(start).collect();
+        let results = running.into_iter().map(|(chunk, thread)| match thread {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            // The process has reached its limit of threads.
+            Err(_) => run(chunk),
+        });
         results.flatten().collect()
     })
 }
