@@ -140,7 +140,7 @@ impl Broker {
         };
         if let Some(registered) = &registered {
             gate.report_unreachable(&registered.context().problems);
-            overload::report(registered.context(), server.load());
+            overload::watch(registered.context(), server.load(), &metadata);
             let is_suspended = registered.is_suspended.subscribe();
             seam::spawn(gate.clone().close_while_unreachable(is_suspended, server.disconnector()));
         }

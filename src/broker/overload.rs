@@ -1,5 +1,6 @@
 //! Tells `drave status` that this broker has more requests than it can serve.
 
+use super::metadata_runtime::MetadataRuntime;
 use crate::api::BrokerContext;
 use crate::api::problems::for_brokers;
 use common::problems::{self, Problem};
@@ -7,6 +8,7 @@ use common::types::BrokerId;
 use net::{Overload, RequestLoad};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 
 /// From this delay on, requests between nodes time out, and followers leave the ISR.
 const STOPS_WORK: Duration = Duration::from_secs(1);
@@ -14,8 +16,9 @@ const STOPS_WORK: Duration = Duration::from_secs(1);
 const NOTICE: Duration = Duration::from_secs(10 * 60);
 
 /// The controller listener offers the problem too, because its thread responds when those for clients do not.
-pub fn report(node: &BrokerContext, load: Arc<RequestLoad>) {
-    let id = node.id;
+pub fn watch(node: &BrokerContext, load: Arc<RequestLoad>, metadata: &MetadataRuntime) {
+    let (id, probed, requests) = (node.id, load.clone(), Handle::current());
+    metadata.spawn(async move { probed.watch(requests).await });
     let check = move || Vec::from_iter(load.last_overload().and_then(|last| problem(id, last)));
     node.problems.register(problems::OVERLOAD, Box::new(check.clone()));
     node.quorum.offer_problems(Box::new(move || {
@@ -36,7 +39,7 @@ fn problem(node: BrokerId, last: Overload) -> Option<Problem> {
         Some(Problem::new(summary, "its requests wait for a thread", remedy).warning())
     } else {
         let consequence =
-            "its requests wait for a second or more, so that clients and other nodes can time out";
+            "its requests have waited for a second or more, so that clients and other nodes can time out";
         Some(Problem::new(summary, consequence, remedy))
     }
 }

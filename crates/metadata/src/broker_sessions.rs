@@ -72,8 +72,12 @@ struct BrokerSession {
     /// The session has expired, and [`GRACE`] is running.
     is_suspected: bool,
     timeout: Duration,
-    /// From then on the broker counts towards a stall. Unlike `late_at`, this time does not adapt.
+    /// From then on the controller does not hear the broker. Unlike `late_at`, this time does not adapt.
     silent_at: Mono,
+    /// Until then, the broker's earlier pauses explain its silence.
+    excused_until: Mono,
+    /// The first stall since the last heartbeat, by the time at which it was noticed.
+    first_stall: Option<Mono>,
     /// Stalls do not extend the session beyond this time while a quorum exists.
     limit: Mono,
     /// When to dial the broker next, if it has no heartbeat connection by then.
@@ -175,7 +179,10 @@ impl BrokerSessions {
             if !has_quorum {
                 session.limit = now.plus(session.timeout.max(MAX_TIMEOUT));
             }
-            let anew = now.plus(session.timeout.max(time_to_resume)).min(session.limit);
+            // Others were heard between two stalls, and this broker was not. So later ones only postpone its fencing.
+            let is_first = *session.first_stall.get_or_insert(noticed) == noticed || !has_quorum;
+            let time = if is_first { session.timeout.max(time_to_resume) } else { STALL_INTERVAL * 3 / 2 };
+            let anew = now.plus(time).min(session.limit);
             if anew > session.expires {
                 (session.expires, session.is_suspected) = (anew, false);
             }
@@ -183,13 +190,15 @@ impl BrokerSessions {
     }
 
     fn hears_too_few(&self, me: BrokerId, majority_silence: Option<Duration>, now: Mono) -> bool {
-        let others = || self.brokers.iter().filter(|(broker, _)| **broker != me);
+        let is_excused = |session: &BrokerSession| (session.silent_at..session.excused_until).contains(&now);
+        let others =
+            || self.brokers.iter().filter(|(broker, session)| **broker != me && !is_excused(session));
         let silent = others().filter(|(_, session)| session.silent_at <= now).count();
         let hears_few_voters = match majority_silence {
             Some(silence) => silence > MAJORITY_LATE.max(self.session / 2),
             None => silent > 0 && silent == others().count(),
         };
-        hears_few_voters || silent * 2 > self.brokers.len()
+        hears_few_voters || silent * 2 > others().count() + usize::from(self.brokers.contains_key(&me))
     }
 
     /// Whether a connection attempt that has timed out says something about the broker.
@@ -284,6 +293,8 @@ impl BrokerSession {
             is_suspected: false,
             timeout,
             silent_at: now.plus(base / 2),
+            excused_until: now.plus(timeout - base / 2),
+            first_stall: None,
             limit: now.plus(timeout.max(MAX_TIMEOUT)),
             next_dial: now,
         }
@@ -416,8 +427,19 @@ mod tests {
     fn brokers_that_stay_silent_are_fenced_within_nine_seconds_even_if_they_are_most() {
         let is_silent = |broker, now| broker > 1 && now > 1_000;
         assert_eq!(fencings(3, is_silent, |_| 0), [(2, 9_520), (3, 9_520)]);
-        let slow_quorum = |now| now % 500;
-        assert_eq!(fencings(2, is_silent, slow_quorum), [(2, 9_520)]);
+    }
+
+    #[test]
+    fn a_restless_node_does_not_keep_a_failed_one_alive() {
+        // Brokers 2 and 3 have failed, and 4 pauses most of the time.
+        let is_silent = |broker, now| match broker {
+            2 | 3 => now > 10_000,
+            _ => broker == 4 && now % 900 > 300,
+        };
+        assert_eq!(fencings(5, is_silent, |_| 0), [(4, 670), (2, 10_370), (3, 10_370)]);
+        let restless_voter = |now| now % 500;
+        let fenced = fencings(3, |broker, now| broker == 2 && now > 1_000, restless_voter);
+        assert!(matches!(fenced[..], [(2, ..2_300)]), "{fenced:?}");
     }
 
     #[test]

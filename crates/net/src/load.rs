@@ -1,32 +1,34 @@
-//! Whether the threads that serve connections keep up. A probe queues behind their tasks, and measures its wait.
+//! Whether the threads that serve connections keep up. Another thread queues a probe behind their tasks, and measures
+//! its wait in steps, so that a pause of the whole process counts as only one.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use common::seam;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use storage::sync::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
-/// Between two probes. Only the activity of a connection starts one, so an idle node has none.
+/// Between two probes. They need the activity of a connection, so an idle node has none.
 const INTERVAL: Duration = Duration::from_secs(2);
-const INTERVAL_WHILE_LATE: Duration = Duration::from_millis(100);
-/// A probe that waits this long is late.
-const LATE: Duration = Duration::from_millis(250);
-/// An overload takes this many late probes in a row, over this time. A pause of the process delays only one.
-const MIN_LATE_PROBES: u32 = 3;
-const MIN_LATE_TIME: Duration = Duration::from_secs(2);
-/// An overload lasts this long after its last late probe. Skipping requests makes some probes prompt.
-const HOLD_TIME: Duration = Duration::from_secs(3);
+const INTERVAL_WHILE_LATE: Duration = Duration::from_millis(50);
+/// A probe is late after one step.
+const STEP: Duration = Duration::from_millis(250);
+/// An overload takes this many late steps. Each prompt probe takes one back.
+const MIN_LATE_STEPS: u32 = 8;
+/// An overload lasts this long after its last late step. Skipping requests makes some probes prompt.
+const HOLD_TIME: Duration = Duration::from_secs(5);
 
 /// The load of one server.
 #[doc(hidden)]
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RequestLoad {
-    started: Instant,
-    /// In ms since `started`. `u64::MAX` while a probe waits.
-    next_probe: AtomicU64,
+    /// A connection has run since the last step.
+    is_active: AtomicBool,
+    activity: Notify,
     /// Spares the connections of a healthy node the lock.
     was_overloaded: AtomicBool,
     state: Mutex<State>,
@@ -34,30 +36,22 @@ pub struct RequestLoad {
 
 #[derive(Debug, Default)]
 struct State {
-    /// When the first of the late probes in a row began, and their number.
-    late: Option<(Instant, u32)>,
+    late_steps: u32,
     last: Option<Overload>,
 }
 
-/// The last late probe of an overload.
+/// The last late step of an overload.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Overload {
     pub at: Instant,
-    /// How long a request waited for a thread.
+    /// The longest wait for a thread in this overload.
     pub delay: Duration,
 }
 
 impl Overload {
     pub fn goes_on(&self) -> bool {
-        self.at.elapsed() < HOLD_TIME + self.delay
-    }
-}
-
-impl Default for RequestLoad {
-    fn default() -> RequestLoad {
-        let (next_probe, was_overloaded, state) = Default::default();
-        RequestLoad { started: Instant::now(), next_probe, was_overloaded, state }
+        self.at.elapsed() < HOLD_TIME
     }
 }
 
@@ -70,42 +64,57 @@ impl RequestLoad {
         self.was_overloaded.load(Ordering::Relaxed) && self.last_overload().is_some_and(|last| last.goes_on())
     }
 
-    /// A connection runs at `now`.
-    pub(super) fn probe_if_due(self: &Arc<Self>, now: Instant) {
-        let due = self.next_probe.load(Ordering::Relaxed);
-        if self.ms_at(now) >= due && self.next_probe.swap(u64::MAX, Ordering::Relaxed) != u64::MAX {
-            let load = self.clone();
-            seam::spawn(async move {
-                // A new task would run next.
-                yield_now().await;
-                load.record(now.elapsed());
-            });
+    pub(super) fn note_activity(&self) {
+        if !self.is_active.load(Ordering::Relaxed) {
+            self.is_active.store(true, Ordering::Relaxed);
+            self.activity.notify_one();
         }
     }
 
-    fn ms_at(&self, time: Instant) -> u64 {
-        time.duration_since(self.started).as_millis() as u64
+    /// Probes `runtime`, which serves the connections. Run it on another one.
+    pub async fn watch(&self, runtime: Handle) -> Infallible {
+        loop {
+            self.activity.notified().await;
+            self.probe(&runtime).await;
+            let is_late = self.state.lock().late_steps > 0;
+            sleep(if is_late { INTERVAL_WHILE_LATE } else { INTERVAL }).await;
+        }
+    }
+
+    async fn probe(&self, runtime: &Handle) {
+        let (mut probes, mut delay) = (FuturesUnordered::new(), Duration::ZERO);
+        // Threads that run no connection are not busy, but wait for a disk.
+        while self.is_active.swap(false, Ordering::Relaxed) {
+            if !delay.is_zero() {
+                self.record(delay);
+            }
+            // After a yield it waits as long as a request on a socket. A single probe may be on a blocked thread.
+            probes.push(runtime.spawn(yield_now()));
+            if timeout(STEP, probes.next()).await.is_ok() {
+                if delay.is_zero() {
+                    self.record(delay);
+                }
+                return;
+            }
+            delay += STEP;
+        }
     }
 
     pub(super) fn record(&self, delay: Duration) {
-        let (now, mut state) = (Instant::now(), self.state.lock());
-        let (since, count) = state.late.unwrap_or((now.checked_sub(delay).unwrap_or(now), 0));
-        state.late = (delay >= LATE).then_some((since, count + 1));
-        let went_on = state.last.is_some_and(|last| last.goes_on());
-        let has_begun = count + 1 >= MIN_LATE_PROBES && now - since >= MIN_LATE_TIME;
-        if delay >= LATE && (went_on || has_begun) {
-            if !went_on {
-                tracing::warn!(
-                    delay_ms = delay.as_millis(),
-                    "this node is overloaded: requests wait for a thread"
-                );
+        let mut state = self.state.lock();
+        let ongoing = state.last.filter(Overload::goes_on);
+        state.late_steps = match delay {
+            Duration::ZERO => state.late_steps.saturating_sub(1),
+            _ => MIN_LATE_STEPS.min(state.late_steps + 1),
+        };
+        if !delay.is_zero() && (ongoing.is_some() || state.late_steps == MIN_LATE_STEPS) {
+            if ongoing.is_none() {
+                tracing::warn!("this node is overloaded: requests wait for a thread");
             }
-            state.last = Some(Overload { at: now, delay });
+            let delay = ongoing.map_or(delay, |ongoing| ongoing.delay.max(delay));
+            state.last = Some(Overload { at: Instant::now(), delay });
         }
-        let is_overloaded = state.last.is_some_and(|last| last.goes_on());
-        self.was_overloaded.store(is_overloaded, Ordering::Relaxed);
-        let interval = if is_overloaded || delay >= LATE { INTERVAL_WHILE_LATE } else { INTERVAL };
-        self.next_probe.store(self.ms_at(now + interval), Ordering::Relaxed);
+        self.was_overloaded.store(state.last.is_some_and(|last| last.goes_on()), Ordering::Relaxed);
     }
 }
 
@@ -114,30 +123,44 @@ mod tests {
     use super::*;
     use tokio::time::advance;
 
-    /// The load after probes with these delays, in ms.
-    async fn after(delays: &[u64]) -> RequestLoad {
-        let load = RequestLoad::default();
-        for delay in delays.iter().copied().map(Duration::from_millis) {
-            advance(INTERVAL_WHILE_LATE + delay).await;
-            load.record(delay);
-        }
+    /// The load after ten seconds in which no probe gets a thread.
+    async fn without_threads(connections_run: bool) -> RequestLoad {
+        let (load, stuck) =
+            (RequestLoad::default(), tokio::runtime::Builder::new_current_thread().build().unwrap());
+        let connections = async {
+            for _ in 0..if connections_run { 100 } else { 1 } {
+                load.note_activity();
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let both = async { tokio::join!(connections, load.watch(stuck.handle().clone())) };
+        timeout(Duration::from_secs(10), both).await.unwrap_err();
+        stuck.shutdown_background();
         load
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_lasting_delay_is_an_overload() {
-        assert!(after(&[1000; 3]).await.is_overloaded());
-        assert!(after(&[300; 6]).await.is_overloaded());
-        assert!(!after(&[200; 50]).await.is_overloaded());
-        assert!(!after(&[300; 4]).await.is_overloaded(), "a burst");
-        assert!(!after(&[9000, 0, 9000, 0, 9000]).await.is_overloaded(), "pauses of the process");
+    async fn a_probe_that_still_waits_shows_an_overload_which_then_ends_by_itself() {
+        let load = without_threads(true).await;
+        assert!(load.is_overloaded() && load.last_overload().unwrap().delay > Duration::from_secs(9));
+        advance(HOLD_TIME).await;
+        assert!(!load.is_overloaded() && load.last_overload().is_some());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_overload_outlasts_a_prompt_probe_and_ends_by_itself() {
-        let load = after(&[1000, 1000, 1000, 0]).await;
-        assert!(load.is_overloaded());
-        advance(HOLD_TIME + Duration::from_secs(1)).await;
-        assert!(!load.is_overloaded() && load.last_overload().is_some());
+    async fn threads_that_wait_for_a_disk_are_not_overloaded() {
+        assert!(without_threads(false).await.last_overload().is_none());
+    }
+
+    #[tokio::test]
+    async fn only_a_lasting_delay_is_an_overload() {
+        let after = |steps: &[u32], repetitions| {
+            let load = RequestLoad::default();
+            steps.repeat(repetitions).into_iter().for_each(|steps| load.record(STEP * steps));
+            load.is_overloaded()
+        };
+        assert!(after(&[1, 2, 3, 0], 4));
+        assert!(!after(&[1], 7), "a burst");
+        assert!(!after(&[1, 0], 100), "pauses of the process");
     }
 }

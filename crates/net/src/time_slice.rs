@@ -24,9 +24,8 @@ pub(crate) fn timed(
     load: Arc<RequestLoad>,
 ) -> impl Future<Output = ()> {
     poll_fn(move |cx| {
-        let now = Instant::now();
-        BEGUN.set(Some(now));
-        load.probe_if_due(now);
+        BEGUN.set(Some(Instant::now()));
+        load.note_activity();
         let polled = task.poll_unpin(cx);
         BEGUN.set(None);
         polled

@@ -44,7 +44,7 @@ async fn only_an_overloaded_server_skips_the_reads_of_a_client_that_has_hung_up(
         // The server runs only once this task waits, and then finds the requests and the hang-up together.
         let mut client = std::net::TcpStream::connect(address).unwrap();
         if is_overloaded {
-            (0..3).for_each(|_| server.load().record(Duration::from_secs(60)));
+            (0..8).for_each(|_| server.load().record(Duration::from_secs(1)));
         }
         client.write_all(&requests).unwrap();
         let _open = (!hangs_up).then_some(client);
