@@ -15,8 +15,9 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 const MIN_EXTRA: Duration = Duration::from_millis(50);
 /// A heartbeat confirms a round trip if its response has taken at most this much longer.
 const TOLERANCE: Duration = Duration::from_millis(2);
-/// A single measurement that exceeds the estimate by this much has met a pause, unless the next one confirms it.
+/// A measurement that exceeds the expected time by this much has met a stall, unless the next one soon confirms it.
 const OUTLIER: Duration = Duration::from_millis(100);
+const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
 
 /// The round trips from this member. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +30,7 @@ struct RoundTrip {
     extra: Duration,
     /// The time until the response to the last heartbeat, if there was one since the last measurement.
     heartbeat: Option<Duration>,
-    was_outlier: bool,
+    outlier_at: Option<Instant>,
     responded: Option<Instant>,
 }
 
@@ -61,10 +62,12 @@ impl RoundTrips {
     }
 
     pub fn record(&self, member: u64, time: Duration) {
+        let expected = self.expected(member);
         let mut known = self.0.lock();
+        let is_outlier = known.values().any(|known| known.estimate.is_some()) && time > expected + OUTLIER;
         let known = known.entry(member).or_default();
-        if !known.was_outlier && known.estimate.is_some_and(|estimate| time > estimate + OUTLIER) {
-            (known.was_outlier, known.heartbeat) = (true, None);
+        if is_outlier && known.outlier_at.is_none_or(|at| at.elapsed() > CONFIRMATION_TIME) {
+            (known.outlier_at, known.heartbeat) = (Some(Instant::now()), None);
             return;
         }
         let fallen = known.estimate.map_or(Duration::ZERO, |before| before - before.saturating_sub(time) / 8);
@@ -76,10 +79,11 @@ impl RoundTrips {
         self.0.lock().entry(member).or_default().responded = Some(Instant::now());
     }
 
-    /// The time since the last response of a member, less the time that its distance explains.
+    /// The time since the last response of a member. Its distance is no excuse: a near member would be fenced before
+    /// the silence of a far one reveals that the network stands still.
     pub fn silence(&self, member: u64) -> Duration {
         let responded = self.0.lock().get(&member).and_then(|known| known.responded);
-        responded.map_or(Duration::MAX, |at| at.elapsed().saturating_sub(self.of(member) * 2))
+        responded.map_or(Duration::MAX, |at| at.elapsed())
     }
 
     /// Notes the time until the response to a heartbeat; `None` without a response.
@@ -132,6 +136,22 @@ mod tests {
         assert!(trips.of(1) < ms(2));
         (0..100).for_each(|_| trips.timed_out(1));
         assert!(trips.probe_timeout(1, ms(100)) < ms(1200));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalls_do_not_make_a_member_seem_far() {
+        let trips = RoundTrips::default();
+        trips.record(1, ms(1));
+        for _ in 0..3 {
+            trips.record(2, ms(900));
+            tokio::time::advance(CONFIRMATION_TIME + ms(1)).await;
+        }
+        assert_eq!(trips.expected(2), ms(1));
+        (0..2).for_each(|_| trips.record(2, ms(400)));
+        assert_eq!(trips.expected(2), ms(400));
+        trips.note_response(2);
+        tokio::time::advance(ms(200)).await;
+        assert_eq!(trips.silence(2), ms(200));
     }
 
     #[test]

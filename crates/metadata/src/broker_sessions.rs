@@ -74,7 +74,7 @@ struct BrokerSession {
     timeout: Duration,
     /// From then on the controller does not hear the broker. Unlike `late_at`, this time does not adapt.
     silent_at: Mono,
-    /// Until then, the broker's earlier pauses explain its silence.
+    /// Until then, the broker's distance or its earlier pauses may explain its silence.
     excused_until: Mono,
     /// The first stall since the last heartbeat, by the time at which it was noticed.
     first_stall: Option<Mono>,
@@ -156,7 +156,7 @@ impl BrokerSessions {
         let base = self.session + round_trip * 2;
         let previous = self.heard.insert(broker, (epoch, now)).filter(|(previous, _)| *previous == epoch);
         self.gaps.note(member, previous.map(|(_, at)| now.since(at)), base);
-        let session = BrokerSession::new(epoch, base, self.gaps.timeout(member, base), now);
+        let session = BrokerSession::new(epoch, self.session, self.gaps.timeout(member, base), now);
         let next_dial = known.map_or(now, |known| known.next_dial);
         self.brokers.insert(broker, BrokerSession { next_dial, ..session });
         self.expired.remove(&broker);
@@ -283,7 +283,7 @@ impl BrokerSessions {
 }
 
 impl BrokerSession {
-    /// `base` is the timeout of a broker without gaps.
+    /// `base` is the timeout of a near broker without gaps.
     fn new(epoch: BrokerEpoch, base: Duration, timeout: Duration, now: Mono) -> BrokerSession {
         BrokerSession {
             epoch,
@@ -440,6 +440,17 @@ mod tests {
         let restless_voter = |now| now % 500;
         let fenced = fencings(3, |broker, now| broker == 2 && now > 1_000, restless_voter);
         assert!(matches!(fenced[..], [(2, ..2_300)]), "{fenced:?}");
+    }
+
+    #[test]
+    fn a_far_broker_does_not_hide_a_stall() {
+        let mut sessions = empty();
+        heartbeat(&mut sessions, 2, 5, 0);
+        sessions.record_heartbeat(BrokerId(3), BrokerEpoch(5), Duration::from_millis(500), time(0));
+        for now in (0..2_000).step_by(10) {
+            sessions.check_for_stall(BrokerId(1), Some(Duration::ZERO), time(now));
+            assert_eq!(due(&mut sessions, now), []);
+        }
     }
 
     #[test]
