@@ -77,6 +77,12 @@ impl LeaderContact {
         (cut_off - self.last_request).min(MAX_RESUME_TIME).saturating_sub(cut_off.elapsed())
     }
 
+    /// Whether a stall may explain the silence. A query that the stall holds up has no outcome yet.
+    pub fn may_be_cut_off(&self) -> bool {
+        let is_unwitnessed = self.heard_any == self.last_request && self.silence() > self.base;
+        is_unwitnessed || !self.time_to_resume().is_zero()
+    }
+
     /// The time until the leader counts as silent; zero if it does.
     pub fn time_until_silent(&self) -> Duration {
         self.timeout().saturating_sub(self.silence()).max(self.time_to_resume())
@@ -125,6 +131,14 @@ mod tests {
         assert_eq!(timeout_after(700, &[], 1).await, ms(350), "this process was paused");
         assert_eq!(timeout_after(1000, &[(990, HearsOthers)], 1).await, ms(350), "and has just resumed");
         assert_eq!(timeout_after(700, &[(550, CutOff), (690, HearsOthers)], 1).await, ms(350));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silence_is_the_leaders_own_only_with_a_witness() {
+        assert!(!silent_until(100, &[]).await.may_be_cut_off(), "it has resigned");
+        assert!(!silent_until(1500, &[(370, HearsOthers)]).await.may_be_cut_off());
+        assert!(silent_until(1500, &[]).await.may_be_cut_off());
+        assert!(silent_until(700, &[(370, HearsOthers), (650, CutOff)]).await.may_be_cut_off());
     }
 
     #[tokio::test(start_paused = true)]

@@ -148,7 +148,7 @@ impl PeerNetwork {
         let (query, begun) = (&Request::PreVote(leader_query(member)), Instant::now());
         let ask = |(id, address)| {
             let link = self.link(PeerMember { id, address });
-            let prompt_until = begun + QUERY_TIMEOUT + self.round_trips.expected(id) * 2;
+            let prompt_until = begun + QUERY_TIMEOUT + self.round_trips.distance(id) * 2;
             async move { (link.call_measured(query, QUERY_TIMEOUT).await, Instant::now() < prompt_until) }
         };
         let mut asked: FuturesUnordered<_> = others.into_iter().map(ask).collect();

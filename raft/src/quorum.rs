@@ -418,10 +418,10 @@ impl Quorum {
         if is_unreachable { Duration::ZERO } else { self.incoming.time_until_late() }
     }
 
-    /// Whether this member has just been cut off from the other voters, which may explain the silence of the leader.
+    /// Whether this member may just have been cut off from the other voters, which would explain the leader's silence.
     #[doc(hidden)]
-    pub fn was_cut_off(&self) -> bool {
-        !self.incoming.leader.lock().time_to_resume().is_zero()
+    pub fn may_be_cut_off(&self) -> bool {
+        self.incoming.leader.lock().may_be_cut_off()
     }
 
     /// On the leader: the time since it last heard a majority of the voters. `None` if there is no other voter.

@@ -27,6 +27,8 @@ pub(crate) struct RoundTrips(Arc<Mutex<BTreeMap<u64, RoundTrip>>>);
 struct RoundTrip {
     /// Rises quickly and falls slowly.
     estimate: Option<Duration>,
+    /// Falls at once and rises slowly, so that busy processors hardly affect it.
+    shortest: Duration,
     extra: Duration,
     /// The time until the response to the last heartbeat, if there was one since the last measurement.
     heartbeat: Option<Duration>,
@@ -51,9 +53,16 @@ impl RoundTrips {
     }
 
     /// Like [`RoundTrips::of`], but a member without a measurement is taken to be as far as the farthest other one.
-    pub fn expected(&self, member: u64) -> Duration {
+    fn expected(&self, member: u64) -> Duration {
         let estimate = self.0.lock().get(&member).and_then(|known| known.estimate);
         estimate.unwrap_or_else(|| self.longest())
+    }
+
+    /// The part of the round trip that the network needs. Without a measurement, that of the farthest other member.
+    pub fn distance(&self, member: u64) -> Duration {
+        let known = self.0.lock();
+        let own = known.get(&member).filter(|known| known.estimate.is_some()).map(|known| known.shortest);
+        own.or_else(|| known.values().map(|known| known.shortest).max()).unwrap_or_default()
     }
 
     /// Only of members that have responded.
@@ -72,7 +81,10 @@ impl RoundTrips {
         }
         let fallen = known.estimate.map_or(Duration::ZERO, |before| before - before.saturating_sub(time) / 8);
         let estimate = Some(time.min(MAX_ROUND_TRIP).max(fallen));
-        *known = RoundTrip { estimate, responded: known.responded, ..RoundTrip::default() };
+        let is_new = is_outlier || known.estimate.is_none();
+        let shortest =
+            if is_new { time } else { time.min(known.shortest + time.saturating_sub(known.shortest) / 16) };
+        *known = RoundTrip { estimate, shortest, responded: known.responded, ..RoundTrip::default() };
     }
 
     pub fn note_response(&self, member: u64) {
@@ -146,9 +158,11 @@ mod tests {
             trips.record(2, ms(900));
             tokio::time::advance(CONFIRMATION_TIME + ms(1)).await;
         }
-        assert_eq!(trips.expected(2), ms(1));
+        assert_eq!((trips.expected(2), trips.distance(2)), (ms(1), ms(1)));
+        trips.record(1, ms(81));
+        assert_eq!((trips.of(1), trips.distance(1)), (ms(81), ms(6)), "a busy processor");
         (0..2).for_each(|_| trips.record(2, ms(400)));
-        assert_eq!(trips.expected(2), ms(400));
+        assert_eq!((trips.expected(2), trips.distance(2)), (ms(400), ms(400)));
         trips.note_response(2);
         tokio::time::advance(ms(200)).await;
         assert_eq!(trips.silence(2), ms(200));

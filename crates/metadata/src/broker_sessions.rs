@@ -217,6 +217,13 @@ impl BrokerSessions {
         }
     }
 
+    /// The term has begun at the end of a stall, after which some connections resume later than others.
+    #[doc(hidden)]
+    pub fn allow_to_resume(&mut self, now: Mono) {
+        let resumed = now.plus(MAX_RESUME_TIME);
+        self.brokers.values_mut().for_each(|session| session.expires = session.expires.max(resumed));
+    }
+
     /// The broker has already been silent for this time when its session began.
     pub fn was_silent(&mut self, broker: BrokerId, silence: Duration, now: Mono) {
         if let Some(session) = self.brokers.get_mut(&broker) {

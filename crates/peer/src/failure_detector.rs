@@ -208,8 +208,10 @@ impl FailureDetector {
         let now = self.clock.mono();
         let mut sessions =
             BrokerSessions::take_over(&image, now, self.session).with_gaps(self.quorum.gaps().clone());
-        if let Some(previous_leader) = previous_leader.filter(|_| !self.quorum.was_cut_off()) {
-            sessions.was_silent(previous_leader, self.quorum.other_leader_silence(), now);
+        match previous_leader {
+            Some(_) if self.quorum.may_be_cut_off() => sessions.allow_to_resume(now),
+            Some(previous) => sessions.was_silent(previous, self.quorum.other_leader_silence(), now),
+            None => {}
         }
         self.logged_fences.lock().clear();
         *leadership = Some((status.term, sessions));
