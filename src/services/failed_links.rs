@@ -9,6 +9,7 @@ use common::btree::IntoBTree;
 use common::concurrent::join_all;
 use common::problems::Problem;
 use common::types::{BrokerEpoch, BrokerId};
+use host::metadata_wait::NO_TOPICS;
 use metadata::controller::ReportFailedLinks;
 use metadata::{MetadataImage, features};
 use peer::PeerUnreachable;
@@ -45,10 +46,14 @@ pub async fn run(services: Arc<Services>, contact: Arc<LeaderReachability>, epoc
         sleep(PROBE_INTERVAL).await;
         suspects.extend(contact.take_probe_requests());
         suspects.extend(metadata.image().brokers.unreachable_from(me));
+        // While the whole network stands still, this waits. A probe that failed then would say nothing about its link.
+        let hears_quorum = timeout(REPORT_TIMEOUT, metadata.submit_committed(NO_TOPICS)).await.is_ok();
         let failed = probe(&services, &mut suspects).await;
         let unreachable = failed.keys().copied().collect();
         *services.failed_links.lock() = failed;
-        report(&services, epoch, unreachable).await;
+        if hears_quorum {
+            report(&services, epoch, unreachable).await;
+        }
     }
 }
 

@@ -5,8 +5,8 @@ use super::{Cluster, Outcome, wait_until_healthy};
 use crate::net::Machine;
 use crate::setup::Setup;
 use crate::world::World;
-use common::types::BrokerId;
-use std::collections::BTreeSet;
+use common::types::{BrokerId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The lengths of the stalls, of a pause, and of the calm time after each, ms.
 const STALLS: [u64; 4] = [500, 1_000, 2_000, 3_000];
@@ -25,7 +25,13 @@ pub fn run(seed: u64) -> Outcome {
     let world = &mut cluster.world;
     for length in STALLS {
         wait_until_healthy(world);
+        let before = leader_epochs(world);
         assert_eq!(stall(world, length), BTreeSet::new(), "fenced by a stall of {length} ms");
+        let after = leader_epochs(world);
+        assert!(
+            before.iter().all(|(id, epoch)| after[id] == *epoch),
+            "a stall of {length} ms moved a leader"
+        );
     }
     let restless = world.rng.below(nodes);
     let fencings: usize = (0..PAUSES).map(|_| pause(world, restless).len()).sum();
@@ -39,6 +45,10 @@ pub fn run(seed: u64) -> Outcome {
         fail(world, &[voter, 3, 4], SLOWEST_FAILOVER);
     }
     cluster.finish(|_| {})
+}
+
+fn leader_epochs(world: &World) -> BTreeMap<TopicPartition, Option<i32>> {
+    world.replicas().into_keys().map(|id| (id, world.leader(id).map(|(_, epoch)| epoch))).collect()
 }
 
 fn stall(world: &mut World, length: u64) -> BTreeSet<Machine> {
