@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use storage::dirs::{DirHandle, LogDirs};
 use storage::log::Finding;
 use storage::sync::Mutex;
@@ -71,11 +72,17 @@ impl Scrubber {
 
 /// Scrubs all log directories, and runs the requested checks.
 pub async fn run(services: Arc<Services>, dirs: Arc<LogDirs>) {
-    let scrubs: Vec<_> = dirs.all().iter().map(|dir| scrub(services.clone(), dir.clone())).collect();
+    let scrubs: Vec<_> =
+        (0..).zip(dirs.all()).map(|(nth, dir)| scrub(services.clone(), dir.clone(), nth)).collect();
     join(join_all(scrubs), services.scrubber.checks.run()).await;
 }
 
-async fn scrub(services: Arc<Services>, dir: Arc<DirHandle>) {
+async fn scrub(services: Arc<Services>, dir: Arc<DirHandle>, nth: u32) {
+    /// A node keeps the threads that it has needed at the same time, so the directories begin one after the other.
+    const STAGGER: Duration = Duration::from_millis(100);
+    if nth > 0 {
+        tokio::time::sleep(STAGGER * nth).await;
+    }
     let upgrade_check = after_upgrade::run(services.clone(), dir.clone());
     if services.broker.config.scrub.enabled {
         passes::run(services, dir, upgrade_check).await;
