@@ -53,7 +53,7 @@ impl LeaderContact {
         let now = Instant::now();
         match reception {
             _ if asked < self.last_request => {}
-            // Queries begin after `base`. So this process was paused since it last heard anybody.
+            // Queries begin within `base`. So this process was paused since it last heard anybody.
             Reception::HearsOthers if asked.duration_since(self.heard_any) > self.base * 3 / 2 => {}
             Reception::HearsOthers => self.heard_any = now,
             Reception::CutOff => self.cut_off = Some(now),
@@ -74,7 +74,8 @@ impl LeaderContact {
     /// The time that the connection of the leader still has to resume, after this member was cut off.
     pub fn time_to_resume(&self) -> Duration {
         let Some(cut_off) = self.cut_off else { return Duration::ZERO };
-        (cut_off - self.last_request).min(MAX_RESUME_TIME).saturating_sub(cut_off.elapsed())
+        // TCP doubles the time to its next retransmission.
+        (cut_off - self.last_request + self.base).min(MAX_RESUME_TIME).saturating_sub(cut_off.elapsed())
     }
 
     /// Whether a stall may explain the silence. A query that the stall holds up has no outcome yet.
@@ -146,7 +147,7 @@ mod tests {
         assert_eq!(silent_until(400, &[(370, HearsOthers)]).await.time_until_silent(), ms(0));
         assert_eq!(
             silent_until(700, &[(550, CutOff), (690, HearsOthers)]).await.time_until_silent(),
-            ms(400)
+            ms(750)
         );
         assert_eq!(silent_until(8000, &[(8000, CutOff)]).await.time_until_silent(), MAX_RESUME_TIME);
     }

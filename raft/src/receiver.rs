@@ -166,9 +166,10 @@ impl Incoming {
         self.leader.lock().silence()
     }
 
-    /// The time until a leader without gaps would count as silent; zero if it would.
+    /// The time until the leader is late; zero if it is. That is well before its timeout, because a short stall must be
+    /// noticed while it lasts: TCP holds up the leader's connection for longer.
     pub fn time_until_late(&self) -> Duration {
-        self.settings.silence.saturating_sub(self.silence())
+        (self.settings.silence / 2).saturating_sub(self.silence())
     }
 
     /// Whether more than one heartbeat of the leader of `term` is missing, beyond the gaps that it is known for, or

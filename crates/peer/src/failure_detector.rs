@@ -340,7 +340,8 @@ pub async fn replace_silent_leaders(quorum: Quorum) {
                 quorum.replace_leader(now.term).await;
             }
         }
-        sleep(SILENCE_INTERVAL).await;
+        let until_silent = Some(quorum.time_until_silent()).filter(|time| !time.is_zero());
+        sleep(until_silent.map_or(SILENCE_INTERVAL, |time| time.min(SILENCE_INTERVAL))).await;
     }
 }
 

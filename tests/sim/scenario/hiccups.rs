@@ -9,7 +9,7 @@ use common::types::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The lengths of the stalls, of a pause, and of the calm time after each, ms.
-const STALLS: [u64; 4] = [500, 1_000, 2_000, 3_000];
+const STALLS: [u64; 5] = [250, 500, 1_000, 2_000, 3_000];
 const PAUSE: u64 = 600;
 const CALM: u64 = 2_500;
 const PAUSES: usize = 6;
