@@ -244,11 +244,13 @@ def programs(given: argparse.Namespace) -> dict[str, Callable[[Cluster], list[st
 
 
 def needless_failovers(given: argparse.Namespace, network: Network) -> None:
-    costs = {}
+    costs: dict[str, dict[str, failover_needless.Cost]] = collections.defaultdict(dict)
+    schedule = [one for one in failover_needless.SCHEDULE if network.can_cut or one.act is not failover_needless.stall]
     for name, program in programs(given).items():
-        with three_nodes(given, network, program) as cluster:
-            log(name, f"stalls and pauses: {cluster.folder}")
-            costs[name] = failover_needless.measure(cluster)
+        for hiccups in schedule:
+            with three_nodes(given, network, program) as cluster:
+                log(name, f"{hiccups.what}: {cluster.folder}")
+                costs[name][hiccups.what] = failover_needless.measure(cluster, hiccups)
     failover_needless.table(costs)
 
 

@@ -55,9 +55,16 @@ def leader_epochs(cluster: Cluster) -> dict[int, int]:
     return {index: partition.epoch for index, partition in cluster.partitions(NODES[0], TOPIC).items()}
 
 
-def measure_hiccups(cluster: Cluster, hiccups: Hiccups, node: int, first: int) -> tuple[Cost, int]:
-    """Also returns the next record number. A node counts as fenced if all its partitions have a new leader epoch."""
-    producer = clients.Producer(cluster.bootstrap, TOPIC, PARTITIONS, first, clients.LEADER_ONLY)
+def measure(cluster: Cluster, hiccups: Hiccups) -> Cost:
+    """Needs a new cluster, because timeouts learn from pauses.
+
+    A node counts as fenced if all its partitions have a new leader epoch.
+    """
+    cluster.start_all()
+    clients.create(cluster.bootstrap, TOPIC, PARTITIONS)
+    controller = until("a controller", cluster.controller)
+    node = controller if hiccups.hits_controller else min(set(NODES) - {controller})
+    producer = clients.Producer(cluster.bootstrap, TOPIC, PARTITIONS, 0, clients.LEADER_ONLY)
     producer.start()
     until("the producer gets responses", producer.is_working)
     fencings = leader_changes = 0
@@ -75,21 +82,7 @@ def measure_hiccups(cluster: Cluster, hiccups: Hiccups, node: int, first: int) -
     producer.end()
     records = producer.verdict(clients.Found(cluster.bootstrap, TOPIC, PARTITIONS))
     elections = until("a controller", cluster.quorum)[1] - term
-    return Cost(fencings, leader_changes, elections, records["acknowledged"], records["lost"]), producer.next
-
-
-def measure(cluster: Cluster) -> dict[str, Cost]:
-    """Needs a cluster of its own, because timeouts learn from pauses."""
-    cluster.start_all()
-    clients.create(cluster.bootstrap, TOPIC, PARTITIONS)
-    costs, first = {}, 0
-    for hiccups in SCHEDULE:
-        if hiccups.act is stall and not cluster.network.can_cut:
-            continue
-        controller = until("a controller", cluster.controller)
-        node = controller if hiccups.hits_controller else min(set(NODES) - {controller})
-        costs[hiccups.what], first = measure_hiccups(cluster, hiccups, node, first)
-    return costs
+    return Cost(fencings, leader_changes, elections, records["acknowledged"], records["lost"])
 
 
 def table(costs: dict[str, dict[str, Cost]]) -> None:

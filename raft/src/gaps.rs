@@ -15,6 +15,10 @@ pub const MAX_TIMEOUT: Duration = Duration::from_millis(8500);
 /// connection that was given up has to be opened again.
 #[doc(hidden)]
 pub const MAX_RESUME_TIME: Duration = Duration::from_secs(2);
+/// The same after the shortest stall that matters. If TCP's first retransmission is lost too, the second one follows
+/// 0.6 s after the message.
+#[doc(hidden)]
+pub const MIN_RESUME_TIME: Duration = Duration::from_secs(1);
 /// A pause of 3 s, with the time between two heartbeats. A longer gap is an outage, and teaches nothing.
 const MAX_GAP: Duration = Duration::from_millis(3250);
 /// How long a gap counts in full, and the time in which it then shrinks to nothing.

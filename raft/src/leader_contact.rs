@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::gaps::{MAX_RESUME_TIME, PeerGaps};
+use crate::gaps::{MAX_RESUME_TIME, MIN_RESUME_TIME, PeerGaps};
 use crate::types::LeaderId;
 
 /// The state of this member, as a query of the other voters has shown it.
@@ -31,12 +31,22 @@ pub(crate) struct LeaderContact {
     heard_any: Instant,
     /// The last time since the last request at which this member was cut off.
     cut_off: Option<Instant>,
+    /// Whether the leader has responded to a query since its last request. It runs, and its own connection is held up.
+    has_responded: bool,
 }
 
 impl LeaderContact {
     pub fn new(gaps: PeerGaps, base: Duration) -> LeaderContact {
         let now = Instant::now();
-        LeaderContact { gaps, base, leader: None, last_request: now, heard_any: now, cut_off: None }
+        LeaderContact {
+            gaps,
+            base,
+            leader: None,
+            last_request: now,
+            heard_any: now,
+            cut_off: None,
+            has_responded: false,
+        }
     }
 
     /// A leader that restarts never leads the same term again, so equal ids mean the same process.
@@ -46,6 +56,12 @@ impl LeaderContact {
         let gap = (self.leader == Some(leader) && was_listening).then(|| now - self.last_request);
         self.gaps.note(leader.voted_for, gap, self.base);
         (self.leader, self.last_request, self.heard_any, self.cut_off) = (Some(leader), now, now, None);
+        self.has_responded = false;
+    }
+
+    /// The leader has responded to a query that began at `asked`.
+    pub fn note_response(&mut self, asked: Instant) {
+        self.has_responded |= asked >= self.last_request;
     }
 
     /// Notes the outcome of a query that began at `asked`.
@@ -86,7 +102,8 @@ impl LeaderContact {
 
     /// The time until the leader counts as silent; zero if it does.
     pub fn time_until_silent(&self) -> Duration {
-        self.timeout().saturating_sub(self.silence()).max(self.time_to_resume())
+        let timeout = if self.has_responded { self.timeout().max(MIN_RESUME_TIME) } else { self.timeout() };
+        timeout.saturating_sub(self.silence()).max(self.time_to_resume())
     }
 }
 
@@ -150,5 +167,17 @@ mod tests {
             ms(750)
         );
         assert_eq!(silent_until(8000, &[(8000, CutOff)]).await.time_until_silent(), MAX_RESUME_TIME);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_responds_after_an_unnoticed_stall_gets_time_to_retransmit() {
+        let mut contact = silent_until(400, &[(320, HearsOthers)]).await;
+        contact.note_response(Instant::now() - ms(450));
+        assert_eq!(contact.time_until_silent(), ms(0), "the query is older than the last request");
+        contact.note_response(Instant::now() - ms(80));
+        assert_eq!(contact.time_until_silent(), ms(600));
+        advance(ms(600)).await;
+        contact.note_response(Instant::now());
+        assert_eq!(contact.time_until_silent(), ms(0), "responses do not replace its requests");
     }
 }

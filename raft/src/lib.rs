@@ -49,7 +49,7 @@ mod transport;
 mod types;
 mod voters;
 
-pub use gaps::{MAX_RESUME_TIME, MAX_TIMEOUT, MessageGaps, PeerGaps};
+pub use gaps::{MAX_RESUME_TIME, MAX_TIMEOUT, MIN_RESUME_TIME, MessageGaps, PeerGaps};
 pub use heartbeats::LeaderHeartbeats;
 pub use machine::{CommandFilter, FrozenState, LogPosition, RestoreError, StateMachine};
 pub use quorum::{Committed, InitializeError, MAX_COMMAND, ProposeError, Quorum, StartError};

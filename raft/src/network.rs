@@ -267,6 +267,12 @@ impl PeerLink {
         let _unreachable = self.call(&Request::KeepAlive(vote), limit).await;
     }
 
+    /// Whether the peer runs and is reachable on the connection that this member has opened.
+    pub async fn responds(self, member: u64) -> bool {
+        let limit = self.network.round_trips.timeout(self.peer.id, QUERY_TIMEOUT);
+        self.call(&Request::PreVote(probe(member)), limit).await.is_ok()
+    }
+
     /// Sends a request that needs little time at the peer, and measures the round trip.
     async fn call_measured(&self, request: &Request, limit: Duration) -> Result<Response, Failure> {
         let limit = self.network.round_trips.probe_timeout(self.peer.id, limit);

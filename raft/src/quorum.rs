@@ -32,7 +32,7 @@ use crate::status::{QuorumState, QuorumStatus};
 use crate::store::Store;
 use crate::supervisor::Supervisor;
 use crate::timers::Timers;
-use crate::transport::Transport;
+use crate::transport::{PeerMember, Transport};
 use crate::types::{Member, OpaqueCommand, Types};
 use crate::voters::CaughtUp;
 
@@ -452,8 +452,18 @@ impl Quorum {
     pub async fn majority_misses_leader(&self) -> bool {
         let QuorumStatus { node_id, leader, voters, .. } = self.status.borrow().clone();
         let majority = voters.len() / 2 + 1;
-        let others = voters.into_iter().filter(|(id, _)| *id != node_id && Some(*id) != leader);
         let asked = Instant::now();
+        if let Some((&id, address)) = leader.and_then(|leader| voters.get_key_value(&leader)) {
+            // Nobody waits for this response, because a frozen leader sends none.
+            let (link, incoming) =
+                (self.network.link(PeerMember { id, address: address.clone() }), self.incoming.clone());
+            spawn(async move {
+                if link.responds(node_id).await {
+                    incoming.leader.lock().note_response(asked);
+                }
+            });
+        }
+        let others = voters.into_iter().filter(|(id, _)| *id != node_id && Some(*id) != leader);
         let (misses, reception) =
             self.network.clone().miss_leader(node_id, others.collect(), majority - 1).await;
         self.incoming.leader.lock().note_query(asked, reception);

@@ -11,7 +11,7 @@
 use super::MetadataImage;
 use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, BrokerId, Mono};
-use raft::{MAX_RESUME_TIME, MAX_TIMEOUT, PeerGaps};
+use raft::{MAX_RESUME_TIME, MAX_TIMEOUT, MIN_RESUME_TIME, PeerGaps};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -173,7 +173,7 @@ impl BrokerSessions {
         let noticed = self.stall.map_or(now, |stall| stall.noticed);
         self.stall = Some(Stall { noticed, checked: now });
         self.heard.clear();
-        let time_to_resume = (now.since(noticed) + MAJORITY_LATE).min(MAX_RESUME_TIME);
+        let time_to_resume = (now.since(noticed) + MAJORITY_LATE).clamp(MIN_RESUME_TIME, MAX_RESUME_TIME);
         let has_quorum = majority_silence.is_none_or(|silence| silence < MAJORITY_LOST);
         for session in self.brokers.values_mut() {
             if !has_quorum {
@@ -431,6 +431,14 @@ mod tests {
     }
 
     #[test]
+    fn a_short_stall_fences_no_broker_whose_first_retransmission_was_lost() {
+        let is_silent =
+            |broker, now| broker > 1 && (1_001..if broker == 2 { 1_300 } else { 1_720 }).contains(&now);
+        let silence = |now| if (1_000..1_250).contains(&now) { now - 1_000 } else { 0 };
+        assert_eq!(fencings(3, is_silent, silence), []);
+    }
+
+    #[test]
     fn brokers_that_stay_silent_are_fenced_within_nine_seconds_even_if_they_are_most() {
         let is_silent = |broker, now| broker > 1 && now > 1_000;
         assert_eq!(fencings(3, is_silent, |_| 0), [(2, 9_520), (3, 9_520)]);
@@ -446,7 +454,7 @@ mod tests {
         assert_eq!(fencings(5, is_silent, |_| 0), [(4, 670), (2, 10_370), (3, 10_370)]);
         let restless_voter = |now| now % 500;
         let fenced = fencings(3, |broker, now| broker == 2 && now > 1_000, restless_voter);
-        assert!(matches!(fenced[..], [(2, ..2_300)]), "{fenced:?}");
+        assert!(matches!(fenced[..], [(2, ..2_700)]), "{fenced:?}");
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub struct HeartbeatSender {
     pub late: LateBrokers,
     /// The time of the last piggybacked heartbeat.
     pub piggybacked: watch::Receiver<Instant>,
-    /// How long the leader takes to respond. Rises at once and falls slowly.
+    /// How long the leader took to respond to the last heartbeat.
     pub response_time: Duration,
     /// Whether heartbeats are suspended, because no controller sends metadata to this node.
     pub is_suspended: watch::Sender<bool>,
@@ -134,8 +134,9 @@ impl HeartbeatSender {
         let body = encode_heartbeat(HeartbeatRequest { broker, epoch }, status.node_id);
         let sent_at = Instant::now();
         let mut response = pin!(self.client.call(address, HEARTBEAT, body, MIN_TIMEOUT.max(self.interval)));
-        let is_late = timeout(self.interval.max(self.response_time * 2), &mut response);
-        let response = match is_late.await {
+        // As in the controller's sessions, a peer is late after half of its timeout.
+        let base = (self.interval + self.quorum.round_trip(leader)) * 2;
+        let response = match timeout(self.quorum.gaps().timeout(leader, base) / 2, &mut response).await {
             Ok(response) => response,
             Err(_) => {
                 self.late.set(MemberAddress::node_of(address).into_iter().collect());
@@ -145,9 +146,8 @@ impl HeartbeatSender {
         let response = response.ok().and_then(|response| decode_heartbeat_response(&response));
         let Some((HeartbeatResponse::Yes, late)) = response else { return false };
         self.late.set(late);
-        let time = sent_at.elapsed();
-        self.quorum.note_response_time(leader, time);
-        self.response_time = time.max(self.response_time * 7 / 8);
+        self.response_time = sent_at.elapsed();
+        self.quorum.note_response_time(leader, self.response_time);
         true
     }
 
