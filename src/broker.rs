@@ -12,6 +12,7 @@ mod components;
 mod deleted_topics;
 mod directory_locks;
 mod error;
+mod found_logs;
 mod full_disks;
 mod hanging_disks;
 mod metadata_dir;
@@ -40,7 +41,6 @@ use components::{BrokerComponents, DataLifetime};
 use config::{Loaded, METADATA_DIR};
 use directory_locks::DirectoryLocks;
 use futures_util::future::BoxFuture;
-use metadata::MetadataImage;
 use metadata_runtime::MetadataRuntime;
 use net::{ConnectionSettings, NodeCheck, Server};
 use registered_broker::RegisteredBroker;
@@ -195,19 +195,7 @@ impl Broker {
     /// Returns once this process is no longer the registered broker with its node id.
     async fn registration_lost(&self) -> BrokerError {
         let Some(registered) = &self.registered else { return std::future::pending().await };
-        let id = registered.id();
-        let incarnation = registered.incarnation();
-        let is_mine = |image: &Arc<MetadataImage>| {
-            image.brokers.get(id).is_some_and(|broker| broker.incarnation == incarnation)
-        };
-        let mut images = self.metadata.metadata().watch();
-        let has_successor =
-            images.wait_for(|image| !is_mine(image)).await.map(|image| image.brokers.get(id).is_some());
-        match has_successor {
-            Ok(true) => BrokerError::Replaced(id),
-            Ok(false) => BrokerError::Unregistered(id),
-            Err(_) => std::future::pending().await,
-        }
+        registered.registration().lost(self.metadata.metadata(), registered.id()).await
     }
 
     /// Stops cleanly: other nodes lead before this one is silent, and the next start has nothing to recover.

@@ -15,7 +15,7 @@ use common::audit;
 use config::{Args, Loaded};
 use dev::DevOptions;
 use dev::node::DevNodeTask;
-use drave::broker::Broker;
+use drave::broker::{Broker, BrokerError};
 use drave::log_filter;
 use drave::monitoring::Monitoring;
 use signals::Signals;
@@ -23,9 +23,10 @@ use std::backtrace::Backtrace;
 use std::ffi::OsString;
 use std::io::Write;
 use std::io::{IsTerminal, stderr};
+use std::os::unix::process::CommandExt;
 use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use tracing::Level;
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::layer::SubscriberExt;
@@ -160,9 +161,43 @@ fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
     runtime.shutdown_background();
     audit::write_repeats();
     match outcome {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(Exit::Stopped) => ExitCode::SUCCESS,
+        Ok(Exit::Restart) => restart(),
         Err(line) => failed(&line),
     }
+}
+
+/// The end of a node that has not failed.
+enum Exit {
+    Stopped,
+    Restart,
+}
+
+impl Exit {
+    fn after(error: BrokerError) -> Result<Exit, String> {
+        if !error.needs_restart() {
+            return Err(error.to_string());
+        }
+        tracing::warn!("{error}");
+        Ok(Exit::Restart)
+    }
+}
+
+/// Replaces this program by a new one with the same process id, which needs no service manager. Returns only after an
+/// error.
+fn restart() -> ExitCode {
+    logging::finish();
+    let mut args = std::env::args_os();
+    let name = args.next().unwrap_or_default();
+    let error = match std::env::current_exe() {
+        Ok(program) => Command::new(program).arg0(name).args(args).exec(),
+        Err(error) => error,
+    };
+    let _ = writeln!(
+        stderr(),
+        "drave: cannot restart after the restore of the controllers: {error}; start this node again"
+    );
+    ExitCode::FAILURE
 }
 
 fn release() -> &'static str {
@@ -229,7 +264,7 @@ fn write_error(text: &str) {
     logging::write(systemd::with_level(Level::ERROR, text).as_bytes());
 }
 
-async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<(), String> {
+async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<Exit, String> {
     let started_at = tokio::time::Instant::now();
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let id = loaded.config.node_id;
@@ -241,12 +276,13 @@ async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<(), String
     // In a task of its own, because it may block on the disk.
     let broker = tokio::select! {
         started = tokio::spawn(start(loaded)) => match started {
-            Ok(started) => started.map_err(|error| error.to_string())?,
+            Ok(Ok(started)) => started,
+            Ok(Err(error)) => return Exit::after(error),
             Err(error) => return Err(error.to_string()),
         },
         _ = signals.recv() => {
             tracing::info!("stopped before startup completed; recovery will resume at the next startup");
-            return Ok(());
+            return Ok(Exit::Stopped);
         }
     };
     // First, so that no client reads an empty problem registry.
@@ -260,11 +296,14 @@ async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<(), String
     }
     let reported = async { Some(dev_task?.report(&broker, &monitoring).await) };
     let outcome = tokio::select! {
-        _ = signals.recv() => Ok(()),
+        _ = signals.recv() => Ok(Exit::Stopped),
         Some(Err(why)) = reported => Err(why),
-        failure = broker.failure() => Err(failure.to_string()),
+        failure = broker.failure() => Exit::after(failure),
     };
-    systemd::stopping();
+    // systemd would wait for the end of the process.
+    if !matches!(outcome, Ok(Exit::Restart)) {
+        systemd::stopping();
+    }
     tracing::info!("stopping");
     monitoring.stopping();
     broker.stop().await;

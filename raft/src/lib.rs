@@ -36,6 +36,7 @@ mod quorum;
 mod reachability;
 mod receiver;
 mod released;
+mod resumption;
 mod round_trips;
 mod runtime;
 mod scrubber;
@@ -53,9 +54,10 @@ pub use gaps::{MAX_RESUME_TIME, MAX_TIMEOUT, MIN_RESUME_TIME, MessageGaps, PeerG
 pub use heartbeats::LeaderHeartbeats;
 pub use machine::{CommandFilter, FrozenState, LogPosition, RestoreError, StateMachine};
 pub use quorum::{Committed, InitializeError, MAX_COMMAND, ProposeError, Quorum, StartError};
+pub use resumption::LeaderLog;
 pub use settings::{DiskExecutor, DiskPace, QuorumSettings};
 pub use status::{QuorumState, QuorumStatus};
-pub use store::{REPAIR_GUARD, accept_loss, check_files, log_owner};
+pub use store::{DIVERGED, LOST_ENTRIES, REPAIR_GUARD, accept_loss, check_files, log_owner};
 pub use transport::{NoPeers, PeerMember, Transport, Unreachable};
 pub use voters::{MemberProgress, QuorumProgress, VotersError};
 

@@ -171,6 +171,9 @@ impl PeerNetwork {
     /// Measures the round trips between the leader and the other members. The response to a pre-vote needs no disk.
     /// While heartbeats get their responses as fast as expected, none is sent. On other members than the leader, the
     /// outcomes also go to `leader_probes`.
+    ///
+    /// Followers call each other only while they miss the leader, often during a stall. So they measure a voter that
+    /// seems far again: its false distance would hide the next stall.
     pub async fn measure_round_trips(
         mut self,
         mut status: watch::Receiver<QuorumStatus>,
@@ -184,8 +187,13 @@ impl PeerNetwork {
         loop {
             let now = status.borrow().clone();
             let others = now.voters.iter().chain(&now.learners).filter(|(id, _)| **id != now.node_id);
-            let peers: Vec<_> =
-                others.filter(|(id, _)| now.is_leader() || now.leader == Some(**id)).collect();
+            let is_wanted = |id: u64| {
+                now.is_leader()
+                    || now
+                        .leader
+                        .is_some_and(|leader| id == leader || self.round_trips.seems_farther(id, leader))
+            };
+            let peers: Vec<_> = others.filter(|(id, _)| is_wanted(**id)).collect();
             let mut asked = Vec::new();
             for &(id, addr) in &peers {
                 if self.round_trips.confirm_by_heartbeat(*id) {
@@ -194,11 +202,13 @@ impl PeerNetwork {
                 let link = self.new_client(*id, &Member { addr: addr.clone() }).await;
                 let probe = probe(now.node_id);
                 let limit = leader_probes.timeout(now.term);
-                asked.push(async move { link.request_vote(probe, Request::PreVote, limit).await });
+                asked.push(async move { (*id, link.request_vote(probe, Request::PreVote, limit).await) });
             }
             // Members that did not respond are asked again.
             let responses = join_all(asked).await;
-            leader_probes.note(now.term, now.is_leader() || responses.iter().all(Result::is_ok));
+            let has_failed =
+                responses.iter().any(|(id, response)| now.leader == Some(*id) && response.is_err());
+            leader_probes.note(now.term, !has_failed);
             let has_ended = tokio::select! {
                 biased;
                 changed = status.wait_for(|later| view(later) != view(&now)) => changed.is_err(),
@@ -269,8 +279,16 @@ impl PeerLink {
 
     /// Whether the peer runs and is reachable on the connection that this member has opened.
     pub async fn responds(self, member: u64) -> bool {
-        let limit = self.network.round_trips.timeout(self.peer.id, QUERY_TIMEOUT);
-        self.call(&Request::PreVote(probe(member)), limit).await.is_ok()
+        self.grants(probe(member), QUERY_TIMEOUT).await.is_some()
+    }
+
+    /// The answer to a query in the form of a pre-vote. Round trips come on top of `limit`.
+    pub async fn grants(self, query: VoteRequest<Types>, limit: Duration) -> Option<bool> {
+        let limit = self.network.round_trips.timeout(self.peer.id, limit);
+        match self.call(&Request::PreVote(query), limit).await {
+            Ok(Response::Vote(response)) => Some(response.vote_granted),
+            _ => None,
+        }
     }
 
     /// Sends a request that needs little time at the peer, and measures the round trip.

@@ -23,6 +23,7 @@ use crate::heartbeats::LeaderHeartbeats;
 use crate::machine::{LogPosition, StateMachine};
 use crate::network::{Addresses, PeerNetwork};
 use crate::receiver::{Incoming, handle, leads};
+use crate::resumption::{self, LeaderLog};
 use crate::round_trips::RoundTrips;
 use crate::runtime::spawn;
 use crate::scrubber::WalScrubber;
@@ -204,12 +205,49 @@ impl Quorum {
 
     /// The index of the last stored entry, committed or not.
     pub fn last_index(&self) -> Option<u64> {
-        self.store.last_index()
+        self.store.last().map(|id| id.index)
     }
 
     /// The log was damaged at startup. This member takes no part in elections until a leader has sent it again.
     pub fn is_repairing(&self) -> bool {
         self.store.is_repairing()
+    }
+
+    /// The log comes from a backup, or has lost entries otherwise. That holds until [`Quorum::confirm_log`].
+    #[doc(hidden)]
+    pub fn doubt_log(&self, since_1970: Duration) {
+        let term = resumption::first_unused_term(self.store.term(), since_1970);
+        *self.incoming.first_unused_term.lock() = Some(term);
+    }
+
+    /// The log is that of the quorum now. Returns whether it was still in doubt.
+    #[doc(hidden)]
+    pub fn confirm_log(&self) -> bool {
+        self.incoming.first_unused_term.lock().take().is_some()
+    }
+
+    /// On the leader, before its first proposal. Costs nothing unless its log is in doubt.
+    #[doc(hidden)]
+    pub async fn check_leader_log(&self) -> LeaderLog {
+        let Some(unused) = *self.incoming.first_unused_term.lock() else { return LeaderLog::Complete };
+        let status = self.status.borrow().clone();
+        if resumption::are_enough_intact(&self.network, &status).await {
+            return LeaderLog::Complete;
+        }
+        if status.term >= unused {
+            return LeaderLog::Outdated;
+        }
+        resumption::elect_in(unused, &self.raft, &self.store, &self.network).await;
+        let _ = timeout(CONFIRM_TIMEOUT, self.status().wait_for(|now| now.term != status.term)).await;
+        LeaderLog::NeedsNewTerm
+    }
+
+    /// Returns once a leader lacks entries that this member has applied. The member then takes no further part, and
+    /// fetches the leader's log after its next start.
+    #[doc(hidden)]
+    pub async fn divergence(&self) {
+        // This member has the sender.
+        let _ = self.incoming.has_diverged.subscribe().wait_for(|has_diverged| *has_diverged).await;
     }
 
     /// Checks the log and the snapshot now, as this member does daily. Returns what was found and repaired.

@@ -1,5 +1,6 @@
 //! The receiving side of [`crate::network`].
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::applier::Applier;
 use crate::candidates::Candidates;
@@ -17,6 +19,7 @@ use crate::leader_contact::LeaderContact;
 use crate::message::{Request, Response, SnapshotChunk, is_implausible};
 use crate::network::is_leader_query;
 use crate::reachability::LeaderProbes;
+use crate::resumption::is_intact_query;
 use crate::runtime::spawn;
 use crate::settings::QuorumSettings;
 use crate::snapshot::Data;
@@ -40,6 +43,12 @@ pub(crate) struct Incoming {
     store: Store,
     pub heartbeats: LeaderHeartbeats,
     pub leader_probes: LeaderProbes,
+    /// The highest term of a leader that has sent entries. The store has it only once the vote is durable.
+    newest_term: AtomicU64,
+    /// Set while the log may lack committed entries: the lowest term in which this member may lead it.
+    pub first_unused_term: Mutex<Option<u64>>,
+    /// The leader lacks entries that this member has applied. The next start sets the log aside.
+    pub has_diverged: watch::Sender<bool>,
 }
 
 /// Handles a request of a peer. `None` if there is no response: the connection should be closed.
@@ -64,6 +73,10 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
         tracing::warn!("rejected log entries from a peer: some are missing");
         return None;
     }
+    if incoming.is_contradicted_by(&request) || *incoming.has_diverged.borrow() {
+        incoming.note_divergence().await;
+        return None;
+    }
     match &request {
         Request::Append(append) => incoming.note_leader(&append.vote, append.leader_commit),
         Request::Chunk(chunk) => incoming.note_leader(&chunk.vote, chunk.meta.last_log_id),
@@ -73,6 +86,10 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
     let response = match request {
         Request::PreVote(vote) if is_leader_query(&vote) => {
             let vote_granted = !leads(raft) && incoming.misses_leader(term);
+            Response::Vote(VoteResponse { vote_granted, ..raft.pre_vote(vote).await.ok()? })
+        }
+        Request::PreVote(vote) if is_intact_query(&vote) => {
+            let vote_granted = incoming.first_unused_term.lock().is_none() && !incoming.store.is_repairing();
             Response::Vote(VoteResponse { vote_granted, ..raft.pre_vote(vote).await.ok()? })
         }
         Request::Append(append) => receive_entries(raft, incoming, append).await?,
@@ -158,7 +175,33 @@ impl Incoming {
             store,
             heartbeats,
             leader_probes: LeaderProbes::default(),
+            newest_term: AtomicU64::default(),
+            first_unused_term: Mutex::default(),
+            has_diverged: watch::Sender::default(),
         }
+    }
+
+    /// Whether the sender lacks a committed entry of this member. A deposed leader may.
+    fn is_contradicted_by(&self, request: &Request) -> bool {
+        let (ids, entries) = match request {
+            Request::Append(append) => ([append.prev_log_id, append.leader_commit], &append.entries[..]),
+            Request::Chunk(chunk) => ([chunk.meta.last_log_id, None], &[][..]),
+            _ => return false,
+        };
+        let term = request.vote().leader_id.term;
+        term >= self.newest_term.fetch_max(term, Ordering::Relaxed)
+            && self.store.is_contradicted_by(term, ids.into_iter().flatten(), entries)
+    }
+
+    async fn note_divergence(&self) {
+        if *self.has_diverged.borrow() {
+            return;
+        }
+        // Without the mark, the next start finds the same contradiction.
+        if let Err(error) = self.store.mark_diverged().await {
+            tracing::error!(%error, "failed to mark the metadata log as diverged");
+        }
+        self.has_diverged.send_replace(true);
     }
 
     /// Time since the last request of a leader.

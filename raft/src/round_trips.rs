@@ -65,6 +65,12 @@ impl RoundTrips {
         own.or_else(|| known.values().map(|known| known.shortest).max()).unwrap_or_default()
     }
 
+    /// Whether `member` was measured, and is clearly farther away than `other`.
+    pub fn seems_farther(&self, member: u64, other: u64) -> bool {
+        let limit = self.distance(other) + OUTLIER / 10;
+        self.0.lock().get(&member).is_some_and(|known| known.shortest > limit)
+    }
+
     /// Only of members that have responded.
     pub fn longest(&self) -> Duration {
         self.0.lock().values().filter_map(|known| known.estimate).max().unwrap_or_default()
@@ -163,6 +169,9 @@ mod tests {
         assert_eq!((trips.of(1), trips.distance(1)), (ms(81), ms(6)), "a busy processor");
         (0..2).for_each(|_| trips.record(2, ms(400)));
         assert_eq!((trips.expected(2), trips.distance(2)), (ms(400), ms(400)));
+        assert!(trips.seems_farther(2, 1) && !trips.seems_farther(1, 2) && !trips.seems_farther(3, 1));
+        trips.record(2, ms(1));
+        assert!(!trips.seems_farther(2, 1), "both measurements have met one stall");
         trips.note_response(2);
         tokio::time::advance(ms(200)).await;
         assert_eq!(trips.silence(2), ms(200));

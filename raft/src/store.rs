@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use futures_util::future::{BoxFuture, FutureExt};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
-use storage::disk::{Disk, remove_durably};
+use storage::disk::{Disk, remove_durably, replace_file};
 use tokio::sync::oneshot;
 
 pub use self::loss::accept_loss;
@@ -39,7 +39,7 @@ pub(crate) use self::record::{Head, WalFrame, frame};
 use self::recover::ReplayedWal;
 pub(crate) use self::secrets::create_private;
 pub(crate) use self::startup::open;
-pub use self::startup::{REPAIR_GUARD, check_files, log_owner};
+pub use self::startup::{DIVERGED, LOST_ENTRIES, REPAIR_GUARD, check_files, log_owner};
 use self::state::WalState;
 use self::wal::Wal;
 use self::writer::{WalJob, WalWriter};
@@ -114,8 +114,31 @@ impl Store {
         state.last().is_none() && state.vote.is_none()
     }
 
-    pub fn last_index(&self) -> Option<u64> {
-        self.shared.state.lock().last().map(|id| id.index)
+    pub fn last(&self) -> Option<LogId> {
+        self.shared.state.lock().last()
+    }
+
+    /// The term of the last durable vote.
+    pub fn term(&self) -> u64 {
+        self.shared.state.lock().vote.map_or(0, |vote| vote.leader_id.term)
+    }
+
+    /// Whether a leader of `term` with these `ids` and `entries` in its log lacks a committed entry of this member. A
+    /// leader that does not know the commit point yet has all of them.
+    pub fn is_contradicted_by(
+        &self,
+        term: u64,
+        mut ids: impl Iterator<Item = LogId>,
+        entries: &[Entry],
+    ) -> bool {
+        let state = self.shared.state.lock();
+        state.vote.is_none_or(|vote| vote.leader_id.term <= term)
+            && (ids.any(|id| state.excludes(id)) || entries.iter().any(|entry| state.excludes_entry(entry)))
+    }
+
+    /// Has the next start set this log aside.
+    pub async fn mark_diverged(&self) -> io::Result<()> {
+        self.with_wal(|wal| replace_file(&*wal.disk, &wal.dir.join(DIVERGED), b"")).await
     }
 
     /// Approximate bytes of the entries behind the newest snapshot.

@@ -45,8 +45,21 @@ pub enum BrokerError {
     AllDirsFailed,
 }
 
+impl BrokerError {
+    /// Whether the node has to start again, and needs no operator for that.
+    #[doc(hidden)]
+    pub fn needs_restart(&self) -> bool {
+        matches!(self, BrokerError::Metadata(MetadataRuntimeError::Restored))
+    }
+}
+
 #[derive(Debug, Error)]
 pub enum MetadataRuntimeError {
+    #[error(
+        "the controllers have resumed from a backup or from incomplete metadata; this node has to restart, to fetch \
+         their metadata and compare its logs"
+    )]
+    Restored,
     #[error(transparent)]
     Start(#[from] StartError),
     #[error(transparent)]

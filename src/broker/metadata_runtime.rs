@@ -5,12 +5,13 @@ use super::error::MetadataRuntimeError;
 use super::metadata_dir::{self, MetadataLocks};
 use super::metadata_setup::{MetadataSetup, known_cluster_id};
 use super::metadata_thread::{self, MetadataHandles, failure};
+use super::registration::submit_until_decided;
 use super::restore_guard::RestoreGuard;
 use common::seam::Thread;
 use common::types::ErrorCode;
 use config::METADATA_DIR;
 use futures_util::FutureExt;
-use metadata::controller::FormCluster;
+use metadata::controller::{DistrustMetadata, FormCluster};
 use metadata::{Metadata, features};
 use peer::Bootstrap;
 use raft::{QuorumState, QuorumStatus};
@@ -19,10 +20,8 @@ use std::time::Duration;
 use storage::kafka_uuid;
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-/// Between two attempts to form the cluster.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Longest wait of a stop for the disk. Acknowledged entries are on it already.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two log lines about a missing controller.
@@ -51,6 +50,7 @@ impl MetadataRuntime {
         let restore_guard = RestoreGuard::read(&*components.env.disk, &dir)?;
         let mut setup = MetadataSetup::new(components, dir, configured_id.clone())?;
         setup.settings.is_restored = restore_guard.is_restored();
+        setup.is_in_doubt = restore_guard.is_in_doubt();
         let bootstrap = setup.bootstrap.clone();
         let (stop, stopped) = oneshot::channel();
         let thread = Thread::spawn("metadata", metadata_thread::run(setup, reply, failed, stopped), locks)?;
@@ -97,7 +97,7 @@ impl MetadataRuntime {
 
     /// Returns once the quorum has failed, with the reason.
     pub async fn failure(&self) -> MetadataRuntimeError {
-        failure(&self.metadata()).await
+        failure(&self.handles).await
     }
 
     /// The quorum has not failed.
@@ -130,14 +130,7 @@ impl MetadataRuntime {
             features: features::highest(features::release_0_1()),
             users: metadata_dir::formatted_users(components)?,
         };
-        let form = async {
-            loop {
-                match self.handles.metadata.submit(command.clone()).await {
-                    Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => sleep(RETRY_INTERVAL).await,
-                    formed => break formed,
-                }
-            }
-        };
+        let form = submit_until_decided(&self.handles.metadata, command);
         let found = self.report_while(form).await.map_err(MetadataRuntimeError::Form)?;
         if let Some(configured) = self.configured_id.clone().filter(|configured| *configured != found) {
             return Err(MetadataRuntimeError::ClusterId { configured, found });
@@ -145,8 +138,28 @@ impl MetadataRuntime {
         components.dirs.set_cluster_id(&found)?;
         self.handles.client.set_cluster(&found);
         metadata_dir::add_checksums(components);
+        self.report_lost_entries(components).await?;
         self.restore_guard.renew(&*components.env.disk);
         metadata_dir::write_cluster_id(components, &found)
+    }
+
+    /// The active controller may not know that it lacks entries. This node has no doubt left if it has led itself.
+    async fn report_lost_entries(&self, components: &BrokerComponents) -> Result<(), MetadataRuntimeError> {
+        let report = if components.config.roles.broker {
+            DistrustMetadata::ReportedByBroker(components.config.node_id)
+        } else {
+            DistrustMetadata::ReportedByController
+        };
+        let is_needed = self.handles.quorum.confirm_log() && self.restore_guard.knows_of_lost_entries();
+        let mut next = is_needed.then_some(report);
+        while let Some(command) = next {
+            next = match submit_until_decided(&self.handles.metadata, command).await {
+                // A controller of an earlier release trusts its metadata.
+                Err(ErrorCode::UnsupportedVersion) => None,
+                next => next.map_err(MetadataRuntimeError::Form)?,
+            };
+        }
+        Ok(())
     }
 
     /// Logs at intervals why `waiting` has not ended.

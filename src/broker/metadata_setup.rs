@@ -38,6 +38,8 @@ pub struct MetadataSetup {
     pub controller: ControllerEnv,
     pub bootstrap: Bootstrap,
     pub copy_marker: CopyMarker,
+    /// The metadata log may lack committed entries.
+    pub is_in_doubt: bool,
     /// The listeners for other nodes: name and address to bind.
     pub listeners: Vec<(String, HostPort)>,
     pub backlog: i32,
@@ -100,6 +102,7 @@ impl MetadataSetup {
         Ok(MetadataSetup {
             bootstrap,
             copy_marker: CopyMarker::read(disk.clone(), &dir)?,
+            is_in_doubt: false,
             settings,
             disk,
             controller,

@@ -6,6 +6,7 @@ use super::restore_guard::CopyMarker;
 use crate::api::{self, ControllerContext, Node};
 use crate::services::access::node_security::NodeSecurity;
 use common::seam;
+use common::types::Wall;
 use config::HostPort;
 use futures_util::future::BoxFuture;
 use metadata::{Metadata, MetadataMachine, features, finish_deletions, rebalance_leaders};
@@ -71,7 +72,7 @@ pub async fn run(
     seam::spawn(stay_in_cluster(bootstrap, copy_marker, handles.clone(), bootstrap_failed));
     tokio::select! {
         _ = stopped => {}
-        _ = failure(&handles.metadata) => {}
+        _ = failure(&handles) => {}
     }
     server.stop(DRAIN_TIMEOUT).await;
     handles.quorum.shutdown().await;
@@ -84,6 +85,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         controller,
         bootstrap,
         copy_marker,
+        is_in_doubt,
         listeners,
         backlog,
         broker_listener,
@@ -106,6 +108,9 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     let (events, queue) = mpsc::channel(EVENT_QUEUE);
     let transport = QuorumTransport::new(client.clone(), late.clone(), events.clone());
     let quorum = Quorum::start(settings, disk, Box::new(machine), transport.clone()).await?;
+    if is_in_doubt {
+        quorum.doubt_log(clock.now().wall.since(Wall::from_unix_ms(0)));
+    }
     copy.map(|copy| copy_marker.keep_during(copy, quorum.clone())).transpose()?;
     let metadata = Metadata::start(quorum.clone(), images, controller, Arc::new(client.clone()));
     let admin = QuorumAdmin::new(quorum.clone(), client.with_own_connections(), clock, features);
@@ -232,18 +237,25 @@ async fn obtain_log(
 }
 
 /// Returns once this node receives no more metadata, with the reason.
-pub async fn failure(metadata: &Metadata) -> MetadataRuntimeError {
+pub async fn failure(MetadataHandles { metadata, quorum, .. }: &MetadataHandles) -> MetadataRuntimeError {
     let mut status = metadata.status();
     let mut failure = metadata.failure();
     let has_failed = |status: &QuorumStatus| matches!(status.state, QuorumState::Failed(_));
-    tokio::select! {
-        Ok(status) = status.wait_for(has_failed) => match &status.state {
-            QuorumState::Failed(reason) => MetadataRuntimeError::Failed(reason.clone()),
-            _ => MetadataRuntimeError::Failed("it stopped".into()),
-        },
-        Ok(reason) = failure.wait_for(|failure| failure.is_some()) => {
-            MetadataRuntimeError::Failed(reason.clone().unwrap_or_default())
+    let failed = async {
+        tokio::select! {
+            Ok(status) = status.wait_for(has_failed) => match &status.state {
+                QuorumState::Failed(reason) => MetadataRuntimeError::Failed(reason.clone()),
+                _ => MetadataRuntimeError::Failed("it stopped".into()),
+            },
+            Ok(reason) = failure.wait_for(|failure| failure.is_some()) => {
+                MetadataRuntimeError::Failed(reason.clone().unwrap_or_default())
+            }
+            else => MetadataRuntimeError::Failed("its thread exited".into()),
         }
-        else => MetadataRuntimeError::Failed("its thread exited".into()),
+    };
+    tokio::select! {
+        biased;
+        () = quorum.divergence() => MetadataRuntimeError::Restored,
+        error = failed => error,
     }
 }

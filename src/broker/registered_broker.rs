@@ -3,16 +3,17 @@
 use super::clock_keeper::ClockKeeper;
 use super::components::{Advertised, BrokerComponents};
 use super::error::{BrokerError, MetadataRuntimeError};
+use super::found_logs;
 use super::hanging_disks::HangingDiskFence;
 use super::metadata_runtime::MetadataRuntime;
 use super::pauses::PauseWatch;
-use super::registration::{RETRY_INTERVAL, Registration, register};
+use super::registration::{RETRY_INTERVAL, Registration, register, submit_until_decided};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
 use crate::services::cordon;
 use common::sorting::SharedSort;
-use common::types::{BrokerId, ErrorCode, Uuid};
-use metadata::controller::{BeginShutdown, Command, FenceBroker, ReportLostTails, UnfenceBroker};
+use common::types::{BrokerId, ErrorCode};
+use metadata::controller::{BeginShutdown, FenceBroker, ReportLostTails, UnfenceBroker};
 use metadata::{Metadata, features};
 use peer::{DesiredState, HeartbeatSender};
 use replication::partition::log_maintenance;
@@ -55,8 +56,11 @@ impl RegisteredBroker {
         let (mut reconciler, queues) = tasks::reconciler(components)?;
         reconciler.detect_process_crash(&components.boot_id);
         let intact = reconciler.intact_dirs(&components.boot_id);
+        found_logs::report(&reconciler, &metadata.metadata()).await?;
         let registration = register(components, metadata, advertised, intact).await?;
         components.record_boot(registration.epoch);
+        let id = components.config.node_id;
+        found_logs::adopt(&mut reconciler, &metadata.metadata(), id, registration.epoch).await?;
         let (context, tasks) = tasks::spawn(components, metadata, registration, reconciler, queues);
         clock.start(metadata).await;
         let desired = watch::Sender::new(DesiredState::Serving);
@@ -67,7 +71,11 @@ impl RegisteredBroker {
             desired,
             is_suspended: watch::Sender::default(),
         };
-        broker.activate(components, metadata).await?;
+        tokio::select! {
+            biased;
+            error = registration.lost(metadata.metadata(), id) => return Err(error),
+            activated = broker.activate(components, metadata) => activated?,
+        }
         Ok(broker)
     }
 
@@ -133,7 +141,8 @@ impl RegisteredBroker {
         self.report_lost_tails(&metadata).await?;
         cordon::published(&metadata, &self.context.config, &self.context.dirs).await;
         submit_until_decided(&metadata, UnfenceBroker { id: self.id(), epoch: self.registration.epoch })
-            .await?;
+            .await
+            .map_err(BrokerError::Refused)?;
         self.context.replicas.caught_up(metadata.image().applied.index).await;
         Ok(())
     }
@@ -147,7 +156,7 @@ impl RegisteredBroker {
         }
         partitions.shared_sort();
         let report = ReportLostTails { broker: self.id(), broker_epoch: self.registration.epoch, partitions };
-        submit_until_decided(metadata, report).await
+        submit_until_decided(metadata, report).await.map_err(BrokerError::Refused)
     }
 
     pub fn context(&self) -> &Arc<BrokerContext> {
@@ -158,8 +167,8 @@ impl RegisteredBroker {
         self.context.id
     }
 
-    pub fn incarnation(&self) -> Uuid {
-        self.registration.incarnation
+    pub fn registration(&self) -> Registration {
+        self.registration
     }
 
     pub fn close_coordinators(&self) {
@@ -223,18 +232,4 @@ impl RegisteredBroker {
         }
         log_maintenance::close_all(&components.table, &components.dirs, epoch).await;
     }
-}
-
-/// `command` must be idempotent.
-async fn submit_until_decided<C: Command<Answer = ()>>(
-    metadata: &Metadata,
-    command: C,
-) -> Result<(), BrokerError> {
-    while let Err(code) = metadata.submit(command.clone()).await {
-        match code {
-            ErrorCode::NotController | ErrorCode::RequestTimedOut => sleep(RETRY_INTERVAL).await,
-            code => return Err(BrokerError::Refused(code)),
-        }
-    }
-    Ok(())
 }

@@ -1,12 +1,13 @@
 //! The registration of this process as a broker. It is fenced until it is ready to serve.
 
 use super::components::{Advertised, BrokerComponents};
-use super::error::BrokerError;
+use super::error::{BrokerError, MetadataRuntimeError};
 use super::metadata_runtime::MetadataRuntime;
 use common::retries::RetryBackoff;
-use common::types::{BrokerEpoch, ErrorCode, Uuid};
-use metadata::controller::{FenceBroker, RegisterBroker};
-use metadata::features;
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
+use metadata::controller::{Command, FenceBroker, RegisterBroker};
+use metadata::{Metadata, MetadataImage, features};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -94,4 +95,35 @@ async fn fence_predecessor(
     let id = components.config.node_id;
     let Some(epoch) = metadata.image().brokers.get(id).map(|previous| previous.epoch) else { return Ok(()) };
     metadata.submit(FenceBroker { id, epoch }).await.map_err(BrokerError::Refused)
+}
+
+/// `command` must be idempotent.
+pub async fn submit_until_decided<C: Command>(
+    metadata: &Metadata,
+    command: C,
+) -> Result<C::Answer, ErrorCode> {
+    loop {
+        match metadata.submit(command.clone()).await {
+            Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => sleep(RETRY_INTERVAL).await,
+            decided => return decided,
+        }
+    }
+}
+
+impl Registration {
+    /// Returns once this process is no longer the registered broker `id`, with the reason.
+    pub async fn lost(self, metadata: Metadata, id: BrokerId) -> BrokerError {
+        let is_mine = |image: &Arc<MetadataImage>| {
+            image.brokers.get(id).is_some_and(|broker| broker.incarnation == self.incarnation)
+        };
+        let mut images = metadata.watch();
+        let successor =
+            images.wait_for(|image| !is_mine(image)).await.map(|image| image.brokers.get(id).cloned());
+        match successor {
+            Ok(Some(broker)) if broker.is_revoked() => MetadataRuntimeError::Restored.into(),
+            Ok(Some(_)) => BrokerError::Replaced(id),
+            Ok(None) => BrokerError::Unregistered(id),
+            Err(_) => std::future::pending().await,
+        }
+    }
 }

@@ -8,12 +8,12 @@
 
 use common::seam;
 use peer::RestoredCopy;
-use raft::Quorum;
+use raft::{DIVERGED, LOST_ENTRIES, Quorum};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use storage::dirs::{LIFTED_GUARD, LOCK, RESTORE_GUARD, read_text};
-use storage::disk::{Disk, replace_file};
+use storage::disk::{Disk, remove_durably, replace_file};
 
 const MOVED_COPY: &str = "moved-copy";
 
@@ -21,6 +21,9 @@ pub struct RestoreGuard {
     path: PathBuf,
     identity: String,
     stored: Option<String>,
+    is_lifted: bool,
+    /// The leader has contradicted this log, or an operator has given up entries.
+    has_lost_entries: bool,
 }
 
 impl RestoreGuard {
@@ -28,7 +31,20 @@ impl RestoreGuard {
     pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<RestoreGuard> {
         let path = dir.join(RESTORE_GUARD);
         let identity = format!("{:x}\n", disk.identity(&dir.join(LOCK))?);
-        Ok(RestoreGuard { stored: read_text(disk, &path)?, path, identity })
+        let exists = |name| read_text(disk, &dir.join(name)).map(|text| text.is_some());
+        let (is_lifted, has_lost_entries) =
+            (exists(LIFTED_GUARD)?, exists(DIVERGED)? || exists(LOST_ENTRIES)?);
+        Ok(RestoreGuard { stored: read_text(disk, &path)?, path, identity, is_lifted, has_lost_entries })
+    }
+
+    /// Whether the log may lack entries that were committed with its help.
+    pub fn is_in_doubt(&self) -> bool {
+        self.is_restored() || self.is_lifted || self.has_lost_entries
+    }
+
+    /// A backup can have entries that the quorum has given up long ago.
+    pub fn knows_of_lost_entries(&self) -> bool {
+        self.has_lost_entries && !self.is_restored()
     }
 
     pub fn is_restored(&self) -> bool {
@@ -57,6 +73,12 @@ impl RestoreGuard {
 
     /// Call this only once the log has caught up with a leader: a crash before that must not hide the restore.
     pub fn renew(&self, disk: &dyn Disk) {
+        let markers = [(LOST_ENTRIES, self.has_lost_entries), (LIFTED_GUARD, self.is_lifted)];
+        for (name, _) in markers.into_iter().filter(|(_, exists)| *exists) {
+            if let Err(error) = remove_durably(disk, &self.path.with_file_name(name)) {
+                tracing::warn!(%error, "failed to remove {name}; retrying at the next startup");
+            }
+        }
         if self.stored.as_ref() != Some(&self.identity)
             && let Err(error) = replace_file(disk, &self.path, self.identity.as_bytes())
         {
@@ -72,8 +94,8 @@ pub struct CopyMarker {
     path: PathBuf,
     /// The content of the file: the index of the last log entry of the original.
     copied_through: Option<u64>,
-    /// The renamed guard file, if there is one. The copy may not have started since its move.
-    lifted_guard: Option<PathBuf>,
+    /// The guard file was renamed. The copy may not have started since its move.
+    is_lifted: bool,
 }
 
 impl CopyMarker {
@@ -82,31 +104,27 @@ impl CopyMarker {
         let path = dir.join(MOVED_COPY);
         // If the index is unreadable, every entry may be one of the original.
         let parse = |text: String| text.trim().parse().unwrap_or(i64::MAX as u64);
-        let lifted_guard = dir.join(LIFTED_GUARD);
-        let lifted_guard = read_text(&*disk, &lifted_guard)?.map(|_| lifted_guard);
-        Ok(CopyMarker { copied_through: read_text(&*disk, &path)?.map(parse), disk, path, lifted_guard })
+        let is_lifted = read_text(&*disk, &dir.join(LIFTED_GUARD))?.is_some();
+        Ok(CopyMarker { copied_through: read_text(&*disk, &path)?.map(parse), disk, path, is_lifted })
     }
 
     pub fn may_have_moved(&self) -> bool {
-        self.copied_through.is_some() || self.lifted_guard.is_some()
+        self.copied_through.is_some() || self.is_lifted
     }
 
     /// Keeps the marker for as long as `copy` restricts this node's calls. Must precede the node's first response
     /// from a metadata log.
     pub fn keep_during(self, copy: RestoredCopy, quorum: Quorum) -> io::Result<()> {
-        let CopyMarker { disk, path, mut copied_through, lifted_guard } = self;
+        let CopyMarker { disk, path, mut copied_through, is_lifted } = self;
         if copy.has_moved(&quorum) {
             let index = quorum.last_index().unwrap_or(0);
             replace_file(&*disk, &path, format!("{index}\n").as_bytes())?;
             copied_through = Some(index);
         }
-        if let Some(lifted_guard) = lifted_guard {
-            disk.remove(&lifted_guard)?;
-            if copied_through.is_none() {
-                // The lost controller may be the only configured one, so that no other address would be confirmed.
-                copy.end_restriction();
-                return Ok(());
-            }
+        if is_lifted && copied_through.is_none() {
+            // The lost controller may be the only configured one, so that no other address would be confirmed.
+            copy.end_restriction();
+            return Ok(());
         }
         seam::spawn(async move {
             if copy.run(quorum, copied_through).await

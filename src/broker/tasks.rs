@@ -102,6 +102,7 @@ pub fn spawn(
         seam::spawn(scrub::run(services.clone(), dirs.clone())),
         seam::spawn(repair::run(components.repairer(metadata.clone(), epoch))),
         seam::spawn(truncated::run(table.clone(), dirs.clone(), metadata.clone(), clock)),
+        seam::spawn(table.strays().clone().follow_deletions(components.env.disk.clone())),
         // Transactions whose marker or coordinator state was lost.
         seam::spawn(hanging_transactions::run(services.clone())),
         // Failed, full and cordoned log directories.

@@ -5,6 +5,7 @@ use crate::http::query_parameter;
 use config::{TopicConfig, TopicFeature, TopicPolicy};
 use metadata::MetadataImage;
 use metadata::change::Operation;
+use metadata::features::uncounted_replicas;
 use metadata::image::{PartitionImage, TopicImage};
 use serde::Serialize;
 
@@ -40,11 +41,11 @@ enum PartitionProblem {
 }
 
 impl PartitionProblem {
-    fn of(partition: &PartitionImage, min_insync: usize) -> Option<PartitionProblem> {
+    fn of(partition: &PartitionImage, required: usize) -> Option<PartitionProblem> {
         let in_sync = partition.isr.len();
         if partition.leader.is_none() {
             Some(PartitionProblem::Offline)
-        } else if in_sync < min_insync.min(partition.replicas.len()) {
+        } else if in_sync < required {
             Some(PartitionProblem::Refusing)
         } else if in_sync < partition.settled_replicas().count() {
             Some(PartitionProblem::Behind)
@@ -57,7 +58,10 @@ impl PartitionProblem {
 impl TopicRow {
     pub fn new(image: &MetadataImage, topic: &TopicImage) -> TopicRow {
         let min_insync = image.configs.effective_min_insync(&topic.name);
-        let problems = topic.partitions().filter_map(|partition| PartitionProblem::of(partition, min_insync));
+        let problems = topic.partitions().filter_map(|partition| {
+            let counted = partition.replicas.len() - uncounted_replicas(image, partition).len();
+            PartitionProblem::of(partition, min_insync.min(counted))
+        });
         TopicRow {
             name: topic.name.clone(),
             partitions: topic.partition_count(),

@@ -19,6 +19,7 @@ mod lost_log;
 mod lost_rack;
 mod lost_vote;
 mod mirroring;
+mod operator;
 mod own_tail;
 mod quiet;
 mod refusals;
@@ -100,7 +101,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 38] = [
+pub const SCENARIOS: [Scenario; 39] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("quiet", quiet::run),
@@ -128,6 +129,7 @@ pub const SCENARIOS: [Scenario; 38] = [
     ("backups", backups::run),
     ("backed_up_changes", backed_up_changes::run),
     ("balancing", balancing::run),
+    ("operator", operator::run),
     ("schemas", schemas::run),
     ("mirroring", mirroring::run),
     ("transitions", transitions::run),

@@ -20,6 +20,7 @@ use crate::trace::Trace;
 use common::types::TopicPartition;
 use drave::broker::View;
 use futures_util::future::{BoxFuture, FutureExt, LocalBoxFuture};
+use metadata::MetadataImage;
 use replication::partition::replica::Replica;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -273,6 +274,17 @@ impl World {
     pub fn wipe(&mut self, at: usize, dir: &str) {
         // The directory may never have been created.
         let _ = self.places[at].hardware.disk.remove(Path::new(dir));
+    }
+
+    /// The voters were restored, and will use indexes and terms again.
+    pub fn forget_metadata(&mut self) {
+        (self.images, self.terms) = Default::default();
+    }
+
+    /// The most recent image of a node that serves.
+    pub fn newest_image(&self) -> Arc<MetadataImage> {
+        let images = self.views().into_iter().map(|(_, view)| view.metadata.image());
+        images.max_by_key(|image| image.applied).unwrap_or_default()
     }
 
     /// State of a node that serves.

@@ -7,17 +7,17 @@
 //! Deciding and applying happen on other threads, so the quorum's heartbeats go on meanwhile. They do not show that the
 //! controller is stuck; it resigns instead.
 
-use super::controller::Inputs;
+use super::controller::{DistrustMetadata, Inputs};
 use super::controller_env::ControllerEnv;
 use super::decision_batch::{DecisionBatch, RejectedDecision};
-use super::forward::{CommandOutcome, ErasedCommand};
+use super::forward::{CommandOutcome, ErasedCommand, decode_answer};
 use super::image::MetadataImage;
 use super::machine::{APPLIED, PublishedImages};
 use bytes::Bytes;
 use common::metrics::{METADATA_COMMITS, UNCLEAN_ELECTIONS};
 use common::seam::{self, catch_panic};
 use common::types::ErrorCode;
-use raft::{ProposeError, Quorum, QuorumStatus};
+use raft::{LeaderLog, ProposeError, Quorum, QuorumStatus};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -130,11 +130,39 @@ impl ControllerTask {
             self.waiting.drain(..).for_each(|command| command.finish(Err(ErrorCode::NotController)));
             return;
         };
+        match self.quorum.check_leader_log().await {
+            LeaderLog::Complete => {
+                let waiting = std::mem::take(&mut self.waiting);
+                self.waiting = self.decide(term, waiting).await;
+            }
+            LeaderLog::Outdated => _ = self.distrust_metadata(term).await,
+            LeaderLog::NeedsNewTerm => {}
+        }
+    }
+
+    /// No other command is decided before this has succeeded.
+    async fn distrust_metadata(&mut self, term: u64) -> Result<(), ErrorCode> {
+        let mut next = Some(DistrustMetadata::Begin);
+        while let Some(command) = next {
+            let (command, answered) = PendingCommand::new(Arc::new(command));
+            self.decide(term, VecDeque::from([command])).await;
+            let (_, answer) = answered.await.map_err(|_| ErrorCode::NotController)??;
+            next = decode_answer(&answer)?;
+        }
+        self.quorum.confirm_log();
+        tracing::warn!(
+            "the quorum has resumed from restored or incomplete metadata; partitions get leaders once all brokers \
+             have compared their logs"
+        );
+        Ok(())
+    }
+
+    /// Returns the commands that wait for the next entry.
+    async fn decide(&mut self, term: u64, waiting: VecDeque<PendingCommand>) -> VecDeque<PendingCommand> {
         let (image, announces) = (self.images.images.load_full(), self.announced != Some(term));
-        let (env, waiting) = (self.env.clone(), std::mem::take(&mut self.waiting));
+        let env = self.env.clone();
         let decide = move || DecidedBatch::new(&mut env.lock(), image, term, announces, waiting);
-        let Some(batch) = self.quorum.compute(decide).await else { return };
-        self.waiting = batch.left;
+        let Some(batch) = self.quorum.compute(decide).await else { return VecDeque::new() };
         let outcome = commit(&self.quorum, term, batch.base_index, batch.entry).await;
         if outcome.is_ok() {
             self.announced = Some(term);
@@ -142,6 +170,7 @@ impl ControllerTask {
         }
         self.is_outcome_unknown = outcome == Err(ErrorCode::RequestTimedOut);
         batch.decided.into_iter().for_each(|command| command.finish(outcome));
+        batch.left
     }
 
     /// The term in which this node may decide. Waits until a new leader has caught up. If the outcome of the last entry

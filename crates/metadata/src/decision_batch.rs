@@ -206,7 +206,7 @@ mod tests {
             decide(&mut batch, topic("t", 2));
             assert!(apply(&mut image, 5, batch.into_entry().expect("changes")));
             let mut batch = DecisionBatch::new(Arc::new(image.clone()), 1);
-            decide(&mut batch, RegisterBroker { incarnation: Uuid::max(), start, ..register() });
+            decide(&mut batch, RegisterBroker { incarnation: Uuid::from_u128(99), start, ..register() });
             batch.decide(&mut env(), |_, _| vec![Change::feature_level(DRAVE_VERSION, level)]).unwrap();
             decide(&mut batch, UnfenceBroker { id: BrokerId(1), epoch: BrokerEpoch(6) });
             assert!(apply(&mut image, 6, batch.into_entry().expect("changes")));

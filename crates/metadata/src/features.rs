@@ -9,7 +9,7 @@
 //! both.
 
 use super::MetadataImage;
-use super::change::{DRAVE_VERSION, SupportedFeature};
+use super::change::{DRAVE_VERSION, PartitionImage, SupportedFeature};
 use common::types::BrokerId;
 use config::BrokerConfig;
 
@@ -43,7 +43,7 @@ const FEATURES: &[Feature] = &[
     Feature { name: METADATA_VERSION, min: 7, max: 30, unstable: 33 },
     // 2 allows ACLs and SCRAM users, 3 quotas and delegation tokens, 4 to 6 the settings in `SETTINGS_SINCE`, 5 the
     // restore of deleted topics and requests of other nodes for the users of their consoles, 6 format 4,
-    // 7 format 5, 8 format 6, 9 format 7, and 10 keeps release 0.7.0 out.
+    // 7 format 5, 8 format 6, 9 format 7, and 10 a minimum ISR without first copies.
     Feature { name: DRAVE_VERSION, min: 1, max: 10, unstable: 10 },
     // 1 enables transactions, 2 gives each of them its own producer epoch (KIP-890).
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2, unstable: 2 },
@@ -189,6 +189,12 @@ pub fn has_format_7(image: &MetadataImage) -> bool {
 #[doc(hidden)]
 pub fn allows_release_0_7(image: &MetadataImage) -> bool {
     image.drave_version() < RELEASE_0_8_SINCE
+}
+
+/// The replicas that the minimum ISR of a partition leaves out, because they are still being copied for the first time.
+#[doc(hidden)]
+pub fn uncounted_replicas(image: &MetadataImage, partition: &PartitionImage) -> Vec<BrokerId> {
+    partition.first_copies().filter(|_| !allows_release_0_7(image)).collect()
 }
 
 /// Whether backups contain the records of untiered topics, on a broker with this effective configuration.

@@ -135,6 +135,8 @@ commands! {
     45, 1, LoadTopic;
     46, 1, PauseBackups;
     47, 1, DeleteKeepingBackups;
+    48, 1, DistrustMetadata;
+    49, 1, ReportLogs;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

@@ -5,12 +5,12 @@
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
-use storage::disk::Disk;
+use storage::disk::{Disk, replace_file};
 
 use super::mark::{self, Slot};
 use super::recover;
 use super::secrets::create_private;
-use super::startup::{DAMAGED_SUFFIX, REPAIR_GUARD, check_coverage, has_guard};
+use super::startup::{DAMAGED_SUFFIX, LOST_ENTRIES, REPAIR_GUARD, check_coverage, has_guard};
 use super::wal::path;
 use crate::codec::malformed;
 use crate::damage::{ReadFrom, finding, read_file};
@@ -24,6 +24,7 @@ pub fn accept_loss(disk: &dyn Disk, dir: &Path, is_confirmed: bool) -> io::Resul
         if file == mark::FILE {
             copy_last_segment(disk, dir)?;
         }
+        replace_file(disk, &dir.join(LOST_ENTRIES), b"")?;
         disk.rename(&dir.join(file), &damaged_path(&dir.join(file)))?;
         disk.sync_dir(dir)?;
     }

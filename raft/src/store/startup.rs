@@ -1,4 +1,5 @@
-//! Checks the log and the snapshot at startup, and replaces them by an empty log if they are damaged.
+//! Checks the log and the snapshot at startup, and replaces them by an empty log if they are damaged, or if they have
+//! committed entries that the quorum has lost.
 //!
 //! ```text
 //!   damage ─► write the guard ─► rename the files ─► new log with the last vote ─► catch up ─► delete the guard
@@ -30,6 +31,12 @@ use crate::types::{LogId, Vote};
 
 /// The file that keeps a member out of elections until it has fetched its log again.
 pub const REPAIR_GUARD: &str = "repair.guard";
+/// The file of a member that knows that the quorum may lack committed entries. The member's user deletes it.
+#[doc(hidden)]
+pub const LOST_ENTRIES: &str = "lost-entries";
+/// The file of a log that the leader has contradicted. It becomes [`LOST_ENTRIES`] once the log is set aside.
+#[doc(hidden)]
+pub const DIVERGED: &str = "diverged";
 /// The suffix of the files that the last repair has replaced.
 pub(super) const DAMAGED_SUFFIX: &str = ".damaged";
 
@@ -37,10 +44,19 @@ pub(super) const DAMAGED_SUFFIX: &str = ".damaged";
 pub(crate) fn open(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> io::Result<(Store, Snapshots)> {
     let dir = &settings.dir;
     recover::create_dir(&*disk, dir)?;
+    if has_file(&*disk, dir, DIVERGED)? {
+        reset(&disk, settings, &format!("{}: the quorum has lost entries of this log", dir.display()))?;
+        tracing::warn!("the metadata log has entries that the quorum has lost; fetching the quorum's log");
+        disk.rename(&dir.join(DIVERGED), &dir.join(LOST_ENTRIES))?;
+        disk.sync_dir(dir)?;
+    }
     let (log, snapshot) = match read(&*disk, settings) {
         Ok(intact) => intact,
         Err(error) => {
-            reset(&disk, settings, &finding(error)?)?;
+            let found = finding(error)?;
+            let damage = format!("{}: {}", dir.join(&found.file).display(), found.cause);
+            reset(&disk, settings, &damage)?;
+            tracing::error!(%damage, "the metadata log is damaged; fetching it from the quorum");
             read(&*disk, settings)?
         }
     };
@@ -103,21 +119,23 @@ pub(super) fn check_coverage(dir: &Path, log: &ReplayedWal, snapshot: Option<&St
 }
 
 pub(super) fn has_guard(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
-    Ok(disk.list(dir)?.iter().any(|entry| entry.name == REPAIR_GUARD))
+    has_file(disk, dir, REPAIR_GUARD)
+}
+
+fn has_file(disk: &dyn Disk, dir: &Path, name: &str) -> io::Result<bool> {
+    Ok(disk.list(dir)?.iter().any(|entry| entry.name == name))
 }
 
 /// Replaces the files by a log without entries. Modifies nothing unless another voter can send the entries.
-fn reset(disk: &Arc<dyn Disk>, settings: &QuorumSettings, found: &Finding) -> io::Result<()> {
+fn reset(disk: &Arc<dyn Disk>, settings: &QuorumSettings, damage: &str) -> io::Result<()> {
     let (dir, node_id) = (&settings.dir, settings.node_id);
-    let damage = format!("{}: {}", dir.join(&found.file).display(), found.cause);
     let votes = intact_votes(&**disk, settings)?;
     let is_repeated = has_guard(&**disk, dir)?;
     let mark = Slot::read(&**disk, dir, ReadFrom::PageCache)?.map(|slot| slot.mark);
     let mark = match mark.filter(|mark| mark.node_id == node_id) {
         Some(mark) if mark.has_other_voters || is_repeated => mark,
-        mark => return Err(refusal(&**disk, dir, &damage, mark.is_some())),
+        mark => return Err(refusal(&**disk, dir, damage, mark.is_some())),
     };
-    tracing::error!(%damage, "the metadata log is damaged; fetching it from the quorum");
     let last = votes.into_iter().chain(mark.vote).map(|vote| vote.leader_id).max_by_key(|id| id.term);
     // Not committed: this member may have been the leader.
     let vote = last.map_or(Vote::new(0, node_id), |id| Vote::new(id.term, id.voted_for));

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use openraft::EntryPayload;
+
 use super::record::{Head, WalRecord};
 use crate::codec::{malformed, weight};
 use crate::types::{Entry, LogId, Vote};
@@ -32,6 +34,27 @@ impl WalState {
 
     pub fn last(&self) -> Option<LogId> {
         self.entries.last_key_value().map(|(_, entry)| entry.log_id).or(self.purged)
+    }
+
+    /// Whether no log can have both this id and the committed entries. Terms never fall within a log.
+    pub fn excludes(&self, id: LogId) -> bool {
+        let Some(committed) = self.committed.max(self.purged) else { return false };
+        if id.index > committed.index {
+            return id.leader_id.term < committed.leader_id.term;
+        }
+        let own = self.entries.get(&id.index).map(|entry| entry.log_id);
+        id.leader_id.term > committed.leader_id.term || own.is_some_and(|own| own != id)
+    }
+
+    /// Also compares commands: a leader that does not know of its restore reuses ids.
+    pub fn excludes_entry(&self, entry: &Entry) -> bool {
+        let is_command = |entry: &Entry| matches!(entry.payload, EntryPayload::Normal(_));
+        let own = self
+            .entries
+            .get(&entry.log_id.index)
+            .filter(|own| Some(own.log_id.index) <= self.committed.map(|id| id.index));
+        self.excludes(entry.log_id)
+            || own.is_some_and(|own| (is_command(own) || is_command(entry)) && own != entry)
     }
 
     /// Fails if an entry behind the last purged one is missing.

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::common::{propose, settings};
 use crate::net::{Trio, broker_settings, frequent_snapshots};
-use raft::{DiskExecutor, QuorumSettings};
+use raft::{DiskExecutor, LeaderLog, QuorumSettings};
 
 const DIR: &str = "/meta";
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -157,4 +157,78 @@ async fn a_majority_elects_a_leader_without_the_third_member() {
     }
     let elected = timeout(Duration::from_millis(5500), trio.leader(0)).await;
     propose(&trio.up[&elected.expect("a leader")].0, "after").await;
+}
+
+/// A learner has applied 40 entries that the backups of all voters lack. The voters are stopped.
+async fn restored_beside_a_learner(settings: QuorumSettings) -> Trio {
+    let mut trio = Trio::start(1, 0, settings).await;
+    let leader = trio.leader(0).await;
+    propose(&trio.up[&leader].0, "before the backup").await;
+    trio.disks.insert(4, FaultDisk::new(4));
+    trio.boot(4).await;
+    trio.up[&leader].0.add_learner(4, "node 4".into()).await.unwrap();
+    trio.wait_for_agreement(b"before the backup").await;
+    let copies = [1, 2, 3].map(|id| (id, backup(&trio.disks[&id])));
+    for i in 0..40 {
+        propose(&trio.up[&leader].0, &format!("lost {i}")).await;
+    }
+    trio.wait_for_agreement(b"lost 39").await;
+    for id in 1..=3 {
+        trio.crash(id).await;
+    }
+    trio.disks.extend(copies);
+    trio
+}
+
+/// Returns the leader once it may lead its outdated log.
+async fn resume(trio: &mut Trio) -> u64 {
+    for id in 1..=3 {
+        trio.boot(id).await;
+        trio.up[&id].0.doubt_log(Duration::ZERO);
+    }
+    loop {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let Some(leader) = (1..=3).find(|id| trio.up[id].0.status().borrow().leader_ready) else { continue };
+        match trio.up[&leader].0.check_leader_log().await {
+            LeaderLog::Outdated => return leader,
+            log => assert_eq!(log, LeaderLog::NeedsNewTerm),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_sets_aside_the_entries_that_restored_voters_lack() {
+    for new_entries in [0, 60] {
+        let mut trio = restored_beside_a_learner(settings(DiskExecutor::Inline)).await;
+        trio.crash(4).await;
+        let leader = resume(&mut trio).await;
+        for _ in 0..new_entries {
+            propose(&trio.up[&leader].0, "new").await;
+        }
+        trio.boot(4).await;
+        timeout(CATCH_UP_TIMEOUT, trio.up[&4].0.divergence()).await.expect("the learner notices");
+        trio.crash(4).await;
+        trio.boot(4).await;
+        propose(&trio.up[&leader].0, "last").await;
+        assert_eq!(trio.wait_for_agreement(b"last").await.len(), new_entries + 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_notices_a_restore_that_the_voters_do_not_know_of() {
+    let mut trio = restored_beside_a_learner(settings(DiskExecutor::Inline)).await;
+    for id in 1..=3 {
+        trio.boot(id).await;
+    }
+    timeout(Duration::from_secs(10), trio.up[&4].0.divergence()).await.expect("the learner notices");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_leader_beside_intact_voters_lacks_nothing() {
+    let trio = Trio::start(1, 0, settings(DiskExecutor::Inline)).await;
+    let leader = trio.leader(0).await;
+    trio.up[&leader].0.doubt_log(Duration::ZERO);
+    assert_eq!(trio.up[&leader].0.check_leader_log().await, LeaderLog::Complete);
+    trio.up[&(leader % 3 + 1)].0.doubt_log(Duration::ZERO);
+    assert_eq!(trio.up[&leader].0.check_leader_log().await, LeaderLog::NeedsNewTerm);
 }

@@ -36,6 +36,47 @@ pub(super) fn availability(image: &MetadataImage) -> Vec<Problem> {
     found
 }
 
+/// Any partition may have moved to a broker that has not registered since the controllers were restored.
+pub(super) fn awaited_brokers(image: &MetadataImage) -> Vec<Problem> {
+    let awaited = Vec::from_iter(image.brokers.awaited());
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
+    if awaited.is_empty() || !partitions.any(|partition| partition.is_recovering()) {
+        return vec![];
+    }
+    vec![Problem::new(
+        format!(
+            "the controllers were restored, and are waiting for the logs on {}",
+            named_nodes(&id_list(&awaited))
+        ),
+        "partitions are offline because any broker may hold their newest records",
+        "start these nodes with their data; if that is lost, continue with the available records: `drave partition \
+         elect --unclean --yes`",
+    )]
+}
+
+/// Topics with partitions whose replicas have no logs, although outdated metadata places them there.
+pub(super) fn missing_logs(image: &MetadataImage) -> Vec<Problem> {
+    let problems = image.topics.iter().filter_map(|topic| {
+        let (name, min_insync) = (&topic.name, image.configs.effective_min_insync(&topic.name));
+        let mut affected = topic.partitions().filter(|it| it.is_recovering() && it.lacks_logs(min_insync));
+        let first = affected.next().filter(|_| image.brokers.awaited().next().is_none())?;
+        let problem = Problem::new(
+            format!(
+                "the restored metadata places {name}-{} on {}, but its log is not there",
+                first.index,
+                named_nodes(&id_list(&first.blank))
+            ),
+            "partitions are offline because a broker that was added after the backup may hold their newest records",
+            format!(
+                "start any such brokers; if the topic was deleted, delete it again; otherwise continue with the \
+                 available records: `drave partition elect --unclean --topic {name} --yes`"
+            ),
+        );
+        Some(problem.topic(name))
+    });
+    problems.collect()
+}
+
 /// Topics with partitions that cannot elect a leader after a restore from backups.
 pub(super) fn waiting_restores(image: &MetadataImage) -> Vec<Problem> {
     let problems = image.topics.iter().filter_map(|topic| {
@@ -43,7 +84,8 @@ pub(super) fn waiting_restores(image: &MetadataImage) -> Vec<Problem> {
         for partition in topic.partitions().filter(|partition| partition.is_recovering()) {
             let is_missing =
                 |id: &BrokerId| !image.brokers.is_active(*id) || partition.recovery.log_end(*id).is_none();
-            missing.extend(partition.replica_brokers().filter(is_missing));
+            let is_awaited = |id: &BrokerId| image.brokers.get(*id).is_some_and(|broker| broker.is_revoked());
+            missing.extend(partition.replica_brokers().filter(|id| is_missing(id) && !is_awaited(id)));
         }
         if missing.is_empty() {
             return None;

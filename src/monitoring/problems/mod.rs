@@ -27,8 +27,12 @@ use std::sync::Arc;
 type Check<Context> = (&'static str, fn(&Context) -> Vec<Problem>);
 
 /// These visit every partition, so they run only after a change of the metadata.
-const IMAGE_CHECKS: &[Check<MetadataImage>] =
-    &[("election", elections::waiting), ("restore", cluster::waiting_restores)];
+const IMAGE_CHECKS: &[Check<MetadataImage>] = &[
+    ("election", elections::waiting),
+    ("restore", cluster::waiting_restores),
+    ("restore", cluster::awaited_brokers),
+    ("restore", cluster::missing_logs),
+];
 
 const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("address", cluster::duplicate_addresses),
@@ -69,6 +73,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("log", elections::conflicts),
     ("log", replicas::log_faults),
     ("log", replicas::offline_replicas),
+    ("log", replicas::stray_directories),
     ("queue", |node| node.services.queues.problems()),
     ("reassignment", replicas::blocked_reassignments),
     ("replication_factor", replicas::too_few_replicas),

@@ -110,6 +110,22 @@ pub(super) fn blocked_reassignments(node: &BrokerContext) -> Vec<Problem> {
     blocked.collect()
 }
 
+pub(super) fn stray_directories(node: &BrokerContext) -> Vec<Problem> {
+    let strays = node.replicas.strays().all();
+    let Some(first) = strays.first() else { return vec![] };
+    let others = if strays.len() == 1 { String::new() } else { format!(" and {} more", strays.len() - 1) };
+    let problem = Problem::new(
+        format!(
+            "node {} keeps logs that the metadata does not assign to it: {}{others}",
+            node.id,
+            first.display()
+        ),
+        "clients cannot read their records, and retention does not delete them",
+        "copy the records that you need with `drave import`, then delete the directories that end in -stray",
+    );
+    vec![problem.warning()]
+}
+
 /// Replicas in a failed directory are part of that directory's problem.
 pub(super) fn offline_replicas(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();

@@ -170,11 +170,12 @@ pub async fn reassign(client: Client, partitions: Vec<(String, i32)>) {
     }
 }
 
-/// Moves a partition to these brokers. The request may be refused or time out.
+/// Moves a partition to these brokers, or cancels its reassignment if there are none. The request may be refused or
+/// time out.
 pub async fn try_reassign(client: &Client, topic: &str, partition: i32, brokers: &[Machine]) {
     let wanted = ReassignablePartition::default()
         .with_partition_index(partition)
-        .with_replicas(Some(broker_ids(brokers)));
+        .with_replicas((!brokers.is_empty()).then(|| broker_ids(brokers)));
     let wanted = ReassignableTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![wanted]);
     let request =
         AlterPartitionReassignmentsRequest::default().with_timeout_ms(3_000).with_topics(vec![wanted]);

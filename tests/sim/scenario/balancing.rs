@@ -9,7 +9,6 @@ use crate::world::World;
 use common::types::BrokerId;
 use futures_util::future::FutureExt;
 use metadata::MetadataImage;
-use std::sync::Arc;
 use storage::disk::fault::Rng;
 
 /// Times in ms.
@@ -42,7 +41,11 @@ pub fn run(seed: u64) -> Outcome {
     let (world, lost) = (&mut cluster.world, seed as usize % NODES);
     world.kill(lost);
     let is_replaced = world.run_until(TIMEOUT, |world| {
-        image(world).topics.hosted_by(BrokerId(lost as i32 + 1)).all(|(topic, _)| topic.name == TOPICS[0].0)
+        world
+            .newest_image()
+            .topics
+            .hosted_by(BrokerId(lost as i32 + 1))
+            .all(|(topic, _)| topic.name == TOPICS[0].0)
     });
     assert!(is_replaced, "the lost node keeps replicas\n{}", world.state());
     world.start(lost);
@@ -50,17 +53,12 @@ pub fn run(seed: u64) -> Outcome {
     while world.now() < end {
         nemesis.step(world);
         world.tick();
-        assert!(image(world).balancer.moves.len() <= 2, "too many moves");
+        assert!(world.newest_image().balancer.moves.len() <= 2, "too many moves");
     }
     nemesis.heal(world);
     cluster.recover(|world| nemesis.restart_ended(world));
     await_stillness(&mut cluster.world, &operator.expect("the clients have started"));
     cluster.verify()
-}
-
-fn image(world: &World) -> Arc<MetadataImage> {
-    let images = world.views().into_iter().map(|(_, view)| view.metadata.image());
-    images.max_by_key(|image| image.applied.index).unwrap_or_default()
 }
 
 fn assignment(image: &MetadataImage) -> Vec<Vec<BrokerId>> {
@@ -75,14 +73,14 @@ fn assignment(image: &MetadataImage) -> Vec<Vec<BrokerId>> {
 fn await_stillness(world: &mut World, client: &Client) {
     let (mut last, mut since) = (vec![], 0);
     let is_still = world.run_until(TIMEOUT, |world| {
-        let current = assignment(&image(world));
+        let current = assignment(&world.newest_image());
         if current != last || current.iter().any(|replicas| replicas.len() != REPLICAS) {
             (last, since) = (current, world.now());
         }
         world.now() >= since + STILL_TIME
     });
     assert!(is_still, "balancing does not end\n{}", world.state());
-    for topic in image(world).topics.iter() {
+    for topic in world.newest_image().topics.iter() {
         let count = |id| topic.partitions().filter(|it| it.replica_on(BrokerId(id)).is_some()).count();
         let counts = Vec::from_iter((1..=NODES as i32).map(count));
         assert!(

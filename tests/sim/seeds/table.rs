@@ -63,6 +63,7 @@ seeds! {
         lost_rack: seed_0, seed_1;
         silent_broker: seed_0, seed_1, seed_2;
         hiccups: seed_0, seed_1, seed_2, seed_3;
+        operator: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5;
         balancing: seed_0, seed_1, seed_2, seed_3, seed_4;
     }
     queues {

@@ -8,6 +8,7 @@ pub use damage::NodeDamage;
 pub use row::{StatusRow, report, table};
 pub(crate) use voters::unconfirmed_voter;
 
+use crate::operations::groups::given_up::has_level;
 use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
 use client::{
@@ -37,6 +38,8 @@ const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
 /// The features whose levels follow the release. Those of others are a choice.
 const RELEASE_FEATURES: &[&str] = &["drave.version", "metadata.version"];
+/// The `drave.version` from which the minimum ISR leaves out the replicas that a reassignment is still copying.
+const UNCOUNTED_COPIES_SINCE: i16 = 10;
 
 /// The result of the requests to one node.
 #[derive(Default)]
@@ -372,23 +375,34 @@ async fn partitions_out_of_sync(
     let affected = topics.iter().filter(|topic| topic.partitions.iter().any(is_out_of_sync));
     let names_of_affected: Vec<String> = affected.map(|topic| topic.name.clone()).collect();
     let configs = cluster.configs(ConfigOwner::Topic, &names_of_affected).await?;
+    let (moving, skips_copies) = match names_of_affected[..] {
+        [] => Default::default(),
+        _ => (
+            cluster.visible_moves().await,
+            matches!(has_level(cluster, UNCOUNTED_COPIES_SINCE).await, Ok(true)),
+        ),
+    };
+    let ongoing = |topic: &ClusterTopic, partition: &ClusterPartition| {
+        moving.get(&(topic.name.clone(), partition.index))
+    };
     let refuses = |topic: &ClusterTopic, partition: &ClusterPartition| {
+        let adding = ongoing(topic, partition).filter(|_| skips_copies).map_or(&[][..], |it| &it.adding);
+        let copies = adding.iter().filter(|id| !partition.isr.contains(id)).count();
         let configs = configs.iter().find(|(name, _)| *name == topic.name).map(|(_, configs)| configs);
-        partition.isr.len() < configs.map_or(0, |configs| min_insync(configs))
+        partition.isr.len()
+            < configs
+                .map_or(0, |configs| min_insync(configs))
+                .min(partition.replicas.len().saturating_sub(copies))
     };
     let below: Vec<_> =
         select(topics, |topic, partition| is_out_of_sync(partition) && refuses(topic, partition));
     let mut above =
         select(topics, |topic, partition| is_out_of_sync(partition) && !refuses(topic, partition));
-    if !above.is_empty() {
-        // The copy that will replace an in-sync replica is not missing.
-        let moving = cluster.visible_moves().await;
-        above.retain(|(topic, partition)| {
-            let ongoing = moving.get(&(topic.name.clone(), partition.index));
-            let replacements = ongoing.map_or(0, |it| it.adding.len().min(it.removing.len()));
-            partition.isr.len() + replacements < partition.replicas.len()
-        });
-    }
+    // The copy that will replace an in-sync replica is not missing.
+    above.retain(|(topic, partition)| {
+        let replacements = ongoing(topic, partition).map_or(0, |it| it.adding.len().min(it.removing.len()));
+        partition.isr.len() + replacements < partition.replicas.len()
+    });
     let refused = out_of_sync(
         serving,
         &below,

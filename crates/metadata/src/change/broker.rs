@@ -69,6 +69,17 @@ impl BrokerRegistration {
         !self.fenced && !self.shutting_down
     }
 
+    /// Whether the broker has yet to register since the quorum resumed from outdated metadata.
+    #[doc(hidden)]
+    pub fn is_revoked(&self) -> bool {
+        self.incarnation == Uuid::max()
+    }
+
+    /// No process has this incarnation. Earlier releases take it for that of another process.
+    pub(crate) fn revoked(&self) -> BrokerRegistration {
+        BrokerRegistration { incarnation: Uuid::max(), fenced: true, shutting_down: false, ..self.clone() }
+    }
+
     /// Whether replicas in this directory are usable. The nil directory belongs to a replica that is not placed yet.
     pub fn can_use(&self, directory: Uuid) -> bool {
         directory.is_nil() || self.directories.contains(&directory)

@@ -117,11 +117,24 @@ impl PartitionImage {
         self.released.contains(&ReplicaPlacement { broker, directory })
     }
 
-    /// Moves the replicas on `brokers` to `released`.
-    pub(crate) fn release(&mut self, brokers: &[BrokerId]) {
-        let is_released = |replica: &mut ReplicaPlacement| brokers.contains(&replica.broker);
-        self.released.extend(self.replicas.extract_if(.., is_released));
-        self.isr.retain(|id| !brokers.contains(id));
-        self.blank.retain(|id| !brokers.contains(id));
+    /// Whether the replica of `broker` may have been in sync. One whose disk or log failed during a reassignment that
+    /// adds it counts as restored.
+    pub(crate) fn has_been_in_sync(&self, broker: BrokerId) -> bool {
+        !self.blank.contains(&broker) || self.recovery.restored.contains(&broker)
+    }
+
+    /// The replicas that the current reassignment adds, and that have never been in sync.
+    pub(crate) fn first_copies(&self) -> impl Iterator<Item = BrokerId> {
+        self.adding.iter().copied().filter(|id| !self.has_been_in_sync(*id) && !self.isr.contains(id))
+    }
+
+    /// Whether so many replicas were found without a log after a restore that acknowledged records may be on none of
+    /// the others.
+    #[doc(hidden)]
+    pub fn lacks_logs(&self, min_insync: usize) -> bool {
+        let has_no_log = |id: &BrokerId| self.blank.contains(id) && self.recovery.restored.contains(id);
+        let logs = self.replica_brokers().filter(|id| !has_no_log(id)).count();
+        let replicas = self.settled_replicas().count();
+        logs + min_insync.clamp(1, replicas.max(1)) <= replicas
     }
 }

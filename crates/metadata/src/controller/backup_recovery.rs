@@ -7,7 +7,7 @@
 //!   no leader ─► every replica reports its log end ─► highest last leader epoch, then highest end offset, leads
 //! ```
 //! An administrator's unclean election does not wait for missing replicas. The reports are in the metadata log, so they
-//! survive a controller change. That log may come from a backup too, and be older than the partition logs.
+//! survive a controller change. That log may come from a backup too: see `outdated_metadata`.
 
 use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 /// Skipped if a replica is missing at the election. It may have records in epochs that restored metadata does not know.
 /// If these epochs were reused, it could not find the offset at which its log diverges.
-const LEADER_EPOCH_GAP: i32 = 10_000;
+pub(super) const LEADER_EPOCH_GAP: i32 = 10_000;
 /// Skipped at a restore. The logs may have producer ids that restored metadata does not know, and would discard the
 /// batches of a new producer with such an id as duplicates.
 const PRODUCER_ID_GAP: i64 = 10_000_000;
@@ -119,6 +119,14 @@ pub(super) fn mark_restored(partition: &mut PartitionImage, broker: BrokerId, re
     is_restored
 }
 
+/// Marks the replicas that a reassignment adds, and that have become blank again. Otherwise they would count as never
+/// having been in sync.
+pub(super) fn mark_failed_copies(before: &PartitionImage, after: &mut PartitionImage) {
+    let was_whole = |id: &BrokerId| before.adding.contains(id) && !before.blank.contains(id);
+    let failed = Vec::from_iter(after.first_copies().filter(was_whole));
+    after.recovery.restored.extend(failed);
+}
+
 /// Drops the marks and reports that no longer apply.
 pub(super) fn prune(partition: &mut PartitionImage, brokers: &Brokers) {
     let PartitionImage { recovery, replicas, isr, leader, .. } = partition;
@@ -134,8 +142,11 @@ pub(super) fn prune(partition: &mut PartitionImage, brokers: &Brokers) {
 pub(super) fn most_recent(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Option<BrokerId> {
     let is_forced = policy.blank_election;
     let are_all_blank = partition.replica_brokers().all(|id| partition.blank.contains(&id));
-    let is_conclusive = have_all_reported(partition) && partition.elr.is_empty() && !are_all_blank;
-    if !partition.is_recovering() || (!is_forced && !is_conclusive) {
+    let may_be_elsewhere =
+        || partition.lacks_logs(policy.min_insync) || policy.brokers.awaited().next().is_some();
+    let is_conclusive =
+        || have_all_reported(partition) && partition.elr.is_empty() && !are_all_blank && !may_be_elsewhere();
+    if !partition.is_recovering() || (!is_forced && !is_conclusive()) {
         return None;
     }
     let serves = |id: BrokerId| can_serve(partition, id, policy.brokers);

@@ -8,6 +8,7 @@ use super::failed_links::is_reachable_by_isr;
 use super::isr_policy::DefaultIsrPolicy;
 use super::leadership::{changed, settle};
 use super::reassignments::begin;
+use super::releases::release;
 use super::replicas::{Directories, check_brokers};
 use super::{Command, Decision, Inputs};
 use crate::change::{BalancerMove, ReplicaPlacement};
@@ -124,21 +125,24 @@ impl Moves {
     /// Without a leader, nobody knows which have them, and the move remains.
     fn cancel(&mut self, at: TopicPartition) {
         let image = self.draft.image();
-        let Some((running, before)) = image.balancer.moves.get(&at).zip(image.topics.partition(at)) else {
+        let (Some(running), Some(topic)) = (image.balancer.moves.get(&at), image.topics.by_id(at.topic))
+        else {
             return;
         };
-        if before.leader.is_none() {
+        let Some(before) = topic.partition(at.partition).filter(|before| before.leader.is_some()) else {
             return;
-        }
+        };
         let mut after = PartitionImage { adding: vec![], removing: vec![], ..(**before).clone() };
         after.replicas.shared_sort_by_key(|own| {
             running.from.iter().position(|id| *id == own.broker).unwrap_or(usize::MAX)
         });
         let mut ranked = Vec::from_iter(after.replica_brokers());
         ranked.shared_sort_by_key(|id| (!before.isr.contains(id), !before.elr.contains(id)));
-        after.release(ranked.get(running.from.len()..).unwrap_or_default());
-        self.put(at, after);
-        self.draft.change_balancer(|state| _ = state.moves.remove(&at));
+        let leaving = ranked.get(running.from.len()..).unwrap_or_default();
+        if release(&mut after, leaving, &self.defaults.for_topic(image, &topic.name)).is_ok() {
+            self.put(at, after);
+            self.draft.change_balancer(|state| _ = state.moves.remove(&at));
+        }
     }
 
     fn put(&mut self, at: TopicPartition, requested: PartitionImage) {

@@ -2,7 +2,7 @@
 
 use super::draft::Draft;
 use super::isr_policy::default_min_insync;
-use super::leadership::{settle_replicas_of, settle_started};
+use super::leadership::{settle_replicas_of, settle_started, settle_topics};
 use super::object_store::edit_lease;
 use super::{Command, Decision, Inputs, backup_recovery, check_epoch, releases, restore_topics};
 use crate::MetadataImage;
@@ -144,6 +144,7 @@ impl Command for RegisterBroker {
         let unclean = self.unclean(registered);
         settle_started(&mut draft, self.id, &unclean, &restored, inputs);
         restore_topics::distrust_replicas(&mut draft, self.id, &unclean, &restored);
+        end_wait_for_brokers(image, &mut draft, inputs);
         Ok((draft.into_changes(), epoch))
     }
 }
@@ -268,7 +269,15 @@ impl Command for UnregisterBroker {
         let released = releases::forget_broker(image, draft.image(), self.id);
         draft.add(released);
         draft.change_balancer(|state| _ = state.draining.remove(&self.id));
+        end_wait_for_brokers(image, &mut draft, inputs);
         Ok((draft.into_changes(), ()))
+    }
+}
+
+/// Elects leaders if the last awaited broker has just registered or left. Any partition may have waited for it.
+fn end_wait_for_brokers(before: &MetadataImage, draft: &mut Draft, inputs: &Inputs<'_>) {
+    if before.brokers.awaited().next().is_some() && draft.image().brokers.awaited().next().is_none() {
+        settle_topics(draft, inputs, None);
     }
 }
 

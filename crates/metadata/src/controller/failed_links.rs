@@ -66,7 +66,7 @@ pub(super) fn successor(
     proposed: &[BrokerId],
     policy: &IsrPolicy<'_>,
 ) -> Option<BrokerId> {
-    let (brokers, min_isr) = (policy.brokers, policy.min_isr(partition.replicas.len()));
+    let (brokers, min_isr) = (policy.brokers, policy.required_isr(partition));
     let leader = partition.leader.filter(|_| proposed.len() < min_isr)?;
     let serving = || partition.replica_brokers().filter(|id| can_serve(partition, *id, brokers));
     let can_commit = |next: &BrokerId| serving().filter(|id| reaches(*id, *next, brokers)).count() >= min_isr;

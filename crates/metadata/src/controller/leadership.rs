@@ -12,6 +12,7 @@
 use super::draft::Draft;
 use super::failed_links::is_reachable_by_isr;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
+use super::releases::release;
 use super::replicas::{Directories, relocate_lost};
 use super::{ElectionWait, Inputs, backup_recovery, log_election};
 use crate::change::{Change, PartitionChanged};
@@ -103,7 +104,8 @@ pub(super) fn fail_over(
         .filter(|after| after.leader.is_some_and(|leader| leader != failed))?;
     if is_whole {
         after.blank.retain(|id| *id != failed);
-        if after.isr.len() < policy.min_isr(after.replicas.len()) {
+        after.recovery.restored.retain(|id| *id != failed);
+        if after.isr.len() < policy.required_isr(&after) {
             after.elr.push(failed);
         }
     }
@@ -135,7 +137,7 @@ pub(super) fn settle_after(
     }
     backup_recovery::prune(&mut after, policy.brokers);
     after.blank.retain(|id| !after.isr.contains(id));
-    if after.isr.len() >= policy.min_isr(after.replicas.len()) {
+    if after.isr.len() >= policy.required_isr(&after) {
         // From now on, records can be acknowledged that members of the ELR do not have.
         after.elr.clear();
     }
@@ -144,6 +146,9 @@ pub(super) fn settle_after(
         None => before.leader.or(before.last_known_leader),
     };
     relocate_lost(&mut after, policy.brokers, directories);
+    if !policy.counts_first_copies {
+        backup_recovery::mark_failed_copies(before, &mut after);
+    }
     if after == *before {
         return None;
     }
@@ -184,9 +189,10 @@ fn complete_reassignment(partition: &mut PartitionImage, policy: &IsrPolicy<'_>)
     if policy.is_moved_by_balancer(partition.index) && in_sync < target.min(partition.isr.len()) {
         return;
     }
-    let removed = std::mem::take(&mut partition.removing);
-    partition.release(&removed);
-    partition.adding.clear();
+    let removed = partition.removing.clone();
+    if release(partition, &removed, policy).is_ok() {
+        partition.adding.clear();
+    }
 }
 
 pub(super) fn can_serve(partition: &PartitionImage, broker: BrokerId, brokers: &Brokers) -> bool {

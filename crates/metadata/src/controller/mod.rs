@@ -31,6 +31,7 @@ mod missed_commits;
 mod missing_logs;
 mod names;
 mod object_store;
+mod outdated_metadata;
 mod placement;
 mod producer_ids;
 #[cfg(test)]
@@ -79,6 +80,7 @@ pub use names::{is_reserved, topic_name_error};
 pub use object_store::{
     CreateFromBackup, LoadTopic, PauseBackups, RecordBackupEvent, RecordLeaseEvent, RenewStoreToken,
 };
+pub use outdated_metadata::{DistrustMetadata, ReportLogs};
 pub use producer_ids::{AllocateProducerIds, ProducerIds};
 pub use reassignments::{AlterReassignments, Reassignment};
 pub use releases::{ConfirmReleases, Released};
@@ -157,7 +159,7 @@ impl From<ErrorCode> for ApiError {
 /// Only the newest process of a registered broker may send commands in its name.
 fn check_epoch(image: &MetadataImage, id: BrokerId, epoch: BrokerEpoch) -> Result<(), ErrorCode> {
     match image.brokers.get(id) {
-        Some(broker) if broker.epoch == epoch => Ok(()),
+        Some(broker) if broker.epoch == epoch && !broker.is_revoked() => Ok(()),
         _ => Err(ErrorCode::StaleBrokerEpoch),
     }
 }

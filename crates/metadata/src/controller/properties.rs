@@ -235,7 +235,7 @@ fn check_eligible(image: &MetadataImage, policy: &Policy) {
     for topic in image.topics.iter() {
         let isr_policy = defaults.for_topic(image, &topic.name);
         for partition in topic.partitions() {
-            let enough = partition.isr.len() >= isr_policy.min_isr(partition.replicas.len());
+            let enough = partition.isr.len() >= isr_policy.required_isr(partition);
             assert!(!enough || partition.elr.is_empty(), "{partition:?}");
         }
     }

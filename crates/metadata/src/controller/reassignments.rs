@@ -9,10 +9,12 @@ use super::cordon::check_uncordoned;
 use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::leadership::{changed, settle};
+use super::releases::{LastCopies, release};
 use super::replicas::{Directories, check_brokers};
 use super::{ApiError, Command, Decision, Inputs, ItemResult};
 use crate::MetadataImage;
 use crate::image::{Brokers, PartitionImage, ReplicaPlacement, TopicImage};
+use common::problems::{id_list, named_nodes};
 use common::types::{BrokerId, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -134,27 +136,24 @@ pub(super) fn begin(
     after
 }
 
-/// Restores the original replicas, unless only added ones have every acknowledged record.
+/// Restores the original replicas, unless added ones may have the only copy of acknowledged records.
 fn cancel(topic: &TopicImage, before: &PartitionImage, policy: &IsrPolicy<'_>) -> ItemResult<PartitionImage> {
     if !before.is_reassigning() {
         let message = "No reassignment of this partition is in progress.";
         return Err(ApiError::new(ErrorCode::NoReassignmentInProgress, message));
     }
-    let is_added = |id: &BrokerId| before.adding.contains(id);
-    let in_sync = before.isr.iter().chain(&before.elr);
-    // The last leader counts only if ISR and ELR are empty, as it may have lost records since.
-    let last = before.last_known_leader.iter().filter(|_| before.isr.is_empty() && before.elr.is_empty());
-    let mut holders = in_sync.chain(last).peekable();
-    if !policy.unclean_election && holders.peek().is_some() && holders.all(is_added) {
-        let message = format!(
-            "The reassignment of {}-{} cannot be cancelled: the original replicas are missing records.",
-            topic.name, before.index
-        );
-        return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
-    }
     let mut after = before.clone();
-    after.release(&before.adding);
-    after.adding.clear();
+    release(&mut after, &before.adding, policy).map_err(|LastCopies(holders)| {
+        let message = format!(
+            "The reassignment of {}-{} cannot be cancelled: no original replica is in sync, so {} may have the only \
+             copy of acknowledged records. Wait until an original replica is in sync, or reassign the partition to \
+             other brokers.",
+            topic.name,
+            before.index,
+            named_nodes(&id_list(&holders))
+        );
+        ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
+    })?;
     after.removing.clear();
     Ok(after)
 }

@@ -1,6 +1,7 @@
 //! Released replicas: directories that a broker may delete, listed until it has confirmed that.
 
 use super::draft::Draft;
+use super::isr_policy::IsrPolicy;
 use super::leadership::changed;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::MetadataImage;
@@ -8,6 +9,29 @@ use crate::change::Change;
 use crate::image::{PartitionImage, ReplicaPlacement};
 use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
+
+/// No live member of the ISR would stay, so these replicas may have the only copy of acknowledged records.
+#[derive(Debug)]
+pub(super) struct LastCopies(pub Vec<BrokerId>);
+
+/// Takes the replicas on `leaving` from the partition, and lets their brokers delete them. Nothing else does that. A
+/// member of the ELR proves nothing, because it has failed.
+pub(super) fn release(
+    partition: &mut PartitionImage,
+    leaving: &[BrokerId],
+    policy: &IsrPolicy<'_>,
+) -> Result<(), LastCopies> {
+    let stays = |id: &BrokerId| !leaving.contains(id);
+    let has_other_copy = partition.isr.iter().any(|id| stays(id) && policy.brokers.is_alive(*id));
+    let holders = Vec::from_iter(leaving.iter().copied().filter(|id| partition.has_been_in_sync(*id)));
+    if !has_other_copy && !holders.is_empty() && !policy.unclean_election {
+        return Err(LastCopies(holders));
+    }
+    let PartitionImage { replicas, released, isr, blank, adding, removing, .. } = partition;
+    released.extend(replicas.extract_if(.., |replica| !stays(&replica.broker)));
+    [isr, blank, adding, removing].into_iter().for_each(|list| list.retain(stays));
+    Ok(())
+}
 
 /// Confirms that `broker` has renamed the directories of these released replicas for deletion.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -47,7 +47,11 @@ impl Command for RestoreTopics {
     }
 }
 
-fn restore(requested: &TopicToRestore, draft: &mut Draft, inputs: &Inputs<'_>) -> ItemResult<CreatedTopic> {
+pub(super) fn restore(
+    requested: &TopicToRestore,
+    draft: &mut Draft,
+    inputs: &Inputs<'_>,
+) -> ItemResult<CreatedTopic> {
     let deleted = find(requested, draft.image(), inputs.now.wall)?;
     let topic = &deleted.topic;
     // Nothing changes if a later check fails.
@@ -183,7 +187,12 @@ impl Command for FinishDeletions {
     type Answer = ();
 
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<()> {
-        let deleted = self.topics.iter().filter_map(|id| image.topics.restorable_by_id(*id));
-        Ok((deleted.map(|deleted| final_deletion(&deleted.topic, image)).collect(), ()))
+        let mut deleted =
+            Vec::from_iter(self.topics.iter().filter_map(|id| image.topics.restorable_by_id(*id)));
+        // An awaited broker may show that the topic was restored since.
+        if image.brokers.awaited().next().is_some() {
+            deleted.retain(|deleted| !deleted.topic.partitions().all(|partition| partition.is_recovering()));
+        }
+        Ok((deleted.into_iter().map(|deleted| final_deletion(&deleted.topic, image)).collect(), ()))
     }
 }

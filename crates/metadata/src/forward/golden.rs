@@ -265,6 +265,18 @@ fn the_end_of_election_waits_keeps_its_bytes() {
 }
 
 #[test]
+fn commands_for_outdated_metadata_keep_their_bytes() {
+    let at = TopicPartition { topic: TOPIC, partition: 3 };
+    let reported = DistrustMetadata::ReportedByBroker(BrokerId(1));
+    pin("distrust_metadata", reported, Some(DistrustMetadata::ContinueAt(at)));
+    pin(
+        "report_logs",
+        ReportLogs { broker: BrokerId(1), unexpected: vec![(at, DIRECTORY)], missing: vec![at] },
+        (),
+    );
+}
+
+#[test]
 fn a_cordon_keeps_its_bytes() {
     let cordon = CordonDirectories { id: BrokerId(1), epoch: BrokerEpoch(2), directories: vec![DIRECTORY] };
     pin("cordon_directories", cordon, ());

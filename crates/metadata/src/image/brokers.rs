@@ -30,6 +30,12 @@ impl Brokers {
         self.iter().filter(|broker| !broker.fenced)
     }
 
+    /// The brokers that have yet to show their logs since the quorum resumed from outdated metadata.
+    #[doc(hidden)]
+    pub fn awaited(&self) -> impl Iterator<Item = BrokerId> {
+        self.iter().filter(|broker| broker.is_revoked()).map(|broker| broker.id)
+    }
+
     pub fn is_alive(&self, id: BrokerId) -> bool {
         self.get(id).is_some_and(|broker| !broker.fenced)
     }

@@ -18,6 +18,8 @@ pub(super) struct LogDurability {
     checkpointed_log_start: Offset,
     max_recovery_point: Offset,
     recovered_end: Offset,
+    /// The log end at which a blank replica first had all committed records.
+    copied_end: Option<Offset>,
 }
 
 /// The reasons to write checkpoints ahead of schedule, since log maintenance last took them.
@@ -46,6 +48,7 @@ impl LogDurability {
             checkpointed_log_start: log.log_start_offset,
             max_recovery_point: Offset::MAX,
             recovered_end: log.log_end_offset,
+            copied_end: None,
         }
     }
 
@@ -115,8 +118,20 @@ impl LogDurability {
         self.recovered_end
     }
 
+    /// A response of the leader was applied. `is_complete`: the log reaches the leader's high watermark.
+    pub fn note_copy(&mut self, is_blank: bool, is_complete: bool, log_end: Offset) {
+        self.copied_end = self.copied_end.or(is_complete.then_some(log_end)).filter(|_| is_blank);
+    }
+
+    /// A blank replica syncs up to this offset before it can join the ISR, which may release the original. The records
+    /// that recovery has found may be a complete copy already.
+    pub fn copied_end(&self) -> Offset {
+        self.copied_end.unwrap_or(self.recovered_end)
+    }
+
     pub fn truncated(&mut self, log_start: Offset, log_end: Offset) {
         self.checkpointed_log_start = self.checkpointed_log_start.min(log_start);
         self.recovered_end = self.recovered_end.min(log_end);
+        self.copied_end = self.copied_end.filter(|end| *end <= log_end);
     }
 }

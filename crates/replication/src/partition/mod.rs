@@ -9,6 +9,7 @@
 //! - `deletion`: every deletion from a log, with its reason and its guards
 //! - `truncation`: drops records that a follower's leader does not have
 //! - `truncated`: expires the copies of committed records that were truncated
+//! - `strays`: the directories that the metadata does not know
 //! - `log_maintenance`: once a second, retention, checkpoints and deletions
 //! - `sync_lane`: the syncs that maintenance finds due
 //! - `cleaner`: compacts logs by key
@@ -36,6 +37,8 @@ pub mod replica;
 mod retained;
 pub mod session_changes;
 pub mod state;
+#[doc(hidden)]
+pub mod strays;
 mod sync_lane;
 pub mod table;
 pub mod tiering;

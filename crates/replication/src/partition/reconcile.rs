@@ -14,7 +14,8 @@
 //!
 //! A directory is deleted only if the image records that its topic was deleted, or that a reassignment released this
 //! very directory. Any other directory without a place in the image is renamed to `-stray` and kept. That of a deleted
-//! topic returns if the topic is restored (`stray`), unless it is gone (`missing`).
+//! topic returns if the topic is restored (`stray`), unless it is gone (`missing`). Before the first image is applied,
+//! the metadata is corrected where it differs from the disks (`found_logs`).
 
 mod assignment;
 mod balancer;
@@ -24,6 +25,7 @@ mod creation;
 mod deleted_names;
 mod disk_inventory;
 mod elections;
+mod found_logs;
 mod lost_logs;
 mod missing;
 mod moves;
@@ -35,6 +37,7 @@ mod topic_ids;
 
 use confirm::ConfirmationState;
 pub use confirm::Confirmations;
+pub use found_logs::{Adoption, adoptions, unexpected_logs};
 pub use role_change::{Role, RoleChange, step_down_offline};
 
 use super::changes::{BackgroundTask, DirtyMarker};
@@ -51,6 +54,7 @@ use common::types::{BrokerEpoch, BrokerId, Mono, Now, TopicPartition, Uuid};
 use config::TopicSettings;
 use disk_inventory::{CheckpointedOffsets, DiskInventory};
 use metadata::MetadataImage;
+use metadata::features::uncounted_replicas;
 use metadata::image::{Brokers, PartitionImage, TopicImage};
 use removal::RemovedPartition;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
@@ -505,7 +509,7 @@ impl Reconciler {
             self.without_role.insert(topic.id);
             return;
         }
-        let role = match replica.apply_assignment(assignment, now) {
+        let role = match replica.assign(assignment, uncounted_replicas(&self.last_image, partition), now) {
             RoleTransition::Leads => Role::Leads(replica.clone()),
             RoleTransition::Follows => Role::follower(&replica, partition),
             RoleTransition::Stays | RoleTransition::Stale => return,

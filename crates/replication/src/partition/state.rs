@@ -130,6 +130,8 @@ pub struct State {
     extent: LogOffsets,
     high_watermark: Offset,
     min_insync: usize,
+    /// New replicas that have never been in sync. The minimum ISR leaves them out.
+    uncounted: Vec<BrokerId>,
     /// Log end at the start of this leader's epoch. A follower below it may have records that this leader lacks.
     epoch_start: Offset,
     /// The other replicas, as seen in this leader epoch.
@@ -167,6 +169,7 @@ impl State {
             extent,
             high_watermark: checkpointed,
             min_insync: 1,
+            uncounted: vec![],
             epoch_start: extent.log_end,
             followers: BTreeMap::new(),
             pending: None,
@@ -180,6 +183,16 @@ impl State {
 
     /// Applies an assignment from the metadata. A new leader epoch resets the state of all followers.
     pub fn apply_assignment(&mut self, assignment: Assignment, now: Mono) -> RoleTransition {
+        self.assign(assignment, vec![], now)
+    }
+
+    /// The same with replicas that the minimum ISR leaves out.
+    pub(super) fn assign(
+        &mut self,
+        assignment: Assignment,
+        uncounted: Vec<BrokerId>,
+        now: Mono,
+    ) -> RoleTransition {
         let is_decided = |change: &IsrChange| {
             change.leader_epoch < assignment.leader_epoch
                 || change.partition_epoch < assignment.partition_epoch
@@ -195,6 +208,7 @@ impl State {
             self.shared_log.end_epoch(known, assignment.leader_epoch);
         }
         let before = std::mem::replace(&mut self.assignment, assignment);
+        self.uncounted = uncounted;
         self.record_isr_events(&before.isr);
         let transition = if new_epoch {
             self.begin_epoch(now)
@@ -339,8 +353,20 @@ impl State {
 
     /// Checks that the ISR is large enough for an append with `acks=all`.
     pub fn check_in_sync(&self) -> Result<(), ErrorCode> {
-        let required = self.min_insync.min(self.assignment.replicas.len());
-        if self.assignment.isr.len() < required { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) }
+        if self.assignment.isr.len() < self.required_isr() {
+            Err(ErrorCode::NotEnoughReplicas)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn required_isr(&self) -> usize {
+        self.min_insync.min(self.assignment.replicas.len() - self.uncounted.len())
+    }
+
+    /// Whether this replica is being copied, and has not been in sync since it was placed.
+    pub(super) fn is_blank(&self) -> bool {
+        self.assignment.blank.as_ref().unwrap_or(&self.assignment.adding).contains(&self.me)
     }
 
     /// Updates the offsets of this replica's log. True if the high watermark advanced.
@@ -527,6 +553,7 @@ impl State {
             let before = std::mem::replace(isr, change.members().collect());
             elr.extend(&before);
             elr.retain(|member| !isr.contains(member));
+            self.uncounted.retain(|member| !isr.contains(member));
             self.record_isr_events(&before);
         }
     }

@@ -8,6 +8,7 @@ use super::moves::Moves;
 use super::recopies::RecopyRequests;
 use super::repair::ReplicaRepairs;
 use super::replica::{CheckpointValues, RefusedBatches, Replica};
+use super::strays::StrayDirectories;
 use super::topic_replicas::TopicReplicas;
 use super::truncated::TruncatedRecords;
 use common::metrics::TopicTraffic;
@@ -85,6 +86,7 @@ pub struct PartitionTable {
     data_losses: DataLosses,
     start_reasons: StartReasons,
     truncated: TruncatedRecords,
+    strays: StrayDirectories,
     pub(super) recopies: RecopyRequests,
     slots: ArcSwap<Slots>,
     /// Index of the newest image that was applied completely.
@@ -119,6 +121,7 @@ impl Default for PartitionTable {
             data_losses: DataLosses::default(),
             start_reasons: StartReasons::default(),
             truncated: TruncatedRecords::default(),
+            strays: StrayDirectories::default(),
             recopies: RecopyRequests::default(),
             throttles: Throttles::default(),
             traffic: TopicTraffic::default(),
@@ -179,6 +182,11 @@ impl PartitionTable {
 
     pub fn start_reasons(&self) -> &StartReasons {
         &self.start_reasons
+    }
+
+    #[doc(hidden)]
+    pub fn strays(&self) -> &StrayDirectories {
+        &self.strays
     }
 
     pub fn truncated(&self) -> &TruncatedRecords {

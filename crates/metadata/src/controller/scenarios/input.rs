@@ -91,7 +91,46 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
             let proposed = command.partitions.clone();
             world.submit(command, |answers| output::altered(&proposed, answers))
         }
-        _ => submit_access(world, verb, &words, &items),
+        _ => submit_recovery(world, verb, &words, &items),
+    }
+}
+
+/// Commands after a restore.
+fn submit_recovery(world: &mut World, verb: &str, words: &Words<'_>, items: &[Words<'_>]) -> String {
+    let nothing = |_: &()| String::new();
+    // `#1/0`, because a deleted topic has no name.
+    let at = |item: &Words<'_>| {
+        let (topic, partition) = topic_partition(item.0[0]);
+        TopicPartition { topic: generated_id(&topic), partition }
+    };
+    match verb {
+        "distrust" => {
+            let command =
+                words.number("by").map_or(DistrustMetadata::Begin, DistrustMetadata::ReportedByBroker);
+            world.submit(command, |_| String::new())
+        }
+        "report-logs" => {
+            let found = |item| Some((at(item), output::directory_id(item.number("dir")?)));
+            let missing = items.iter().filter(|item| item.has("missing")).map(at).collect();
+            let unexpected = items.iter().filter_map(found).collect();
+            world.submit(ReportLogs { broker: broker(words), unexpected, missing }, nothing)
+        }
+        "log-ends" => {
+            let logs = items.iter().map(|item| {
+                let TopicPartition { topic, partition } = at(item);
+                let leader_epoch = world.image.topics.partition(at(item)).expect("a partition").leader_epoch;
+                let end =
+                    LogEnd { last_epoch: item.number("last"), offset: item.number("end").expect("end") };
+                ReportedLog { topic, partition, leader_epoch, end }
+            });
+            let report = ReportLogEnds {
+                broker: broker(words),
+                broker_epoch: epoch(words, world),
+                logs: logs.collect(),
+            };
+            world.submit(report, nothing)
+        }
+        _ => submit_access(world, verb, words, items),
     }
 }
 

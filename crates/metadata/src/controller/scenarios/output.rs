@@ -217,6 +217,7 @@ fn broker(new: &BrokerRegistration) -> String {
     let failed: String = new.failed.iter().map(|id| format!(" {}", directory(*id))).collect();
     let failed = if failed.is_empty() { failed } else { format!(", failed{failed}") };
     let state = if new.fenced { "fenced" } else { "unfenced" };
+    let state = if new.is_revoked() { "awaited" } else { state };
     format!("broker {}{rack} with{directories}{failed}, epoch {}, {state}", new.id, new.epoch)
 }
 

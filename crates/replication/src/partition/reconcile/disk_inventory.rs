@@ -109,6 +109,19 @@ impl DiskInventory {
         CheckpointedOffsets { marked, clean, written_end }
     }
 
+    pub fn found(&self) -> &[FoundPartition] {
+        &self.found
+    }
+
+    /// Replaces the checkpointed offsets of `name`: its log was moved to `dir`.
+    pub fn set_rows(&mut self, dir: Uuid, name: &PartitionName, marked: CheckpointValues) {
+        let checkpoints = self.checkpoints.entry(dir).or_default();
+        checkpoints.recovery_points.insert(name.clone(), marked.recovery_point);
+        checkpoints.high_watermarks.insert(name.clone(), marked.high_watermark);
+        checkpoints.log_starts.insert(name.clone(), marked.log_start);
+        checkpoints.compacted_ends.insert(name.clone(), marked.compacted_end);
+    }
+
     /// The partition directories. Empty on later calls.
     pub fn take_found(&mut self) -> Vec<FoundPartition> {
         std::mem::take(&mut self.found)

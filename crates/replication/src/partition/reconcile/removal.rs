@@ -2,7 +2,7 @@
 //! as `-stray`. Those of deleted topics that can be restored may return (`stray`).
 
 use super::moves::{InterruptedMoves, placed_dir};
-use super::stray::{is_expired, stray_dir};
+use super::stray::{awaits_restore, is_expired, stray_dir};
 use super::{BATCH_SIZE, PendingDeletion, Reconciler, Role, RoleChange};
 use crate::partition::deletion::DeletionReason;
 use crate::partition::deletion::directories::Removal;
@@ -195,6 +195,9 @@ impl Reconciler {
                     let removal = Removal::Expiry;
                     renamed.extend(self.rename_dir(&found.dir, &found.path, &found.name, id, removal));
                 }
+                DirKind::Stray if !id.is_some_and(|id| awaits_restore(&found, id, &image.topics)) => {
+                    self.parts.table.strays().add(found.path.clone());
+                }
                 DirKind::Current | DirKind::Future | DirKind::Stray => {}
             }
         }
@@ -259,7 +262,8 @@ impl Reconciler {
             }
             Fate::UnknownStray => {
                 let path = target.path.display();
-                tracing::warn!(%path, "partition is not assigned to this broker; its directory is kept as stray")
+                tracing::warn!(%path, "partition is not assigned to this broker; its directory is kept as stray");
+                self.parts.table.strays().add(target.path.clone());
             }
         }
     }

@@ -114,7 +114,10 @@ impl Reconciler {
 
     /// `None` if the log is in its place, or a blank replica has none.
     fn returning(&self, log: &LogToOpen) -> Option<ReturningLog> {
-        log.topic.restored_in(log.partition.index)?;
+        // Outdated metadata does not know that the topic was deleted.
+        if !log.topic.was_restored() && !log.partition.recovery.restored.contains(&self.parts.me) {
+            return None;
+        }
         let disk = &*self.parts.env.disk;
         let from = stray_dir(&log.dir, &log.name(), log.topic.id);
         let is_taken = || !matches!(read_topic_id(disk, &log.path()), Ok(None));
@@ -162,6 +165,11 @@ pub(super) fn stray_dir(dir: &DirHandle, name: &PartitionName, topic: Uuid) -> P
 /// Whether the directory has waited for the restore of the topic `id`, which was deleted for good.
 pub(super) fn is_expired(found: &FoundPartition, id: Uuid, topics: &TopicsImage) -> bool {
     topics.is_deleted(id) && found.path == stray_dir(&found.dir, &found.name, id)
+}
+
+/// Whether the directory can return with the topic `id`.
+pub(super) fn awaits_restore(found: &FoundPartition, id: Uuid, topics: &TopicsImage) -> bool {
+    topics.is_kept(id) && found.path == stray_dir(&found.dir, &found.name, id)
 }
 
 fn kept_offsets(disk: &dyn Disk, partition_dir: &Path) -> CheckpointValues {

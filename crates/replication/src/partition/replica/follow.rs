@@ -6,6 +6,7 @@
 use super::{Inner, Replica};
 use bytes::Bytes;
 use common::metrics::TopicCount;
+use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use metadata::change::LogEnd;
 use std::ops::Range;
@@ -64,7 +65,7 @@ impl Replica {
         let log_start = extent.log_start;
         let offset = extent.log_end;
         let last_epoch = (offset > log_start).then(|| inner.log.epochs().epoch_at(offset - 1)).flatten();
-        let may_acknowledge = extent.promised_end >= offset;
+        let may_acknowledge = extent.promised_end >= offset && !inner.has_unsynced_copy();
         let written = inner.durability.checkpointed_log_start();
         let last_epoch = last_epoch.unwrap_or(LeaderEpoch::NONE);
         let is_log_start_checkpointed = written >= log_start;
@@ -142,6 +143,8 @@ impl Replica {
                 return Err(self.rejection(&mut inner, error).code);
             }
         }
+        let (is_blank, log_end) = (inner.state.is_blank(), inner.log.log_end_offset());
+        inner.durability.note_copy(is_blank, log_end >= leader.high_watermark, log_end);
         self.apply_leader_offsets(&mut inner, fetched_at.epoch, leader)?;
         // With `flush.messages=1` the fetcher syncs many logs at once before its next request.
         if !self.settings.load().requires_sync {
@@ -195,6 +198,17 @@ impl Replica {
         (is_damaged && start >= inner.state.high_watermark()).then(|| start..inner.log.log_end_offset())
     }
 
+    /// Begins the sync that a blank replica needs before it joins the ISR. False if it needs none, or syncs all
+    /// records anyway.
+    pub(crate) fn begin_sync_of_copy(self: &Arc<Self>) -> bool {
+        let is_needed = !self.settings.load().requires_sync && self.inner.lock().has_unsynced_copy();
+        if is_needed && self.request_flush() {
+            let replica = self.clone();
+            seam::blocking(move || replica.flush());
+        }
+        is_needed
+    }
+
     /// Makes all records durable, so that the next fetch may acknowledge them. Blocks.
     pub fn sync(&self) -> Result<(), ErrorCode> {
         self.sync_once().map_err(|error| {
@@ -207,6 +221,10 @@ impl Replica {
 }
 
 impl Inner {
+    fn has_unsynced_copy(&self) -> bool {
+        self.state.is_blank() && self.log.synced_end_offset() < self.durability.copied_end()
+    }
+
     /// Whether the records below `end` lack some that compaction has removed because of later ones.
     pub(super) fn lacks_replaced_records(&self, end: Offset) -> bool {
         let (log, high_watermark) = (&self.log, self.state.high_watermark());

@@ -293,9 +293,19 @@ impl Replica {
     /// Applies an assignment from the metadata. A new leader also syncs the records that recovery has found and that
     /// are not acknowledged yet, without waiting for the next append.
     pub fn apply_assignment(self: &Arc<Self>, assignment: Assignment, now: Now) -> RoleTransition {
+        self.assign(assignment, vec![], now)
+    }
+
+    /// The same with replicas that the minimum ISR leaves out.
+    pub(super) fn assign(
+        self: &Arc<Self>,
+        assignment: Assignment,
+        uncounted: Vec<BrokerId>,
+        now: Now,
+    ) -> RoleTransition {
         let mut inner = self.inner.lock();
         let before = inner.state.assignment().isr.len();
-        let turn = inner.state.apply_assignment(assignment, now.mono);
+        let turn = inner.state.assign(assignment, uncounted, now.mono);
         self.count_isr_change(before, &inner);
         if matches!(turn, RoleTransition::Leads | RoleTransition::Follows) {
             inner.verifications = Verifications::default();

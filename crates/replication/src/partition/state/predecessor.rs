@@ -74,14 +74,14 @@ impl State {
     /// The end of the records from earlier leader epochs, if all replicas that may be elected have them, and these
     /// replicas are enough.
     pub(super) fn committed_by_predecessor(&self) -> Option<Offset> {
-        let Assignment { isr, elr, replicas, .. } = &self.assignment;
+        let Assignment { isr, elr, .. } = &self.assignment;
         let end = self.epoch_start.min(self.extent.promised_end);
         let has_all = |member: BrokerId| {
             member == self.me
                 || Some(member) == self.shared_log.predecessor
                 || self.acknowledged_end(member) >= end
         };
-        let is_enough = isr.len() + elr.len() >= self.min_insync.min(replicas.len());
+        let is_enough = isr.len() + elr.len() >= self.required_isr();
         let mut electable = self.watermark_members().chain(elr.iter().copied());
         (is_enough && electable.all(has_all)).then_some(end)
     }

@@ -72,6 +72,17 @@ fn a_leader_knows_when_all_candidates_have_fetched() {
     );
 }
 
+#[test]
+fn a_first_copy_counts_for_the_minimum_isr_as_soon_as_it_has_joined() {
+    let mut state = State::new(BrokerId(1), 0, LogOffsets::default());
+    state.set_min_insync(2);
+    state.assign(assigned(1, 0, 0, &[1]), vec![BrokerId(2), BrokerId(3)], time(0));
+    assert!(append_to(&mut state, 5) && state.check_in_sync().is_ok());
+    let joins = fetch(&mut state, 2, 5, 0).isr_change.unwrap();
+    let _ = state.isr_answered(&joins, Ok(PartitionEpoch(1)));
+    assert_eq!(state.required_isr(), 2, "the image may arrive after the next ISR change");
+}
+
 /// Its log failed. The next replica opened here does not know the members that it proposed.
 #[test]
 fn a_pending_isr_change_survives_a_resignation() {

@@ -6,6 +6,7 @@ mod deletion;
 mod driver;
 mod fetch;
 mod fifo;
+mod found_logs;
 mod full_disk;
 mod groups;
 mod large;

@@ -23,7 +23,8 @@ impl<L: LeaderConnections> Fetcher<L> {
         let followed = to_check.iter().filter_map(|id| self.partitions.get(id));
         for followed in followed.filter(|followed| followed.backoff.until().is_none()) {
             let Ok(position) = followed.replica.position(followed.epoch) else { continue };
-            if !position.may_acknowledge {
+            // The sync of a whole copy can take long, so only its own partition waits for it.
+            if !position.may_acknowledge && !followed.replica.begin_sync_of_copy() {
                 let replica = followed.replica.clone();
                 syncs.push(seam::blocking(move || _ = replica.sync()));
             }

@@ -1,0 +1,145 @@
+//! Logs that a starting broker finds where the metadata does not expect them.
+
+use super::*;
+use crate::partition::reconcile::{Adoption, adoptions, unexpected_logs};
+use metadata::change::BrokerRegistration;
+use storage::checkpoint::write_topic_id;
+
+const AT: TopicPartition = TopicPartition { topic: TOPIC, partition: 0 };
+
+/// A disk on which the log with the offsets 4..8 was moved from the first log directory to `to`.
+fn moved(to: &str) -> Arc<FaultDisk> {
+    let disk = Arc::new(FaultDisk::new(5));
+    drop(begin(&disk));
+    drop(half_deleted(&disk));
+    disk.rename("/data/orders-0".as_ref(), to.as_ref()).unwrap();
+    disk
+}
+
+fn begin(disk: &Arc<FaultDisk>) -> BrokerProcess {
+    BrokerProcess::begin_in(disk, &["/data", "/more", "/third"])
+}
+
+fn dir(life: &BrokerProcess, nth: usize) -> Uuid {
+    life.dirs.all()[nth].id()
+}
+
+fn edited(mut changes: Vec<Change>, edit: impl FnOnce(&mut PartitionImage)) -> Arc<MetadataImage> {
+    let Some(Change::PartitionChanged(changed)) = changes.last_mut() else { panic!("no partition") };
+    edit(&mut changed.partition);
+    image(2, &changes)
+}
+
+fn recovering(partition: &mut PartitionImage) {
+    (partition.leader, partition.isr) = (None, vec![]);
+    partition.recovery.restored = partition.replica_brokers().collect();
+}
+
+#[test]
+fn an_adopted_log_keeps_its_log_start_offset_also_after_a_crash() {
+    for crashes in [false, true] {
+        let disk = moved("/more/orders-0");
+        let mut life = begin(&disk);
+        let (from, to) = (Uuid::from_u128(1), dir(&life, 1));
+        let adopted = adoptions(&mut life.reconciler, &image(2, &created(TOPIC, 1))).unwrap();
+        assert_eq!(adopted, [Adoption { at: AT, from, to }]);
+        if crashes {
+            drop(life);
+            life = begin(&disk);
+        }
+        life.reconciler.reconcile(edited(created(TOPIC, 1), |it| it.replicas[0].directory = to), NOW);
+        let offsets = life.replica(TOPIC).published_offsets();
+        assert_eq!((offsets.log_start, offsets.log_end, life.names()), (4, 8, vec![]));
+    }
+}
+
+#[test]
+fn a_stray_a_remnant_of_a_move_or_a_second_log_is_not_adopted() {
+    const ID: &str = "0123456789abcdef0123456789abcdef";
+    let count = |disk: Arc<FaultDisk>, is_released: bool| {
+        let mut life = begin(&disk);
+        let released = image::ReplicaPlacement { broker: BrokerId(ME), directory: dir(&life, 1) };
+        let image = edited(created(TOPIC, 1), |it| it.released.extend(is_released.then_some(released)));
+        adoptions(&mut life.reconciler, &image)
+            .map(|adopted| adopted.len())
+            .map_err(|error| error.to_string())
+    };
+    let beside = |path: &str| {
+        let disk = moved("/more/orders-0");
+        disk.create_dir(path.as_ref()).unwrap();
+        write_topic_id(&*disk, path.as_ref(), TOPIC).unwrap();
+        disk
+    };
+    assert_eq!(count(moved(&format!("/more/orders-0.{ID}-stray")), false), Ok(0));
+    assert_eq!(count(moved("/more/orders-0"), true), Ok(0));
+    assert_eq!(count(beside(&format!("/more/orders-0.{ID}-future")), false), Ok(0));
+    assert_eq!(count(beside("/data/orders-0"), false), Ok(0));
+    assert!(
+        count(beside("/third/orders-0"), false).unwrap_err().contains("/more/orders-0 and /third/orders-0")
+    );
+}
+
+#[test]
+fn outdated_metadata_is_told_of_missing_and_unlisted_logs() {
+    let disk = moved("/more/elsewhere");
+    let report = unexpected_logs(&begin(&disk).reconciler, &edited(created(TOPIC, 1), recovering)).unwrap();
+    assert_eq!((report.missing, report.unexpected), (vec![AT], vec![]));
+
+    let life = begin(&moved("/more/orders-0"));
+    assert_eq!(unexpected_logs(&life.reconciler, &edited(created(TOPIC, 1), recovering)), None);
+    let on_another_broker = |partition: &mut PartitionImage| {
+        partition.replicas[0].broker = BrokerId(2);
+        recovering(partition);
+    };
+    let report = unexpected_logs(&life.reconciler, &edited(created(TOPIC, 1), on_another_broker)).unwrap();
+    assert_eq!((report.missing, report.unexpected), (vec![], vec![(AT, dir(&life, 1))]));
+    let registered = [vec![Change::BrokerRegistered(BrokerRegistration::example(ME))], created(TOPIC, 1)];
+    assert_eq!(unexpected_logs(&life.reconciler, &edited(registered.concat(), on_another_broker)), None);
+}
+
+#[test]
+fn a_topic_that_was_deleted_after_the_backup_returns_with_its_records() {
+    let mut life = begin(&moved(&format!("/data/orders-0.{}-stray", TOPIC.simple())));
+    let image = edited(created(TOPIC, 1), recovering);
+    assert_eq!(unexpected_logs(&life.reconciler, &image), None);
+    life.reconciler.reconcile(image, NOW);
+    assert_eq!(life.replica(TOPIC).published_offsets().log_end, 8);
+    assert!(life.table.strays().all().is_empty());
+}
+
+#[test]
+fn the_log_of_an_unknown_topic_is_reported_at_each_start() {
+    let disk = moved("/more/orders-0");
+    for _ in 0..2 {
+        let mut life = begin(&disk);
+        life.reconciler.reconcile(image(2, &[]), NOW);
+        assert_eq!(life.table.strays().all().len(), 1);
+    }
+}
+
+#[test]
+fn a_blank_replica_syncs_its_copy_once_before_it_can_join_the_isr() {
+    let disk = Arc::new(FaultDisk::new(5));
+    let mut leader = BrokerProcess::begin(&Arc::new(FaultDisk::new(6)));
+    leader.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
+    append(&leader.replica(TOPIC), "old").unwrap();
+    let records = read_all(&leader.replica(TOPIC));
+    let mut life = BrokerProcess::begin(&disk);
+    let copying = |partition: &mut PartitionImage| {
+        partition.replicas.push(image::ReplicaPlacement { broker: BrokerId(2), directory: Uuid::nil() });
+        (partition.leader, partition.isr) = (Some(BrokerId(2)), vec![BrokerId(2)]);
+        (partition.adding, partition.blank) = (vec![BrokerId(ME)], vec![BrokerId(ME)]);
+    };
+    life.reconciler.reconcile(edited(created(TOPIC, 0), copying), NOW);
+    let replica = life.replica(TOPIC);
+    let may_acknowledge = |offset, records: &Bytes, high_watermark| {
+        let fetched_at = crate::partition::replica::FetchedAt { epoch: LeaderEpoch(0), offset };
+        let leader = crate::partition::replica::LeaderOffsets { high_watermark, log_start: 0 };
+        replica.append_fetched(fetched_at, records, leader, NOW).unwrap();
+        replica.position(LeaderEpoch(0)).unwrap().may_acknowledge
+    };
+    assert!(may_acknowledge(0, &records, 2), "the leader has more");
+    assert!(!may_acknowledge(1, &Bytes::new(), 1));
+    replica.sync().unwrap();
+    assert!(may_acknowledge(1, &Bytes::new(), 1));
+}
