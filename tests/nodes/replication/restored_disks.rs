@@ -1,7 +1,7 @@
 //! A node's disks are restored from a backup. Records acknowledged since the backup must survive.
 
 use crate::fixtures::user::User;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{BROKER, CONTROLLER, Cluster};
 use crate::support::process::poll;
 use crate::support::wire::{Wire, batch_of};
 use std::fs;
@@ -109,11 +109,31 @@ fn an_administrator_continues_without_a_lost_backup() {
     }
     (1..=2).for_each(|id| cluster.node(id).await_ready());
     let user = User::of(&cluster.node(1).address());
-    let is_reported = || user.drave("status").out.contains("is waiting for its replicas on node 3");
+    let is_reported = || user.drave("status").out.contains("are waiting for the logs on node 3");
     poll(|| is_reported().then_some(())).expect("status names the missing replica");
     user.drave("partition elect --unclean --topic orders --yes").ok();
     assert_eq!(append(&mut cluster), 2);
     fs::remove_dir_all(cluster.node(3).data()).unwrap();
     cluster.node(3).restart();
     cluster.until_whole();
+}
+
+#[test]
+fn running_brokers_restart_after_a_restore_of_their_controller_and_keep_a_moved_partition() {
+    let mut cluster = Cluster::of(&[CONTROLLER, BROKER, BROKER], &[]);
+    let user = User::of(&cluster.node(2).address());
+    user.drave("topic create orders -p 1 -r 1").ok();
+    user.drave("partition move orders 0 --to 2 --yes").ok();
+    let (data, backup) = (cluster.node(1).data(), cluster.node(1).scratch().join("backup"));
+    copy(&data, &backup);
+    user.drave("partition move orders 0 --to 3 --yes").ok();
+    user.drave("topic create later -p 1 -r 2").ok();
+    assert_eq!(append(&mut cluster), 0);
+    cluster.node(1).kill9();
+    fs::remove_dir_all(&data).unwrap();
+    copy(&backup, &data);
+    cluster.node(1).restart();
+    (2..=3).for_each(|id| cluster.node(id).await_log("have resumed from a backup"));
+    user.await_text("status", "/later-0.");
+    assert_eq!(append(&mut cluster), 1);
 }
