@@ -233,7 +233,7 @@ impl Reconciler {
         }
         self.remove_expired(last, image);
         for topic in &delta.changed {
-            self.remove_moved(topic, image, now);
+            self.remove_moved(topic, last, image, now);
             self.queue_opens(topic);
         }
         delta.changed

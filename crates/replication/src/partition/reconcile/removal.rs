@@ -10,7 +10,7 @@ use crate::partition::replica::Replica;
 use crate::partition::table::{OfflinePartition, PartitionSlot};
 use common::types::{Mono, Now, TopicPartition, Uuid};
 use metadata::MetadataImage;
-use metadata::image::TopicImage;
+use metadata::image::{TopicImage, TopicsImage};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,7 +50,13 @@ impl Reconciler {
 
     /// Removes the partitions of a topic that the image places on other brokers or in other log directories, except
     /// replicas that switch to a copy there.
-    pub(super) fn remove_moved(&mut self, topic: &TopicImage, image: &MetadataImage, now: Now) {
+    pub(super) fn remove_moved(
+        &mut self,
+        topic: &TopicImage,
+        last: &MetadataImage,
+        image: &MetadataImage,
+        now: Now,
+    ) {
         let me = self.parts.me;
         for partition in topic.partitions() {
             let id = TopicPartition { topic: topic.id, partition: partition.index };
@@ -61,7 +67,14 @@ impl Reconciler {
                 continue;
             }
             self.abandon_copy(&slot, placed, now);
+            let is_empty =
+                matches!(&slot, PartitionSlot::Open(replica) if replica.published_offsets().log_end == 0);
             let removal = self.removal_from(dir, id, &image.topics);
+            let removal = if is_empty {
+                removal
+            } else {
+                removal.unless_outdated(id, me, &image.topics, last.last_entry)
+            };
             self.remove_partition(id, slot, removal);
         }
     }
@@ -170,7 +183,7 @@ impl Reconciler {
                 }
                 DirKind::Current if placed != Some(found.dir.id()) => {
                     let at = id.map(|topic| TopicPartition { topic, partition: found.name.partition });
-                    let removal = at.map(|at| self.removal_from(found.dir.id(), at, &image.topics));
+                    let removal = at.map(|at| self.removal_at_startup(&found.dir, at, &image.topics));
                     let removal = if is_copy {
                         Removal::Deletion(DeletionReason::MoveAbandoned)
                     } else {
@@ -202,6 +215,12 @@ impl Reconciler {
             }
         }
         self.finish_renames(renamed, now);
+    }
+
+    fn removal_at_startup(&self, dir: &DirHandle, at: TopicPartition, topics: &TopicsImage) -> Removal {
+        // A broker epoch is an index of the metadata log.
+        let last_used = dir.broker_epochs().and_then(|epochs| epochs.previous).unwrap_or(0).max(0) as u64;
+        self.removal_from(dir.id(), at, topics).unless_outdated(at, self.parts.me, topics, last_used)
     }
 
     /// The checkpoint rows of `name` belong to a removed log.

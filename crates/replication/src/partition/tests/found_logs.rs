@@ -143,3 +143,27 @@ fn a_blank_replica_syncs_its_copy_once_before_it_can_join_the_isr() {
     replica.sync().unwrap();
     assert!(may_acknowledge(1, &Bytes::new(), 1));
 }
+
+#[test]
+fn a_released_log_is_kept_if_the_other_replicas_have_failed_since() {
+    let unclean = Change::UncleanElection(metadata::change::UncleanElection { topic: TOPIC, index: 9 });
+    for (isr, later, is_kept) in [(true, None, false), (false, None, true), (true, Some(unclean), true)] {
+        for restarts in [false, true] {
+            let disk = Arc::new(FaultDisk::new(5));
+            let mut life = half_deleted(&disk);
+            if restarts {
+                drop(life);
+                life = BrokerProcess::begin(&disk);
+            }
+            let mut image = edited(created(TOPIC, 1), |partition| {
+                partition.released = partition.replicas.clone();
+                partition.replicas[0].broker = BrokerId(2);
+                partition.leader = isr.then_some(BrokerId(2));
+                partition.isr = Vec::from_iter(partition.leader);
+            });
+            Arc::make_mut(&mut image).apply_all(later.as_slice()).unwrap();
+            life.reconciler.reconcile(image, NOW);
+            assert_eq!(life.names()[0].ends_with("-stray"), is_kept, "{isr} {later:?} {restarts}");
+        }
+    }
+}

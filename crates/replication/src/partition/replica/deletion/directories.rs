@@ -47,6 +47,20 @@ impl Removal {
         Removal::deletion_if(partition.is_released(me, dir) && !is_needed, DeletionReason::ReplicaMoved)
     }
 
+    /// A broker may learn of a release long after it. The other copies must still be there: in the ISR, and not
+    /// replaced by an unclean election after the index `since`.
+    pub fn unless_outdated(
+        self,
+        at: TopicPartition,
+        me: BrokerId,
+        topics: &TopicsImage,
+        since: u64,
+    ) -> Removal {
+        let Some((topic, partition)) = topics.by_id(at.topic).zip(topics.partition(at)) else { return self };
+        let may_be_lost = partition.isr.is_empty() || topic.last_unclean_election() > Some(since);
+        if may_be_lost && partition.replica_on(me).is_none() { Removal::Unknown } else { self }
+    }
+
     pub fn deletion_if(is_proven: bool, reason: DeletionReason) -> Removal {
         if is_proven { Removal::Deletion(reason) } else { Removal::Unknown }
     }
