@@ -250,6 +250,25 @@ impl Quorum {
         let _ = self.incoming.has_diverged.subscribe().wait_for(|has_diverged| *has_diverged).await;
     }
 
+    /// Returns once this member leads, or has heard its leader since the start and has applied an entry of that term.
+    /// Until then its state may have entries that the quorum lacks, however high its index is.
+    #[doc(hidden)]
+    pub async fn agreement(&self) {
+        let (mut status, mut heard) = (self.status(), self.incoming.newest_term.subscribe());
+        let agrees = |status: &QuorumStatus, heard: u64| {
+            status.leader_ready
+                || heard == status.term && status.applied.is_some_and(|last| last.term == heard)
+        };
+        while !agrees(&status.borrow_and_update(), *heard.borrow_and_update()) {
+            tokio::select! {
+                biased;
+                Ok(()) = status.changed() => {}
+                // This member has the sender.
+                _ = heard.changed() => {}
+            }
+        }
+    }
+
     /// Checks the log and the snapshot now, as this member does daily. Returns what was found and repaired.
     pub fn check_files(&self) -> BoxFuture<'static, io::Result<Vec<Finding>>> {
         let scrubber = self.scrubber.clone();

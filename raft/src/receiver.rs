@@ -1,6 +1,5 @@
 //! The receiving side of [`crate::network`].
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -44,7 +43,7 @@ pub(crate) struct Incoming {
     pub heartbeats: LeaderHeartbeats,
     pub leader_probes: LeaderProbes,
     /// The highest term of a leader that has sent entries. The store has it only once the vote is durable.
-    newest_term: AtomicU64,
+    pub newest_term: watch::Sender<u64>,
     /// Set while the log may lack committed entries: the lowest term in which this member may lead it.
     pub first_unused_term: Mutex<Option<u64>>,
     /// The leader lacks entries that this member has applied. The next start sets the log aside.
@@ -175,7 +174,7 @@ impl Incoming {
             store,
             heartbeats,
             leader_probes: LeaderProbes::default(),
-            newest_term: AtomicU64::default(),
+            newest_term: watch::Sender::default(),
             first_unused_term: Mutex::default(),
             has_diverged: watch::Sender::default(),
         }
@@ -189,7 +188,8 @@ impl Incoming {
             _ => return false,
         };
         let term = request.vote().leader_id.term;
-        term >= self.newest_term.fetch_max(term, Ordering::Relaxed)
+        self.newest_term.send_if_modified(|newest| std::mem::replace(newest, term.max(*newest)) < term);
+        term == *self.newest_term.borrow()
             && self.store.is_contradicted_by(term, ids.into_iter().flatten(), entries)
     }
 

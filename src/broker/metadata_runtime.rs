@@ -135,6 +135,10 @@ impl MetadataRuntime {
         if let Some(configured) = self.configured_id.clone().filter(|configured| *configured != found) {
             return Err(MetadataRuntimeError::ClusterId { configured, found });
         }
+        if components.config.roles.broker {
+            // Otherwise the broker would compare its logs with metadata that a restored quorum lacks.
+            self.report_while(self.handles.quorum.agreement()).await;
+        }
         components.dirs.set_cluster_id(&found)?;
         self.handles.client.set_cluster(&found);
         metadata_dir::add_checksums(components);

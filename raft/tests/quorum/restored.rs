@@ -206,9 +206,14 @@ async fn a_learner_sets_aside_the_entries_that_restored_voters_lack() {
             propose(&trio.up[&leader].0, "new").await;
         }
         trio.boot(4).await;
-        timeout(CATCH_UP_TIMEOUT, trio.up[&4].0.divergence()).await.expect("the learner notices");
+        tokio::select! {
+            biased;
+            () = trio.up[&4].0.agreement() => panic!("the learner takes its entries for those of the quorum"),
+            noticed = timeout(CATCH_UP_TIMEOUT, trio.up[&4].0.divergence()) => noticed.expect("the learner notices"),
+        }
         trio.crash(4).await;
         trio.boot(4).await;
+        timeout(CATCH_UP_TIMEOUT, trio.up[&4].0.agreement()).await.expect("the learner follows");
         propose(&trio.up[&leader].0, "last").await;
         assert_eq!(trio.wait_for_agreement(b"last").await.len(), new_entries + 2);
     }

@@ -49,8 +49,8 @@ pub(super) fn awaited_brokers(image: &MetadataImage) -> Vec<Problem> {
             named_nodes(&id_list(&awaited))
         ),
         "partitions are offline because any broker may hold their newest records",
-        "start these nodes with their data; if that is lost, continue with the available records: `drave partition \
-         elect --unclean --yes`",
+        "start these nodes with their data; if that is lost, let all offline partitions continue with the available \
+         records: `drave partition elect --unclean --yes`; then replace or remove the nodes, which ends the wait",
     )]
 }
 
@@ -59,14 +59,14 @@ pub(super) fn missing_logs(image: &MetadataImage) -> Vec<Problem> {
     let problems = image.topics.iter().filter_map(|topic| {
         let (name, min_insync) = (&topic.name, image.configs.effective_min_insync(&topic.name));
         let mut affected = topic.partitions().filter(|it| it.is_recovering() && it.lacks_logs(min_insync));
-        let first = affected.next().filter(|_| image.brokers.awaited().next().is_none())?;
+        let first = affected.next()?;
         let problem = Problem::new(
             format!(
                 "the restored metadata places {name}-{} on {}, but its log is not there",
                 first.index,
                 named_nodes(&id_list(&first.blank))
             ),
-            "partitions are offline because a broker that was added after the backup may hold their newest records",
+            "partitions are offline because a missing broker, even one that was added after the backup, may hold their newest records",
             format!(
                 "start any such brokers; if the topic was deleted, delete it again; otherwise continue with the \
                  available records: `drave partition elect --unclean --topic {name} --yes`"

@@ -2,7 +2,7 @@
 
 use crate::api::BrokerContext;
 use common::btree::IntoBTree;
-use common::problems::{Problem, id_list};
+use common::problems::{Problem, abridged, id_list};
 use common::types::BrokerId;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::{ConfigResource, TopicImage};
@@ -112,16 +112,15 @@ pub(super) fn blocked_reassignments(node: &BrokerContext) -> Vec<Problem> {
 
 pub(super) fn stray_directories(node: &BrokerContext) -> Vec<Problem> {
     let strays = node.replicas.strays().all();
-    let Some(first) = strays.first() else { return vec![] };
-    let others = if strays.len() == 1 { String::new() } else { format!(" and {} more", strays.len() - 1) };
+    if strays.is_empty() {
+        return vec![];
+    }
+    let paths = Vec::from_iter(strays.iter().map(|path| path.display().to_string()));
     let problem = Problem::new(
-        format!(
-            "node {} keeps logs that the metadata does not assign to it: {}{others}",
-            node.id,
-            first.display()
-        ),
+        format!("node {} keeps logs that the metadata does not assign to it: {}", node.id, abridged(&paths)),
         "clients cannot read their records, and retention does not delete them",
-        "copy the records that you need with `drave import`, then delete the directories that end in -stray",
+        "to get the records back, copy these directories into an empty folder, and run `drave import` on that; then \
+         delete the directories that end in -stray",
     );
     vec![problem.warning()]
 }

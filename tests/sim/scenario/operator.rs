@@ -15,6 +15,7 @@ use crate::net::Machine;
 use crate::random::choose;
 use crate::setup::{CONTROLLERS, DIR, METADATA_DIR, MIN_ISR, ONLY_CONTROLLERS, OTHER_DIR, Setup};
 use crate::world::World;
+use cli::CommandError;
 use common::types::BrokerId;
 use metadata::image::PartitionImage;
 use std::sync::Arc;
@@ -93,12 +94,20 @@ fn start_command(world: &mut World, client: Client) {
     world.note(&format!("command {kind} for {topic}-{partition} and {brokers:?}"));
     world.start_commands(async move {
         match kind {
-            0 => drop(command::run(&client, &format!("node drain {}", brokers[0])).await),
-            1 => drop(command::run(&client, &format!("node undrain {}", brokers[0])).await),
+            0 => attempt(&client, &format!("node drain {}", brokers[0])).await,
+            1 => attempt(&client, &format!("node undrain {}", brokers[0])).await,
             2 => admin::try_reassign(&client, &topic, partition, &[]).await,
             _ => admin::try_reassign(&client, &topic, partition, &brokers).await,
         }
     });
+}
+
+async fn attempt(client: &Client, line: &str) {
+    let outcome = command::run(client, line).await;
+    assert!(
+        !matches!(outcome, Err(CommandError::Usage(_) | CommandError::Unconfirmed)),
+        "{line}: {outcome:?}"
+    );
 }
 
 fn some_brokers(world: &mut World, count: usize) -> Vec<Machine> {

@@ -430,6 +430,9 @@ impl Reconciler {
             }
             self.with_free_descriptors(|| write_topic_id(disk, &path, wanted.topic.id))?;
         }
+        if log.log_end_offset() == 0 {
+            found_logs::mark_placeholder(&*self.parts.env.disk, &path, &wanted.partition, self.parts.me)?;
+        }
         let restored = wanted.topic.restored_in_store(wanted.partition.index);
         let committed = restored.map_or(Ok(0), |offsets| skip_restored(&mut log, offsets, now))?;
         let topic = self.parts.table.traffic().of(&wanted.topic.name);

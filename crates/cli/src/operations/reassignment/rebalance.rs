@@ -46,7 +46,7 @@ impl RebalanceArgs {
         let is_delegated = survey.has_balancer && !without.is_empty();
         let away = mark_unavailable(cluster, &mut survey, &without).await?;
         if is_moving && !is_delegated && !dry_run {
-            return refuse("a reassignment is already in progress: see drave partition watch".into());
+            return refuse("a reassignment is already in progress: see drave partition watch; if it waits for a lost node, replace it with drave partition move".into());
         }
         if let Some(node) = away.filter(|_| !is_delegated) {
             return refuse(format!(

@@ -7,14 +7,19 @@ use super::stray::stray_dir;
 use crate::partition::checkpoint;
 use crate::partition::replica::CheckpointValues;
 use crate::partition::table::OfflinePartition;
-use common::types::{TopicPartition, Uuid};
+use common::types::{BrokerId, Offset, TopicPartition, Uuid};
 use metadata::MetadataImage;
 use metadata::controller::ReportLogs;
 use metadata::image::PartitionImage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use storage::checkpoint::read_topic_id;
+use std::path::Path;
+use storage::checkpoint::{read_epochs, read_topic_id};
 use storage::dirs::{DirHandle, DirKind, PartitionName};
+use storage::disk::{DirEntry, Disk, Open, replace_file};
+
+/// An empty file in a partition directory: see [`mark_placeholder`].
+const PLACEHOLDER: &str = "placeholder";
 
 /// A log that somebody has moved to another log directory of the stopped broker.
 #[doc(hidden)]
@@ -36,6 +41,9 @@ pub fn unexpected_logs(reconciler: &Reconciler, image: &MetadataImage) -> Option
     let (mut held, mut unexpected) = (BTreeSet::new(), vec![]);
     for found in reconciler.inventory.found() {
         let Some(at) = identify(reconciler, image, found) else { continue };
+        if is_placeholder(&*reconciler.parts.env.disk, &found.path) {
+            continue;
+        }
         let is_in_use = found.kind == DirKind::Current;
         held.extend((is_in_use || found.path == stray_dir(&found.dir, &found.name, at.topic)).then_some(at));
         let is_unlisted = |it: &PartitionImage| it.is_recovering() && it.replica_on(broker).is_none();
@@ -56,6 +64,32 @@ pub fn unexpected_logs(reconciler: &Reconciler, image: &MetadataImage) -> Option
     });
     let report = ReportLogs { broker, unexpected, missing: missing.collect() };
     (!report.unexpected.is_empty() || !report.missing.is_empty()).then_some(report)
+}
+
+/// Marks the empty log of a replica whose log was reported as missing. It is needed to take part in the election, but
+/// must not pass for the missing log after another restore.
+pub(super) fn mark_placeholder(
+    disk: &dyn Disk,
+    partition_dir: &Path,
+    partition: &PartitionImage,
+    me: BrokerId,
+) -> io::Result<()> {
+    if partition.is_recovering() && partition.blank.contains(&me) && partition.recovery.restored.contains(&me)
+    {
+        replace_file(disk, &partition_dir.join(PLACEHOLDER), &[])?;
+    }
+    Ok(())
+}
+
+/// The mark means nothing once the log has had records.
+fn is_placeholder(disk: &dyn Disk, partition_dir: &Path) -> bool {
+    let files = disk.list(partition_dir).unwrap_or_default();
+    let is_unused = |file: &DirEntry| segment_base(file).is_none_or(|base| base == 0 && file.len == 0);
+    files.iter().any(|file| file.name == PLACEHOLDER) && files.iter().all(is_unused)
+}
+
+fn segment_base(file: &DirEntry) -> Option<Offset> {
+    file.name.strip_suffix(".log")?.parse().ok()
 }
 
 /// A directory with a damaged topic id counts for the topic with its name, if the replica is placed there.
@@ -80,7 +114,10 @@ pub fn adoptions(reconciler: &mut Reconciler, image: &MetadataImage) -> io::Resu
         let Some((adoption, log)) = moved_log(reconciler, image, name, &found)? else { continue };
         tracing::warn!(partition = %name, dir = %log.dir.path().display(),
             "the log was moved to another log directory; adopting it there");
-        let checkpointed = highest_rows(reconciler, name, [adoption.from, adoption.to]);
+        let mut checkpointed = highest_rows(reconciler, name, [adoption.from, adoption.to]);
+        if checkpointed.log_start == 0 {
+            checkpointed.log_start = start_in_epochs(&*reconciler.parts.env.disk, &log.path).unwrap_or(0);
+        }
         rows.push(OfflinePartition {
             dir: adoption.to,
             name: name.clone(),
@@ -147,4 +184,17 @@ fn highest_rows(reconciler: &Reconciler, name: &PartitionName, dirs: [Uuid; 2]) 
         log_start: one.log_start.max(other.log_start),
         compacted_end: one.compacted_end.max(other.compacted_end),
     })
+}
+
+/// The log start offset of a log whose row is gone with its former directory, or was spoiled by an editor. The leader
+/// epochs begin at the last deleted record. If that is the first one, nothing tells it from a log without deletions.
+fn start_in_epochs(disk: &dyn Disk, partition_dir: &Path) -> Option<Offset> {
+    let last_deleted = read_epochs(disk, partition_dir).ok()?.first()?.start_offset;
+    let files = disk.list(partition_dir).ok()?;
+    let segments =
+        files.iter().filter(|file| file.len > 0).filter_map(|it| Some((segment_base(it)?, &it.name)));
+    let mut base_offset = [0; 8];
+    let oldest = disk.open(&partition_dir.join(segments.min()?.1), Open::Read).ok()?;
+    oldest.read_exact_at(&mut base_offset, 0).ok()?;
+    (Offset::from_be_bytes(base_offset) < last_deleted).then_some(last_deleted + 1)
 }

@@ -54,6 +54,36 @@ fn an_adopted_log_keeps_its_log_start_offset_also_after_a_crash() {
 }
 
 #[test]
+fn an_adopted_log_keeps_its_log_start_offset_without_its_row() {
+    let disk = moved("/more/orders-0");
+    disk.remove("/data/log-start-offset-checkpoint".as_ref()).unwrap();
+    let mut life = begin(&disk);
+    let to = adoptions(&mut life.reconciler, &image(2, &created(TOPIC, 1))).unwrap()[0].to;
+    life.reconciler.reconcile(edited(created(TOPIC, 1), |it| it.replicas[0].directory = to), NOW);
+    assert_eq!(life.replica(TOPIC).published_offsets().log_start, 4);
+}
+
+#[test]
+fn the_empty_log_that_stands_in_for_a_missing_one_is_missing_after_another_restore() {
+    let disk = moved("/more/elsewhere");
+    let missing = || {
+        let report = unexpected_logs(&begin(&disk).reconciler, &edited(created(TOPIC, 1), recovering));
+        report.is_some_and(|report| report.missing == [AT])
+    };
+    let without_log = |partition: &mut PartitionImage| {
+        recovering(partition);
+        partition.blank = vec![BrokerId(ME)];
+    };
+    begin(&disk).reconciler.reconcile(edited(created(TOPIC, 1), without_log), NOW);
+    assert!(missing());
+    let mut life = begin(&disk);
+    life.reconciler.reconcile(image(3, &created(TOPIC, 2)), NOW);
+    append(&life.replica(TOPIC), "new").unwrap();
+    drop(life);
+    assert!(!missing());
+}
+
+#[test]
 fn a_stray_a_remnant_of_a_move_or_a_second_log_is_not_adopted() {
     const ID: &str = "0123456789abcdef0123456789abcdef";
     let count = |disk: Arc<FaultDisk>, is_released: bool| {
