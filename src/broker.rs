@@ -143,6 +143,7 @@ impl Broker {
             overload::watch(registered.context(), server.load(), &metadata);
             let is_suspended = registered.is_suspended.subscribe();
             seam::spawn(gate.clone().close_while_unreachable(is_suspended, server.disconnector()));
+            seam::spawn(gate.clone().close_while_refused(server.disconnector()));
         }
         Ok(Broker { components, controller, metadata, server, gate, advertised, registered })
     }

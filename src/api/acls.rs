@@ -1,5 +1,6 @@
 //! DescribeAcls, CreateAcls and DeleteAcls. Without an authorizer they return SECURITY_DISABLED, as in Kafka:
-//! MirrorMaker 2 then continues without copying ACLs.
+//! MirrorMaker 2 then continues without copying ACLs. Controller listeners serve them too, for a cluster whose brokers
+//! have all lost their permission.
 
 use super::authorizer::Resource;
 use super::context::{Context, Node};
@@ -18,7 +19,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
-use metadata::controller::{AclFilter, AclPatternFilter, ApiError, CreateAcls, DeleteAcls};
+use metadata::controller::{AclFilter, AclPatternFilter, ApiError, Command, CreateAcls, DeleteAcls};
 use metadata::features;
 use std::collections::BTreeMap;
 use transport::wire::text;
@@ -47,13 +48,18 @@ pub(super) async fn own_permissions(cx: &Context<Node>, query: AccessQuery) -> C
 }
 
 /// Fails without an authorizer, or without the right to perform `operation` on the cluster.
-fn check(cx: &Context, operation: Operation) -> Result<(), ApiError> {
+fn check(cx: &Context<Node>, operation: Operation) -> Result<(), ApiError> {
     if cx.node.config.security.authorizer.is_none() {
         let why = "ACLs are not available because no authorizer is configured.";
         return Err(ApiError::new(ErrorCode::SecurityDisabled, why));
     }
     let authorized = cx.authorize(operation, Resource::Cluster);
     Ok(authorized.map(drop)?)
+}
+
+/// The change may take this node's own permission, so that it never learns of the commit.
+async fn submit<C: Command>(cx: &Context<Node>, change: C) -> Result<C::Answer, ErrorCode> {
+    cx.node.metadata.submit_until(change, cx.node.quorum.node_access().until_shut_out(true)).await
 }
 
 /// The error that all items get if the controller refuses to change `subject`: ACLs or users.
@@ -71,8 +77,8 @@ pub(super) fn change_error(code: ErrorCode, subject: &str) -> ApiError {
     }
 }
 
-impl Api for DescribeAclsRequest {
-    async fn handle(self, cx: Context) -> Handled<DescribeAclsResponse> {
+impl Api<Node> for DescribeAclsRequest {
+    async fn handle(self, cx: Context<Node>) -> Handled<DescribeAclsResponse> {
         let filter = FilterFields {
             resource: self.resource_type_filter,
             name: self.resource_name_filter,
@@ -90,7 +96,7 @@ impl Api for DescribeAclsRequest {
                 return Ok(ApiReply::Now(response.with_error_message(message(refusal.message))));
             }
         };
-        let image = cx.image();
+        let image = cx.node.metadata.image();
         let mut resources: BTreeMap<AclPattern, Vec<AclDescription>> = BTreeMap::new();
         for acl in filter.select(&image) {
             let tag = image.acls.is_activated(&acl).then(|| (ACTIVATED_ACL_TAG, bytes::Bytes::new()));
@@ -117,10 +123,11 @@ fn description(rule: AclRule) -> AclDescription {
         .with_permission_type(rule.permission as i8)
 }
 
-impl Api for CreateAclsRequest {
-    async fn handle(self, cx: Context) -> Handled<CreateAclsResponse> {
+impl Api<Node> for CreateAclsRequest {
+    async fn handle(self, cx: Context<Node>) -> Handled<CreateAclsResponse> {
         // The controller may still run a release that accepts every host.
-        let checked = |acl: AclBinding| CreateAcls::check_host(&cx.image(), &acl.rule.host).map(|()| acl);
+        let checked =
+            |acl: AclBinding| CreateAcls::check_host(&cx.node.metadata.image(), &acl.rule.host).map(|()| acl);
         let read: Vec<Result<AclBinding, ApiError>> = match check(&cx, Operation::Alter) {
             Ok(()) => self.creations.iter().map(|it| binding(it).and_then(checked)).collect(),
             Err(refusal) => vec![Err(refusal); self.creations.len()],
@@ -128,7 +135,7 @@ impl Api for CreateAclsRequest {
         let acls: Vec<AclBinding> = read.iter().filter_map(|acl| acl.as_ref().ok().cloned()).collect();
         let mut answers = match acls.len() {
             0 => vec![],
-            count => match cx.node.metadata.submit(CreateAcls { acls, is_new: true }).await {
+            count => match submit(&cx, CreateAcls { acls, is_new: true }).await {
                 Ok(answers) => answers,
                 Err(code) => vec![Err(change_error(code, "ACLs")); count],
             },
@@ -170,8 +177,8 @@ pub(super) fn binding(requested: &AclCreation) -> Result<AclBinding, ApiError> {
     })
 }
 
-impl Api for DeleteAclsRequest {
-    async fn handle(self, cx: Context) -> Handled<DeleteAclsResponse> {
+impl Api<Node> for DeleteAclsRequest {
+    async fn handle(self, cx: Context<Node>) -> Handled<DeleteAclsResponse> {
         let read: Vec<Result<AclFilter, ApiError>> = match check(&cx, Operation::Alter) {
             Ok(()) => self.filters.into_iter().map(|filter| FilterFields::from(filter).read()).collect(),
             Err(refusal) => vec![Err(refusal); self.filters.len()],
@@ -181,7 +188,7 @@ impl Api for DeleteAclsRequest {
         let answers = if filters.is_empty() {
             Ok(vec![])
         } else {
-            cx.node.metadata.submit(DeleteAcls { filters }).await.map_err(|code| change_error(code, "ACLs"))
+            submit(&cx, DeleteAcls { filters }).await.map_err(|code| change_error(code, "ACLs"))
         };
         let mut answers = answers.map(Vec::into_iter);
         let mut next_answer = || match &mut answers {
@@ -279,3 +286,16 @@ impl FilterFields {
         })
     }
 }
+
+/// Releases up to 0.7.0 offered these handlers for brokers only.
+macro_rules! served_by_brokers {
+    ($($request:ident),*) => {$(
+        impl Api for $request {
+            async fn handle(self, Context { node, peer, header, timer }: Context) -> Handled<Self::Response> {
+                Api::<Node>::handle(self, Context { node: Node::Broker(node), peer, header, timer }).await
+            }
+        }
+    )*};
+}
+
+served_by_brokers!(CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest);

@@ -6,14 +6,20 @@
 use super::audit::audited_client;
 use super::context::{Context, ControllerContext, ServingNode};
 use super::routes::route;
+use common::audit::AuditedClient;
 use common::types::ErrorCode;
+use config::BrokerConfig;
 use host::acls;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::CLUSTER_NAME;
 use metadata::image::{AclRequester, AclVerdict};
+use metadata::principals::ConfigRequester;
+use peer::PeerPrincipal;
 use std::fmt;
-use transport::wire::ClientInfo;
+use std::sync::Arc;
+use transport::messages::apis::name_or_key;
+use transport::wire::{ClientInfo, RequestFrame};
 
 /// A resource that a request concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,9 +125,66 @@ impl ControllerContext {
 
     /// Whether a client may act as a node of this cluster: as a follower, a controller or a member of the quorum.
     pub fn is_node(&self, client: &ClientInfo) -> bool {
-        let image = self.metadata.peek();
-        self.refusal(&image, client, Operation::ClusterAction, Resource::Cluster).is_none()
+        // The lookup of the principal takes a lock.
+        self.config.security.authorizer.is_none()
+            || node_refusal(&self.config, &self.metadata.peek(), &client.principal(), client.host()).is_none()
     }
+
+    /// Makes the quorum ask for the permission of its peers.
+    pub(crate) fn authorize_peers(&self) {
+        let (config, metadata) = (self.config.clone(), self.metadata.watch());
+        let permits = move |principal: &str, host: &str| {
+            node_refusal(&config, &metadata.borrow(), principal, host).is_none()
+        };
+        self.quorum.node_access().enforce(Box::new(permits), self.metadata.status());
+    }
+
+    /// Logs the denials of the active controller's own broker, whose heartbeats pass no listener. Never returns.
+    pub(crate) async fn log_own_denials(self: Arc<Self>) {
+        let mut refusals = self.quorum.node_access().own_refusal();
+        while refusals.changed().await.is_ok() {
+            let refusal = refusals.borrow().clone().filter(|_| self.metadata.status().borrow().is_leader());
+            let Some(PeerPrincipal { principal, host }) = refusal.map(|it| it.sender) else { continue };
+            if let Some(verdict) = node_refusal(&self.config, &self.metadata.peek(), &principal, &host) {
+                log_node_denial(
+                    acls::absent_client(&ConfigRequester { principal, host }),
+                    "heartbeat",
+                    verdict,
+                );
+            }
+        }
+    }
+
+    /// Logs the denial of a private request, unless the client has the permission or has just been denied.
+    pub(crate) fn log_refused_node(&self, client: &ClientInfo, frame: &RequestFrame) {
+        let refusal = node_refusal(&self.config, &self.metadata.peek(), &client.principal(), client.host());
+        if let Some(verdict) = refusal.filter(|_| self.quorum.node_access().note_refused(client, frame)) {
+            log_node_denial(client.audited(None).into(), &name_or_key(frame.header.api_key), verdict);
+        }
+    }
+}
+
+/// Why a principal may not act as a node now; `None` if it may. Every listener, stream and reverse connection asks this
+/// for each request.
+fn node_refusal(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    principal: &str,
+    host: &str,
+) -> Option<AclVerdict> {
+    let requester = AclRequester { principal, host, operation: Operation::ClusterAction };
+    acls::refusal(config, image, requester, AclResourceType::Cluster, CLUSTER_NAME)
+}
+
+fn log_node_denial(client: Arc<AuditedClient>, request: &str, verdict: AclVerdict) {
+    acls::log_refusal(
+        client,
+        Operation::ClusterAction,
+        AclResourceType::Cluster,
+        CLUSTER_NAME,
+        request,
+        verdict,
+    );
 }
 
 impl<N: ServingNode> Context<N> {

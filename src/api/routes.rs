@@ -76,9 +76,9 @@ routes! {
     WriteTxnMarkersRequest => WriteTxnMarkersResponse, Handler, own_codec, unthrottled:
         markers.topics.partitions.error_code;
     TxnOffsetCommitRequest => TxnOffsetCommitResponse, NoEvent, broker: topics.partitions.error_code;
-    DescribeAclsRequest => DescribeAclsResponse, NoEvent, broker: error_code;
-    CreateAclsRequest => CreateAclsResponse, Change, broker: results.error_code;
-    DeleteAclsRequest => DeleteAclsResponse, Change, broker: filter_results.error_code;
+    DescribeAclsRequest => DescribeAclsResponse, NoEvent, any_node: error_code;
+    CreateAclsRequest => CreateAclsResponse, Change, any_node: results.error_code;
+    DeleteAclsRequest => DeleteAclsResponse, Change, any_node: filter_results.error_code;
     DescribeConfigsRequest => DescribeConfigsResponse, NoEvent, any_node: results.error_code;
     AlterConfigsRequest => AlterConfigsResponse, Change, any_node: responses.error_code;
     AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse, Change, broker: results.partitions.error_code;

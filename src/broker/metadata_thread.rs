@@ -14,8 +14,8 @@ use net::server::RequestHandler;
 use net::{BindError, BoundListener, NodeCheck, Server};
 use peer::{
     Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, PiggybackedHeartbeats, QuorumAdmin,
-    QuorumClient, QuorumTransport, RestoredCopy, keep_reverse_connections, keep_vote, replace_silent_leaders,
-    report_higher_levels, take_snapshot_of_lower_levels,
+    QuorumClient, QuorumTransport, RestoredCopy, keep_reverse_connections, keep_vote, keep_voters_known,
+    replace_silent_leaders, report_higher_levels, take_snapshot_of_lower_levels,
 };
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::sync::Arc;
@@ -130,9 +130,8 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         transport,
         piggybacked: PiggybackedHeartbeats::default(),
     };
-    for listener in listeners {
-        serve(server, listener, &service, &context);
-    }
+    authorize_peers(&service, &context, &bootstrap);
+    listeners.into_iter().for_each(|listener| serve(server, listener, &service, &context));
     let detector = FailureDetector {
         node: bootstrap.me.address.node,
         quorum: quorum.clone(),
@@ -148,6 +147,16 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     seam::spawn(detector.run(queue));
     spawn_tasks(&service, &context, rebalance_interval);
     Ok(MetadataHandles { metadata, quorum, client, events, service, runtime: Handle::current() })
+}
+
+fn authorize_peers(service: &PeerService, context: &Arc<ControllerContext>, bootstrap: &Bootstrap) {
+    if context.config.security.authorizer.is_some() {
+        context.authorize_peers();
+        if service.me.address.is_controller {
+            seam::spawn(keep_voters_known(service.clone(), bootstrap.controllers.clone()));
+            seam::spawn(context.clone().log_own_denials());
+        }
+    }
 }
 
 fn spawn_tasks(service: &PeerService, context: &ControllerContext, rebalance_interval: Option<Duration>) {
@@ -186,23 +195,36 @@ impl RequestHandler for ControllerService {
     }
 
     fn is_node(&self, peer: &ClientInfo) -> bool {
-        self.context.is_node(peer)
+        self.context.quorum.node_access().admits(peer)
     }
 
     fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing> {
         if !PEER_KEYS.contains(&frame.header.api_key) {
             Box::pin(api::serve(Node::Controller(self.context.clone()), peer, frame))
-        } else if peer.permits_requests() {
-            Box::pin(std::future::ready(self.peers.serve(peer, frame)))
         } else {
-            Box::pin(std::future::ready(Outgoing::Close("a node's authenticated session has expired")))
+            Box::pin(std::future::ready(self.serve_peer(peer, frame)))
+        }
+    }
+}
+
+impl ControllerService {
+    fn serve_peer(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
+        if !peer.permits_requests() {
+            return Outgoing::Close("a node's authenticated session has expired");
+        }
+        match self.context.quorum.node_access().check(&peer, &frame) {
+            Ok(()) => self.peers.serve(peer, frame),
+            Err(refusal) => {
+                self.context.log_refused_node(&peer, &frame);
+                PeerService::refuse(&frame, &refusal)
+            }
         }
     }
 }
 
 fn serve(server: &Server, listener: BoundListener, service: &PeerService, context: &Arc<ControllerContext>) {
-    let nodes = context.clone();
-    let nodes = NodeCheck::new(move |client| nodes.is_node(client));
+    let access = context.quorum.node_access().clone();
+    let nodes = NodeCheck::new(move |client| access.admits(client));
     let service = ControllerService { peers: service.clone(), context: context.clone() };
     server.serve(listener.for_peers(nodes), Arc::new(service));
 }

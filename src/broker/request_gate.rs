@@ -25,9 +25,12 @@ use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 /// Longest wait of a client's request for the start of the broker. A client that disconnects meanwhile goes unnoticed.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-const NOT_A_NODE: &str = "a client requested an API that is reserved for nodes";
+const NOT_A_NODE: &str = "the API is private, and this connection is for clients only; a node must be in super.users or \
+                          have the ClusterAction permission on the cluster, and must use the inter-broker or \
+                          controller listener";
 const STARTING: &str = "the broker is still starting";
-const UNREACHABLE: &str = "the controller cannot reach this broker, whose metadata is outdated";
+const UNREACHABLE: &str =
+    "the controller refuses this broker or cannot reach it, so its metadata is outdated";
 
 const LOGIN_KEYS: [i16; 2] = [ApiKey::SaslHandshake as i16, ApiKey::SaslAuthenticate as i16];
 
@@ -63,7 +66,7 @@ impl RequestGate {
     /// Unlike the APIs of the quorum, brokers use these among themselves, also on nodes that are controllers too.
     async fn serve_broker(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
         if !self.is_broker(&peer) {
-            return Outgoing::Close(NOT_A_NODE);
+            return self.refuse(&peer, &frame);
         }
         if frame.header.api_key == ACT_FOR_USER {
             return serve_console_user(&peer, &frame);
@@ -89,6 +92,13 @@ impl RequestGate {
             Some(context) => serve_share_state(context.services.share_coordinator.clone(), frame),
             None => Outgoing::Close(STARTING),
         }
+    }
+
+    fn refuse(&self, peer: &ClientInfo, frame: &RequestFrame) -> Outgoing {
+        if peer.is_identified() {
+            self.controller.log_refused_node(peer, frame);
+        }
+        Outgoing::Close(NOT_A_NODE)
     }
 
     fn is_broker(&self, peer: &ClientInfo) -> bool {
@@ -127,7 +137,7 @@ impl RequestHandler for RequestGate {
                 return if self.controller.is_peer(&peer) && peer.permits_requests() {
                     self.peers.serve(peer, frame)
                 } else {
-                    Outgoing::Close(NOT_A_NODE)
+                    self.refuse(&peer, &frame)
                 };
             }
             if LOGIN_KEYS.contains(&frame.header.api_key) {

@@ -5,6 +5,7 @@ use super::login::{Visitor, context, new_client};
 use super::user_connection::UserConnection;
 use crate::api::authorizer::Resource;
 use crate::api::{self, BrokerContext, Node};
+use crate::services::queues::is_queue_of;
 use common::audit::AuditedClient;
 use common::metrics::CONNECTIONS;
 use futures_util::future::BoxFuture;
@@ -76,6 +77,10 @@ impl SqsBroker for SqsHost {
     fn audited_address(&self, peer: SocketAddr, headers: &HeaderMap) -> SocketAddr {
         let proxies = &self.node.config.monitoring.remote_console.trusted_proxies;
         audited_address(proxies, peer, headers)
+    }
+
+    fn is_queue_of<'a>(&'a self, topic: &'a str, group: &'a str) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async move { is_queue_of(&self.node.services, topic, group).await.ok() })
     }
 
     fn connect(&self, remote: SocketAddr, user: Option<&str>) -> Arc<dyn SqsUser> {

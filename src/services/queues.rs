@@ -23,6 +23,7 @@ pub use expiry::expire_records;
 use fifo::ObservedFifo;
 use metadata::controller::SHARE_STATE_TOPIC;
 use mistakes::QueueMistakes;
+pub(crate) use offsets::is_queue_of;
 pub use offsets::{start_in_queue, start_listed_groups};
 use replication::partition::deletion::DeletionReason;
 use replication::partition::features::FifoIdBudget;

@@ -91,6 +91,23 @@ pub struct ClusterClient {
 impl ClusterClient {
     /// Connects to the first address that responds.
     pub async fn connect(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
+        let (connector, first) = ClusterClient::bootstrap(config).await?;
+        ClusterClient::of(connector, UNKNOWN, first).await
+    }
+
+    /// Also takes a controller listener, which then gets all requests.
+    #[doc(hidden)]
+    pub async fn connect_to_any_listener(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
+        let (connector, first) = ClusterClient::bootstrap(config).await?;
+        if first.versions.contains_key(&MetadataRequest::KEY) {
+            return ClusterClient::of(connector, UNKNOWN, first).await;
+        }
+        let mut client = ClusterClient::without_brokers(connector);
+        client.open.insert(UNKNOWN, first);
+        Ok(client)
+    }
+
+    async fn bootstrap(config: &ClientConfig) -> Result<(Connector, ClientConnection), ClientError> {
         let dialer = Dialer::new(&config.security)
             .map_err(|error| ClientError::Login { address: "any broker".into(), why: error.to_string() })?;
         let connector = Connector::Network(dialer.clone());
@@ -102,7 +119,7 @@ impl ClusterClient {
             }
             for address in &config.bootstrap {
                 match ClientConnection::open(&connector, UNKNOWN, address).await {
-                    Ok(first) => return ClusterClient::of(connector, UNKNOWN, first).await,
+                    Ok(first) => return Ok((connector, first)),
                     Err(error) => last = Some(error),
                 }
             }
@@ -136,17 +153,7 @@ impl ClusterClient {
         mut first: ClientConnection,
     ) -> Result<ClusterClient, ClientError> {
         let metadata = first.call(METADATA, &MetadataRequest::default().with_topics(Some(vec![]))).await?;
-        let mut client = ClusterClient {
-            connector,
-            open: BTreeMap::new(),
-            unadvertised_bootstrap: None,
-            brokers: BTreeMap::new(),
-            controller: -1,
-            cluster_id: String::new(),
-            fetch_order: FetchOrder::default(),
-            turns: BTreeMap::new(),
-            is_optional: false,
-        };
+        let mut client = ClusterClient::without_brokers(connector);
         client.update(&metadata);
         let own =
             client.brokers.values().find(|broker| broker.address == first.address).map(|broker| broker.id);
@@ -154,6 +161,20 @@ impl ClusterClient {
         client.unadvertised_bootstrap = (id == UNKNOWN).then(|| first.address.clone());
         client.open.insert(id, first);
         Ok(client)
+    }
+
+    fn without_brokers(connector: Connector) -> ClusterClient {
+        ClusterClient {
+            connector,
+            open: BTreeMap::new(),
+            unadvertised_bootstrap: None,
+            brokers: BTreeMap::new(),
+            controller: UNKNOWN,
+            cluster_id: String::new(),
+            fetch_order: FetchOrder::default(),
+            turns: BTreeMap::new(),
+            is_optional: false,
+        }
     }
 
     pub(super) fn update(&mut self, metadata: &MetadataResponse) {

@@ -83,6 +83,23 @@ impl Metadata {
         forward::decode_answer(&answer)
     }
 
+    /// Like [`Metadata::submit`], for a command after which this node may get no more metadata. `cut_off` returns then.
+    #[doc(hidden)]
+    pub async fn submit_until<C: Command>(
+        &self,
+        command: C,
+        cut_off: impl Future<Output = ()>,
+    ) -> Result<C::Answer, ErrorCode> {
+        let deadline = Instant::now() + SUBMIT_TIMEOUT;
+        let (index, answer) = self.send_to_controller(command, deadline).await?;
+        tokio::select! {
+            biased;
+            applied = self.wait_for_image(index, deadline) => applied?,
+            () = cut_off => {}
+        }
+        forward::decode_answer(&answer)
+    }
+
     /// Submits `command` to this node's controller, without retries. NOT_CONTROLLER if it is not the active one.
     pub async fn submit_here<C: Command>(&self, command: C) -> Result<C::Answer, ErrorCode> {
         let is_leader = self.status.borrow().is_leader();

@@ -51,7 +51,7 @@ use transport::messages;
 use transport::tls::{Output, Stream, StreamInput};
 use transport::wire::deadline;
 use transport::wire::frame_input::FrameInput;
-use transport::wire::header::{HeaderError, PEER_KEYS};
+use transport::wire::header::{HeaderError, PEER_KEYS, is_quorum_api};
 use transport::wire::node_identity::NodeIdentity;
 use transport::wire::response_stream::StreamHandler;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame, RequestHeader};
@@ -230,8 +230,11 @@ impl Connection {
     fn admit(&mut self, reader: &mut FrameReader, service: &dyn RequestHandler) {
         self.pending_login = None;
         self.held_login = self.peer.take_login().filter(|_| service.is_node(&self.peer));
-        let is_node = self.listener.is_node(&self.peer);
-        reader.admit(self.shared.settings.max_request_bytes, is_node);
+        self.set_limits(reader);
+    }
+
+    fn set_limits(&self, reader: &mut FrameReader) {
+        reader.admit(self.shared.settings.max_request_bytes, self.listener.is_node(&self.peer));
     }
 
     async fn one_request(
@@ -251,6 +254,10 @@ impl Connection {
         }
         let BegunRequest { produced, waiting } = self.begin_request(source.reader, bytes, service)?;
         if let Some(frame) = waiting.filter(|frame| !self.is_abandoned(&frame.header, output)) {
+            if is_quorum_api(frame.header.api_key) && self.pending_login.is_none() {
+                // The client may have gained or lost the permission.
+                self.set_limits(source.reader);
+            }
             self.finish_request(frame, charge, output, service).await?;
             if self.pending_login.is_some() && self.peer.is_identified() {
                 self.idle = IdleTimer::new(self.shared.settings.max_idle);

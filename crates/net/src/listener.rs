@@ -29,7 +29,7 @@ pub(super) struct ListenerTerms {
     pub nodes: Option<NodeCheck>,
 }
 
-/// Decides whether a client may act as a node of the cluster, once it is identified.
+/// Decides whether an identified client may send the large frames of nodes. The handler authorizes each request.
 #[derive(Clone)]
 pub struct NodeCheck(Arc<dyn Fn(&ClientInfo) -> bool + Send + Sync>);
 
@@ -46,8 +46,9 @@ impl fmt::Debug for NodeCheck {
 }
 
 impl ListenerTerms {
-    pub fn is_node(&self, client: &ClientInfo) -> bool {
-        self.nodes.as_ref().is_some_and(|NodeCheck(check)| check(client))
+    /// `None` if no client of this listener may act as a node.
+    pub fn is_node(&self, client: &ClientInfo) -> Option<bool> {
+        self.nodes.as_ref().map(|NodeCheck(check)| check(client))
     }
 }
 

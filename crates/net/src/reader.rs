@@ -70,8 +70,10 @@ pub(super) struct FrameReader {
     max_frame: usize,
     /// The largest frame received so far, up to [`MAX_TRUSTED_LEN`].
     trusted_len: usize,
-    /// Whether the listener accepts private requests of other nodes.
+    /// Whether the client is a node, whose requests of the quorum may be large.
     for_peers: bool,
+    /// Whether the handler decides on the small requests of the quorum from other clients. It logs their refusal.
+    has_peer_handler: bool,
 }
 
 /// The first fields of a frame.
@@ -126,12 +128,14 @@ impl FrameReader {
             max_frame,
             trusted_len: 0,
             for_peers,
+            has_peer_handler: false,
         }
     }
 
-    /// Sets the limits for a client that has identified itself.
-    pub fn admit(&mut self, max_frame: usize, for_peers: bool) {
-        (self.max_frame, self.for_peers) = (max_frame, for_peers);
+    /// Sets the limits for a client that has identified itself. `is_node` is `None` if the listener serves no nodes.
+    pub fn admit(&mut self, max_frame: usize, is_node: Option<bool>) {
+        (self.max_frame, self.for_peers) = (max_frame, is_node == Some(true));
+        self.has_peer_handler = is_node.is_some();
     }
 
     /// The bytes that were received after the last frame.
@@ -321,6 +325,9 @@ impl FrameReader {
         };
         let api_key = key.get_i16();
         match is_quorum_api(api_key) {
+            true if self.has_peer_handler && 4 + len <= SHARED_BUFFER => {
+                Ok(Some(FramePrefix { len, api_key }))
+            }
             true if !self.for_peers => Err(ReceiveError::ForPeers(api_key)),
             true if len > MAX_PEER_FRAME => Err(ReceiveError::TooLargeForPeers { len }),
             _ => Ok(Some(FramePrefix { len, api_key })),

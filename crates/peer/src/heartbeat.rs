@@ -8,7 +8,7 @@ use super::message::{HeartbeatRequest, HeartbeatResponse, decode_heartbeat_respo
 use super::quorum_client::QuorumClient;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use metadata::Metadata;
-use metadata::controller::UnfenceBroker;
+use metadata::controller::{FenceBroker, UnfenceBroker};
 use raft::Quorum;
 use std::pin::pin;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Between two heartbeats of the active controller to itself. They only unfence its broker if necessary.
 const OWN_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two requests while heartbeats are piggybacked. The controller checks the rights of this node with each. The
-/// quorum needs no probe of its own for the round trip as long as there is a request in every second.
+/// Between two requests while heartbeats are piggybacked. The quorum needs no probe of its own for the round trip as
+/// long as there is a request in every second.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(900);
 /// Between two attempts after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -86,7 +86,9 @@ impl HeartbeatSender {
                 is_accepted = async { !is_cut && self.send().await } => is_accepted,
                 Ok(_) = status.wait_for(|status| status.leader != leader) => continue,
             };
-            if !is_cut && *desired.borrow() == DesiredState::Serving {
+            if self.client.access.own_refusal().borrow().is_some() {
+                self.fence_own_broker(is_leader).await;
+            } else if !is_cut && *desired.borrow() == DesiredState::Serving {
                 self.unfence().await;
             }
             tokio::select! {
@@ -128,6 +130,7 @@ impl HeartbeatSender {
         let HeartbeatRequest { broker, epoch } = HeartbeatRequest { broker: self.broker, epoch: self.epoch };
         let Some(leader) = status.leader else { return false };
         if leader == status.node_id {
+            self.check_own_permission();
             return self.events.try_send(PeerEvent::Heartbeat { broker, epoch }).is_ok();
         }
         let Some(address) = status.leader_address() else { return false };
@@ -145,10 +148,28 @@ impl HeartbeatSender {
         };
         let response = response.ok().and_then(|response| decode_heartbeat_response(&response));
         let Some((HeartbeatResponse::Yes, late)) = response else { return false };
+        self.client.access.set_own_refusal(None);
         self.late.set(late);
         self.response_time = sent_at.elapsed();
         self.quorum.note_response_time(leader, self.response_time);
         true
+    }
+
+    /// No other node checks the broker of the active controller. As the last one it stays, so that administrators can
+    /// correct the ACLs through it.
+    fn check_own_permission(&self) {
+        let is_replaceable = || self.metadata.image().brokers.alive().any(|other| other.id != self.broker);
+        let refusal = self.client.access.expected_refusal().filter(|_| is_replaceable());
+        refusal.iter().for_each(|refusal| self.client.access.log_own_refusal(refusal));
+        self.client.access.set_own_refusal(refusal);
+    }
+
+    /// The session of the active controller's broker never ends. Those of the others end without their heartbeats.
+    async fn fence_own_broker(&self, is_leader: bool) {
+        if is_leader && !self.is_fenced() {
+            // The next heartbeat repeats it after a failure.
+            let _ = self.metadata.submit(FenceBroker { id: self.broker, epoch: self.epoch }).await;
+        }
     }
 
     fn is_fenced(&self) -> bool {

@@ -57,6 +57,7 @@ mod lost_voters;
 mod member_address;
 mod membership;
 mod message;
+mod node_access;
 mod peer_client;
 mod piggyback;
 mod quorum_admin;
@@ -82,6 +83,7 @@ pub use late_brokers::LateBrokers;
 pub use leader_client::{LeaderCallError, LeaderClient, LeaderRoute, RemoteLeader};
 pub use member_address::MemberAddress;
 pub use membership::{LocalMember, MembershipTask};
+pub use node_access::{NodeAccess, NodePermission, NodeRefusal, PeerPrincipal, keep_voters_known};
 pub use peer_client::PeerUnreachable;
 pub use piggyback::{PiggybackedHeartbeats, QuorumTransport};
 pub use quorum_admin::{

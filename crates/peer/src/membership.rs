@@ -28,7 +28,7 @@ use tokio::time::Instant;
 /// Timeout of a request to one node.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member without a request from a leader for this time looks for the leader. An election is shorter.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// An observer that is silent for this time is removed, as in Kafka.

@@ -24,6 +24,8 @@ pub enum DescribeExtension {
     Addresses,
     /// See [`super::reverse`].
     Reverse(ReverseOffer),
+    /// Asks for the principals of both nodes: see [`super::node_access`]. Release 0.7.0 ignores it too.
+    Introduction,
 }
 
 /// The state of a node and its view of the cluster.

@@ -62,10 +62,18 @@ impl QuorumTransport {
 
     fn heartbeat_of(&self, member: u64) -> Option<HeartbeatRequest> {
         let subscriptions = self.subscriptions.lock();
-        subscriptions.get(&member).filter(|found| found.is_open()).map(|found| found.heartbeat)
+        let found = subscriptions.get(&member)?;
+        // A voter without the permission still responds, but its broker must be fenced.
+        self.client.access.permits(&*found.connection.upgrade()?).then_some(found.heartbeat)
     }
 
     async fn send(&self, to: &PeerMember, message: Bytes, limit: Duration) -> Result<Bytes, Unreachable> {
+        if !self.client.access.wait_for_permission(to, limit).await {
+            return Err(Unreachable {
+                id: to.id,
+                why: "it has not shown the ClusterAction permission".into(),
+            });
+        }
         if self.heartbeat_of(to.id).is_none() {
             return self.client.call_member(to, RAFT, &message, limit).await;
         }

@@ -7,6 +7,7 @@ pub use member_queries::{ProblemSource, ReportedProblem};
 
 use super::member_address::MemberAddress;
 use super::message::{decode, encode};
+use super::node_access::NodeAccess;
 use super::quorum_client::QuorumClient;
 use bytes::Bytes;
 use common::concurrent::join_all;
@@ -166,6 +167,11 @@ impl QuorumAdmin {
     /// The features of this node.
     pub fn supported_features(&self) -> &[SupportedFeature] {
         &self.supported
+    }
+
+    #[doc(hidden)]
+    pub fn node_access(&self) -> &NodeAccess {
+        &self.client.access
     }
 
     /// Checks this node's metadata log and snapshot. Returns what was found and repaired.

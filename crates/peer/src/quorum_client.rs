@@ -4,10 +4,11 @@ use super::addressee::Addressees;
 use super::last_attempts::LastAttempts;
 use super::member_address::MemberAddress;
 use super::message::{NodeDescription, decode};
+use super::node_access::{NodeAccess, NodeRefusal};
 use super::peer_client::{LateDelivery, PeerClient, PeerUnreachable};
 use super::restored_copy::{ConfirmedAddresses, UNCONFIRMED};
 use super::reverse::{Lane, ReverseConnections};
-use super::{COMMAND, DESCRIBE_NODE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION};
+use super::{COMMAND, DESCRIBE_NODE, HEARTBEAT, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{BrokerId, ErrorCode};
 use config::HostPort;
@@ -41,6 +42,7 @@ pub struct QuorumClient {
     clients: Arc<Mutex<HashMap<String, Arc<MemberClients>>>>,
     attempts: LastAttempts,
     pub(super) confirmed: ConfirmedAddresses,
+    pub(super) access: NodeAccess,
     /// On a controller.
     pub(super) reverse: ReverseConnections,
     /// On a broker: the attempts to open reverse connections, and the leader that it has last asked to add it.
@@ -70,6 +72,7 @@ impl QuorumClient {
             clients: Arc::default(),
             attempts: LastAttempts::default(),
             confirmed: ConfirmedAddresses::default(),
+            access: NodeAccess::default(),
             reverse: ReverseConnections::default(),
             offers: LastAttempts::default(),
             joined_leader: watch::Sender::default(),
@@ -171,7 +174,19 @@ impl QuorumClient {
         if !self.confirmed.permits(&clients.member) {
             return Err(PeerUnreachable::unsent(&clients.at, UNCONFIRMED));
         }
-        clients.call(key, body, limit).await
+        let response = clients.call(key, body, limit).await?;
+        let Some(refusal) = NodeRefusal::decode(&response) else { return Ok(response) };
+        let error = self.refused_by(&clients.at, &refusal);
+        if key == HEARTBEAT {
+            self.access.set_own_refusal(Some(refusal));
+        }
+        Err(error)
+    }
+
+    /// Logs the refusal of the controller `at`, and returns it as the error of the request.
+    pub(super) fn refused_by(&self, at: &HostPort, refusal: &NodeRefusal) -> PeerUnreachable {
+        self.access.log_own_refusal(refusal);
+        PeerUnreachable::unsent(at, &refusal.to_string())
     }
 
     /// Opens a connection that the caller owns.

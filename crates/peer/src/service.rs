@@ -10,6 +10,7 @@ use super::message::{
     JoinQuorumResponse, NodeDescription, PledgeRequest, PledgeResponse, decode, decode_describe_request,
     decode_heartbeat, encode, encode_heartbeat_response,
 };
+use super::node_access::NodeRefusal;
 use super::piggyback::{self, PiggybackResponse, PiggybackedHeartbeats, QuorumTransport};
 use super::quorum_admin::QuorumAdmin;
 use super::quorum_client::{QuorumClient, unwrap_request, wrap_response};
@@ -67,6 +68,9 @@ impl PeerService {
                 Some((request, Some(DescribeExtension::Reverse(offer)))) => {
                     self.accept(peer, id, request, offer)
                 }
+                Some((request, Some(DescribeExtension::Introduction))) => {
+                    reply(id, Some(self.introduce(&peer, request)))
+                }
                 None => reply(id, None),
             },
             HEARTBEAT => {
@@ -101,12 +105,16 @@ impl PeerService {
     }
 
     fn describe(&self, request: DescribeNodeRequest) -> NodeDescription {
-        let status = self.quorum.status().borrow().clone();
-        let cluster_id = self.metadata.image().cluster_id.clone();
-        if request.cluster_id == cluster_id {
+        if request.cluster_id == self.metadata.image().cluster_id {
             self.client.confirmed.confirm(&request.address);
             self.note_address(request);
         }
+        self.description()
+    }
+
+    fn description(&self) -> NodeDescription {
+        let status = self.quorum.status().borrow().clone();
+        let cluster_id = self.metadata.image().cluster_id.clone();
         // A copy must not send a new node to the leader of its original.
         let is_unconfirmed =
             status.leader_address().is_some_and(|at| !self.client.confirmed.is_confirmed(at));
@@ -123,6 +131,20 @@ impl PeerService {
         }
     }
 
+    /// The sender needs no permission, so the request has no effect, and the response names no other node's address.
+    fn introduce(&self, peer: &ClientInfo, request: DescribeNodeRequest) -> Bytes {
+        let description = NodeDescription { leader: None, voters: vec![], ..self.description() };
+        let status = self.quorum.status().borrow().clone();
+        encode(&(description, self.client.access.introduction(peer, request.member, &status)))
+    }
+
+    /// The response to a request that [`super::NodeAccess::check`] has refused. The connection stays open, so that the
+    /// sender needs no further login for each attempt.
+    #[doc(hidden)]
+    pub fn refuse(frame: &RequestFrame, refusal: &NodeRefusal) -> Outgoing {
+        reply(frame.header.correlation_id, Some(refusal.encode()))
+    }
+
     /// Only a controller takes a reverse connection, and only from a node that is not one.
     fn accept(
         &self,
@@ -137,7 +159,10 @@ impl PeerService {
         };
         self.client.confirmed.confirm(&request.address);
         let response = response_frame(id, &encode(&(self.describe(request), true)));
-        Outgoing::Stream(response, self.client.reverse.accept(broker, offer, peer))
+        Outgoing::Stream(
+            response,
+            self.client.reverse.accept(broker, offer, peer, self.client.access.clone()),
+        )
     }
 
     fn grant_pledge(&self, request: PledgeRequest) -> PledgeResponse {

@@ -73,6 +73,25 @@ impl SqsCall<'_> {
         SqsQueue::find(&self.image(), name)
     }
 
+    /// See [`SqsBroker::is_queue_of`].
+    pub async fn is_queue_of(&self, topic: &str, group: &str) -> SqsResult<bool> {
+        let why = "the share coordinator is not responding: see drave status";
+        self.broker.is_queue_of(topic, group).await.ok_or_else(|| SqsCode::ServiceUnavailable.because(why))
+    }
+
+    /// Whether the group has another queue than `topic`.
+    pub async fn has_other_queue(&self, group: &str, topic: &str) -> SqsResult<bool> {
+        let image = self.image();
+        let names = image.queues().map(|(queue, _)| queue.name.as_str());
+        let listing = Vec::from_iter(names.filter(|it| *it != topic && image.configs.is_queue_of(it, group)));
+        for name in listing {
+            if self.is_queue_of(name, group).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The client's last request may have changed a queue through another broker.
     pub async fn catch_up(&self) -> SqsResult<()> {
         let why = "the controller is not responding: see drave status";

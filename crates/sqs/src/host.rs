@@ -31,6 +31,13 @@ pub trait SqsBroker: Send + Sync {
         peer
     }
 
+    /// Whether a topic that lists a share group is a queue of that group. With an authorizer, the group must have begun
+    /// in the topic, because listing it needs no permission on it. `None` if that is unknown at the moment.
+    #[doc(hidden)]
+    fn is_queue_of<'a>(&'a self, _topic: &'a str, _group: &'a str) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(std::future::ready(Some(true)))
+    }
+
     /// A client with the permissions of this user, or of `ANONYMOUS`.
     fn connect(&self, remote: SocketAddr, user: Option<&str>) -> Arc<dyn SqsUser>;
 }

@@ -4,7 +4,7 @@ use crate::attributes::{self, QueueAttributes, max_batch_bytes};
 use crate::call::{RETRY_INTERVAL, SqsCall, SqsReply, reply};
 use crate::error::{SqsCode, SqsResult};
 use crate::message::MAX_BYTES;
-use crate::queue::{SqsQueue, listed_groups, other_queue_of};
+use crate::queue::{SqsQueue, listed_groups};
 use crate::redrive;
 use crate::request::{SqsRequest, is_plain_name, within};
 use crate::tags::{self, TAGS};
@@ -57,6 +57,10 @@ pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
         }
         found => found?,
     };
+    if !call.is_queue_of(name, &queue.group).await? {
+        // The comparisons would reveal the settings of another user's group.
+        call.require_on_group(Operation::Describe, &queue.group)?;
+    }
     let differs =
         |what: &str| Err(SqsCode::QueueNameExists.because(format!("queue {name} exists with {what}")));
     if let Some(attribute) = wanted.difference(&queue) {
@@ -87,7 +91,7 @@ fn check_new(name: &str, wanted: &QueueAttributes) -> SqsResult<()> {
 }
 
 async fn create_missing(call: &SqsCall<'_>, name: &str, settings: Vec<QueueSetting>) -> SqsResult<()> {
-    let is_listed_elsewhere = other_queue_of(&call.image(), name, name).is_some();
+    let is_listed_elsewhere = call.has_other_queue(name, name).await?;
     let spec = QueueSpec {
         topic: name.to_owned(),
         group: name.to_owned(),
@@ -206,14 +210,8 @@ pub async fn list(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
 
 pub async fn list_sources(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsReply {
     let _ = call.catch_up().await;
-    let image = call.image();
-    page(
-        call,
-        request,
-        json!({ "queueUrls": [] }),
-        "queueUrls",
-        redrive::sources(&image, queue.name()).collect(),
-    )
+    let sources = redrive::sources(call, queue.name()).await?;
+    page(call, request, json!({ "queueUrls": [] }), "queueUrls", sources.iter().map(String::as_str).collect())
 }
 
 /// Adds the URLs of the queues that the user may see to `body`. `NextToken` is the name of the last listed queue.
@@ -299,20 +297,30 @@ async fn cancel_redrives(
 /// The dead letters stay, and so does a group that reads other topics.
 pub async fn delete(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
     let (names, image) = (own_topics(call, &queue).await?, call.image());
-    if redrive::sources(&image, queue.name()).next().is_some() {
+    if !redrive::sources(call, queue.name()).await?.is_empty() {
         return Err(SqsCode::UnsupportedOperation.because(format!(
             "the RedrivePolicy of another queue names queue {}: first delete the queues that \
              ListDeadLetterSourceQueues returns, or remove their policies",
             queue.name()
         )));
     }
-    if other_queue_of(&image, &queue.group, queue.name()).is_none() {
+    let is_last = !call.has_other_queue(&queue.group, queue.name()).await?;
+    if is_last {
         // Once the topic is deleted, the request cannot be repeated.
         call.require_on_group(Operation::Delete, &queue.group)?;
         call.require_on_group(Operation::AlterConfigs, &queue.group)?;
     }
     call.administer(async move |cluster| {
-        let inventory = inventory_of(&image);
+        let mut inventory = inventory_of(&image);
+        if is_last {
+            // Other topics that list the group are not its queues, and must not keep it.
+            let is_claim = |name: &str| name != queue.name() && image.configs.is_queue_of(name, &queue.group);
+            let claims = inventory.topics.iter_mut().filter(|(name, _)| is_claim(name));
+            claims.for_each(|(name, own)| {
+                let others = listed_groups(&image, name).filter(|group| *group != queue.group);
+                Arc::make_mut(own).insert(QUEUE_GROUPS.to_owned(), Vec::from_iter(others).join(","));
+            });
+        }
         let mut removal = QueueRemoval::prepare(cluster, &inventory, queue.name(), &queue.group).await?;
         topics::delete(cluster, &names, false).await?;
         // A user without permissions on the dead-letter topic can still delete the queue.

@@ -148,7 +148,7 @@ pub async fn start(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, request: &Sqs
         None | Some("") => None,
         Some(_) => Some(queue_in(call, "DestinationArn", &request.destination_arn).await?.name().to_owned()),
     };
-    admit(call, &source, destination.as_deref())?;
+    admit(call, &source, destination.as_deref()).await?;
     let (image, id) = (call.image(), call.user().id());
     if tasks_of(&image, &source).iter().any(MoveTask::is_active) {
         return Err(SqsCode::UnsupportedOperation
@@ -173,13 +173,13 @@ pub async fn start(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, request: &Sqs
 }
 
 /// The leaders check the permissions again for each message.
-fn admit(call: &SqsCall<'_>, source: &SqsQueue, destination: Option<&str>) -> SqsResult<()> {
+async fn admit(call: &SqsCall<'_>, source: &SqsQueue, destination: Option<&str>) -> SqsResult<()> {
     let invalid = |why: String| Err(SqsCode::InvalidParameterValue.because(why));
     call.require_on_topic(Operation::Read, source.name())?;
     call.require_on_group(Operation::Read, &source.group)?;
     call.require_on_group(Operation::AlterConfigs, &source.group)?;
     let image = call.image();
-    let origins = Vec::from_iter(redrive::sources(&image, source.name()));
+    let origins = redrive::sources(call, source.name()).await?;
     match destination {
         Some(name) if name == source.name() => invalid("DestinationArn must differ from SourceArn".into()),
         Some(name) if SqsQueue::find(&image, name)?.is_fifo() != source.is_fifo() => {

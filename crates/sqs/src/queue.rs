@@ -30,12 +30,6 @@ pub fn listed_groups<'a>(image: &'a MetadataImage, topic: &str) -> impl Iterator
     listed.split(',').map(str::trim).filter(|group| !group.is_empty())
 }
 
-/// Another queue than `topic` that lists the group.
-pub fn other_queue_of<'a>(image: &'a MetadataImage, group: &str, topic: &str) -> Option<&'a str> {
-    let mut names = image.queues().map(|(queue, _)| queue.name.as_str());
-    names.find(|name| *name != topic && image.configs.is_queue_of(name, group))
-}
-
 impl SqsQueue {
     /// The group is the first one whose settings show it to be a share group. Starting another one as a share group
     /// could lock out its consumers.

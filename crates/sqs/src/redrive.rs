@@ -6,7 +6,6 @@ use crate::queue::{SqsQueue, arn_of, name_in};
 use client::{ClusterClient, QueuePlan, sqs_dead_letter_name};
 use common::btree::btree_set;
 use config::{DEAD_LETTER_TOPIC, MAX_RECEIVES, RedrivePolicy};
-use metadata::MetadataImage;
 use metadata::change::Operation;
 use serde_json::{Map, Value, json};
 
@@ -98,8 +97,16 @@ pub async fn own_dead_letter_topic(
 }
 
 /// The queues whose policy names this one.
-pub fn sources<'a>(image: &'a MetadataImage, target: &'a str) -> impl Iterator<Item = &'a str> {
-    let policy = move |name| SqsQueue::find(image, name).ok()?.redrive_policy();
-    let names = image.queues().map(|(topic, _)| topic.name.as_str());
-    names.filter(move |name| *name != target && policy(*name).is_some_and(|policy| policy.queue == target))
+pub async fn sources(call: &SqsCall<'_>, target: &str) -> SqsResult<Vec<String>> {
+    let image = call.image();
+    let others = image.queues().map(|(topic, _)| &topic.name).filter(|name| *name != target);
+    let queues = others.filter_map(|name| SqsQueue::find(&image, name).ok());
+    let naming = Vec::from_iter(queues.filter(|it| it.redrive_policy().is_some_and(|it| it.queue == target)));
+    let mut names = vec![];
+    for queue in naming {
+        if call.is_queue_of(queue.name(), &queue.group).await? {
+            names.push(queue.name().to_owned());
+        }
+    }
+    Ok(names)
 }

@@ -2,12 +2,14 @@
 
 use crate::api::{BrokerContext, ControllerContext};
 use crate::http::admits_anonymous;
-use common::problems::Problem;
+use common::problems::{Problem, shell_word};
+use common::types::BrokerId;
 use config::{BACKUP_KEY, SecretMistake};
 use host::acls::describe;
 use metadata::change::AclBinding;
 use metadata::features::has_format_5;
 use metadata::image::ConfigResource;
+use peer::PeerPrincipal;
 
 /// The number of ACLs that a problem names.
 const NAMED: usize = 5;
@@ -23,6 +25,44 @@ pub(super) fn unenforced_acls(node: &BrokerContext) -> Vec<Problem> {
         )
         .warning()
     }))
+}
+
+/// Any user of a controller listener can claim a node id, so only a fenced broker earns the advice of a grant.
+pub(super) fn refused_nodes(node: &ControllerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let problem = |(id, PeerPrincipal { principal, host }): (BrokerId, PeerPrincipal)| {
+        let summary = format!("node {id} lacks the ClusterAction permission: it is {principal} from {host}");
+        let is_controller = node.controllers().0.contains_key(&id);
+        let problem = match image.brokers.get(id) {
+            Some(broker) if broker.fenced => Problem::new(
+                summary,
+                format!("the controller refuses node {id}, which serves no partitions"),
+                format!(
+                    "if that is the node's principal and you trust the node, run `drave acl add {} --operation \
+                     cluster-action --on-cluster`, or delete the ACL that denies it; otherwise stop the node, and \
+                     replace or remove it",
+                    shell_word(&principal)
+                ),
+            ),
+            Some(_) => {
+                Problem::new(summary, "the node cannot replicate", "check the ACLs of the cluster").warning()
+            }
+            None if is_controller => Problem::new(
+                summary,
+                "the controller receives metadata only while it is a voter",
+                "check the ACLs of the cluster",
+            )
+            .warning(),
+            None => Problem::new(
+                summary,
+                "the node cannot join the cluster",
+                "find out who runs the node; the manual's page on nodes shows how to add a broker",
+            )
+            .warning(),
+        };
+        problem.key(id.to_string())
+    };
+    node.quorum.node_access().refused_nodes().into_iter().map(problem).collect()
 }
 
 /// Never quotes the value, which is the secret in use.

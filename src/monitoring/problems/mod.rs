@@ -45,6 +45,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("damage", |node| node.quorum.file_problems()),
     ("jwks", node::token_keys),
     ("kerberos", access::missing_tickets),
+    ("permission", access::refused_nodes),
     // The alert NoActiveController takes an error of this kind for the loss of the majority.
     ("quorum", cluster::no_controller),
     ("setting", cluster::ignored_voters),

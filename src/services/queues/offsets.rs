@@ -14,7 +14,7 @@ use config::{QUEUE_GROUPS, has_share_settings};
 use coordinator::group::share::command::AlterShareOffsets;
 use coordinator::group::share::states::ShareGroupStates;
 use metadata::MetadataImage;
-use metadata::controller::OFFSETS_TOPIC;
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use metadata::features::has_share_groups;
 use metadata::image::{ConfigResource, TopicImage};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,6 +99,27 @@ async fn start(
         }
     }
     Ok(())
+}
+
+/// Whether a topic that lists a share group is its queue in the sense of [`start`], on any broker. A topic with the
+/// group's name is one even before the group has begun, because CreateQueue makes the two one after the other.
+pub(crate) async fn is_queue_of(services: &Services, topic: &str, group: &str) -> Result<bool, ErrorCode> {
+    if services.broker.config.security.authorizer.is_none() || topic == group {
+        return Ok(true);
+    }
+    let image = services.broker.metadata.image();
+    let Some(queue) =
+        image.topics.by_name(topic).filter(|_| image.topics.by_name(SHARE_STATE_TOPIC).is_some())
+    else {
+        return Ok(false);
+    };
+    for partition in queue.partition_ids() {
+        let key = SharePartitionKey { group: group.to_owned(), partition };
+        if services.share_state.summary(key).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Starts a share group at the oldest record of each partition of its queue in which it has no offset. Creates the

@@ -305,11 +305,15 @@ fn clients_cannot_send_the_requests_of_nodes() {
             let no_client_id = [0xff, 0xff];
             let header = [&key.to_be_bytes()[..], &version, &correlation_id, &no_client_id, &[0]].concat();
             wire.frame(&header).unwrap();
-            assert!(wire.receive().is_err(), "node {id} responds to API {key}");
+            // A controller says why.
+            let is_refusal = |response: &[u8]| id == 1 && response[5..].starts_with(&[0xff; 6]);
+            assert!(wire.receive().ok().is_none_or(|it| is_refusal(&it)), "node {id} serves API {key}");
         }
-        node.await_log("is private, and this connection is for clients only; a node must be in super.users");
-        node.await_log(r#"The principal is "User:al""#);
+        node.await_log("User:al is denied ClusterAction on Cluster");
     }
+    cluster
+        .node(2)
+        .await_log("is private, and this connection is for clients only; a node must be in super.users");
 }
 
 #[test]

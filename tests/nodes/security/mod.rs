@@ -4,5 +4,6 @@ mod access;
 mod kerberos;
 pub mod logins;
 mod renewal;
+mod revocation;
 pub mod rights;
 pub mod tokens;

@@ -5,23 +5,24 @@ use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::{hang_limit, poll, wait_until};
 use crate::support::wire::{Wire, batch};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-const TOPIC: &str = "orders";
+pub const TOPIC: &str = "orders";
 const NODES: [i32; 3] = [1, 2, 3];
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// A producer with `acks=all` on the plaintext listeners. Replication and the quorum use mutual TLS.
+/// A producer with `acks=all` on the plaintext listeners, which the nodes do not use among themselves.
 #[derive(Default)]
-struct Load {
+pub struct Load {
     acknowledged: AtomicI64,
     is_stopped: AtomicBool,
 }
 
 /// Ends the load, also if the test fails.
-struct Stop<'a>(&'a Load);
+pub struct Stop<'a>(pub &'a Load);
 
 impl Drop for Stop<'_> {
     fn drop(&mut self) {
@@ -30,17 +31,24 @@ impl Drop for Stop<'_> {
 }
 
 impl Load {
-    fn run(&self, addresses: &[String]) {
-        let mut wires = Vec::from_iter(addresses.iter().map(|address| Wire::connect(address)));
+    pub fn run(&self, addresses: &[String]) {
+        let mut wires = Vec::from_iter(addresses.iter().map(|address| (address, Wire::connect(address))));
+        let produce = |(address, wire): &mut (&String, Wire)| match wire.produce(TOPIC, 0, batch()) {
+            Ok(_) => true,
+            // Any error but that of a response has closed the connection.
+            Err(error) if error.kind() == ErrorKind::Other => false,
+            Err(_) => {
+                Wire::reach(address).into_iter().for_each(|new| *wire = new);
+                false
+            }
+        };
         while !self.is_stopped.load(Ordering::Relaxed) {
-            wait_until("the leader acknowledges a record", || {
-                wires.iter_mut().any(|wire| wire.produce(TOPIC, 0, batch()).is_ok())
-            });
+            wait_until("the leader acknowledges a record", || wires.iter_mut().any(produce));
             self.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    fn await_progress(&self) {
+    pub fn await_progress(&self) {
         let count = || self.acknowledged.load(Ordering::Relaxed);
         let before = count();
         wait_until("the producer makes progress", || count() > before + 20);

@@ -54,7 +54,7 @@ struct AclOptions {
 
 impl AclArgs {
     pub async fn run(self) -> Result<(), CommandError> {
-        let mut cluster = self.cluster.connect().await?;
+        let mut cluster = ClusterClient::connect_to_any_listener(self.cluster.config().await?).await?;
         let mut screen = Screen::Terminal(self.cluster.output);
         self.perform(&mut cluster, &mut screen).await
     }

@@ -3,6 +3,7 @@
 use super::{Lane, ReverseOffer};
 use crate::member_address::MemberAddress;
 use crate::membership::REQUEST_TIMEOUT;
+use crate::node_access::NodeAccess;
 use crate::peer_client::{ConnectionEnd, OpenConnection, RESPONSE_HEADER, addressed_frame};
 use crate::{DESCRIBE_NODE, REVERSE, VERSION};
 use common::seam;
@@ -27,6 +28,8 @@ const MAX_RESPONSE: usize = 1 << 20;
 const NO_REQUEST: i32 = -1;
 /// The time in which a process with a running copy can reconnect without losing its precedence.
 pub(super) const RECONNECT_TIME: Duration = Duration::from_secs(3);
+
+const REVOKED: &str = "the broker has lost the ClusterAction permission";
 
 /// The reverse connections that this node has accepted. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -112,6 +115,7 @@ impl ReverseConnections {
         address: MemberAddress,
         offer: ReverseOffer,
         peer: Arc<ClientInfo>,
+        access: NodeAccess,
     ) -> Box<dyn StreamHandler> {
         self.0.joining.lock().remove(&address.node);
         let (connection, end) = OpenConnection::without_socket();
@@ -130,7 +134,7 @@ impl ReverseConnections {
         });
         processes[index].connections[offer.lane as usize] = Some(Arc::new(connection));
         self.0.accepted.notify_waiters();
-        Box::new(AcceptedStream { end, peer })
+        Box::new(AcceptedStream { end, peer, access })
     }
 
     /// A machine that loses power leaves its connections open, and a controller that does not lead sends nothing that
@@ -156,6 +160,7 @@ impl ReverseConnections {
 struct AcceptedStream {
     end: ConnectionEnd,
     peer: Arc<ClientInfo>,
+    access: NodeAccess,
 }
 
 impl AcceptedStream {
@@ -163,6 +168,9 @@ impl AcceptedStream {
         loop {
             poll_fn(|cx| output.poll_flush(cx)).await?;
             let Some(frame) = self.end.next_request().await else { return Ok(()) };
+            if !self.access.permits(&self.peer) {
+                return Err(io::Error::other(REVOKED));
+            }
             output.send(BorrowedFrame { memory: &frame, files: &[] })?;
         }
     }
@@ -176,6 +184,7 @@ impl StreamHandler for AcceptedStream {
     fn receive(&self, frame: &RequestFrame) -> Result<(), &'static str> {
         match frame.header.api_key {
             _ if !self.peer.permits_requests() => return Err("a node's authenticated session has expired"),
+            _ if !self.access.permits(&self.peer) => return Err(REVOKED),
             REVERSE if frame.body.len() >= RESPONSE_HEADER => self.end.deliver(frame.body.clone()),
             DESCRIBE_NODE => self.end.send_unasked(addressed_frame(REVERSE, VERSION, NO_REQUEST, None, &[])),
             _ => return Err("malformed frame on a reverse connection"),

@@ -3,6 +3,7 @@
 use super::{Lane, ReverseOffer};
 use crate::member_address::MemberAddress;
 use crate::message::{DescribeExtension, DescribeNodeRequest, decode_description, encode};
+use crate::node_access::NodeRefusal;
 use crate::peer_client::{PeerUnreachable, RESPONSE_HEADER, SILENCE_TIMEOUT, addressed_frame};
 use crate::service::{PeerService, response_frame};
 use crate::{DESCRIBE_NODE, REVERSE, VERSION};
@@ -245,6 +246,11 @@ impl OfferedConnection<'_> {
         let client = &self.offers.service.client;
         let at = client.endpoint(self.controller);
         client.addressees.get(self.controller.node).verify(at, response)?;
+        if let Some(refusal) = NodeRefusal::decode(&response[RESPONSE_HEADER..]) {
+            // The next ping repeats the offer.
+            client.offers.note(at, Some(&client.refused_by(at, &refusal)));
+            return Ok(());
+        }
         let (_, is_accepted) =
             decode_description(&response[RESPONSE_HEADER..]).ok_or(io::ErrorKind::InvalidData)?;
         client.offers.note(at, None);

@@ -45,8 +45,10 @@ impl Broker {
     fn offer(controller: &QuorumClient, address: &str, process: u128, lane: Lane) -> Broker {
         let peer = Arc::new(ClientInfo::new(1, (Ipv4Addr::LOCALHOST, 1).into(), "C".into()));
         let offer = ReverseOffer { process: Uuid::from_u128(process), lane };
-        let handler: Arc<dyn StreamHandler> =
-            controller.reverse.accept(MemberAddress::parse(address).unwrap(), offer, peer).into();
+        let handler: Arc<dyn StreamHandler> = controller
+            .reverse
+            .accept(MemberAddress::parse(address).unwrap(), offer, peer, controller.access.clone())
+            .into();
         let (output, frames) = mpsc::unbounded_channel();
         let sending = handler.clone();
         tokio::spawn(async move { sending.respond(Box::new(Output(output))).await });
@@ -178,7 +180,11 @@ async fn a_broker_that_joins_without_offering_a_connection_is_dialled() {
     advance(accepted::RECONNECT_TIME).await;
     assert!(reverse.may_be_lacked_by(member.node));
     let peer = Arc::new(ClientInfo::new(0, (Ipv4Addr::LOCALHOST, 1).into(), "".into()));
-    let _stream =
-        reverse.accept(member.clone(), ReverseOffer { process: Uuid::new_v4(), lane: Lane::Small }, peer);
+    let _stream = reverse.accept(
+        member.clone(),
+        ReverseOffer { process: Uuid::new_v4(), lane: Lane::Small },
+        peer,
+        Default::default(),
+    );
     assert!(!reverse.may_be_lacked_by(member.node));
 }

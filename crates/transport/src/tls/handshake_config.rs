@@ -15,6 +15,7 @@ use credentials::verifier::CertificateVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     CipherSuite, ClientConfig, ClientConnection, InconsistentKeys, ServerConfig, ServerConnection,
@@ -250,6 +251,11 @@ impl ServerTls {
             let mut config =
                 builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(keys.server.clone())));
             config.ignore_client_order = true;
+            if client_auth != ClientAuth::None {
+                // A resumed session skips the verification, so it would outlast the client's certificate.
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+                config.send_tls13_tickets = 0;
+            }
             Ok(Arc::new(config))
         };
         let optional = (settings.client_auth == ClientAuth::Required)
@@ -276,6 +282,11 @@ impl ServerTls {
             expiry: other.expiry(),
             ..self.clone()
         })
+    }
+
+    #[cfg(test)]
+    pub(super) fn resumes_sessions(&self) -> bool {
+        self.config.session_storage.can_cache() || self.config.ticketer.enabled()
     }
 
     /// Completes the handshake of a client. Returns the name of its principal too, if it has a certificate.

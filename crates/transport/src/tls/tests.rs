@@ -186,6 +186,17 @@ async fn connections_need_the_expected_certificates() {
     }
 }
 
+/// A resumed session would skip the check of the certificate's end.
+#[test]
+fn only_listeners_without_client_certificates_resume_sessions() {
+    let authority = Authority::new();
+    let open = settings(authority.key_store("node", &["localhost"], 4000), authority.trust_store());
+    let server = |client_auth| ServerTls::new(&TlsSettings { client_auth, ..open.clone() }).unwrap();
+    let servers = [ClientAuth::None, ClientAuth::Requested, ClientAuth::Required].map(server);
+    assert_eq!(servers.each_ref().map(ServerTls::resumes_sessions), [true, false, false]);
+    assert!(!servers[2].shared_with(&servers[0]).unwrap().resumes_sessions());
+}
+
 #[test]
 fn unusable_stores_are_refused_with_the_reason() {
     let refused = |store: Option<StoreSettings>| match ServerTls::new(&settings(store, None)) {

@@ -57,6 +57,35 @@ fn a_broker_does_not_start_with_logins_that_sqs_clients_cannot_pass() {
 }
 
 #[test]
+fn a_topic_that_only_lists_a_group_has_no_effect_on_its_queues() {
+    let open = ("allow.everyone.if.no.acl.found", "true");
+    let sqs = SqsCluster::start(Cluster::prepared(&[BOTH], &[ACLS[0], open]));
+    let user = User::of(&sqs.cluster.bootstrap());
+    let [jobs, failed] = ["jobs", "failed"].map(|queue| JsonClient::of(&sqs.endpoints, queue));
+    let policy = json!({"deadLetterTargetArn": "arn:aws:sqs:us-east-1:123456789012:failed"}).to_string();
+    failed.insist(&mut 0, "CreateQueue", &json!({"QueueName": "failed"}));
+    jobs.insist(
+        &mut 0,
+        "CreateQueue",
+        &json!({"QueueName": "jobs", "Attributes": {"RedrivePolicy": policy}}),
+    );
+    user.drave("topic create claim --config drave.queue.groups=jobs").ok();
+    user.drave("queue create urgent --group jobs").ok();
+    let listed = failed.ask(1, "ListDeadLetterSourceQueues", json!({})).unwrap()["queueUrls"].to_string();
+    assert_eq!(["/jobs", "/urgent", "/claim"].map(|queue| listed.contains(queue)), [true, true, false]);
+
+    user.drave("acl add User:al --operation all --group jobs").ok();
+    let guess = jobs.ask(1, "CreateQueue", json!({"QueueName": "claim", "tags": {"team": "b"}}));
+    assert!(guess.unwrap_err().contains("AccessDenied"));
+    user.drave("acl add User:ANONYMOUS --operation all --group jobs").ok();
+
+    JsonClient::of(&sqs.endpoints, "urgent").ask(1, "DeleteQueue", json!({})).unwrap();
+    jobs.ask(1, "DeleteQueue", json!({})).unwrap();
+    failed.ask(1, "DeleteQueue", json!({})).unwrap();
+    jobs.ask(1, "CreateQueue", json!({"QueueName": "jobs"})).unwrap();
+}
+
+#[test]
 fn events_name_the_action_and_the_client_behind_a_trusted_proxy() {
     let open = ("allow.everyone.if.no.acl.found", "true");
     for (proxy, address) in [("127.0.0.1", "192.0.2.7"), ("127.0.0.2", "127.0.0.1")] {

@@ -1,0 +1,288 @@
+//! Which peers may act as nodes, if there is an authorizer.
+//!
+//! | peer | its requests | metadata for it |
+//! |---|---|---|
+//! | has ClusterAction | are served | is sent |
+//! | is a voter without it | are served, except for its broker's heartbeats | is sent |
+//! | any other | are refused with a [`NodeRefusal`] | is withheld |
+//!
+//! Voters are exempt because only their quorum can correct an ACL. [`introduction`] finds their principals.
+
+mod introduction;
+#[cfg(test)]
+mod tests;
+
+pub use introduction::keep_voters_known;
+
+use super::member_address::MemberAddress;
+use super::message::{DescribeNodeRequest, HeartbeatRequest, JoinQuorumRequest, decode, encode};
+use super::{DESCRIBE_NODE, HEARTBEAT, JOIN_QUORUM};
+use bytes::Bytes;
+use common::types::BrokerId;
+use introduction::KnownVoters;
+use raft::{PeerMember, QuorumStatus};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use storage::sync::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use transport::wire::{ClientInfo, RequestFrame};
+
+/// A refused node asks again within this time, or it has stopped.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(5);
+/// Between two log lines about the same refusal. A node repeats its requests many times in each second.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// Any user can cause refusals. Further ones are logged, but not remembered.
+const MAX_REFUSALS: usize = 256;
+/// Begins the body of a refusal. It is no valid varint, so that no release takes it for another response.
+const REFUSAL_MARK: [u8; 6] = [0xff; 6];
+
+/// Whether a principal may act as a node now, from this IP address.
+#[doc(hidden)]
+pub type NodePermission = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
+
+/// A peer as ACLs see it.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PeerPrincipal {
+    pub principal: String,
+    /// The IP address as text.
+    pub host: String,
+}
+
+impl PeerPrincipal {
+    fn of(peer: &ClientInfo) -> PeerPrincipal {
+        PeerPrincipal { principal: peer.principal().to_string(), host: peer.host().to_owned() }
+    }
+
+    fn is(&self, peer: &ClientInfo) -> bool {
+        self.host == peer.host() && *self.principal == *peer.principal()
+    }
+}
+
+/// A controller's response to a request that the sender may not send.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeRefusal {
+    pub sender: PeerPrincipal,
+    /// The sender is a voter, and still receives metadata.
+    pub is_voter: bool,
+}
+
+impl NodeRefusal {
+    pub(super) fn encode(&self) -> Bytes {
+        [&REFUSAL_MARK, &*encode(self)].concat().into()
+    }
+
+    pub(super) fn decode(response: &[u8]) -> Option<NodeRefusal> {
+        decode(response.strip_prefix(&REFUSAL_MARK)?)
+    }
+}
+
+impl fmt::Display for NodeRefusal {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let PeerPrincipal { principal, host } = &self.sender;
+        write!(out, "{principal:?} from {host:?} lacks the ClusterAction permission on the cluster")
+    }
+}
+
+/// The permissions of the peers as this node knows them. Clones share them. Without an authorizer, it permits all.
+#[doc(hidden)]
+#[derive(Clone, Default)]
+pub struct NodeAccess(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    authorizer: OnceLock<Authorizer>,
+    senders: Mutex<Senders>,
+    voters: Mutex<KnownVoters>,
+    /// A node has shown that it has the permission.
+    permitted: Notify,
+    /// Set while the active controller refuses the heartbeats of this node.
+    own_refusal: watch::Sender<Option<NodeRefusal>>,
+    own_refusal_logged: Mutex<Option<Instant>>,
+}
+
+struct Authorizer {
+    permits: NodePermission,
+    status: watch::Receiver<QuorumStatus>,
+}
+
+/// The senders of requests.
+#[derive(Default)]
+struct Senders {
+    /// The principal of each node's last request that an ACL permitted.
+    nodes: BTreeMap<BrokerId, PeerPrincipal>,
+    /// With the node that the sender claims to be.
+    refused: BTreeMap<(BrokerId, PeerPrincipal), RefusalTimes>,
+    /// Controllers of releases up to 0.7.0 send no request until they miss the leader.
+    may_be_silent: bool,
+}
+
+struct RefusalTimes {
+    last: Instant,
+    logged: Instant,
+}
+
+impl fmt::Debug for NodeAccess {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("NodeAccess")
+    }
+}
+
+impl NodeAccess {
+    /// The first call counts.
+    pub fn enforce(&self, permits: NodePermission, status: watch::Receiver<QuorumStatus>) {
+        self.0.senders.lock().may_be_silent = true;
+        self.0.authorizer.get_or_init(|| Authorizer { permits, status });
+    }
+
+    /// Whether the peer has the permission.
+    pub(super) fn permits(&self, peer: &ClientInfo) -> bool {
+        self.0.authorizer.get().is_none_or(|it| (it.permits)(&peer.principal(), peer.host()))
+    }
+
+    fn permits_principal(&self, PeerPrincipal { principal, host }: &PeerPrincipal) -> bool {
+        self.0.authorizer.get().is_none_or(|it| (it.permits)(principal, host))
+    }
+
+    /// Whether the peer has the permission, or is a voter.
+    pub fn admits(&self, peer: &ClientInfo) -> bool {
+        self.permits(peer) || self.is_voter(peer)
+    }
+
+    fn is_voter(&self, peer: &ClientInfo) -> bool {
+        let Some(authorizer) = self.0.authorizer.get() else { return false };
+        let status = authorizer.status.borrow();
+        self.0.voters.lock().principals(&status).any(|voter| voter.is(peer))
+    }
+
+    /// Decides on a request of the quorum at a controller listener.
+    pub fn check(&self, peer: &ClientInfo, frame: &RequestFrame) -> Result<(), NodeRefusal> {
+        let Some(authorizer) = self.0.authorizer.get() else { return Ok(()) };
+        let node = claimed_node(frame);
+        if self.permits(peer) {
+            node.into_iter().for_each(|node| self.note_permitted(node, peer));
+            return Ok(());
+        }
+        let is_heartbeat = frame.header.api_key == HEARTBEAT;
+        if !is_heartbeat && (self.is_voter(peer) || introduction::is_request(frame)) {
+            return Ok(());
+        }
+        let is_voter =
+            authorizer.status.borrow().voters.values().any(|at| MemberAddress::node_of(at) == node);
+        Err(NodeRefusal { sender: PeerPrincipal::of(peer), is_voter })
+    }
+
+    fn note_permitted(&self, node: BrokerId, peer: &ClientInfo) {
+        let mut senders = self.0.senders.lock();
+        if senders.nodes.get(&node).is_none_or(|known| !known.is(peer)) {
+            senders.nodes.insert(node, PeerPrincipal::of(peer));
+        }
+        self.0.permitted.notify_waiters();
+    }
+
+    /// Remembers that a request was refused, at any listener. Returns whether to log that.
+    pub fn note_refused(&self, peer: &ClientInfo, frame: &RequestFrame) -> bool {
+        let (now, key) =
+            (Instant::now(), (claimed_node(frame).unwrap_or(BrokerId::NONE), PeerPrincipal::of(peer)));
+        let refused = &mut self.0.senders.lock().refused;
+        refused.retain(|_, times| now - times.last < REFUSAL_LIFETIME);
+        let logged =
+            refused.get(&key).map(|times| times.logged).filter(|logged| now - *logged < LOG_INTERVAL);
+        if refused.len() < MAX_REFUSALS || refused.contains_key(&key) {
+            refused.insert(key, RefusalTimes { last: now, logged: logged.unwrap_or(now) });
+        }
+        logged.is_none()
+    }
+
+    /// The running nodes that lack the permission. A node that has never had it here is what its sender claims to be.
+    pub fn refused_nodes(&self) -> BTreeMap<BrokerId, PeerPrincipal> {
+        let Some(authorizer) = self.0.authorizer.get() else { return BTreeMap::new() };
+        let mut found = BTreeMap::new();
+        let senders = self.0.senders.lock();
+        for ((node, sender), times) in &senders.refused {
+            let is_plausible = senders.nodes.get(node).is_none_or(|known| !self.permits_principal(known));
+            if *node != BrokerId::NONE && is_plausible && times.last.elapsed() < REFUSAL_LIFETIME {
+                let is_known = senders.nodes.get(node) == Some(sender);
+                if is_known || !found.contains_key(node) {
+                    found.insert(*node, sender.clone());
+                }
+            }
+        }
+        drop(senders);
+        let status = authorizer.status.borrow().clone();
+        found.extend(self.0.voters.lock().nodes(&status));
+        found.retain(|_, sender| !self.permits_principal(sender));
+        found
+    }
+
+    /// Whether this node may send metadata to a member.
+    fn may_receive(&self, member: &PeerMember) -> bool {
+        let Some(authorizer) = self.0.authorizer.get() else { return true };
+        if authorizer.status.borrow().voters.contains_key(&member.id) {
+            return true;
+        }
+        let Some(node) = MemberAddress::node_of(&member.address) else { return false };
+        let senders = self.0.senders.lock();
+        match senders.nodes.get(&node) {
+            Some(known) => self.permits_principal(known),
+            None => senders.may_be_silent && !senders.refused.keys().any(|(refused, _)| *refused == node),
+        }
+    }
+
+    /// Waits at most `limit` until this node may send metadata to a member. After a failure, openraft would pause
+    /// although the member has shown its permission.
+    pub(super) async fn wait_for_permission(&self, member: &PeerMember, limit: Duration) -> bool {
+        let permitted = async {
+            loop {
+                let shown = self.0.permitted.notified();
+                if self.may_receive(member) {
+                    return;
+                }
+                shown.await;
+            }
+        };
+        self.may_receive(member) || tokio::time::timeout(limit, permitted).await.is_ok()
+    }
+
+    /// The active controller's refusal of this node's last heartbeat.
+    pub fn own_refusal(&self) -> watch::Receiver<Option<NodeRefusal>> {
+        self.0.own_refusal.subscribe()
+    }
+
+    /// Returns once the active controller withholds metadata from this node, or with `false` once it no longer does.
+    pub async fn until_shut_out(&self, is_wanted: bool) {
+        let is_shut_out = |refusal: &Option<NodeRefusal>| refusal.as_ref().is_some_and(|it| !it.is_voter);
+        // This has the sender.
+        let _ = self.own_refusal().wait_for(|refusal| is_shut_out(refusal) == is_wanted).await;
+    }
+
+    pub(super) fn set_own_refusal(&self, refusal: Option<NodeRefusal>) {
+        self.0.own_refusal.send_if_modified(|known| std::mem::replace(known, refusal.clone()) != refusal);
+    }
+
+    pub(super) fn log_own_refusal(&self, refusal: &NodeRefusal) {
+        let mut logged = self.0.own_refusal_logged.lock();
+        if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+            *logged = Some(Instant::now());
+            tracing::warn!(
+                "a controller refuses this node: {refusal}; grant the permission with `drave acl add`, or stop the \
+                 node"
+            );
+        }
+    }
+}
+
+/// The node that a request says it comes from. Every node sends one of these requests before it needs metadata.
+fn claimed_node(RequestFrame { header, body, .. }: &RequestFrame) -> Option<BrokerId> {
+    match header.api_key {
+        DESCRIBE_NODE => decode(body).map(|request: DescribeNodeRequest| request.node),
+        HEARTBEAT => decode(body).map(|request: HeartbeatRequest| request.broker),
+        JOIN_QUORUM => MemberAddress::node_of(&decode::<JoinQuorumRequest>(body)?.address),
+        _ => None,
+    }
+}
