@@ -7,8 +7,10 @@ use super::audit::audited_client;
 use super::context::{Context, ControllerContext, ServingNode};
 use super::routes::route;
 use common::audit::AuditedClient;
-use common::types::ErrorCode;
+use common::seam;
+use common::types::{BrokerId, ErrorCode};
 use config::BrokerConfig;
+use futures_util::FutureExt;
 use host::acls;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
@@ -18,8 +20,10 @@ use metadata::principals::ConfigRequester;
 use peer::PeerPrincipal;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
 use transport::messages::apis::name_or_key;
-use transport::wire::{ClientInfo, RequestFrame};
+use transport::wire::ClientInfo;
 
 /// A resource that a request concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +108,9 @@ impl Authorized {
     }
 }
 
+/// The time in which a node that joins or returns usually receives the ACLs.
+const CATCH_UP_TIME: Duration = Duration::from_secs(5);
+
 /// The value of `authorized_operations` if the client did not request them.
 const NOT_REQUESTED: i32 = i32::MIN;
 
@@ -155,12 +162,27 @@ impl ControllerContext {
         }
     }
 
-    /// Logs the denial of a private request, unless the client has the permission or has just been denied.
-    pub(crate) fn log_refused_node(&self, client: &ClientInfo, frame: &RequestFrame) {
-        let refusal = node_refusal(&self.config, &self.metadata.peek(), &client.principal(), client.host());
-        if let Some(verdict) = refusal.filter(|_| self.quorum.node_access().note_refused(client, frame)) {
-            log_node_denial(client.audited(None).into(), &name_or_key(frame.header.api_key), verdict);
+    /// Logs the denial of a request in the name of `node`, unless the client has the permission or has just been
+    /// denied. If this node `may_be_behind`, it first gets the time to receive the ACL.
+    pub(crate) fn log_refused_node(
+        &self,
+        client: &ClientInfo,
+        api_key: i16,
+        node: Option<BrokerId>,
+        may_be_behind: bool,
+    ) {
+        if self.is_node(client) || !self.quorum.node_access().note_refused(client, node) {
+            return;
         }
+        let (config, metadata, client) = (self.config.clone(), self.metadata.clone(), client.audited(None));
+        let log = move || {
+            let principal = client.principal.as_deref().unwrap_or_default();
+            let refusal = node_refusal(&config, &metadata.peek(), principal, &client.address);
+            if let Some(verdict) = refusal {
+                log_node_denial(client.into(), &name_or_key(api_key), verdict);
+            }
+        };
+        if may_be_behind { drop(seam::spawn(sleep(CATCH_UP_TIME).map(|()| log()))) } else { log() }
     }
 }
 

@@ -14,8 +14,8 @@ use net::server::RequestHandler;
 use net::{BindError, BoundListener, NodeCheck, Server};
 use peer::{
     Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, PiggybackedHeartbeats, QuorumAdmin,
-    QuorumClient, QuorumTransport, RestoredCopy, keep_reverse_connections, keep_vote, keep_voters_known,
-    replace_silent_leaders, report_higher_levels, take_snapshot_of_lower_levels,
+    QuorumClient, QuorumTransport, RestoredCopy, claimed_node, keep_reverse_connections, keep_vote,
+    keep_voters_known, replace_silent_leaders, report_higher_levels, take_snapshot_of_lower_levels,
 };
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::sync::Arc;
@@ -215,8 +215,14 @@ impl ControllerService {
         match self.context.quorum.node_access().check(&peer, &frame) {
             Ok(()) => self.peers.serve(peer, frame),
             Err(refusal) => {
-                self.context.log_refused_node(&peer, &frame);
-                PeerService::refuse(&frame, &refusal)
+                let may_be_behind = !self.context.metadata.status().borrow().leader_ready;
+                self.context.log_refused_node(
+                    &peer,
+                    frame.header.api_key,
+                    claimed_node(&frame),
+                    may_be_behind,
+                );
+                self.peers.refuse(&frame, &refusal)
             }
         }
     }

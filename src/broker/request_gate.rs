@@ -8,8 +8,8 @@ use futures_util::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
 use net::server::RequestHandler;
 use peer::{
-    PeerService, RepairRefusal, RepairRequest, serve_console_user, serve_repair_read, serve_share_state,
-    serve_share_turns,
+    PeerService, RepairRefusal, RepairRequest, claimed_node, serve_console_user, serve_repair_read,
+    serve_share_state, serve_share_turns,
 };
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -96,7 +96,8 @@ impl RequestGate {
 
     fn refuse(&self, peer: &ClientInfo, frame: &RequestFrame) -> Outgoing {
         if peer.is_identified() {
-            self.controller.log_refused_node(peer, frame);
+            let is_starting = self.context.get().is_none();
+            self.controller.log_refused_node(peer, frame.header.api_key, claimed_node(frame), is_starting);
         }
         Outgoing::Close(NOT_A_NODE)
     }

@@ -119,10 +119,16 @@ impl SqsUser for UserConnection {
     }
 
     fn may_see(&self, topic: &str) -> bool {
-        self.node
-            .refusal(&self.node.metadata.peek(), &self.client, Operation::Describe, Resource::Topic(topic))
-            .is_none()
+        may(self, Operation::Describe, topic)
     }
+
+    fn may_read(&self, topic: &str) -> bool {
+        may(self, Operation::Read, topic)
+    }
+}
+
+fn may(user: &UserConnection, operation: Operation, topic: &str) -> bool {
+    user.node.refusal(&user.node.metadata.peek(), &user.client, operation, Resource::Topic(topic)).is_none()
 }
 
 fn permits(

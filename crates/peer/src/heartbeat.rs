@@ -158,13 +158,15 @@ impl HeartbeatSender {
     /// No other node checks the broker of the active controller. As the last one it stays, so that administrators can
     /// correct the ACLs through it.
     fn check_own_permission(&self) {
-        let is_replaceable = || self.metadata.image().brokers.alive().any(|other| other.id != self.broker);
-        let refusal = self.client.access.expected_refusal().filter(|_| is_replaceable());
-        refusal.iter().for_each(|refusal| self.client.access.log_own_refusal(refusal));
-        self.client.access.set_own_refusal(refusal);
+        let (access, image) = (&self.client.access, self.metadata.image());
+        let is_replaceable =
+            || image.brokers.alive().any(|it| it.id != self.broker && !access.is_revoked(it.id));
+        let refusal = access.expected_refusal().filter(|_| is_replaceable());
+        refusal.iter().for_each(|refusal| access.log_own_refusal(self.broker, refusal));
+        access.set_own_refusal(refusal);
     }
 
-    /// The session of the active controller's broker never ends. Those of the others end without their heartbeats.
+    /// The active controller fences the other brokers when it refuses their heartbeats.
     async fn fence_own_broker(&self, is_leader: bool) {
         if is_leader && !self.is_fenced() {
             // The next heartbeat repeats it after a failure.

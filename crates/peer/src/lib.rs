@@ -83,7 +83,9 @@ pub use late_brokers::LateBrokers;
 pub use leader_client::{LeaderCallError, LeaderClient, LeaderRoute, RemoteLeader};
 pub use member_address::MemberAddress;
 pub use membership::{LocalMember, MembershipTask};
-pub use node_access::{NodeAccess, NodePermission, NodeRefusal, PeerPrincipal, keep_voters_known};
+pub use node_access::{
+    NodeAccess, NodePermission, NodeRefusal, PeerPrincipal, claimed_node, keep_voters_known,
+};
 pub use peer_client::PeerUnreachable;
 pub use piggyback::{PiggybackedHeartbeats, QuorumTransport};
 pub use quorum_admin::{

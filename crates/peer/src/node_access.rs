@@ -35,7 +35,7 @@ use transport::wire::{ClientInfo, RequestFrame};
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(5);
 /// Between two log lines about the same refusal. A node repeats its requests many times in each second.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// Any user can cause refusals. Further ones are logged, but not remembered.
+/// Any user can claim many node ids. Further refusals count as one for each principal and address.
 const MAX_REFUSALS: usize = 256;
 /// Begins the body of a refusal. It is no valid varint, so that no release takes it for another response.
 const REFUSAL_MARK: [u8; 6] = [0xff; 6];
@@ -185,17 +185,17 @@ impl NodeAccess {
         self.0.permitted.notify_waiters();
     }
 
-    /// Remembers that a request was refused, at any listener. Returns whether to log that.
-    pub fn note_refused(&self, peer: &ClientInfo, frame: &RequestFrame) -> bool {
-        let (now, key) =
-            (Instant::now(), (claimed_node(frame).unwrap_or(BrokerId::NONE), PeerPrincipal::of(peer)));
-        let refused = &mut self.0.senders.lock().refused;
+    /// Remembers that a request in the name of `node` was refused, at any listener. Returns whether to log that.
+    pub fn note_refused(&self, peer: &ClientInfo, node: Option<BrokerId>) -> bool {
+        let (now, refused) = (Instant::now(), &mut self.0.senders.lock().refused);
         refused.retain(|_, times| now - times.last < REFUSAL_LIFETIME);
+        let mut key = (node.unwrap_or(BrokerId::NONE), PeerPrincipal::of(peer));
+        if refused.len() >= MAX_REFUSALS && !refused.contains_key(&key) {
+            key.0 = BrokerId::NONE;
+        }
         let logged =
             refused.get(&key).map(|times| times.logged).filter(|logged| now - *logged < LOG_INTERVAL);
-        if refused.len() < MAX_REFUSALS || refused.contains_key(&key) {
-            refused.insert(key, RefusalTimes { last: now, logged: logged.unwrap_or(now) });
-        }
+        refused.insert(key, RefusalTimes { last: now, logged: logged.unwrap_or(now) });
         logged.is_none()
     }
 
@@ -218,6 +218,15 @@ impl NodeAccess {
         found.extend(self.0.voters.lock().nodes(&status));
         found.retain(|_, sender| !self.permits_principal(sender));
         found
+    }
+
+    /// Whether the principal by which this controller knows a node lacks the permission. No claim can cause that.
+    pub(super) fn is_revoked(&self, node: BrokerId) -> bool {
+        let Some(authorizer) = self.0.authorizer.get() else { return false };
+        let known = self.0.senders.lock().nodes.get(&node).cloned();
+        let status = authorizer.status.borrow().clone();
+        let voter = self.0.voters.lock().nodes(&status).into_iter().find(|(voter, _)| *voter == node);
+        known.or(voter.map(|(_, principal)| principal)).is_some_and(|known| !self.permits_principal(&known))
     }
 
     /// Whether this node may send metadata to a member.
@@ -265,7 +274,12 @@ impl NodeAccess {
         self.0.own_refusal.send_if_modified(|known| std::mem::replace(known, refusal.clone()) != refusal);
     }
 
-    pub(super) fn log_own_refusal(&self, refusal: &NodeRefusal) {
+    /// Logs the refusal by the controller `by`, unless another one is active: that one alone has the current ACLs.
+    pub(super) fn log_own_refusal(&self, by: BrokerId, refusal: &NodeRefusal) {
+        let active = |it: &Authorizer| MemberAddress::node_of(it.status.borrow().leader_address()?);
+        if self.0.authorizer.get().and_then(active).is_some_and(|active| active != by) {
+            return;
+        }
         let mut logged = self.0.own_refusal_logged.lock();
         if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             *logged = Some(Instant::now());
@@ -278,7 +292,8 @@ impl NodeAccess {
 }
 
 /// The node that a request says it comes from. Every node sends one of these requests before it needs metadata.
-fn claimed_node(RequestFrame { header, body, .. }: &RequestFrame) -> Option<BrokerId> {
+#[doc(hidden)]
+pub fn claimed_node(RequestFrame { header, body, .. }: &RequestFrame) -> Option<BrokerId> {
     match header.api_key {
         DESCRIBE_NODE => decode(body).map(|request: DescribeNodeRequest| request.node),
         HEARTBEAT => decode(body).map(|request: HeartbeatRequest| request.broker),

@@ -176,17 +176,17 @@ impl QuorumClient {
         }
         let response = clients.call(key, body, limit).await?;
         let Some(refusal) = NodeRefusal::decode(&response) else { return Ok(response) };
-        let error = self.refused_by(&clients.at, &refusal);
+        let error = self.refused_by(&clients.member, &refusal);
         if key == HEARTBEAT {
             self.access.set_own_refusal(Some(refusal));
         }
         Err(error)
     }
 
-    /// Logs the refusal of the controller `at`, and returns it as the error of the request.
-    pub(super) fn refused_by(&self, at: &HostPort, refusal: &NodeRefusal) -> PeerUnreachable {
-        self.access.log_own_refusal(refusal);
-        PeerUnreachable::unsent(at, &refusal.to_string())
+    /// Logs the refusal by a controller, and returns it as the error of the request.
+    pub(super) fn refused_by(&self, controller: &MemberAddress, refusal: &NodeRefusal) -> PeerUnreachable {
+        self.access.log_own_refusal(controller.node, refusal);
+        PeerUnreachable::unsent(self.endpoint(controller), &refusal.to_string())
     }
 
     /// Opens a connection that the caller owns.

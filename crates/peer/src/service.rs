@@ -10,7 +10,7 @@ use super::message::{
     JoinQuorumResponse, NodeDescription, PledgeRequest, PledgeResponse, decode, decode_describe_request,
     decode_heartbeat, encode, encode_heartbeat_response,
 };
-use super::node_access::NodeRefusal;
+use super::node_access::{NodeRefusal, claimed_node};
 use super::piggyback::{self, PiggybackResponse, PiggybackedHeartbeats, QuorumTransport};
 use super::quorum_admin::QuorumAdmin;
 use super::quorum_client::{QuorumClient, unwrap_request, wrap_response};
@@ -19,8 +19,10 @@ use super::{
     COMMAND, DESCRIBE_NODE, HEARTBEAT, JOIN_QUORUM, PLEDGE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION,
 };
 use bytes::{BufMut, Bytes, BytesMut};
+use common::types::BrokerId;
 use futures_util::FutureExt;
 use metadata::Metadata;
+use metadata::controller::FenceBroker;
 use raft::{Quorum, VotersError};
 use std::future::{Future, ready};
 use std::sync::Arc;
@@ -141,8 +143,20 @@ impl PeerService {
     /// The response to a request that [`super::NodeAccess::check`] has refused. The connection stays open, so that the
     /// sender needs no further login for each attempt.
     #[doc(hidden)]
-    pub fn refuse(frame: &RequestFrame, refusal: &NodeRefusal) -> Outgoing {
+    pub fn refuse(&self, frame: &RequestFrame, refusal: &NodeRefusal) -> Outgoing {
+        claimed_node(frame).into_iter().for_each(|node| self.fence_if_revoked(node));
         reply(frame.header.correlation_id, Some(refusal.encode()))
+    }
+
+    /// The session of the broker could last for seconds: many revocations at once look like a stalled network.
+    fn fence_if_revoked(&self, id: BrokerId) {
+        let image = self.metadata.image();
+        let Some(epoch) = image.brokers.get(id).filter(|it| !it.fenced).map(|it| it.epoch) else { return };
+        if self.quorum.status().borrow().is_leader() && self.client.access.is_revoked(id) {
+            let metadata = self.metadata.clone();
+            // The next request repeats it after a failure.
+            tokio::spawn(async move { metadata.submit_here(FenceBroker { id, epoch }).await });
+        }
     }
 
     /// Only a controller takes a reverse connection, and only from a node that is not one.

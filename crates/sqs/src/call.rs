@@ -79,13 +79,13 @@ impl SqsCall<'_> {
         self.broker.is_queue_of(topic, group).await.ok_or_else(|| SqsCode::ServiceUnavailable.because(why))
     }
 
-    /// Whether the group has another queue than `topic`.
+    /// Whether the group has another queue than `topic`. That includes one without workers that this user could serve.
     pub async fn has_other_queue(&self, group: &str, topic: &str) -> SqsResult<bool> {
         let image = self.image();
         let names = image.queues().map(|(queue, _)| queue.name.as_str());
         let listing = Vec::from_iter(names.filter(|it| *it != topic && image.configs.is_queue_of(it, group)));
         for name in listing {
-            if self.is_queue_of(name, group).await? {
+            if self.user().may_read(name) || self.is_queue_of(name, group).await? {
                 return Ok(true);
             }
         }

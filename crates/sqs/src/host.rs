@@ -68,4 +68,10 @@ pub trait SqsUser: HostBroker {
 
     /// Whether a list may include the topic.
     fn may_see(&self, topic: &str) -> bool;
+
+    /// Whether the user has Read on the topic. Nothing is logged.
+    #[doc(hidden)]
+    fn may_read(&self, topic: &str) -> bool {
+        self.may_see(topic)
+    }
 }

@@ -59,7 +59,13 @@ pub(super) fn reader(request: &FetchRequest, cx: &Context) -> Reader {
         _ => (request.replica_id, BrokerEpoch::NONE),
     };
     match BrokerId(id.0).known() {
-        Some(id) => Reader::Follower { id, broker_epoch, is_broker: cx.node.is_broker(&cx.peer) },
+        Some(id) => {
+            let is_broker = cx.node.is_broker(&cx.peer);
+            if !is_broker {
+                cx.node.log_refused_node(&cx.peer, cx.header.api_key, Some(id), false);
+            }
+            Reader::Follower { id, broker_epoch, is_broker }
+        }
         None => Reader::Consumer {
             isolation: Isolation::from_wire(request.isolation_level),
             may_follow: version >= RACK_VERSION,

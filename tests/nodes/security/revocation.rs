@@ -249,6 +249,37 @@ fn the_first_acl_of_an_open_cluster_can_be_undone_after_a_failover() {
 
 #[test]
 #[ignore = "slow"]
+fn the_brokers_report_a_sole_voter_without_the_permission() {
+    let mut secured = Secured::start(&[BOTH, BROKER, BROKER], Login::Scram, true);
+    let admin = secured.through(2);
+    admin.drave("topic create spread --partitions 3").ok();
+    admin.drave(&acl("delete", 1)).ok();
+    admin.await_text("status", "node 1 lacks the ClusterAction permission");
+    secured.cluster.node(2).await_log("User:node1 is denied ClusterAction");
+    admin.drave(&acl("add", 1)).ok();
+    secured.await_writes();
+}
+
+/// Sessions would outlast the test.
+#[test]
+#[ignore = "slow"]
+fn the_active_controller_keeps_its_broker_and_fences_all_others_at_once() {
+    let mut secured = Secured::start(&[BOTH; 3], Login::MutualTls, false);
+    for id in secured.nodes() {
+        secured.cluster.node(id).set("broker.session.timeout.ms", "3600000");
+        assert!(secured.cluster.node(id).terminate().success());
+        secured.cluster.node(id).begin();
+        secured.await_health();
+    }
+    secured.through(1).drave("acl add User:al --operation describe --on-cluster").ok();
+    wait_until("only the active controller serves", || {
+        let leader = quorum::until(&mut secured.cluster, 1, "a leader", |quorum| Some(quorum.leader));
+        secured.nodes().all(|id| secured.cluster.is_fenced(1, id) == (id != leader))
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_removed_voter_without_the_permission_is_shut_out() {
     let mut secured = Secured::start(&[BOTH; 3], Login::MutualTls, true);
     let voters = quorum::until(&mut secured.cluster, 1, "the voters", |quorum| Some(quorum.voters.clone()));

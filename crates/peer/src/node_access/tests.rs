@@ -61,7 +61,7 @@ impl Controller {
     fn serves(&self, name: &str, request: &RequestFrame) -> bool {
         let is_served = self.access.check(&peer(name), request).is_ok();
         if !is_served {
-            self.access.note_refused(&peer(name), request);
+            self.access.note_refused(&peer(name), claimed_node(request));
         }
         is_served
     }
@@ -133,9 +133,10 @@ fn an_introduction_needs_no_permission_and_reveals_no_other_voter() {
 fn a_false_claim_neither_stops_a_node_nor_takes_its_name() {
     let controller = Controller::new(&["n4"]);
     assert!(controller.serves("n4", &heartbeat(4)) && !controller.serves("al", &heartbeat(4)));
-    assert!(controller.access.may_receive(&member(4)));
+    assert!(controller.access.may_receive(&member(4)) && !controller.access.is_revoked(BrokerId(4)));
     assert_eq!(controller.refused(), []);
     controller.grant(&[]);
+    assert!(controller.access.is_revoked(BrokerId(4)));
     assert!(!controller.serves("n4", &heartbeat(4)));
     assert_eq!(controller.refused(), [(4, "User:n4".to_owned())]);
 }
@@ -154,7 +155,7 @@ async fn a_lasting_refusal_is_logged_once_a_minute_and_expires() {
     let controller = Controller::new(&[]);
     let mut logged = vec![];
     for second in 0..130 {
-        logged.extend(controller.access.note_refused(&peer("n4"), &heartbeat(4)).then_some(second));
+        logged.extend(controller.access.note_refused(&peer("n4"), Some(BrokerId(4))).then_some(second));
         tokio::time::advance(Duration::from_secs(1)).await;
     }
     assert_eq!(logged, [0, 60, 120]);
@@ -162,11 +163,31 @@ async fn a_lasting_refusal_is_logged_once_a_minute_and_expires() {
     assert_eq!(controller.refused(), []);
 }
 
+#[tokio::test(start_paused = true)]
+async fn many_claims_of_one_user_fill_neither_the_memory_nor_the_log() {
+    let access = Controller::new(&[]).access;
+    let logged = (0..1000).filter(|node| access.note_refused(&peer("al"), Some(BrokerId(*node)))).count();
+    assert_eq!([logged, access.0.senders.lock().refused.len()], [MAX_REFUSALS + 1; 2]);
+}
+
+#[tokio::test]
+async fn a_node_ignores_the_refusal_of_a_controller_that_may_be_behind() {
+    let (access, refusal) = (Controller::new(&[]).access, refusal());
+    let is_logged = |by| {
+        access.log_own_refusal(BrokerId(by), &refusal);
+        access.0.own_refusal_logged.lock().is_some()
+    };
+    assert_eq!([2, 1].map(is_logged), [false, true]);
+}
+
+fn refusal() -> NodeRefusal {
+    NodeRefusal { sender: PeerPrincipal::of(&peer("n4")), is_voter: false }
+}
+
 #[test]
 fn no_release_takes_a_refusal_for_a_response() {
-    let refusal = NodeRefusal { sender: PeerPrincipal::of(&peer("n4")), is_voter: false };
-    let body = refusal.encode();
-    assert_eq!(NodeRefusal::decode(&body), Some(refusal));
+    let body = refusal().encode();
+    assert_eq!(NodeRefusal::decode(&body), Some(refusal()));
     assert_eq!(decode::<crate::message::NodeDescription>(&body), None);
     assert_eq!(crate::message::decode_heartbeat_response(&body), None);
     assert_eq!(decode::<crate::message::JoinQuorumResponse>(&body), None);

@@ -248,7 +248,7 @@ impl OfferedConnection<'_> {
         client.addressees.get(self.controller.node).verify(at, response)?;
         if let Some(refusal) = NodeRefusal::decode(&response[RESPONSE_HEADER..]) {
             // The next ping repeats the offer.
-            client.offers.note(at, Some(&client.refused_by(at, &refusal)));
+            client.offers.note(at, Some(&client.refused_by(self.controller, &refusal)));
             return Ok(());
         }
         let (_, is_accepted) =

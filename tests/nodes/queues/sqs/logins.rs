@@ -79,8 +79,12 @@ fn a_topic_that_only_lists_a_group_has_no_effect_on_its_queues() {
     assert!(guess.unwrap_err().contains("AccessDenied"));
     user.drave("acl add User:ANONYMOUS --operation all --group jobs").ok();
 
-    JsonClient::of(&sqs.endpoints, "urgent").ask(1, "DeleteQueue", json!({})).unwrap();
-    jobs.ask(1, "DeleteQueue", json!({})).unwrap();
+    // The group stays for an idle queue that the user can read.
+    user.drave("acl add User:al --operation all --topic claim").ok();
+    user.drave("topic create idle --config drave.queue.groups=jobs").ok();
+    for queue in ["urgent", "jobs", "idle"] {
+        JsonClient::of(&sqs.endpoints, queue).ask(1, "DeleteQueue", json!({})).unwrap();
+    }
     failed.ask(1, "DeleteQueue", json!({})).unwrap();
     jobs.ask(1, "CreateQueue", json!({"QueueName": "jobs"})).unwrap();
 }
