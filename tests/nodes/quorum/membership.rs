@@ -155,7 +155,7 @@ fn the_controller_listener_lists_the_apis_that_it_serves() {
     let mut wire = Wire::connect(&cluster.controller(1));
     let reported = wire.call(0, &ApiVersionsRequest::default()).api_keys;
     let keys: Vec<i16> = reported.iter().map(|api| api.api_key).collect();
-    assert_eq!(keys, [17, 18, 32, 33, 36, 44, 55, 57, 60, 64, 80, 81, 94]);
+    assert_eq!(keys, [17, 18, 29, 30, 31, 32, 33, 36, 44, 55, 57, 60, 64, 80, 81, 94]);
     let refused = wire.call(4, &ApiVersionsRequest::default());
     assert_eq!(refused.error_code, 42, "version 4 needs a client name");
 }
