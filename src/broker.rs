@@ -10,6 +10,7 @@
 mod clock_keeper;
 mod components;
 mod deleted_topics;
+mod denied_nodes;
 mod directory_locks;
 mod error;
 mod found_logs;

@@ -7,10 +7,8 @@ use super::audit::audited_client;
 use super::context::{Context, ControllerContext, ServingNode};
 use super::routes::route;
 use common::audit::AuditedClient;
-use common::seam;
 use common::types::{BrokerId, ErrorCode};
 use config::BrokerConfig;
-use futures_util::FutureExt;
 use host::acls;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
@@ -20,8 +18,6 @@ use metadata::principals::ConfigRequester;
 use peer::PeerPrincipal;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::sleep;
 use transport::messages::apis::name_or_key;
 use transport::wire::ClientInfo;
 
@@ -108,9 +104,6 @@ impl Authorized {
     }
 }
 
-/// The time in which a node that joins or returns usually receives the ACLs.
-const CATCH_UP_TIME: Duration = Duration::from_secs(5);
-
 /// The value of `authorized_operations` if the client did not request them.
 const NOT_REQUESTED: i32 = i32::MIN;
 
@@ -162,27 +155,25 @@ impl ControllerContext {
         }
     }
 
-    /// Logs the denial of a request in the name of `node`, unless the client has the permission or has just been
-    /// denied. If this node `may_be_behind`, it first gets the time to receive the ACL.
-    pub(crate) fn log_refused_node(
+    /// Notes the refusal of a request in the name of `node`. The result logs the denial, unless the client has the
+    /// permission by then. `None` if it has it now, or has just been denied.
+    pub(crate) fn deny_node(
         &self,
         client: &ClientInfo,
         api_key: i16,
         node: Option<BrokerId>,
-        may_be_behind: bool,
-    ) {
+    ) -> Option<impl FnOnce() + use<>> {
         if self.is_node(client) || !self.quorum.node_access().note_refused(client, node) {
-            return;
+            return None;
         }
         let (config, metadata, client) = (self.config.clone(), self.metadata.clone(), client.audited(None));
-        let log = move || {
+        Some(move || {
             let principal = client.principal.as_deref().unwrap_or_default();
             let refusal = node_refusal(&config, &metadata.peek(), principal, &client.address);
             if let Some(verdict) = refusal {
                 log_node_denial(client.into(), &name_or_key(api_key), verdict);
             }
-        };
-        if may_be_behind { drop(seam::spawn(sleep(CATCH_UP_TIME).map(|()| log()))) } else { log() }
+        })
     }
 }
 

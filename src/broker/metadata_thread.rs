@@ -1,5 +1,6 @@
 //! The metadata thread: quorum, controller and private APIs, on a runtime of their own.
 
+use super::denied_nodes;
 use super::error::MetadataRuntimeError;
 use super::metadata_setup::MetadataSetup;
 use super::restore_guard::CopyMarker;
@@ -14,8 +15,8 @@ use net::server::RequestHandler;
 use net::{BindError, BoundListener, NodeCheck, Server};
 use peer::{
     Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, PiggybackedHeartbeats, QuorumAdmin,
-    QuorumClient, QuorumTransport, RestoredCopy, claimed_node, keep_reverse_connections, keep_vote,
-    keep_voters_known, replace_silent_leaders, report_higher_levels, take_snapshot_of_lower_levels,
+    QuorumClient, QuorumTransport, RestoredCopy, keep_reverse_connections, keep_vote, keep_voters_known,
+    replace_silent_leaders, report_higher_levels, take_snapshot_of_lower_levels,
 };
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::sync::Arc;
@@ -216,12 +217,7 @@ impl ControllerService {
             Ok(()) => self.peers.serve(peer, frame),
             Err(refusal) => {
                 let may_be_behind = !self.context.metadata.status().borrow().leader_ready;
-                self.context.log_refused_node(
-                    &peer,
-                    frame.header.api_key,
-                    claimed_node(&frame),
-                    may_be_behind,
-                );
+                denied_nodes::log(&self.context, &peer, &frame, may_be_behind);
                 self.peers.refuse(&frame, &refusal)
             }
         }

@@ -3,13 +3,14 @@
 mod offline;
 mod unreachable;
 
+use super::denied_nodes;
 use crate::api::{self, BrokerContext, ControllerContext, Node};
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
 use net::server::RequestHandler;
 use peer::{
-    PeerService, RepairRefusal, RepairRequest, claimed_node, serve_console_user, serve_repair_read,
-    serve_share_state, serve_share_turns,
+    PeerService, RepairRefusal, RepairRequest, serve_console_user, serve_repair_read, serve_share_state,
+    serve_share_turns,
 };
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -97,7 +98,7 @@ impl RequestGate {
     fn refuse(&self, peer: &ClientInfo, frame: &RequestFrame) -> Outgoing {
         if peer.is_identified() {
             let is_starting = self.context.get().is_none();
-            self.controller.log_refused_node(peer, frame.header.api_key, claimed_node(frame), is_starting);
+            denied_nodes::log(&self.controller, peer, frame, is_starting);
         }
         Outgoing::Close(NOT_A_NODE)
     }

@@ -62,7 +62,7 @@ pub(super) fn reader(request: &FetchRequest, cx: &Context) -> Reader {
         Some(id) => {
             let is_broker = cx.node.is_broker(&cx.peer);
             if !is_broker {
-                cx.node.log_refused_node(&cx.peer, cx.header.api_key, Some(id), false);
+                cx.node.deny_node(&cx.peer, cx.header.api_key, Some(id)).into_iter().for_each(|log| log());
             }
             Reader::Follower { id, broker_epoch, is_broker }
         }
