@@ -25,6 +25,8 @@ const COPIES_SINCE: i16 = 6;
 const RECORD_LIMIT_SINCE: i16 = 7;
 /// First level of `drave.version` with `drave.share.lock.duration.ms` and `drave.share.retry.ms`.
 const LONG_TIMES_SINCE: i16 = 8;
+/// The level with FIFO queues.
+const FIFO_SINCE: i16 = 9;
 /// The end of a connection or session releases jobs at once, so the lock only has to catch a worker that hangs.
 const LOCK: Duration = Duration::from_mins(30);
 /// Listing groups needs every broker, but the command has to work while one hangs.
@@ -108,7 +110,7 @@ impl QueuePlan {
             let level = feature_level(cluster).await?;
             refuse_consumer_group(cluster, &options.group).await?;
             let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
-            let options = &plan_fifo(&mut queue, options)?;
+            let (options, not_fifo) = &plan_fifo(&mut queue, options, level)?;
             plan_queue(&mut queue, options);
             queue.check(cluster).await?;
 
@@ -129,7 +131,7 @@ impl QueuePlan {
 
             let mut warnings = adopt_layout(cluster, &mut queue).await?;
             let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
-            warnings.extend(queue_warnings(&queue, &options.group));
+            warnings.extend(not_fifo.iter().cloned().chain(queue_warnings(&queue, &options.group)));
             warnings.extend(group_warnings(&group, is_new, level));
             // The dead-letter queue of a redrive policy is a queue of its own.
             if group.own(MAX_RECEIVES).and(dead_letters.own(QUEUE_GROUPS)).is_none() {
@@ -257,20 +259,34 @@ fn is_listed(groups: &str, group: &str) -> bool {
     groups.split(',').any(|name| name.trim() == group)
 }
 
-/// Returns the options, with those that a FIFO queue implies. An existing topic keeps its kind.
-fn plan_fifo(queue: &mut PlannedResource, options: &QueueSpec) -> Result<QueueSpec, QueuePlanError> {
+/// Returns the options, with those that a FIFO queue implies, and a warning if the name suggests one in vain. An
+/// existing topic keeps its kind. Release 0.6.0 accepted all options for such names.
+fn plan_fifo(
+    queue: &mut PlannedResource,
+    options: &QueueSpec,
+    level: i16,
+) -> Result<(QueueSpec, Option<String>), QueuePlanError> {
     let name = &options.topic;
     let is_fifo = if queue.exists { is_fifo(&queue.effective) } else { name.ends_with(FIFO_SUFFIX) };
     if !is_fifo {
-        return Ok(options.clone());
+        return Ok((options.clone(), None));
     }
+    let standard =
+        |why: &str| Ok((options.clone(), Some(format!("{name} is a standard queue, because {why}"))));
     if options.partitions > Some(1) || options.order.as_ref().is_some_and(|order| order != ORDER_BY_KEY) {
-        return Err(QueuePlanError::Usage(format!(
-            "FIFO queue {name} has one partition, and is ordered by key: omit --partitions and --order"
-        )));
+        let rule = "has one partition, and is ordered by key: omit --partitions and --order";
+        return if queue.exists {
+            Err(QueuePlanError::Usage(format!("FIFO queue {name} {rule}")))
+        } else {
+            standard(&format!("a FIFO queue {rule} to get one"))
+        };
+    }
+    // CreateQueue has asked for a FIFO queue explicitly, and must get the cluster's refusal.
+    if level < FIFO_SINCE && options.dead_letter_topic != Some(sqs_dead_letter_name(name)) {
+        return standard("this cluster has no FIFO queues before `drave feature upgrade`");
     }
     queue.set(FIFO, "true".into());
-    Ok(QueueSpec { partitions: Some(1), order: Some(ORDER_BY_KEY.into()), ..options.clone() })
+    Ok((QueueSpec { partitions: Some(1), order: Some(ORDER_BY_KEY.into()), ..options.clone() }, None))
 }
 
 fn plan_queue(queue: &mut PlannedResource, options: &QueueSpec) {
