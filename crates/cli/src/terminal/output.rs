@@ -34,9 +34,10 @@ pub fn tell(message: &str) -> io::Result<()> {
     writeln!(stderr(), "{}", fitted_message(message))
 }
 
-/// Wraps a message if standard error is a terminal.
+/// Escapes the lines of a message, which can contain users' names for things, and wraps them if standard error is a
+/// terminal.
 pub fn fitted_message(message: &str) -> String {
-    layout::message(message, stderr().width())
+    layout::message(&Vec::from_iter(message.split('\n').map(visible)).join("\n"), stderr().width())
 }
 
 /// The width of help pages. A pager usually shows them in the terminal of standard error.
@@ -336,6 +337,11 @@ mod tests {
         ] {
             assert_eq!(written(&table, format), expected);
         }
+    }
+
+    #[test]
+    fn a_message_cannot_control_the_terminal() {
+        assert_eq!(fitted_message("a\u{1b}]0;b\u{7}\nc"), "a\\u{1b}]0;b\\u{7}\nc");
     }
 
     #[test]
