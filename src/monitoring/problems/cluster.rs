@@ -5,7 +5,7 @@ use common::btree::IntoBTree;
 use common::problems::{self, Problem, id_list, named_nodes};
 use common::types::BrokerId;
 use config::HostPort;
-use metadata::MetadataImage;
+use metadata::{MetadataImage, features};
 use peer::MemberAddress;
 use std::collections::BTreeSet;
 
@@ -103,6 +103,20 @@ pub(super) fn waiting_restores(image: &MetadataImage) -> Vec<Problem> {
         Some(problem.topic(&topic.name))
     });
     problems.collect()
+}
+
+/// The levels of other features are a choice, and do not follow the release.
+pub(super) fn low_levels(node: &ControllerContext) -> Vec<Problem> {
+    let (image, supported) = (node.metadata.image(), node.quorum.supported_features());
+    let is_low = |name| (1..features::range(supported, name).1).contains(&image.feature_level(name));
+    Vec::from_iter(["drave.version", "metadata.version"].into_iter().any(is_low).then(|| {
+        Problem::new(
+            "the feature levels are lower than this release supports",
+            "some features and corrections are disabled, and you can still roll back",
+            "once all nodes run the new release, run `drave feature upgrade`; that ends the possibility of a rollback",
+        )
+        .warning()
+    }))
 }
 
 pub(super) fn duplicate_addresses(node: &ControllerContext) -> Vec<Problem> {

@@ -43,6 +43,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     (common::problems::CLOCK, clock::untrusted),
     ("connections", node::connection_limit),
     ("damage", |node| node.quorum.file_problems()),
+    ("feature", cluster::low_levels),
     ("jwks", node::token_keys),
     ("kerberos", access::missing_tickets),
     ("permission", access::refused_nodes),

@@ -228,6 +228,16 @@ fn a_partial_queue_is_completed_while_its_workers_run() {
 }
 
 #[test]
+fn options_that_rule_out_a_fifo_queue_make_a_standard_one_of_that_name() {
+    let cluster = Cluster::start(1, &[]);
+    let user = User::of(&cluster.bootstrap());
+    prints(&user, "queue create wide.fifo --group wide --partitions 2", &["wide.fifo is a standard queue"]);
+    assert_eq!(user.drave("topic show wide.fifo").ok().lines().count(), 2);
+    user.drave("queue create narrow.fifo --group narrow").ok();
+    user.refused("queue create narrow.fifo --group narrow --partitions 2", "has one partition");
+}
+
+#[test]
 #[ignore = "needs earlier releases"]
 fn an_upgraded_cluster_gets_what_its_feature_level_allows() {
     // Release 0.3.0 has level 5.
@@ -246,6 +256,8 @@ fn an_upgraded_cluster_gets_what_its_feature_level_allows() {
     user.await_text("feature list", "drave.version\t7");
     prints(&user, CREATE, &["drave.share.record.limit.enable true set"]);
     user.refused(&format!("{CREATE} --retry-for 6h"), "drave.version 8");
+    prints(&user, "queue create old.fifo --group old", &["old.fifo is a standard queue"]);
+    assert!(user.drave("status").ok().contains("the feature levels are lower"));
     prints(
         &user,
         "queue create mails --group mailers",

@@ -13,7 +13,7 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
 use client::{
     ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
-    DescribedLogDir, DescribedQuorum, Destination, QuorumMember,
+    DescribedLogDir, DescribedQuorum, QuorumMember,
 };
 use common::btree::IntoBTree;
 use common::problems::{
@@ -36,8 +36,6 @@ const MIN_CLUSTER_SIZE: usize = 3;
 /// A node that has not responded after this time has a problem.
 const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
-/// The features whose levels follow the release. Those of others are a choice.
-const RELEASE_FEATURES: &[&str] = &["drave.version", "metadata.version"];
 /// The `drave.version` from which the minimum ISR leaves out the replicas that a reassignment is still copying.
 const UNCOUNTED_COPIES_SINCE: i16 = 10;
 
@@ -99,7 +97,6 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
             problems.extend(old_certificate(node, end, now));
         }
     }
-    problems.extend(low_levels(cluster).await?);
     Ok((merged(problems), tiers))
 }
 
@@ -525,19 +522,6 @@ fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<StatusRow> {
         subject: Some(ProblemSubject::Certificate { node }),
         ..StatusRow::default()
     })
-}
-
-async fn low_levels(cluster: &mut ClusterClient) -> Result<Option<StatusRow>, ClientError> {
-    let features = cluster.features(Destination::Any).await?.features;
-    let is_low = features.iter().any(|feature| {
-        RELEASE_FEATURES.contains(&feature.name.as_str()) && feature.level > 0 && feature.level < feature.max
-    });
-    Ok(is_low.then(|| StatusRow {
-        problem: "the finalized feature levels are lower than this release supports".into(),
-        consequence: "some features are disabled".into(),
-        remedy: "run drave feature upgrade once all nodes are on the new release".into(),
-        ..StatusRow::default()
-    }))
 }
 
 fn select(
