@@ -233,8 +233,6 @@ fn options_that_rule_out_a_fifo_queue_make_a_standard_one_of_that_name() {
     let user = User::of(&cluster.bootstrap());
     prints(&user, "queue create wide.fifo --group wide --partitions 2", &["wide.fifo is a standard queue"]);
     assert_eq!(user.drave("topic show wide.fifo").ok().lines().count(), 2);
-    user.drave("queue create narrow.fifo --group narrow").ok();
-    user.refused("queue create narrow.fifo --group narrow --partitions 2", "has one partition");
 }
 
 #[test]

@@ -151,13 +151,13 @@ fn the_example_prints_what_the_page_shows() {
 fn the_command_refuses_options_that_contradict_a_fifo_queue() {
     let sqs = SqsCluster::start(Cluster::prepared(&[BOTH], &[("num.partitions", "3")]));
     let user = User::of(&sqs.cluster.bootstrap());
+    create(&sqs);
     for option in ["--partitions 2", "--order none"] {
         user.refused(
             &format!("queue create {QUEUE} --group billing {option}"),
             "omit --partitions and --order",
         );
     }
-    create(&sqs);
     user.refused(
         &format!("topic set {QUEUE} --partitions 2 --yes"),
         "cannot be a FIFO queue with 2 partitions",
