@@ -256,6 +256,7 @@ fn the_brokers_report_a_sole_voter_without_the_permission() {
     admin.drave(&acl("delete", 1)).ok();
     admin.await_text("status", "node 1 lacks the ClusterAction permission");
     secured.cluster.node(2).await_log("User:node1 is denied ClusterAction");
+    secured.cluster.node(1).await_log("lacks the ClusterAction permission on the cluster");
     admin.drave(&acl("add", 1)).ok();
     secured.await_writes();
 }

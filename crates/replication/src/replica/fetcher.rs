@@ -45,6 +45,7 @@ const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 const MAX_RESPONSE_GRACE: Duration = Duration::from_secs(30);
 /// A follower that has skipped remote records must resume before the leader removes its next segment.
 const MAX_SKIP_BACKOFF: Duration = Duration::from_millis(100);
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The leader and the follower handle a response in one piece, during which requests of clients can wait.
 const BALANCER_FETCH_BYTES: i32 = 128 << 10;
 /// Changes never wake a fetcher: it takes the dirty partitions before each request.
@@ -80,6 +81,7 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     /// The leader has answered the last request.
     is_reachable: bool,
     backoff: Backoff,
+    refusal_logged: Option<Instant>,
     /// The last request was interrupted for a new partition.
     was_interrupted: bool,
     /// Throttled partitions are left out until then.
@@ -135,6 +137,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             checkpoint: None,
             is_reachable: true,
             backoff,
+            refusal_logged: None,
             was_interrupted: false,
             throttled_until: None,
             next_stream: None,
@@ -437,6 +440,21 @@ impl<L: LeaderConnections> Fetcher<L> {
             self.context.settings.fetch_backoff_max
         });
         self.to_check.insert(id);
+        if code == ErrorCode::TopicAuthorizationFailed {
+            self.log_refusal();
+        }
+    }
+
+    /// No controller refuses a sole voter, or sees the principal of the inter-broker listener.
+    fn log_refusal(&mut self) {
+        if self.refusal_logged.is_none_or(|logged| logged.elapsed() >= REFUSAL_LOG_INTERVAL) {
+            self.refusal_logged = Some(Instant::now());
+            tracing::warn!(
+                "node {} refuses this follower, which lacks the ClusterAction permission on the cluster or does not \
+                 use the inter-broker listener; see `drave acl list`",
+                self.leader
+            );
+        }
     }
 }
 
