@@ -167,6 +167,11 @@ impl ParsedSchema {
 
     /// `message` is one of [`ParsedSchema::type_names`], and applies to all values.
     pub fn into_typed_encoder(self, message: Option<&str>) -> SchemaResult<TypedEncoder> {
+        let has_one_type = match &self.format {
+            Format::Avro(schema) => !schema.has_several_types() && schema.type_names() != ["bytes"],
+            Format::Protobuf(schema) => !schema.has_several_types(),
+            Format::Json(_) => false,
+        };
         let (format, encode): (_, TypedEncoder) = match self.format {
             Format::Avro(schema) => (SchemaType::Avro, schema.into_encoder(message)?),
             Format::Protobuf(schema) => (SchemaType::Protobuf, schema.into_encoder(message)?),
@@ -182,8 +187,12 @@ impl ParsedSchema {
             let types = types.filter(|it| it.format == format.name());
             match (encode(json, types), types) {
                 (Ok(EncodedValue { ambiguity: Some(why), .. }), Some(_)) => Err(invalid(why)),
-                // Only a user who names another type gets it. Bytes would turn into other text.
-                (Err(error), Some(types)) if is_chosen && types.name.as_deref() != Some("bytes") => {
+                // Another type is used if the user names it, or if neither schema has a choice. Bytes would turn into
+                // other text.
+                (Err(error), Some(types))
+                    if (is_chosen || has_one_type && !types.is_one_of_several())
+                        && types.name.as_deref() != Some("bytes") =>
+                {
                     convert(&encode, json, types, error)
                 }
                 (outcome, _) => outcome,

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 /// Of all paths of one value. A long map key is repeated in the path of each value below it.
 const MAX_PATH_BYTES: usize = 16 << 20;
+/// In [`ValueTypes::fields`], for the whole value. 0.7.0 ignores that entry, but would refuse a new member.
+const ONE_OF_SEVERAL: &str = "one of several";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -44,6 +46,11 @@ impl ValueTypes {
         ValueTypes { format: format.name().into(), ..ValueTypes::default() }
     }
 
+    /// Whether the schema of the value has other types for records too.
+    pub(crate) fn is_one_of_several(&self) -> bool {
+        self.fields.contains_key("")
+    }
+
     /// For bytes that could not be decoded.
     pub fn undecoded() -> ValueTypes {
         ValueTypes { incomplete: Some("it was not decoded".into()), ..ValueTypes::default() }
@@ -65,6 +72,10 @@ impl TypeCollector {
         } else {
             self.types.fields.insert(self.path.0.clone(), name.into());
         }
+    }
+
+    pub fn note_alternatives(&mut self, has_alternatives: bool) {
+        self.types.fields.extend(has_alternatives.then(|| (String::new(), ONE_OF_SEVERAL.into())));
     }
 
     pub fn lacks(&mut self, why: &str) {

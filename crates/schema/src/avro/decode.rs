@@ -26,6 +26,7 @@ impl AvroSchema {
     pub fn decode_typed(&self, input: &[u8]) -> SchemaResult<(String, ValueTypes)> {
         let mut types = TypeCollector::new(SchemaType::Avro);
         types.note(self.name_of(&self.root));
+        types.note_alternatives(self.has_several_types());
         Ok((self.read(input, Some(&mut types))?, types.types))
     }
 

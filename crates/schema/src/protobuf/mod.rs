@@ -32,6 +32,7 @@ pub(crate) struct ProtobufSchema {
     written: FileDescriptorProto,
     linked: FileDescriptor,
     is_from_descriptor: bool,
+    record_types: std::sync::OnceLock<Vec<prost_reflect::MessageDescriptor>>,
     /// Why it is acceptable only from another registry.
     pub flaw: Option<SchemaError>,
 }
@@ -82,7 +83,13 @@ fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<P
     check_limits(&written)?;
     written.message_type.iter_mut().for_each(move_map_entries_last);
     if let Some(linked) = well_known_file(&written) {
-        return Ok(ProtobufSchema { written, linked, is_from_descriptor, flaw: None });
+        return Ok(ProtobufSchema {
+            written,
+            linked,
+            is_from_descriptor,
+            record_types: Default::default(),
+            flaw: None,
+        });
     }
     let mut file = written.clone();
     add_known_imports(pool, &file)?;
@@ -94,7 +101,7 @@ fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<P
     let flaw = names::separate(&mut file, pool);
     pool.add_file_descriptor_proto(file).map_err(invalid)?;
     let linked = pool.get_file_by_name(name).ok_or_else(|| invalid("invalid file name"))?;
-    Ok(ProtobufSchema { written, linked, is_from_descriptor, flaw })
+    Ok(ProtobufSchema { written, linked, is_from_descriptor, record_types: Default::default(), flaw })
 }
 
 /// Each declared message then has the same position in the descriptor as in the text.

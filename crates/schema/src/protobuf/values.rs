@@ -32,6 +32,7 @@ impl ProtobufSchema {
         let (message, mut types) = (self.read(input)?, TypeCollector::new(SchemaType::Protobuf));
         let json = json_of(&message)?;
         types.note(message.descriptor().full_name());
+        types.note_alternatives(self.record_types().iter().any(|it| *it != message.descriptor()));
         note_fields(&message, &mut types, &mut |types, name| {
             if name == "bytes" {
                 types.note(name);
@@ -113,7 +114,16 @@ impl ProtobufSchema {
     }
 
     /// The messages that are no part of another one or of a service, and so are meant for records.
-    fn record_types(&self) -> Vec<MessageDescriptor> {
+    fn record_types(&self) -> &[MessageDescriptor] {
+        self.record_types.get_or_init(|| self.find_record_types())
+    }
+
+    /// Whether a record can be another message than the first one.
+    pub fn has_several_types(&self) -> bool {
+        self.message(None).is_ok_and(|(_, first)| self.record_types().iter().any(|it| *it != first))
+    }
+
+    fn find_record_types(&self) -> Vec<MessageDescriptor> {
         let (mut all, mut parts) = (self.messages(), BTreeSet::new());
         for (message, field) in all.iter().flat_map(|it| it.fields().map(move |field| (it, field))) {
             if let Kind::Message(part) = item_kind(field.kind())
@@ -138,7 +148,7 @@ impl ProtobufSchema {
 
     pub fn into_encoder(self: Box<Self>, name: Option<&str>) -> SchemaResult<TypedEncoder> {
         let (default, is_chosen) = (self.message(name)?, name.is_some());
-        let mut rivals = if is_chosen { vec![] } else { self.record_types() };
+        let mut rivals = if is_chosen { vec![] } else { self.record_types().to_vec() };
         rivals.retain(|it| *it != default.1);
         Ok(Box::new(move |text, types| {
             let exported = types.and_then(|it| it.name.as_deref());

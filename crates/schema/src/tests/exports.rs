@@ -293,7 +293,14 @@ fn another_version_of_a_schema_keeps_the_value_or_refuses_it() {
     let message = |kind: &str| format!("syntax = 'proto3'; message M {{ {kind} f = 1; }}");
     for (kind, from, to, json, expected) in [
         (Avro, CANCELLED.into(), events.clone(), "{}", "\"Cancelled\""),
-        (Avro, CANCELLED.into(), PAID.into(), "{}", "error: the schema has no type Cancelled"),
+        (Avro, CANCELLED.into(), PAID.into(), "{}", "warning: the schema has no type Cancelled"),
+        (
+            Avro,
+            format!("['null',{CANCELLED}]"),
+            format!("['null',{PAID}]"),
+            "{}",
+            "warning: the schema has no type",
+        ),
         (Avro, events.clone(), PAID.into(), r#"{"Cancelled":{}}"#, "error: the schema has no type Cancelled"),
         (Avro, PAID.replace("Paid", "Other"), events.clone(), "{}", "error: the schema has no type Other"),
         (Avro, record("['long','string']"), record("'int'"), r#"{"f":1}"#, "warning: /f had the type long"),
@@ -312,6 +319,13 @@ fn another_version_of_a_schema_keeps_the_value_or_refuses_it() {
             Protobuf,
             message("int32"),
             message("int64").replace('M', "N"),
+            "{}",
+            "warning: the schema has no message M",
+        ),
+        (
+            Protobuf,
+            message("int32"),
+            message("int32").replace('M', "N") + "message O {}",
             "{}",
             "error: the schema has no message M",
         ),

@@ -178,7 +178,8 @@ impl RecordDecoder {
         subject: &str,
     ) -> Option<ContentOrigin> {
         let schema = self.schema(id).ok()?;
-        let ValueTypes { name, fields, incomplete, .. } = schema.decode_typed(suffix, content).ok()?.1;
+        let ValueTypes { name, mut fields, incomplete, .. } = schema.decode_typed(suffix, content).ok()?.1;
+        fields.remove("");
         let version = self.known.lock().get(&id)?.uses.iter().rfind(|it| it.0 == subject).map(|it| it.1);
         let mut parts = Vec::from_iter(name.iter().map(|name| format!("Type {name}")));
         parts.extend(version.map(|number| format!("version {number} of {subject}")));
