@@ -12,7 +12,7 @@ use cli::{
     print_parser_answer, unknown_word,
 };
 use common::audit;
-use config::{Args, Loaded};
+use config::{Args, BrokerConfig, Loaded};
 use dev::DevOptions;
 use dev::node::DevNodeTask;
 use drave::broker::{Broker, BrokerError};
@@ -120,7 +120,7 @@ fn run_dev(args: DevArgs) -> ExitCode {
 
 fn command_failed(error: &CommandError) -> ExitCode {
     if !matches!(error, CommandError::Reported) {
-        failed(error);
+        failed(&error.message());
     }
     ExitCode::from(error.exit_code())
 }
@@ -264,6 +264,17 @@ fn write_error(text: &str) {
     logging::write(systemd::with_level(Level::ERROR, text).as_bytes());
 }
 
+/// A relative or mistyped path would otherwise look like the loss of all data.
+fn log_directories(config: &BrokerConfig) {
+    let own = Some(&config.metadata_log_dir).filter(|dir| !config.log_dirs.contains(dir));
+    for dir in config.log_dirs.iter().chain(own) {
+        let has_data = std::fs::read_dir(dir).is_ok_and(|mut entries| {
+            entries.any(|entry| entry.is_ok_and(|entry| entry.file_name() != "lost+found"))
+        });
+        tracing::info!("data directory {} ({})", dir.display(), if has_data { "existing" } else { "new" });
+    }
+}
+
 async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<Exit, String> {
     let started_at = tokio::time::Instant::now();
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -275,7 +286,10 @@ async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<Exit, Stri
     let start = if dev_task.is_some() { Broker::start_disposable } else { Broker::start };
     // In a task of its own, because it may block on the disk.
     let broker = tokio::select! {
-        started = tokio::spawn(start(loaded)) => match started {
+        started = tokio::spawn(async move {
+            log_directories(&loaded.config);
+            start(loaded).await
+        }) => match started {
             Ok(Ok(started)) => started,
             Ok(Err(error)) => return Exit::after(error),
             Err(error) => return Err(error.to_string()),

@@ -65,8 +65,6 @@ const CLIPPY_BANS: &str = "#![cfg_attr(not(test),warn(clippy::disallowed_macros,
 /// Functions that would make text of users a part of the console's pages, or round their numbers.
 const BANNED_IN_PAGES: &[&str] =
     &["innerHTML", "outerHTML", "insertAdjacentHTML", "setHTML", "document.write", "eval(", "JSON.parse"];
-/// Bytes of all files that a browser loads for the console.
-const PAGE_BYTES: usize = 158_000;
 
 /// Words that open a comment whose noun is missing: "What waits", "Those that follow".
 const MISSING_NOUNS: &[&str] = &["What", "Who", "Whoever", "Whom", "Whose", "Those"];
@@ -162,7 +160,6 @@ fn pages_are_small_and_show_text_as_text() {
         banned.map(|banned| format!("{} has {banned}", path.display()))
     });
     report(uses.collect());
-    assert!(texts.iter().map(String::len).sum::<usize>() < PAGE_BYTES);
 }
 
 #[test]

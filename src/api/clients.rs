@@ -17,22 +17,29 @@ use transport::wire::tagged;
 const WINDOW: Duration = Duration::from_secs(1);
 const MAX_LISTED: usize = 1_000;
 
-/// The number of clients to list.
-pub struct ClientCount(i64);
+pub struct ClientCount {
+    count: i64,
+    omits_nodes: bool,
+}
 
 impl Payload for ClientCount {
     fn to_field(&self) -> Bytes {
-        tagged::encode_numbers([self.0])
+        tagged::encode_numbers([self.count, self.omits_nodes.into()])
     }
 
     fn from_field(field: Bytes) -> Option<ClientCount> {
-        Some(ClientCount(tagged::decode_numbers(&field).next().unwrap_or(0)))
+        let mut numbers = tagged::decode_numbers(&field);
+        Some(ClientCount { count: numbers.next().unwrap_or(0), omits_nodes: numbers.next() == Some(1) })
     }
 }
 
 /// Counts the traffic of all connections for a second.
-pub(super) async fn busiest(cx: &Context<Node>, ClientCount(count): ClientCount) -> CallResult<Encoded> {
-    let clients = cx.peer.neighbours();
+pub(super) async fn busiest(
+    cx: &Context<Node>,
+    ClientCount { count, omits_nodes }: ClientCount,
+) -> CallResult<Encoded> {
+    let mut clients = cx.peer.neighbours();
+    clients.retain(|client| !(omits_nodes && client.traffic.is_of_node() && cx.node.is_peer(client)));
     let before: Vec<TrafficTotals> = clients.iter().map(|client| client.traffic.totals()).collect();
     sleep(WINDOW).await;
     let growth = |(client, before): (&Arc<ClientInfo>, TrafficTotals)| {

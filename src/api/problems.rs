@@ -14,9 +14,10 @@ fn resources<'a>(topics: &'a [String], groups: &'a [String]) -> impl Iterator<It
     topics.chain(groups.iter().map(|name| Resource::Group(name)))
 }
 
-fn line(Problem { severity, summary, consequence, remedy, kind, subject, .. }: &Problem) -> String {
+fn line(problem @ Problem { severity, summary, consequence, remedy, kind, subject, .. }: &Problem) -> String {
     let severity = if *severity == Severity::Warning { tagged::WARNING } else { "problem" };
-    format!("{severity}\t{summary}\t{consequence}\t{remedy}\t{kind}\t{}\n", json!(subject))
+    let (subject, observation) = (json!(subject), json!(problem.observation()));
+    format!("{severity}\t{summary}\t{consequence}\t{remedy}\t{kind}\t{subject}\t{observation}\n")
 }
 
 pub(super) fn report(cx: &Context<Node>) -> String {
@@ -101,7 +102,7 @@ mod tests {
         let warnings = (0..150).map(|number| Problem::new(number.to_string(), "", "").warning());
         let report = lines(warnings.chain([Problem::new("full", "", "")]).collect());
         let lines: Vec<&str> = report.lines().collect();
-        assert_eq!((lines.len(), lines[0]), (MAX_PROBLEMS + 1, "problem\tfull\t\t\t\tnull"));
+        assert_eq!((lines.len(), lines[0]), (MAX_PROBLEMS + 1, "problem\tfull\t\t\t\tnull\tnull"));
         assert!(lines[MAX_PROBLEMS].starts_with("warning\ta node reports more problems: 51\t"));
     }
 }

@@ -97,7 +97,7 @@ async fn reply(
     timeout_ms: i32,
 ) -> ApiReply<ProduceResponse> {
     if acks == Ok(Some(Acks::None)) {
-        return no_response(&topics);
+        return no_response(&cx, &topics);
     }
     let parked_bytes: usize = topics.iter().map(TopicOutcome::parked_bytes).sum();
     match respond_or_wait(cx, topics, timeout_ms) {
@@ -117,7 +117,8 @@ fn respond_or_wait(cx: Context, topics: Vec<TopicOutcome>, timeout_ms: i32) -> A
 }
 
 /// With acks=0 no response can carry an error. The connection closes instead, and the client refreshes its metadata.
-fn no_response(topics: &[TopicOutcome]) -> ApiReply<ProduceResponse> {
+fn no_response(cx: &Context, topics: &[TopicOutcome]) -> ApiReply<ProduceResponse> {
+    topics.iter().for_each(|topic| topic.note_oversized(cx));
     let has_error = topics.iter().flat_map(|topic| &topic.partitions).any(|(_, outcome)| outcome.is_err());
     if has_error { ApiReply::Close("an append with acks=0 failed") } else { ApiReply::Nothing }
 }
@@ -154,6 +155,14 @@ impl TopicOutcome {
     /// Copies the name out of the request's frame: a parked response must not keep the records in memory.
     fn without_frame(self) -> TopicOutcome {
         TopicOutcome { name: TopicName(StrBytes::from_string(self.name.to_string())), ..self }
+    }
+
+    fn note_oversized(&self, cx: &Context) {
+        let mut rejections = self.partitions.iter().filter_map(|(_, outcome)| outcome.as_ref().err());
+        let Some(rejected) = rejections.find(|it| it.code == ErrorCode::MessageTooLarge) else { return };
+        let image = cx.image();
+        let name = image.topics.by_id(self.id).map_or(self.name.as_str(), |topic| &topic.name);
+        cx.node.services.oversized.note(name, rejected.message.as_deref().unwrap_or("a batch is too large"));
     }
 
     fn key(&self) -> TopicKey {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::seam;
 use host::private_call::{Encoded, Payload};
 use metadata::change::Operation;
+use serde_json::json;
 use transport::sasl::DelegationTokenKey;
 use transport::wire::tagged;
 
@@ -44,6 +45,7 @@ pub(super) async fn report(cx: &Context<Node>, ReportName(name): ReportName) -> 
     let text = match &*name {
         tagged::PROBLEMS => Some(problems::report(cx)),
         tagged::CONTROLLER_PROBLEMS => Some(problems::controller_report(cx).await),
+        tagged::SILENT_MAJORITY => Some(json!(cx.node.quorum.silent_majority().await).to_string()),
         tagged::DAMAGE => Some(problems::damage_report(cx)),
         // With a fingerprint, a client could test guesses of the key.
         tagged::TOKEN_KEY => {

@@ -3,7 +3,7 @@
 use super::metadata_runtime::MetadataRuntime;
 use crate::api::BrokerContext;
 use crate::api::problems::for_brokers;
-use common::problems::{self, Problem};
+use common::problems::{self, Problem, ProblemEvidence};
 use common::types::BrokerId;
 use net::{Overload, RequestLoad};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub fn watch(node: &BrokerContext, load: Arc<RequestLoad>, metadata: &MetadataRu
 fn problem(node: BrokerId, last: Overload) -> Option<Problem> {
     let remedy = "find the busiest clients with `drave client list`, and slow them down or set quotas; or give the \
                   node more processors";
-    let summary = problems::overloaded_node(node);
+    let summary = format!("node {node} is overloaded");
     if !last.goes_on() {
         let past = Problem::new(format!("node {node} was overloaded"), "its requests were delayed", remedy);
         (last.at.elapsed() < NOTICE).then(|| past.warning())
@@ -40,7 +40,10 @@ fn problem(node: BrokerId, last: Overload) -> Option<Problem> {
     } else {
         let consequence =
             "its requests have waited for a second or more, so that clients and other nodes can time out";
-        Some(Problem::new(summary, consequence, remedy))
+        Some(
+            Problem::new(summary, consequence, remedy)
+                .observing(ProblemEvidence::Overloaded { node: node.0 }),
+        )
     }
 }
 

@@ -136,6 +136,7 @@ impl RequestHandler for RequestGate {
                 return self.serve_broker(peer, frame).await;
             }
             if PEER_KEYS.contains(&frame.header.api_key) {
+                peer.traffic.mark_as_node();
                 return if self.controller.is_peer(&peer) && peer.permits_requests() {
                     self.peers.serve(peer, frame)
                 } else {

@@ -7,7 +7,7 @@
 use super::Services;
 use common::btree::IntoBTree;
 use common::concurrent::join_all;
-use common::problems::Problem;
+use common::problems::{Problem, ProblemEvidence};
 use common::types::{BrokerEpoch, BrokerId};
 use host::metadata_wait::NO_TOPICS;
 use metadata::controller::ReportFailedLinks;
@@ -92,6 +92,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
                  stop it to move the partitions that it still leads"
             ),
         )
+        .observing(ProblemEvidence::FailedLink { to: id.0 })
     };
     services.failed_links.lock().iter().filter(|(id, _)| image.brokers.is_alive(**id)).map(problem).collect()
 }

@@ -15,6 +15,7 @@ pub mod cordon;
 pub mod failed_links;
 pub mod lag;
 pub mod leaders;
+mod oversized_records;
 pub mod queues;
 pub mod schedules;
 pub mod schemas;
@@ -94,6 +95,7 @@ pub struct Services {
     pub activity: Mutex<ActivityHistory>,
     /// The shared connections to other brokers.
     pub brokers: Arc<BrokerConnector>,
+    pub(crate) oversized: oversized_records::OversizedRecords,
     failed_links: Mutex<FailedLinks>,
     leaders: LeaderClient,
     /// `log.flush.interval.messages` in the configuration file.
@@ -140,8 +142,7 @@ impl Services {
                 transactions: transactions.clone(),
             }),
         });
-        let mirrors =
-            Arc::new(MirrorServices::new(steps.clone(), transaction_calls.clone(), schemas.clone()));
+        let mirrors = MirrorServices::new(steps.clone(), transaction_calls.clone(), schemas.clone());
         Services {
             groups,
             transactions,
@@ -155,9 +156,10 @@ impl Services {
             scrubber: Scrubber::default(),
             tiering,
             backups: Backups::default(),
-            mirrors,
+            mirrors: Arc::new(mirrors),
             schemas,
             balancer: Mutex::default(),
+            oversized: Default::default(),
             group_lags: watch::Sender::default(),
             group_counts: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),

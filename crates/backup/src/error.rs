@@ -23,7 +23,7 @@ pub(crate) enum BackupError {
     Rejected(ApiError),
     #[error(
         "backups require an object store: set drave.remote.storage.url on all nodes. To read the backups in a store \
-         without that, pass its URL to --from"
+         without that, run `drave backup list --from URL`"
     )]
     NoStore,
     #[error("the cluster cannot use its object store: {0}; see `drave status`")]

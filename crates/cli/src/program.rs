@@ -8,6 +8,7 @@ mod manual;
 pub mod unknown_word;
 
 use crate::commands::check::MetadataLogCheck;
+use crate::operations::health::explain_outage;
 use crate::operations::log_dir::{METADATA_LOSS, MetadataLoss};
 use crate::operations::schemas::decoder::GroupRecordDecoder;
 use crate::terminal::error::CommandError;
@@ -173,7 +174,8 @@ impl ProgramCommand {
             _ => {}
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let outcome = runtime.block_on(async {
+        let reports_quorum = matches!(self, ProgramCommand::Status(_) | ProgramCommand::Ready(_));
+        let mut outcome = runtime.block_on(async {
             match self {
                 ProgramCommand::Topic(args) => args.run().await,
                 ProgramCommand::Group(args) => args.run().await,
@@ -206,6 +208,9 @@ impl ProgramCommand {
                 | ProgramCommand::Serve(_) => Ok(()),
             }
         });
+        if !reports_quorum {
+            outcome = outcome.map_err(|error| runtime.block_on(explain_outage(error)));
+        }
         // Does not wait for a lookup of a host name.
         runtime.shutdown_background();
         outcome

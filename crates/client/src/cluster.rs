@@ -79,6 +79,8 @@ pub struct ClusterClient {
     open: BTreeMap<i32, ClientConnection>,
     /// The bootstrap address, if no broker advertises it. The advertised addresses may be for another network then.
     unadvertised_bootstrap: Option<HostPort>,
+    /// In a fork: the broker that has responded to its parent, with the address that was used.
+    responder: Option<(i32, HostPort)>,
     pub brokers: BTreeMap<i32, ClusterBroker>,
     pub controller: i32,
     pub cluster_id: String,
@@ -168,6 +170,7 @@ impl ClusterClient {
             connector,
             open: BTreeMap::new(),
             unadvertised_bootstrap: None,
+            responder: None,
             brokers: BTreeMap::new(),
             controller: UNKNOWN,
             cluster_id: String::new(),
@@ -175,6 +178,29 @@ impl ClusterClient {
             turns: BTreeMap::new(),
             is_optional: false,
         }
+    }
+
+    /// A client of the same cluster with connections of its own, for requests in parallel.
+    #[doc(hidden)]
+    pub fn fork(&self) -> ClusterClient {
+        let responder = self.open.iter().next().map(|(id, connection)| (*id, connection.address.clone()));
+        ClusterClient {
+            unadvertised_bootstrap: self.unadvertised_bootstrap.clone(),
+            responder: responder.or_else(|| self.responder.clone()),
+            brokers: self.brokers.clone(),
+            controller: self.controller,
+            cluster_id: self.cluster_id.clone(),
+            is_optional: self.is_optional,
+            ..ClusterClient::without_brokers(self.connector.clone())
+        }
+    }
+
+    /// Opens the connection to a broker. An error is that of the address alone.
+    #[doc(hidden)]
+    pub async fn reach(&mut self, broker: &ClusterBroker) -> Result<(), ClientError> {
+        self.open
+            .insert(broker.id, ClientConnection::open(&self.connector, broker.id, &broker.address).await?);
+        Ok(())
     }
 
     pub(super) fn update(&mut self, metadata: &MetadataResponse) {
@@ -336,6 +362,12 @@ impl ClusterClient {
     /// A broker with an open connection. Opens one to the first broker that responds if there is none.
     async fn reachable_broker(&mut self) -> Result<i32, ClientError> {
         if let Some(id) = self.open.keys().next() {
+            return Ok(*id);
+        }
+        if let Some((id, address)) = &self.responder
+            && let Ok(connection) = ClientConnection::open(&self.connector, *id, address).await
+        {
+            self.open.insert(*id, connection);
             return Ok(*id);
         }
         let mut outcome = Ok(-1);

@@ -37,7 +37,7 @@ pub trait HostBroker: Debug + Send + Sync {
 }
 
 /// Opens the connections of a client.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Connector {
     Network(Dialer),
     Process(Arc<dyn HostBroker>),

@@ -30,7 +30,18 @@ impl ClusterClient {
         broker: i32,
         count: u32,
     ) -> Result<Option<Vec<BusyClient>>, ClientError> {
-        let count = tagged::encode_numbers([i64::from(count)]);
+        self.busiest_connections(broker, count, false).await
+    }
+
+    /// Brokers before 0.8.0 ignore `omits_nodes`.
+    #[doc(hidden)]
+    pub async fn busiest_connections(
+        &mut self,
+        broker: i32,
+        count: u32,
+        omits_nodes: bool,
+    ) -> Result<Option<Vec<BusyClient>>, ClientError> {
+        let count = tagged::encode_numbers([i64::from(count), i64::from(omits_nodes)]);
         let request = DescribeClusterRequest::default().with_unknown_tagged_field(tagged::CLIENTS, count);
         let response = self.call(Destination::Broker(broker), i16::MAX, &request).await?;
         ClientError::check("the clients", response.error_code, response.error_message.as_deref())?;
@@ -48,10 +59,19 @@ impl ClusterClient {
 
     /// A report of a broker by its name. `None` if it does not have it, such as Kafka's.
     pub async fn report(&mut self, broker: i32, name: &'static str) -> Result<Option<String>, ClientError> {
-        self.require_on_cluster(Destination::Broker(broker), AclOperation::Describe).await?;
+        self.report_of(Destination::Broker(broker), name).await
+    }
+
+    #[doc(hidden)]
+    pub async fn report_of(
+        &mut self,
+        to: Destination,
+        name: &'static str,
+    ) -> Result<Option<String>, ClientError> {
+        self.require_on_cluster(to, AclOperation::Describe).await?;
         let request =
             DescribeClusterRequest::default().with_unknown_tagged_field(tagged::REPORT, name.into());
-        let response = self.call(Destination::Broker(broker), i16::MAX, &request).await?;
+        let response = self.call(to, i16::MAX, &request).await?;
         ClientError::check("the report", response.error_code, response.error_message.as_deref())?;
         let report = response.unknown_tagged_fields.get(&tagged::REPORT);
         Ok(report.map(|report| String::from_utf8_lossy(report).into_owned()))

@@ -60,6 +60,58 @@ pub enum ProblemSubject {
     Address { node: i32 },
 }
 
+/// The observation behind a problem, by which `drave status` tells a cause from its effects. [`ProblemSubject`] is
+/// released, and so cannot gain variants.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemEvidence {
+    /// No majority of the voters responds.
+    LostQuorum {
+        silent: Vec<i32>,
+    },
+    /// The active controller has not described the quorum in time.
+    SilentController,
+    /// The node knows no active controller that a majority follows.
+    NoController {
+        node: i32,
+    },
+    /// The node lacks ClusterAction.
+    Refused {
+        node: i32,
+    },
+    Overloaded {
+        node: i32,
+    },
+    /// The controller has fenced the broker, or no longer hears it.
+    Missing {
+        node: i32,
+    },
+    /// The broker does not answer the command.
+    Silent {
+        node: i32,
+    },
+    /// The command cannot connect to brokers that the cluster takes for active.
+    Unreachable {
+        nodes: Vec<i32>,
+    },
+    SilentVoter {
+        node: i32,
+    },
+    /// Another node cannot reach this one.
+    FailedLink {
+        to: i32,
+    },
+    /// A log directory has failed, hangs or is full.
+    UnusableDisk {
+        node: i32,
+    },
+    /// Partitions lack their replicas on these nodes.
+    MissingReplicas {
+        nodes: Vec<i32>,
+    },
+}
+
 /// A state that an administrator should change. Warnings sort last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
@@ -73,6 +125,7 @@ pub struct Problem {
     pub topics: Vec<String>,
     pub groups: Vec<String>,
     pub subject: Option<ProblemSubject>,
+    observation: Option<ProblemEvidence>,
     key: String,
 }
 
@@ -100,6 +153,16 @@ impl Problem {
 
     pub fn about(self, subject: ProblemSubject) -> Problem {
         Problem { subject: Some(subject), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn observing(self, observation: ProblemEvidence) -> Problem {
+        Problem { observation: Some(observation), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn observation(&self) -> Option<&ProblemEvidence> {
+        self.observation.as_ref()
     }
 
     /// A warning is shown, but does not make `drave status` fail.
@@ -184,20 +247,13 @@ pub fn coordinator_loss(topic: &str) -> Option<&'static str> {
     })
 }
 
+/// No observation rules out a stopped process or a network fault, so the remedy proposes no replacement.
 pub fn missing_node(id: BrokerId) -> Problem {
-    let remedy = format!(
-        "check the node's log and restart the node; if it is running, check that the controller can reach its \
-         advertised.listeners; if its machine or disk is lost and a majority of the \
-         controllers is running, start an empty replacement node with the same configuration and node.id={id}"
-    );
+    let remedy = "start the node; if it is running or stops again, check its log, and that the controllers can reach its \
+                  advertised.listeners";
     Problem::new(format!("node {id} is not serving clients"), "its partitions are under-replicated", remedy)
+        .observing(ProblemEvidence::Missing { node: id.0 })
         .key(id.to_string())
-}
-
-/// The summary by which `drave status` recognises the cause of a node's silence.
-#[doc(hidden)]
-pub fn overloaded_node(id: BrokerId) -> String {
-    format!("node {id} is overloaded")
 }
 
 pub fn lost_quorum() -> Problem {

@@ -16,6 +16,7 @@ mod check;
 mod client;
 mod contradictions;
 mod describe;
+mod file_mistakes;
 mod filter_mistakes;
 mod host;
 mod http_address;
@@ -55,6 +56,8 @@ pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use contradictions::check_dynamic_values;
 pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, is_sensitive};
+#[doc(hidden)]
+pub use file_mistakes::{KeyMistake, mistaken_keys, mistaken_paths};
 pub use filter_mistakes::{FilterMistake, SHARE_FILTER};
 pub use http_address::HttpAddress;
 pub use key::{Key, Scope, SettingUnit, UpdateMode, Validator, ValueType};

@@ -173,7 +173,7 @@ fn resolve(
     if wrong.is_empty() { Ok(settings) } else { Err(wrong) }
 }
 
-fn is_known(key: &str) -> bool {
+pub(super) fn is_known(key: &str) -> bool {
     unenforced::listener_key(key).is_some()
         || unenforced::is_outside_table(key)
         || keys::find(Scope::Broker, key).is_some()

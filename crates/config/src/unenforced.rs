@@ -7,7 +7,7 @@ use super::layers::Overrides;
 use super::security::JAAS_FILE;
 
 /// Settings of Kafka's authorizer. They are not in the table of keys, and can only be changed by a restart.
-const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
+pub(super) const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 /// Keys that restrict a single listener when prefixed with its name. Some of them have an effect without the prefix.
 const LISTENER_KEYS: &[&str] =

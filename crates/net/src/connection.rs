@@ -286,7 +286,7 @@ impl Connection {
         bytes: Bytes,
         service: &dyn RequestHandler,
     ) -> Result<BegunRequest, CloseReason> {
-        let addressee = NodeIdentity::in_request(&bytes);
+        let addressee = NodeIdentity::in_request(&bytes).inspect(|_| self.peer.traffic.mark_as_node());
         let deadline = addressee.as_ref().and_then(|_| deadline::in_request(&bytes));
         let frame = self.read_group(reader, bytes)?;
         if self.held_login.is_some() {

@@ -18,6 +18,7 @@ pub(super) fn respond(cx: &Context, topics: Vec<TopicOutcome>) -> ProduceRespons
     let image = cx.image();
     let mut leaders = CurrentLeaders::default();
     let topics = topics.into_iter().map(|topic| {
+        topic.note_oversized(cx);
         let key = topic.key();
         let partitions = topic.partitions.into_iter().map(|(index, outcome)| {
             let leader = if needs_leader(cx.version(), &outcome) {

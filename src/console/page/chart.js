@@ -39,7 +39,8 @@ export const CHARTS = {
   },
   latency: {
     title: "Request latency, p99 of the slowest node",
-    axis: milliseconds,
+    axis: (ms) => (ms >= 1000 ? `${compact(ms / 1000)} s` : milliseconds(ms)),
+    exact: milliseconds,
     lines: { produce: (at) => at.produceMs, fetch: (at) => at.fetchMs },
   },
   stored: { title: "Disk space used", axis: size, lines: { "all replicas": (at) => at.logBytes } },

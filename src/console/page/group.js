@@ -98,7 +98,8 @@ function summary(group, report) {
     [
       isShared ? "Waiting" : "Lag",
       lagText(isShared ? waiting(group) : group.lag, group),
-      trendText(group.trend, group),
+      // The rates below give the verdict on a recent lag.
+      (isShared || group.verdict !== "keepingUp" || group.lag === 0) && trendText(group.trend, group),
     ],
     isShared && ["In flight", count(group.inFlight)],
     isShared && ["Redelivered", count(group.redelivered), countedSince(report)],

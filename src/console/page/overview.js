@@ -9,30 +9,50 @@ import { dataTable } from "./table.js";
 import { TOPIC_COLUMNS, isInternal } from "./topics.js";
 
 const STATUS_INTERVAL = 10_000;
+/** The pages that have buttons for the commands in remedies. */
+const COMMAND_PAGES = [
+  ["topic ", "Open the topics", "topics"],
+  ["group ", "Open the groups", "groups"],
+  ["node ", "Open the nodes", "nodes"],
+  ["balancer ", "Open the balancer", "balancing"],
+  ["mirror ", "Open the mirrors", "mirrors"],
+  ["backup ", "Open the backups", "backups"],
+];
 
 /** The table of `drave status`, or the problems that `isWanted` selects. */
 export function problemList({ rows, facts }, isWanted = () => true) {
   const problems = rows.map((row, at) => ({ row, ...facts.problems[at] })).filter(isWanted);
-  const item = ({ row: [problem, consequence, remedy], isWarning }) => {
+  const item = ({ row: [problem, consequence, remedy], isWarning, effects }) => {
     const className = isWarning ? "notice" : "notice bad";
-    return element("li", { className }, element("strong", {}, problem), note(consequence), note(...withCode(remedy)));
+    const notes = [consequence, ...effects].filter(Boolean).map((effect) => note(effect));
+    const page = COMMAND_PAGES.find(([command]) => remedy.includes(`\`drave ${command}`));
+    const advice = note(...withCode(remedy), page && ". ", page && link(...page.slice(1)));
+    return element("li", { className }, element("strong", {}, problem), ...notes, advice);
   };
   return problems.length > 0 && element("ul", { className: "problems" }, ...problems.map(item));
 }
 
 /** `showBackups` gets their figures, or null without an object store. */
 function status(verdict, showBackups) {
-  const list = element("div", { className: "limited" });
-  const part = element("div", {}, list);
+  const [list, moves] = [element("div"), element("div")];
+  const part = element("div", {}, element("div", { className: "limited" }, list, moves));
+  const showMoves = ({ tables: [{ rows }] }) => {
+    const moving = [`Reassigning ${plural(rows.length, "partition")}. `, link("Show the moves", "balancing")];
+    replace(moves, rows.length > 0 && element("p", { className: "notice info" }, ...moving));
+  };
   const update = async () => {
-    const results = await Promise.all([run(["status"]), run(["partition", "moving"])]).finally(() => replace(verdict));
-    const [found, moves] = results.map(({ tables }) => tables[0]);
-    const { rows } = found;
-    const tone = found.facts.problems.every(({ isWarning }) => isWarning) ? "warning" : "bad";
-    replace(verdict, rows.length === 0 ? badge("✓ No problems", "good") : badge(plural(rows.length, "problem"), tone));
-    const moving = [`Reassigning ${plural(moves.rows.length, "partition")}. `, link("Show the moves", "balancing")];
-    replace(list, problemList(found), moves.rows.length > 0 && element("p", { className: "notice info" }, ...moving));
+    const [found] = (await run(["status"]).finally(() => replace(verdict))).tables;
+    const warnings = found.facts.problems.filter(({ isWarning }) => isWarning).length;
+    const errors = found.rows.length - warnings;
+    replace(
+      verdict,
+      errors > 0 ? badge(plural(errors, "problem"), "bad") : warnings === 0 && badge("✓ No problems", "good"),
+      warnings > 0 && badge(plural(warnings, "warning"), "warning"),
+    );
+    replace(list, problemList(found));
     showBackups(found.facts.backups);
+    // Without a quorum, the moves are unknown, and the problems say why.
+    run(["partition", "moving"]).then(showMoves, () => replace(moves));
   };
   keepCurrent(part, update, STATUS_INTERVAL);
   return part;

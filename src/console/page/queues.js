@@ -66,6 +66,25 @@ const SCHEDULE_COLUMNS = [
   number("Next due", (row) => row.schedule?.nextDue, time),
 ];
 
+function shareRows(groups, topics) {
+  const records = new Map(topics.map(({ name, records }) => [name, records]));
+  const row = (group) => ({ ...group, deadLetters: records.get(group.deadLetterTopic) });
+  return groups.filter(({ kind }) => kind === "share").map(row);
+}
+
+/** The rows of the Queues page for the share groups of one topic. */
+export function queueRows(topic) {
+  const empty = "No share group that you may describe reads this queue yet.";
+  const table = dataTable(SHARE_COLUMNS.slice(0, -1), { sort: "-Waiting", empty });
+  keepCurrent(table, async () => {
+    const { groups, omissions } = await activity("groups", { topics: [topic] });
+    const letters = await activity("topics", { topics: groups.flatMap((group) => group.deadLetterTopic ?? []) });
+    table.set(shareRows(groups, letters.topics));
+    return omissions;
+  });
+  return table;
+}
+
 export async function queues(view) {
   const may = await permissions();
   const empty = "No share groups to show. Start a worker, for example with: drave consume TOPIC --share NAME";
@@ -80,9 +99,7 @@ export async function queues(view) {
   );
   keepCurrent(view.lastChild, async () => {
     const [{ groups, omissions }, listed] = await Promise.all([activity("groups"), activity("topics")]);
-    const records = new Map(listed.topics.map(({ name, records }) => [name, records]));
-    const row = (group) => ({ ...group, deadLetters: records.get(group.deadLetterTopic) });
-    shared.set(groups.filter(({ kind }) => kind === "share").map(row));
+    shared.set(shareRows(groups, listed.topics));
     period.textContent = `Redelivered and dead-lettered records: ${countedSince(listed)}.`;
     period.hidden = !groups.some(({ kind }) => kind === "share");
     schedules.set(listed.topics.filter(({ kinds }) => kinds.includes("schedule")));

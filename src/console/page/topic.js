@@ -8,7 +8,7 @@ import { recordEditor } from "./editor.js";
 import { byteRate, count, rate, size } from "./format.js";
 import { groupTable } from "./groups.js";
 import { problemList } from "./overview.js";
-import { dueIn, scheduleBadge } from "./queues.js";
+import { dueIn, queueRows, scheduleBadge } from "./queues.js";
 import { recordSearch } from "./search.js";
 import { settings } from "./settings.js";
 import { commandTable } from "./table.js";
@@ -73,6 +73,11 @@ async function partitions(view, topic, may, isReadOnly) {
   }
 }
 
+function queue(view, name) {
+  const details = commandTable(command(["queue", "show"], [], name), { interval: 30_000 });
+  view.append(section("Workers", queueRows(name)), section("Details", details));
+}
+
 function deletion(view, name, isQueue) {
   const subject = async () => (await activity("topics", { topics: [name] })).topics[0]?.id;
   const leave = () => link("", "topics").click();
@@ -114,7 +119,6 @@ export async function topic(view, name, chosen) {
   });
   const isReadOnly = found.kinds.includes("read-only mirror");
   const isQueue = found.kinds.includes("queue");
-  const shown = command(["queue", "show"], [], name);
   const source = {
     name,
     isSchedule: found.kinds.includes("schedule"),
@@ -125,7 +129,7 @@ export async function topic(view, name, chosen) {
   return tabs(view, ["topics", name], chosen, [
     may.topic("Read") && ["records", "Records", (part) => recordSearch(part, source)],
     source.mayWrite && ["produce", "Produce", (part) => recordEditor(part, source)],
-    isQueue && ["queue", "Queue", (part) => part.append(commandTable(shown, { interval: 30_000 }))],
+    isQueue && ["queue", "Queue", (part) => queue(part, name)],
     ["consumers", "Consumers", (part) => part.append(groupTable(scope, empty))],
     ["traffic", "Traffic", (part) => part.append(charts([CHARTS.bytes, CHARTS.records, CHARTS.lag], () => scope))],
     ["partitions", "Partitions", (part) => partitions(part, name, may, isReadOnly)],

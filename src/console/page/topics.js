@@ -11,15 +11,14 @@ const STATES = {
   offline: ["no leader", "bad"],
   refusing: ["rejects acks=all", "bad"],
   stopped: ["mirror stopped", "bad"],
+  unknown: ["unknown", "bad", "The controllers have no quorum: writes stop if an in-sync replica has failed"],
   behind: ["under-replicated", "warning"],
   paused: ["mirror paused", "warning"],
-  unknown: ["unknown", "warning", "Without a quorum of controllers, nobody notices if a replica fails"],
   healthy: ["healthy", "good"],
 };
 
 function stateOf({ problem, isMirrorStopped, isMirrorPaused, isStateUnknown }) {
-  const otherwise = isStateUnknown ? "unknown" : "healthy";
-  const all = [problem, isMirrorStopped && "stopped", isMirrorPaused && "paused", otherwise];
+  const all = [problem, isMirrorStopped && "stopped", isStateUnknown && "unknown", isMirrorPaused && "paused", "healthy"];
   return Object.keys(STATES).find((state) => all.includes(state));
 }
 

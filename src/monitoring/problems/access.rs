@@ -2,7 +2,7 @@
 
 use crate::api::{BrokerContext, ControllerContext};
 use crate::http::admits_anonymous;
-use common::problems::{Problem, shell_word};
+use common::problems::{Problem, ProblemEvidence, shell_word};
 use common::types::BrokerId;
 use config::{BACKUP_KEY, SecretMistake};
 use host::acls::describe;
@@ -43,7 +43,8 @@ pub(super) fn refused_nodes(node: &ControllerContext) -> Vec<Problem> {
                      replace or remove it",
                     shell_word(&principal)
                 ),
-            ),
+            )
+            .observing(ProblemEvidence::Refused { node: id.0 }),
             Some(_) => {
                 Problem::new(summary, "the node cannot replicate", "check the ACLs of the cluster").warning()
             }

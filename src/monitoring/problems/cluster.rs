@@ -2,7 +2,7 @@
 
 use crate::api::ControllerContext;
 use common::btree::IntoBTree;
-use common::problems::{self, Problem, id_list, named_nodes};
+use common::problems::{self, Problem, ProblemEvidence, id_list, named_nodes};
 use common::types::BrokerId;
 use config::HostPort;
 use metadata::{MetadataImage, features};
@@ -135,17 +135,21 @@ pub(super) fn duplicate_addresses(node: &ControllerContext) -> Vec<Problem> {
 }
 
 pub(super) fn no_controller(node: &ControllerContext) -> Vec<Problem> {
+    let observation = ProblemEvidence::NoController { node: node.config.node_id.0 };
     if node.quorum.leads_without_majority(problems::MAX_VOTER_SILENCE) {
-        return vec![problems::lost_quorum()];
+        return vec![problems::lost_quorum().observing(observation)];
     }
     if node.metadata.status().borrow().leader.is_some() {
         return vec![];
     }
-    vec![Problem::new(
-        format!("node {} cannot find an active controller", node.config.node_id),
-        "no leader can be elected, and topics and settings cannot be changed",
-        "start a majority of the controllers, and check the network between them",
-    )]
+    vec![
+        Problem::new(
+            format!("node {} cannot find an active controller", node.config.node_id),
+            "no leader can be elected, and topics and settings cannot be changed",
+            "start a majority of the controllers, and check the network between them",
+        )
+        .observing(observation),
+    ]
 }
 
 pub(super) fn ignored_voters(node: &ControllerContext) -> Vec<Problem> {

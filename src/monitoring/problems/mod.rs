@@ -15,7 +15,7 @@ mod tiering;
 
 use crate::api::problems::for_brokers;
 use crate::api::{BrokerContext, ControllerContext, Node};
-use crate::services::lag::abandoned_groups;
+use crate::services::lag::{abandoned_groups, slow_groups};
 use crate::services::share_groups::{share_outcomes, share_stats};
 use crate::services::{balancer, cordon, failed_links};
 use common::problems::{self, Problem};
@@ -53,6 +53,8 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("setting", node::contradictory_settings),
     ("setting", |node| Vec::from_iter(durability::ignored_minimum(&node.config, &node.metadata.image()))),
     ("setting", access::mistaken_secrets),
+    ("setting", node::ignored_settings),
+    ("setting", node::mistaken_paths),
     ("setting", node::rejected_listener_settings),
 ];
 
@@ -72,12 +74,14 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("aborted_records", damage::added_aborts),
     ("data_loss", replicas::data_loss),
     ("truncation", elections::truncated_records),
+    ("lag", |node| slow_groups::problems(&node.services)),
     ("log", elections::conflicts),
     ("log", replicas::log_faults),
     ("log", replicas::offline_replicas),
     ("log", replicas::stray_directories),
     ("queue", |node| node.services.queues.problems()),
     ("reassignment", replicas::blocked_reassignments),
+    ("record_size", |node| node.services.oversized.problems()),
     ("replication_factor", replicas::too_few_replicas),
     ("replication_factor", durability::internal_topics),
     ("schedule", |node| node.services.scheduler.problems()),

@@ -3,6 +3,7 @@
 use crate::api::{BrokerContext, ControllerContext};
 use common::problems::{CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem, ProblemSubject};
 use common::seam::Clock;
+use config::KeyMistake;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::ConfigResource;
 use net::ConnectionUsage;
@@ -67,6 +68,46 @@ pub(super) fn contradictory_settings(node: &ControllerContext) -> Vec<Problem> {
         problem.warning().key(why.to_string())
     });
     problems.collect()
+}
+
+pub(super) fn ignored_settings(node: &ControllerContext) -> Vec<Problem> {
+    let problem = |(key, mistake): (&str, KeyMistake)| {
+        let change = match mistake {
+            KeyMistake::OfTopic(Some(meant)) => {
+                format!("that is a topic's key: for the default of all topics, use {meant}")
+            }
+            KeyMistake::OfTopic(None) => {
+                "that is a topic's key: set it with `drave topic set`, and remove it here".into()
+            }
+            KeyMistake::Resembles(meant) => {
+                format!("if you meant {meant}, use that key, with a value in its unit")
+            }
+            KeyMistake::Unknown => "correct or remove the key".into(),
+        };
+        let problem = Problem::new(
+            format!("node {} ignores the setting {key}", node.config.node_id),
+            "it is no key of a broker, so the default applies",
+            format!("{change}; then restart the node"),
+        );
+        problem.warning().key(key)
+    };
+    config::mistaken_keys(&node.config).map(problem).collect()
+}
+
+pub(super) fn mistaken_paths(node: &ControllerContext) -> Vec<Problem> {
+    let problem = |(key, dir, syntax): (&str, String, &str)| {
+        let problem = Problem::new(
+            format!("{key} on node {} looks as if it contained {syntax}: {dir}", node.config.node_id),
+            "the node takes the whole text for the name of a directory, and has started empty if that was new",
+            format!(
+                "stop the node, and write nothing but an absolute path in {key}; to keep the present records, move \
+                 the directory there; if that path has the node's earlier data, the node returns to it, and no \
+                 longer serves what it has stored since"
+            ),
+        );
+        problem.warning().key(dir)
+    };
+    config::mistaken_paths(&node.config).into_iter().map(problem).collect()
 }
 
 /// Includes the listeners between nodes, which `drave status` does not connect to.

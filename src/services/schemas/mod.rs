@@ -49,7 +49,7 @@ const MAX_SLOW_DECISIONS: usize = 2;
 /// The HTTP status of a denial.
 const FORBIDDEN: u16 = 403;
 const DISABLED: &str = "The built-in schema registry is disabled: set drave.schema.registry.listeners on all brokers, \
-                        or name another registry with --registry";
+                        or run drave schema --registry URL for another one";
 
 pub type UserRequest = (RegistryRequest, ConfigRequester);
 

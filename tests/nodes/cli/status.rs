@@ -21,12 +21,91 @@ fn a_missing_node_is_a_problem_until_it_is_back() {
     }
     assert_eq!(user.drave("status -o json").status.code(), Some(1));
     let listed = user.drave("status").out;
-    assert!(listed.contains("replacement node") && !listed.contains("drain"), "{listed}");
+    assert!(
+        listed.contains("start the node") && !listed.contains("replacement") && !listed.contains("drain"),
+        "{listed}"
+    );
     let shown = user.in_80_columns("drave status");
-    assert!(shown.out.starts_with("unhealthy: ") && shown.status.code() == Some(1), "{shown}");
+    assert!(shown.out.starts_with("unhealthy: 1 problem\n") && shown.status.code() == Some(1), "{shown}");
     assert_eq!(shown.out.matches("node 3").count(), 1, "{shown}");
     cluster.node(3).restart();
     user.wait_for("status");
+}
+
+#[test]
+fn a_lost_quorum_is_one_problem_that_other_commands_name_too() {
+    let mut cluster = Cluster::start(3, &[]);
+    let user = User::of(&cluster.node(2).address());
+    user.drave("topic create orders --partitions 3").ok();
+    user.wait_for("status");
+    cluster.node(3).kill9();
+    cluster.node(1).kill9();
+    let shown = user.drave("status -o table");
+    assert!(shown.out.starts_with("unhealthy: 1 problem\n\nthe metadata quorum is unavailable"), "{shown}");
+    assert!(
+        shown.out.contains("start nodes 1,3 ")
+            && shown.out.contains("fail while these nodes are down: orders"),
+        "{shown}"
+    );
+    let listed = user.drave("status").out;
+    assert!(
+        listed.contains("node 1 is not serving clients") && !listed.contains("new records are stored"),
+        "{listed}"
+    );
+    for command in ["node list", "group list"] {
+        let said = user.drave(command).err;
+        assert!(said.contains("no quorum, because there is no answer from nodes 1,3"), "{said}");
+    }
+}
+
+#[test]
+fn an_unreachable_address_is_not_taken_for_a_failed_node() {
+    let broker = Broker::start(&[("advertised.listeners", "PLAINTEXT://127.0.0.1:1")]);
+    let shown = User::of(&broker.address()).drave("status -o table");
+    let problem =
+        "the advertised address of node 1 cannot be reached from this machine: 127.0.0.1:1 (nothing is";
+    assert!(shown.out.starts_with(&format!("unhealthy: 1 problem\n\n{problem}")), "{shown}");
+}
+
+#[test]
+fn ignored_keys_and_rejected_records_are_warnings() {
+    let broker = Broker::start(&[("log.retention.hour", "a-secret"), ("log.message.format.version", "2.8")]);
+    broker.await_log(" (new)");
+    let user = User::of(&broker.address());
+    user.drave("topic create orders --config max.message.bytes=100").ok();
+    Wire::connect(&broker.address()).produce("orders", 0, batch_of(&[7; 500])).unwrap_err();
+    let shown = user.drave("status -o table").ok();
+    for text in [
+        "with 2 warnings",
+        "the setting log.retention.hour\n",
+        "meant log.retention.hours",
+        "orders has rejected",
+    ] {
+        assert!(shown.contains(text) && !shown.contains("a-secret"), "{shown}");
+    }
+}
+
+#[test]
+fn groups_are_listed_with_their_lag_for_people_and_on_request() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.run("drave", &["produce", "orders"], "a\nb\nc\n").ok();
+    user.drave("group seek readers --topic orders --to 1 --create consumer --yes").ok();
+    assert_eq!(user.drave("group list").ok(), "readers\tEmpty\t1\t\n");
+    assert_eq!(user.drave("group list --lag").ok(), "readers\tEmpty\t1\t\t0\t2\n");
+    assert!(user.drave("group list -o table").ok().contains("MEMBERS  LAG"));
+}
+
+#[test]
+fn a_table_of_clients_omits_the_connections_between_nodes() {
+    let cluster = Cluster::start(2, &[]);
+    let user = User::of(&cluster.bootstrap());
+    user.run("drave", &["produce", "orders"], "a\n").ok();
+    let listed = |format| user.drave(&format!("client list -o {format}")).ok();
+    let has_nameless = |text: &str| text.lines().any(|it| it.contains("127.0.0.1") && !it.contains("drave"));
+    wait_until("a follower is listed", || has_nameless(&listed("tabs")));
+    let shown = listed("table");
+    assert!(!has_nameless(&shown) && shown.contains("drave"), "{shown}");
 }
 
 #[test]

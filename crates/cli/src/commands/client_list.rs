@@ -30,10 +30,11 @@ impl ClientArgs {
     pub async fn run(self) -> Result<(), CommandError> {
         let ClientAction::List { count } = self.action;
         let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
         let mut clients = vec![];
         let mut silent = vec![];
         for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
-            let found = cluster.busiest_clients(node, count).await;
+            let found = cluster.busiest_connections(node, count, screen.prints_tables()).await;
             if found.as_ref().is_err_and(|error| error.is_outage()) {
                 silent.push(node);
                 continue;
@@ -47,7 +48,7 @@ impl ClientArgs {
         let columns =
             &["node", "address", "user", "client", "software", "requests", "received_bytes", "sent_bytes"];
         let mut table = Table::new(columns);
-        table.add_heading("traffic in one second, as received and sent by the nodes".into());
+        table.add_heading("traffic of clients in one second, as received and sent by the nodes".into());
         for (node, client) in clients.into_iter().take(count as usize) {
             let named = |text: String| Some(text).filter(|text| !text.is_empty());
             table.push([
@@ -61,6 +62,6 @@ impl ClientArgs {
                 client.sent.into(),
             ]);
         }
-        Screen::Terminal(self.cluster.output).show_without(table, &silent)
+        screen.show_without(table, &silent)
     }
 }

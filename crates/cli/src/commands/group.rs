@@ -1,6 +1,7 @@
 //! `drave group`
 
 mod dead_letters;
+mod list;
 mod outcomes;
 mod progress;
 mod prune;
@@ -25,6 +26,7 @@ use client::{
 use common::btree::IntoBTree;
 use common::types::counted;
 use dead_letters::{ShownLetters, dead_letters};
+use list::list;
 use outcomes::{OUTCOME_COLUMNS, add_outcomes, outcome_cells};
 use progress::{add_summary, name_idle_members, state_text};
 use prune::prune;
@@ -63,8 +65,12 @@ pub struct GroupArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum GroupAction {
-    /// Lists the groups
-    List,
+    /// Lists the groups. A table also shows their members and lag
+    List {
+        /// Adds the number of members and the lag in any output format, and waits until all groups are measured
+        #[arg(long)]
+        lag: bool,
+    },
     /// Shows a group's offsets, consumer lag and members
     #[command(alias = "describe")]
     Show {
@@ -163,7 +169,7 @@ impl GroupArgs {
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         match self.action {
-            GroupAction::List => list(cluster, screen).await?,
+            GroupAction::List { lag } => list(cluster, screen, lag).await?,
             GroupAction::Show { group, members, watch: false } => {
                 let table = show(cluster, screen, &group, members).await?;
                 screen.show(table)?;
@@ -252,21 +258,6 @@ async fn plan_deletion(
         screen.warn(format!("warning: {letters} of group {group} can no longer be redriven afterwards"))?;
     }
     Ok(())
-}
-
-async fn list(cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
-    let mut table = Table::new(&["group", "state", "coordinator", "protocol"]);
-    for group in cluster.groups().await? {
-        table.push([group.group.into(), group.state.into(), group.coordinator.into(), group.protocol.into()]);
-    }
-    screen.show(table)?;
-    // The topic may not exist yet, and listing groups needs no permission for it.
-    let offsets_topic =
-        cluster.optional().topics(&["__consumer_offsets".to_owned()]).await.unwrap_or_default();
-    match offsets_topic.iter().find_map(|topic| topic.leaders().err()) {
-        Some(error) => screen.incomplete(format!("groups may be missing: {error}; see drave status")),
-        None => Ok(()),
-    }
 }
 
 fn member_table(members: &[GroupConsumer]) -> Table {

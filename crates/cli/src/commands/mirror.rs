@@ -255,6 +255,5 @@ impl MirrorCommand<'_> {
 }
 
 fn check_errors(report: &MirrorReport) -> Result<(), CommandError> {
-    let errors = Vec::from_iter(report.errors.iter().map(|error| visible(error)));
-    if errors.is_empty() { Ok(()) } else { Err(CommandError::Refused(errors.join("\n"))) }
+    if report.errors.is_empty() { Ok(()) } else { Err(CommandError::Refused(report.errors.join("; "))) }
 }

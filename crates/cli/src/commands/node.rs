@@ -3,7 +3,7 @@
 mod mark;
 
 use crate::operations::balancer::warn_of_deleted_topics;
-use crate::operations::health::{clock_warnings, lost_quorum};
+use crate::operations::health::{QuorumHealth, VERDICT_TIME, clock_warnings, no_quorum};
 use crate::operations::nodes::{check_nodes, list};
 use crate::operations::reassignment::rebalance::RebalanceArgs;
 use crate::operations::target::ClusterArgs;
@@ -66,7 +66,10 @@ impl NodeArgs {
         if let NodeAction::Mark(args) = self.action {
             return args.run(&mut Screen::Terminal(self.cluster.output));
         }
-        let mut cluster = self.cluster.connect().await?;
+        let mut cluster = match self.action {
+            NodeAction::List => self.cluster.connect_promptly().await?,
+            _ => self.cluster.connect().await?,
+        };
         let mut screen = Screen::Terminal(self.cluster.output);
         self.perform(&mut cluster, &mut screen).await
     }
@@ -75,13 +78,12 @@ impl NodeArgs {
         match self.action {
             NodeAction::List => {
                 screen.show(list(cluster).await?)?;
-                if lost_quorum(&cluster.optional().quorum().await).is_some() {
-                    screen.warn(
-                        "warning: the controllers have no quorum, so stopped nodes may be listed as active"
-                            .into(),
-                    )?;
-                }
-                Ok(())
+                let why = match QuorumHealth::find(&cluster.optional(), Instant::now() + VERDICT_TIME).await {
+                    Ok(QuorumHealth::Lost(silent)) => no_quorum(&silent),
+                    Ok(QuorumHealth::Unanswered) => "no answer yet from an active controller".into(),
+                    _ => return Ok(()),
+                };
+                Ok(screen.warn(format!("warning: {why}; stopped nodes may be listed as active"))?)
             }
             NodeAction::Drain { node, yes } => {
                 RebalanceArgs { without: vec![node], dry_run: false, yes }

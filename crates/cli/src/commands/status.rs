@@ -3,7 +3,7 @@
 mod delays;
 
 use crate::operations::backups::{status_figures, status_lines};
-use crate::operations::health::{StatusRow, problems, report, survey, table};
+use crate::operations::health::{StatusRow, conclusions, problems, report, survey, table};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
@@ -46,9 +46,10 @@ impl StatusArgs {
             }
             sleep(INTERVAL).await;
         };
+        let is_report = OutputFormat::or_default(self.cluster.output) == OutputFormat::Table;
+        let found = if is_report { conclusions(&found) } else { found };
         let errors = found.iter().filter(|problem| !problem.is_warning()).count();
         let notes = || tiers.iter().try_for_each(|line| tell(line));
-        let is_report = OutputFormat::or_default(self.cluster.output) == OutputFormat::Table;
         let printed = if is_report {
             let gap = if found.is_empty() || tiers.is_empty() { "" } else { "\n" };
             write!(stdout(), "{}{gap}", report(&found, stdout().width())).and_then(|()| notes())
@@ -70,15 +71,19 @@ impl StatusArgs {
         if self.delays {
             return delays(cluster, screen).await;
         }
-        let mut table = table(&problems(cluster).await?);
-        table.add_fact("backups", cluster.backup_overview().await.as_ref().map(status_figures).into());
+        let mut second = cluster.fork();
+        let (found, overview) = tokio::join!(problems(cluster), second.backup_overview());
+        let mut table = table(&found?);
+        table.add_fact("backups", overview.as_ref().map(status_figures).into());
         Ok(screen.show(table)?)
     }
 
     async fn find_problems(&self) -> Result<(Vec<StatusRow>, Vec<String>), CommandError> {
-        let mut cluster = self.cluster.connect().await?;
-        let (found, mut tiers) = survey(&mut cluster).await?;
-        if let Some(overview) = cluster.backup_overview().await {
+        let mut cluster = self.cluster.connect_promptly().await?;
+        let mut second = cluster.fork();
+        let (surveyed, overview) = tokio::join!(survey(&mut cluster), second.backup_overview());
+        let (found, mut tiers) = surveyed?;
+        if let Some(overview) = overview {
             tiers.extend(status_lines(&overview).iter().map(|line| visible(line)));
         }
         Ok((found, tiers))

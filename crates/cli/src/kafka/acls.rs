@@ -3,7 +3,7 @@
 use super::{ConnectionOptions, ToolOptions};
 use crate::operations::acls::CLUSTER;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{stderr, stdout};
+use crate::terminal::output::{stdout, tell};
 use clap::{ArgGroup, Parser, ValueEnum};
 use client::{Acl, AclOperation, AclTarget, ClusterClient};
 use common::sorting::SharedSort;
@@ -239,7 +239,7 @@ impl AclsOptions {
         let mut removed = cluster.acls().await?;
         removed.retain(|acl| self.selects(resources, acl) && self.is_named(acl));
         if removed.is_empty() {
-            writeln!(stderr(), "Warning: no ACL matches these options, so none was removed.")?;
+            tell("Warning: no ACL matches these options, so none was removed.")?;
         } else {
             cluster.delete_acls(&removed).await?;
         }

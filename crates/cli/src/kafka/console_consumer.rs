@@ -7,9 +7,8 @@ use crate::operations::consume::{Printer, RecordSelection, print_records};
 use crate::operations::position::Position;
 use crate::operations::search::RecordFilter;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::stderr;
+use crate::terminal::output::tell;
 use clap::Parser;
-use std::io::Write;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Parser)]
@@ -92,6 +91,6 @@ impl ToolOptions for ConsumerOptions {
         };
         let printer = Printer::start(format, self.skip_message_on_error)?;
         let count = print_records(&mut cluster, &reading, printer).await?;
-        Ok(writeln!(stderr(), "Processed a total of {count} messages")?)
+        Ok(tell(&format!("Processed a total of {count} messages"))?)
     }
 }

@@ -5,10 +5,9 @@ use super::console::{ConsoleOptions, group_id};
 use super::record_formatter::FormatterOptions;
 use crate::operations::consume::{SharedSelection, consume_shared};
 use crate::terminal::error::CommandError;
-use crate::terminal::output::stderr;
+use crate::terminal::output::tell;
 use clap::Parser;
 use client::AcknowledgeType;
-use std::io::Write;
 use std::time::Duration;
 
 const DEFAULT_GROUP: &str = "console-share-consumer";
@@ -74,6 +73,6 @@ impl ToolOptions for ShareConsumerOptions {
             rejects_unreadable: self.reject_message_on_error,
         };
         let count = consume_shared(&mut cluster, &selection, &format).await?;
-        Ok(writeln!(stderr(), "Processed a total of {count} messages")?)
+        Ok(tell(&format!("Processed a total of {count} messages"))?)
     }
 }

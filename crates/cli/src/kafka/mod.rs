@@ -32,7 +32,7 @@ mod topics;
 pub use links::create_links;
 
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{help_width, print_parser_answer, stderr, stdout};
+use crate::terminal::output::{help_width, print_parser_answer, stdout, tell_lines};
 use crate::terminal::stop_signals::report_interrupts;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Parser};
@@ -113,7 +113,7 @@ fn run<T: ToolOptions>(args: Vec<OsString>) -> Result<(), ToolFailed> {
     let runtime =
         report_interrupts().and_then(|()| tokio::runtime::Builder::new_current_thread().enable_all().build());
     runtime.map_err(CommandError::from).and_then(|runtime| runtime.block_on(options.run())).map_err(|error| {
-        let _ = writeln!(stderr(), "{}{error}", T::FAILURE);
+        let _ = tell_lines(&format!("{}{}", T::FAILURE, error.message()));
         ToolFailed
     })
 }

@@ -6,7 +6,7 @@ use super::assignment_file::{
 use super::{ConnectionOptions, ToolOptions, check_unique, read_json};
 use crate::operations::balance::ClusterSurvey;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{stderr, stdout};
+use crate::terminal::output::{stdout, tell};
 use clap::{ArgGroup, Parser};
 use client::{ClusterClient, ConfigOwner, NamedPartition, OngoingMove};
 use common::btree::IntoBTree;
@@ -334,7 +334,7 @@ fn warn_of_fewer_replicas(current: &AssignmentFile, wanted: &AssignmentFile) -> 
         current.partitions.iter().map(|old| (old.place(), old.replicas.len())).into_btree();
     for new in wanted.partitions.iter().filter(|new| factors.get(&new.place()) > Some(&new.replicas.len())) {
         let (name, factor) = (names([&new.place()]), new.replicas.len());
-        writeln!(stderr(), "Warning: this lowers the replication factor of {name} to {factor}.")?;
+        tell(&format!("Warning: this lowers the replication factor of {name} to {factor}."))?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::operations::groups::SeekTarget;
 use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::operations::position::Position;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{stderr, stdout, warn};
+use crate::terminal::output::{stdout, tell_apart, warn};
 use clap::{ArgGroup, Parser};
 use client::{ClientError, ClusterClient, DescribedShareGroup, NamedPartition, SharedOffsets};
 use common::btree::IntoBTree;
@@ -141,7 +141,7 @@ impl ShareGroupsOptions {
                 offsets(name, &cluster.complete_shared_offsets(name).await?, self.verbose)
             };
             if is_empty && (self.members || self.state.is_some()) {
-                writeln!(stderr(), "\nShare group '{name}' has no active members.")?;
+                tell_apart(&format!("Share group '{name}' has no active members."))?;
             }
             if !table.is_empty() {
                 writeln!(stdout(), "\n{table}")?;

@@ -6,7 +6,7 @@ use super::ToolOptions;
 use super::features::print_dependencies;
 use super::releases::Release;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{stderr, stdout};
+use crate::terminal::output::{stdout, tell};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Parser, Subcommand};
@@ -162,7 +162,7 @@ impl FormatOptions {
         let users = self.add_scram.iter().map(|text| user(text)).collect::<Result<Vec<_>, _>>()?;
         let own_directory = self.own_directory(config.node_id.0)?;
         if self.release_version.is_some() || !self.feature.is_empty() {
-            writeln!(stderr(), "the new cluster starts with this release's feature levels")?;
+            tell("the new cluster starts with this release's feature levels")?;
         }
         let mut unformatted = vec![];
         for dir in directories(&config) {

@@ -1,10 +1,15 @@
 //! Finds the problems of a cluster, from its metadata and from the reports of its nodes.
 
+mod conclusion;
 mod damage;
+mod nodes;
+mod quorum;
 mod row;
 mod voters;
 
+pub use conclusion::conclusions;
 pub use damage::NodeDamage;
+pub use quorum::{QuorumHealth, explain_outage, lost_quorum, no_quorum};
 pub use row::{StatusRow, report, table};
 pub(crate) use voters::unconfirmed_voter;
 
@@ -13,18 +18,20 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
 use client::{
     ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
-    DescribedLogDir, DescribedQuorum, QuorumMember,
+    DescribedLogDir, Destination,
 };
 use common::btree::IntoBTree;
 use common::problems::{
-    self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, ProblemSubject, Severity,
+    self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, ProblemEvidence, ProblemSubject, Severity,
 };
 use common::seam::Clock;
 use common::sorting::SharedSort;
-use common::types::{BrokerId, ErrorCode, Wall, counted};
+use common::types::{BrokerId, Wall, counted};
+use futures_util::future::join_all;
+use nodes::{NodeReport, absent_nodes, check_node};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use transport::wire::tagged;
 
 /// The most topics that a problem names.
@@ -33,82 +40,67 @@ const NAMED: usize = 10;
 const NEARLY_FULL: u64 = 10;
 /// Fewer nodes cannot tolerate a failure.
 const MIN_CLUSTER_SIZE: usize = 3;
-/// A node that has not responded after this time has a problem.
+/// With the time to connect, an outage gets its verdict within 5 s.
+pub const VERDICT_TIME: Duration = Duration::from_secs(4);
+/// For checks that can skip a node, or repeat their request.
 const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
+const FEWER_COPIES: &str = "new records are stored on fewer replicas";
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
 /// The `drave.version` from which the minimum ISR leaves out the replicas that a reassignment is still copying.
 const UNCOUNTED_COPIES_SINCE: i16 = 10;
 
-/// The result of the requests to one node.
-#[derive(Default)]
-struct NodeReport {
-    /// The node has not responded, and `problems` says so.
-    is_absent: bool,
-    problems: Vec<StatusRow>,
-    clock_ahead_ms: Option<i64>,
-    tiers: Option<String>,
-    /// See [`tagged::TOKEN_KEY`].
-    token_key: Option<String>,
+/// The registered brokers and the topics, as one node knows them.
+struct Inventory {
+    fenced: Vec<ClusterBroker>,
+    serving: BTreeSet<i32>,
+    topics: Vec<ClusterTopic>,
 }
 
-/// The problems for people, without repetitions.
+/// The problems for people: each cause with its effects.
 pub async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
-    Ok(survey(cluster).await?.0.into_iter().filter(|row| !row.is_repetition).collect())
+    Ok(conclusions(&survey(cluster).await?.0))
 }
 
-/// The problems, and a line for each node that leads tiered partitions.
+/// All problems, and a line for each node that leads tiered partitions. The nodes are asked in parallel.
 pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<String>), ClientError> {
+    let inventory = Inventory::read(cluster).await?;
+    let deadline = Instant::now() + VERDICT_TIME;
+    let active = cluster.brokers.values().filter(|broker| inventory.serving.contains(&broker.id));
+    let (quorum, replicas, reports, of_controllers) = tokio::join!(
+        QuorumHealth::find(cluster, deadline),
+        async { inventory.missing_replicas(&mut cluster.fork()).await },
+        join_all(active.map(|broker| check_node(cluster.fork(), broker, deadline))),
+        controller_problems(cluster.fork(), deadline),
+    );
+    let (quorum, reports) = (quorum?, reports.into_iter().collect::<Result<Vec<NodeReport>, _>>()?);
+    let mut reported =
+        Vec::from_iter(reports.iter().flat_map(|it| it.problems.clone()).chain(of_controllers));
+    // An election has ended meanwhile.
+    reported.retain(
+        |row| !matches!(row.observation, Some(ProblemEvidence::NoController { node }) if quorum.hears(node)),
+    );
     let mut problems = duplicate_addresses(cluster);
-    let (missing, mut effects) = missing_nodes_and_replicas(cluster).await?;
-    problems.extend(missing);
-    let (mut clocks, mut token_keys, mut tiers, mut absent) = (vec![], vec![], vec![], vec![]);
-    for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
-        let report = check_node(cluster, node).await?;
-        if !report.is_absent {
-            effects.extend(report.problems);
-        } else if !problems.iter().any(|row| row.problem == missing_node(node, false).problem) {
-            absent.push(node);
-            problems.extend(report.problems);
-        }
-        tiers.extend(report.tiers);
-        clocks.extend(report.clock_ahead_ms.map(|ahead_ms| (ahead_ms, node)));
-        token_keys.extend(report.token_key.map(|fingerprint| (fingerprint, node)));
-    }
-    problems.extend(effects);
-    problems.extend(controller_problems(cluster, clocks.last().map(|(_, node)| *node)).await);
-    let is_overloaded = |node: &i32| {
-        let summary = problems::overloaded_node(BrokerId(*node));
-        problems.iter().any(|row| row.problem == summary && !row.is_warning())
-    };
-    let overloaded: Vec<i32> = cluster.brokers.keys().copied().filter(is_overloaded).collect();
-    for row in &mut problems {
-        let follows_overload =
-            |node: &i32| repeats_absence(row, *node) || row.problem == silent_node(*node).problem;
-        row.is_repetition =
-            absent.iter().any(|node| repeats_absence(row, *node)) || overloaded.iter().any(follows_overload);
-    }
-    problems.extend(different_clocks(&clocks));
-    problems.extend(different_token_keys(&token_keys));
-    // The requests above have connected to all of them.
-    let now = Clock::wall();
-    for (node, end) in cluster.certificate_ends() {
-        let subject = Some(ProblemSubject::Certificate { node });
-        if !problems.iter().any(|reported| reported.subject == subject) {
-            problems.extend(old_certificate(node, end, now));
-        }
-    }
-    Ok((merged(problems), tiers))
+    problems.extend(inventory.missing_nodes(&quorum));
+    problems.extend(absent_nodes(&reports, &reported, &quorum));
+    problems.extend(replicas?.into_iter().map(|row| quorum.qualify(row)));
+    problems.extend(reported);
+    problems.extend(comparisons(&reports, &problems));
+    Ok((merged(problems), reports.into_iter().filter_map(|report| report.tiers).collect()))
 }
 
-/// Whether the row only says that others cannot reach the node either. Failed links have no subject.
-fn repeats_absence(row: &StatusRow, node: i32) -> bool {
-    row.problem == silent_voter(node) || row.problem.contains(&format!(" cannot reach node {node} at "))
+/// The problems that only the command sees in the answers of the nodes.
+fn comparisons(reports: &[NodeReport], known: &[StatusRow]) -> Vec<StatusRow> {
+    let clocks = Vec::from_iter(reports.iter().filter_map(|it| Some((it.clock_ahead_ms?, it.node))));
+    let token_keys = Vec::from_iter(reports.iter().filter_map(|it| Some((it.token_key.clone()?, it.node))));
+    let certificates =
+        reports.iter().filter_map(|it| old_certificate(it.node, it.certificate_end?, Clock::wall()));
+    let unreported = certificates.filter(|row| known.iter().all(|other| other.subject != row.subject));
+    different_clocks(&clocks).into_iter().chain(different_token_keys(&token_keys)).chain(unreported).collect()
 }
 
-/// The problems that controllers report on their own listeners, from a broker that has just responded.
-async fn controller_problems(cluster: &mut ClusterClient, responding: Option<i32>) -> Vec<StatusRow> {
-    let Some(node) = responding else { return vec![] };
-    let report = timeout(MAX_RESPONSE_TIME, report_if_any(cluster, node, tagged::CONTROLLER_PROBLEMS)).await;
+/// The problems that controllers report on their own listeners.
+async fn controller_problems(mut cluster: ClusterClient, deadline: Instant) -> Vec<StatusRow> {
+    let report = timeout_at(deadline, cluster.report_of(Destination::Any, tagged::CONTROLLER_PROBLEMS)).await;
     let report = report.ok().and_then(Result::ok).flatten().unwrap_or_default();
     report.lines().filter_map(StatusRow::parse).collect()
 }
@@ -151,37 +143,6 @@ fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
     problems
 }
 
-/// The time limit is for all requests: a node can begin to hang after any of them.
-async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
-    let (problem, is_absent) = match timeout(MAX_RESPONSE_TIME, ask_node(cluster, node)).await {
-        Err(_) => (silent_node(node), true),
-        // The other nodes do not know it yet.
-        Ok(Err(error)) if error.is_outage() => (unreachable_node(node, &error), true),
-        Ok(Err(error)) if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => {
-            (unchecked_node(node, &error), false)
-        }
-        Ok(report) => return report,
-    };
-    Ok(NodeReport { is_absent, problems: vec![problem], ..NodeReport::default() })
-}
-
-async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
-    if let Some(wrong) = wrong_address(cluster, node).await? {
-        return Ok(NodeReport { problems: vec![wrong], ..NodeReport::default() });
-    }
-    let dirs = cluster.log_dirs(node).await?;
-    let mut problems: Vec<StatusRow> = dirs.iter().filter_map(|dir| disk_problem(node, dir)).collect();
-    let report = report_if_any(cluster, node, tagged::PROBLEMS).await?.unwrap_or_default();
-    problems.extend(report.lines().filter_map(StatusRow::parse));
-    Ok(NodeReport {
-        is_absent: false,
-        problems,
-        clock_ahead_ms: cluster.clock_ahead(node).await?,
-        tiers: tier_summary(node, &dirs),
-        token_key: report_if_any(cluster, node, tagged::TOKEN_KEY).await?,
-    })
-}
-
 /// The warnings of the brokers that hold back deletions because of their clocks.
 pub async fn clock_warnings(cluster: &mut ClusterClient) -> Result<Vec<(i32, StatusRow)>, ClientError> {
     let mut warnings = vec![];
@@ -207,145 +168,61 @@ async fn report_if_any(
 
 /// Missing nodes, and replicas that are not in sync. While there are some, no other node should stop.
 pub async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
-    let (nodes, replicas) = missing_nodes_and_replicas(cluster).await?;
-    Ok([nodes, replicas].concat())
+    let inventory = Inventory::read(cluster).await?;
+    let nodes = inventory.missing_nodes(&QuorumHealth::of(cluster.quorum().await)?);
+    Ok([nodes, inventory.missing_replicas(cluster).await?].concat())
 }
 
-async fn missing_nodes_and_replicas(
-    cluster: &mut ClusterClient,
-) -> Result<(Vec<StatusRow>, Vec<StatusRow>), ClientError> {
-    let fenced = cluster.fenced_brokers().await?;
-    let topics = cluster.all_topics().await?;
-    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-    let needed = partitions.map(|partition| partition.replicas.len()).fold(MIN_CLUSTER_SIZE, usize::max);
-    // The metadata can still list a broker that was just fenced.
-    let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().into_btree();
-    serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
-    let is_spare = serving.len() >= needed;
-    let mut nodes = missing_controllers(cluster, &fenced).await?;
-    nodes.extend(fenced.iter().map(|broker| missing_node(broker.id, is_spare)));
-    let mut replicas = Vec::from_iter(offline_partitions(&serving, &topics));
-    replicas.extend(partitions_out_of_sync(cluster, &serving, &topics).await?);
-    Ok((nodes, replicas))
-}
-
-/// `is_spare`: the other nodes can take over its replicas.
-fn missing_node(node: i32, is_spare: bool) -> StatusRow {
-    let mut row = StatusRow::from(problems::missing_node(BrokerId(node)));
-    if is_spare {
-        row.remedy += &format!(
-            "; or decommission it: `drave node drain {node} --yes`, then `drave node remove {node}`"
-        );
+impl Inventory {
+    async fn read(cluster: &mut ClusterClient) -> Result<Inventory, ClientError> {
+        let fenced = cluster.fenced_brokers().await?;
+        let topics = cluster.all_topics().await?;
+        // The metadata can still list a broker that was just fenced.
+        let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().into_btree();
+        serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
+        Ok(Inventory { fenced, serving, topics })
     }
-    row
-}
 
-fn unreachable_node(node: i32, error: &ClientError) -> StatusRow {
-    let mut row = missing_node(node, false);
-    row.consequence += &format!(", and requests to its advertised address fail ({error})");
-    row.remedy += "; stopping a node that stays unreachable moves leadership to other nodes";
-    row
-}
-
-fn unchecked_node(node: i32, error: &ClientError) -> StatusRow {
-    StatusRow {
-        problem: format!("node {node} cannot be checked: {error}"),
-        consequence: "the node's health is unknown, and other clients may fail in the same way".into(),
-        remedy: "check its log, and compare certificates and security settings across the nodes".into(),
-        ..StatusRow::default()
+    fn missing_nodes(&self, quorum: &QuorumHealth) -> Vec<StatusRow> {
+        let fenced = Vec::from_iter(self.fenced.iter().map(|broker| broker.id));
+        let mut rows = quorum.problems(&fenced, &self.topics);
+        rows.extend(fenced.iter().map(|node| self.fenced_node(*node)));
+        rows
     }
-}
 
-/// It accepts connections: its disk may hang, or it has far too much to do.
-fn silent_node(node: i32) -> StatusRow {
-    StatusRow {
-        problem: format!("node {node} is not responding"),
-        consequence: "requests to the partitions it leads are stalled".into(),
-        remedy: "check the node's log; stopping the node moves leadership to other nodes".into(),
-        ..StatusRow::default()
-    }
-}
-
-fn silent_voter(node: i32) -> String {
-    format!("controller {node} is not responding")
-}
-
-/// Voters that do not follow the metadata log.
-fn silent_voters(quorum: &DescribedQuorum) -> Vec<i32> {
-    let newest = quorum.voters.iter().map(|voter| voter.last_fetch).max().unwrap_or(-1);
-    let limit = MAX_VOTER_SILENCE.as_millis() as i64;
-    let silent = quorum.voters.iter().filter(|voter| newest - voter.last_fetch > limit);
-    silent.map(|voter| voter.node).filter(|node| *node != quorum.leader).collect()
-}
-
-/// Nodes that run with a new metadata directory while their lost one is still a voter.
-fn replaced_voters(quorum: &DescribedQuorum) -> BTreeSet<i32> {
-    let replaced = quorum.voters.iter().filter(|voter| {
-        let is_twin = |other: &QuorumMember| other.node == voter.node && other.directory != voter.directory;
-        // An observer that is not ahead is the lost directory itself, or a broker with the id of a controller.
-        let is_ahead =
-            |other: &QuorumMember| other.log_end > voter.log_end && other.last_fetch > voter.last_fetch;
-        quorum.voters.iter().any(is_twin)
-            || quorum.observers.iter().any(|other| is_twin(other) && is_ahead(other))
-    });
-    replaced.map(|voter| voter.node).into_btree()
-}
-
-/// `None` also if the quorum cannot be described for another reason, such as a missing permission.
-pub fn lost_quorum(described: &Result<DescribedQuorum, ClientError>) -> Option<StatusRow> {
-    let is_lost = match described {
-        Ok(quorum) => !quorum.voters.is_empty() && 2 * silent_voters(quorum).len() >= quorum.voters.len(),
-        Err(error) => {
-            matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::RequestTimedOut))
+    fn fenced_node(&self, node: i32) -> StatusRow {
+        let mut row = StatusRow::from(problems::missing_node(BrokerId(node)));
+        let partitions = || self.topics.iter().flat_map(|topic| &topic.partitions);
+        if partitions().all(|partition| !partition.replicas.contains(&node)) {
+            row.consequence = "the cluster has one broker fewer for its replicas".into();
         }
-    };
-    is_lost.then(|| problems::lost_quorum().into())
-}
+        let needed =
+            partitions().map(|partition| partition.replicas.len()).fold(MIN_CLUSTER_SIZE, usize::max);
+        if self.serving.len() >= needed && partitions().all(|partition| partition.leader.is_some()) {
+            row.remedy += &format!(
+                "; to decommission it instead, run `drave node drain {node} --yes`, then `drave node remove {node}`"
+            );
+        }
+        row
+    }
 
-/// A lost quorum, replaced voters, and the silent controllers that are not reported as fenced brokers.
-async fn missing_controllers(
-    cluster: &mut ClusterClient,
-    fenced: &[ClusterBroker],
-) -> Result<Vec<StatusRow>, ClientError> {
-    let described = cluster.quorum().await;
-    let lost = lost_quorum(&described);
-    let replaced = described.as_ref().map(replaced_voters).unwrap_or_default();
-    let mut missing = match described {
-        // A cluster with ZooKeeper.
-        Err(ClientError::Unsupported { .. }) => return Ok(vec![]),
-        Err(_) if lost.is_some() => vec![],
-        quorum => silent_voters(&quorum?),
-    };
-    missing.retain(|node| !replaced.contains(node) && fenced.iter().all(|broker| broker.id != *node));
-    let consequence = if lost.is_some() {
-        "the metadata quorum has too few voters"
-    } else {
-        "the metadata quorum tolerates fewer additional failures"
-    };
-    let problem = |node: i32| StatusRow {
-        problem: silent_voter(node),
-        consequence: consequence.into(),
-        remedy: "start the controller".into(),
-        subject: Some(ProblemSubject::Voter { node }),
-        ..StatusRow::default()
-    };
-    // The pre-stop hook of earlier Helm charts recognises both problems by their first two words.
-    let replaced = replaced.into_iter().map(|node| StatusRow {
-        problem: format!("controller {node} has a new metadata directory, but its lost one is still a voter"),
-        consequence: consequence.into(),
-        remedy: "with controller.quorum.auto.join.enable, wait; otherwise run add-controller and \
-                 remove-controller of kafka-metadata-quorum.sh"
-            .into(),
-        subject: Some(ProblemSubject::Voter { node }),
-        ..StatusRow::default()
-    });
-    Ok(lost.into_iter().chain(missing.into_iter().map(problem)).chain(replaced).collect())
+    async fn missing_replicas(&self, cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
+        let mut rows = Vec::from_iter(offline_partitions(&self.serving, &self.topics));
+        rows.extend(partitions_out_of_sync(cluster, &self.serving, &self.topics).await?);
+        Ok(rows)
+    }
 }
 
 fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Option<StatusRow> {
     let offline: Vec<_> = select(topics, |_, partition| partition.leader.is_none());
     let replicas = offline.iter().flat_map(|(_, partition)| &partition.replicas);
     let missing: BTreeSet<&i32> = replicas.filter(|node| !serving.contains(*node)).into_btree();
+    let awaited = |(_, it): &(_, &ClusterPartition)| {
+        let missing = Vec::from_iter(it.replicas.iter().copied().filter(|node| !serving.contains(node)));
+        [missing, it.isr.clone(), it.replicas.clone()].into_iter().find(|nodes| !nodes.is_empty())
+    };
+    let nodes: BTreeSet<i32> = offline.iter().filter_map(awaited).flatten().into_btree();
+    let observation = Some(ProblemEvidence::MissingReplicas { nodes: Vec::from_iter(nodes) });
     let missing: Vec<String> = missing.iter().map(|node| format!("node {node}")).collect();
     let remedy = if missing.is_empty() {
         "check the node logs for failed disks and missing directories".into()
@@ -357,6 +234,7 @@ fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Optio
         problem,
         consequence: "clients cannot produce to or consume from these partitions".into(),
         remedy,
+        observation,
         ..StatusRow::default()
     })
 }
@@ -405,7 +283,7 @@ async fn partitions_out_of_sync(
         &below,
         "writes with acks=all are rejected: the ISR is below min.insync.replicas",
     );
-    let accepted = out_of_sync(serving, &above, "new records are stored on fewer replicas");
+    let accepted = out_of_sync(serving, &above, FEWER_COPIES);
     Ok([refused, accepted].into_iter().flatten().collect())
 }
 
@@ -421,10 +299,14 @@ fn out_of_sync(
     } else {
         "start any stopped nodes, or wait for their replicas to catch up"
     };
+    let behind =
+        partitions.iter().flat_map(|(_, it)| it.replicas.iter().filter(|node| !it.isr.contains(node)));
+    let behind: BTreeSet<i32> = behind.copied().into_btree();
     Some(StatusRow {
         problem,
         consequence: consequence.into(),
         remedy: remedy.into(),
+        observation: Some(ProblemEvidence::MissingReplicas { nodes: Vec::from_iter(behind) }),
         ..StatusRow::default()
     })
 }
@@ -436,6 +318,8 @@ fn min_insync(configs: &[DescribedConfig]) -> usize {
 
 fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
     let place = format!("{} on node {node}", dir.path);
+    let unusable =
+        StatusRow { observation: Some(ProblemEvidence::UnusableDisk { node }), ..StatusRow::default() };
     if let Some(error) = dir.error {
         return Some(StatusRow {
             problem: format!("{place} is offline: {error}"),
@@ -444,7 +328,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
                 "repair the disk and restart the node; after a remount, first run `drave node mark remounted {}`",
                 problems::shell_word(&dir.path)
             ),
-            ..StatusRow::default()
+            ..unusable
         });
     }
     if Duration::from_millis(dir.unresponsive_ms) >= MAX_DISK_SILENCE {
@@ -452,7 +336,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
             problem: format!("{place} has not responded for {}", duration_text(dir.unresponsive_ms)),
             consequence: "requests to the leader replicas on this disk are stalled".into(),
             remedy: "stop the node to move leadership to other nodes, then repair the disk".into(),
-            ..StatusRow::default()
+            ..unusable
         });
     }
     let volume = dir.volume?;
@@ -466,8 +350,11 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
     Some(StatusRow {
         problem,
         consequence: consequence.into(),
-        remedy: format!("drave disk --node {node}"),
-        ..StatusRow::default()
+        remedy: format!(
+            "enlarge the volume, or remove files from it that are not Drave's; or delete old records for good: find the \
+             largest topics with `drave disk --node {node}`, and lower their retention.ms with `drave topic set`"
+        ),
+        ..if left == 0 { unusable } else { StatusRow::default() }
     })
 }
 

@@ -7,8 +7,10 @@ use crate::terminal::screen::name_cluster;
 use clap::Args;
 use client::{ClientError, ClusterClient};
 use config::ClientConfig;
+use futures_util::future::select_ok;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,6 +26,12 @@ const START_TIME: Duration = Duration::from_secs(15);
 /// The user learns the reason of a longer wait.
 pub const SILENT_TIME: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a bootstrap server has for itself, as in RFC 8305.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// The user learns that no bootstrap server has answered.
+const NOTICE_TIME: Duration = Duration::from_secs(4);
+
+static FIRST_CLUSTER: OnceLock<ClientConfig> = OnceLock::new();
 
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Cluster and output")]
@@ -94,6 +102,20 @@ impl ClusterArgs {
         Ok(ClusterClient::connect(self.config().await?).await?)
     }
 
+    /// For commands that report outages: a bootstrap server that hangs does not delay the others.
+    pub async fn connect_promptly(&self) -> Result<ClusterClient, CommandError> {
+        let config = self.config().await?;
+        let mut connecting = pin!(connect_in_parallel(config));
+        if let Ok(outcome) = timeout(NOTICE_TIME, &mut connecting).await {
+            return Ok(outcome?);
+        }
+        warn(&format!(
+            "no answer yet from {}, seen from this machine; still waiting",
+            self.target().await?.name
+        ));
+        Ok(connecting.await?)
+    }
+
     /// Waits for a node that was started just before this command.
     pub async fn connect_after_start(&self) -> Result<ClusterClient, CommandError> {
         let config = self.config().await?;
@@ -127,6 +149,7 @@ impl ClusterArgs {
             Box::pin(target.leave_context(context)).await;
         }
         target.warnings.iter().for_each(|warning| warn(&format!("warning: {warning}")));
+        FIRST_CLUSTER.get_or_init(|| target.config.clone());
         name_cluster(format!("cluster: {}", target.name));
         Ok(self.target.get_or_init(|| Box::new(target)))
     }
@@ -246,6 +269,25 @@ impl ClusterTarget {
             self.name
         ));
     }
+}
+
+/// The cluster that the command of this process is for, once it is resolved.
+pub fn first_cluster() -> Option<&'static ClientConfig> {
+    FIRST_CLUSTER.get()
+}
+
+/// Takes the bootstrap server that responds first.
+pub async fn connect_in_parallel(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
+    if config.bootstrap.len() < 2 {
+        return ClusterClient::connect(config).await;
+    }
+    let attempts = config.bootstrap.iter().zip(0..).map(|(address, nth)| {
+        Box::pin(async move {
+            sleep(HEAD_START * nth.min(2)).await;
+            ClusterClient::connect(&ClientConfig { bootstrap: vec![address.clone()], ..config.clone() }).await
+        })
+    });
+    select_ok(attempts).await.map(|(cluster, _)| cluster)
 }
 
 /// The file can be a pipe.

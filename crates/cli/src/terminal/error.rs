@@ -1,5 +1,6 @@
 //! The errors of commands, and their exit codes.
 
+use super::output::visible;
 use client::{ClientError, QueuePlanError};
 use common::types::ErrorCode;
 use schema::registry::RegistryError;
@@ -10,7 +11,7 @@ use thiserror::Error;
 pub enum CommandError {
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("{}", crate::terminal::output::visible(&.0.message))]
+    #[error("{}", visible(&.0.message))]
     Registry(#[from] RegistryError),
     #[error("{0}")]
     Usage(String),
@@ -91,6 +92,33 @@ impl CommandError {
                 _ => 1,
             },
         }
+    }
+
+    /// Whether a cluster without a quorum causes such errors.
+    pub(crate) fn may_be_outage(&self) -> bool {
+        use ErrorCode::{NotController, NotEnoughReplicas, NotEnoughReplicasAfterAppend, RequestTimedOut};
+        match self {
+            CommandError::Incomplete { cause, .. } => cause.may_be_outage(),
+            CommandError::Registry(error) => error.status() >= 500,
+            CommandError::Client(error) => {
+                let stalls =
+                    [NotController, NotEnoughReplicas, NotEnoughReplicasAfterAppend, RequestTimedOut];
+                error.is_outage()
+                    || error.is_transient()
+                    || error.code().is_some_and(|it| stalls.contains(&it))
+            }
+            _ => false,
+        }
+    }
+
+    /// The text for a terminal. Only a usage error, which quotes nothing but the user's own words, has several lines.
+    #[doc(hidden)]
+    pub fn message(&self) -> String {
+        let text = self.to_string();
+        if matches!(self, CommandError::Usage(_)) {
+            return Vec::from_iter(text.split('\n').map(visible)).join("\n");
+        }
+        visible(&text)
     }
 
     /// A schema registry has answered, and would give the same answer again.

@@ -25,13 +25,24 @@ pub fn stdout() -> StandardStream {
     StandardStream::Out
 }
 
-pub fn stderr() -> StandardStream {
+/// Other modules use [`tell`], which escapes their text.
+pub(super) fn stderr() -> StandardStream {
     StandardStream::Error
 }
 
-/// Prints a message that is no result.
+/// Prints a message that is no result, as one line that only the terminal's width breaks.
 pub fn tell(message: &str) -> io::Result<()> {
-    writeln!(stderr(), "{}", fitted_message(message))
+    tell_lines(&visible(message))
+}
+
+/// Like [`tell`], after an empty line.
+pub fn tell_apart(message: &str) -> io::Result<()> {
+    tell_lines(&format!("\n{}", visible(message)))
+}
+
+/// Keeps the line breaks of `text`, so the names in it must be escaped already.
+pub fn tell_lines(text: &str) -> io::Result<()> {
+    writeln!(stderr(), "{}", fitted_message(text))
 }
 
 /// Escapes the lines of a message, which can contain users' names for things, and wraps them if standard error is a

@@ -1,7 +1,7 @@
 //! The progress of a long operation: one line on a terminal, otherwise a line every ten seconds.
 
 use super::layout::one_line;
-use super::output::{bytes, stderr, tell};
+use super::output::{bytes, stderr, tell, visible};
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -37,6 +37,7 @@ impl Progress {
     }
 
     pub fn show_line(&mut self, line: &str) -> io::Result<()> {
+        let line = &visible(line);
         if self.is_terminal {
             write!(stderr(), "\r\x1b[K{}", one_line(line, stderr().width()))?;
             return stderr().flush();

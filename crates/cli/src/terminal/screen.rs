@@ -1,7 +1,7 @@
 //! The place where a command shows its results and asks its questions: a terminal, or a page of the console.
 
 use super::error::CommandError;
-use super::output::{OutputFormat, StandardStream, Table, fitted_message, stderr, tell};
+use super::output::{OutputFormat, StandardStream, Table, fitted_message, stderr, tell, visible};
 use super::stop_signals::{on_interrupt, with_advice};
 use client::NamedPartition;
 use serde_json::{Value, json};
@@ -250,7 +250,7 @@ fn name_target() -> io::Result<()> {
 
 fn ask(question: &str) -> io::Result<bool> {
     let mut stderr = io::stderr();
-    write!(stderr, "{} ", fitted_message(&format!("{question} [y/N]")))?;
+    write!(stderr, "{} ", fitted_message(&format!("{} [y/N]", visible(question))))?;
     stderr.flush()?;
     let mut answer = String::new();
     with_advice("nothing was changed", || io::stdin().lock().read_line(&mut answer))?;

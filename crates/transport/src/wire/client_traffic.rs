@@ -3,7 +3,7 @@
 
 use super::ClientInfo;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use storage::sync::Mutex;
 
@@ -19,6 +19,8 @@ pub struct ClientTraffic {
     sent: AtomicU64,
     /// As in the first request that has one.
     client_id: OnceLock<Box<str>>,
+    /// A request was of a kind that only other nodes send. Anybody can claim that.
+    is_of_node: AtomicBool,
     pub(super) place: OnceLock<OpenClient>,
 }
 
@@ -63,6 +65,16 @@ impl ClientTraffic {
         if let Some(client_id) = client_id {
             self.client_id.get_or_init(|| client_id.into());
         }
+    }
+
+    #[doc(hidden)]
+    pub fn mark_as_node(&self) {
+        self.is_of_node.store(true, Ordering::Relaxed);
+    }
+
+    #[doc(hidden)]
+    pub fn is_of_node(&self) -> bool {
+        self.is_of_node.load(Ordering::Relaxed)
     }
 
     pub fn sent(&self, bytes: usize) {

@@ -49,8 +49,9 @@ pub const PROGRESS: i32 = 10_001;
 
 // The private calls, which are fields of DescribeCluster. The table in `src/api/private_calls.rs` has their types.
 
-/// The request has the number of clients to list, the busiest first. Each line of the response has the requests,
-/// received and sent bytes of a second, the address, principal, client id and software, with tabs between them.
+/// The request has the number of clients to list, the busiest first, and since 0.8.0 a 1 to omit other nodes. Each line
+/// of the response has the requests, received and sent bytes of a second, the address, principal, client id and
+/// software, with tabs between them.
 pub const CLIENTS: i32 = 10_000;
 /// The request has the name of a report, and the response its text. The field is absent if the name is unknown.
 pub const REPORT: i32 = 10_001;
@@ -62,13 +63,17 @@ pub const METRICS: &str = "metrics";
 /// A report of the newest log lines.
 pub const LOG: &str = "log";
 /// A report of the problems that the client may see. Each line has `problem` or [`WARNING`], the problem, its
-/// consequence, its remedy, its kind and, since 0.5.0, its subject in JSON, with tabs between them.
+/// consequence, its remedy, its kind, since 0.5.0 its subject in JSON, and since 0.8.0 its observation in JSON, with
+/// tabs between them.
 pub const PROBLEMS: &str = "problems";
 pub const WARNING: &str = "warning";
 /// The most problems that this report lists. One more line counts the others, and has their worst severity.
 pub const MAX_PROBLEMS: usize = 100;
 /// Like [`PROBLEMS`], for the nodes that are only controllers. Any broker asks them, since 0.6.0.
 pub const CONTROLLER_PROBLEMS: &str = "controller problems";
+/// A report of the voters that the node cannot reach, since 0.8.0: `[1,3]`. It is `[]` if the node reaches a majority.
+#[doc(hidden)]
+pub const SILENT_MAJORITY: &str = "silent majority";
 /// A report of all replicas with damaged records that the client may see, since 0.5.0: `[["orders",3]]`.
 pub const DAMAGE: &str = "damage";
 /// A report of a fingerprint of `delegation.token.secret.key`, since 0.7.0. It is empty if the node has no key, and

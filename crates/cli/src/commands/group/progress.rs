@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// The time over which new records are counted.
 const WINDOW: Duration = Duration::from_secs(60);
+/// The two rates cover different periods, so only a clear difference contradicts "keeping up".
+const MIN_READ_SHARE: f64 = 0.8;
 
 /// The progress of a group in all its partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -137,6 +139,7 @@ impl GroupProgress {
             self.unread_ms.map(|age| age as i64),
             self.growth,
         ) {
+            LagTrend::KeepingUp if read < MIN_READ_SHARE * self.written => rates,
             LagTrend::KeepingUp => format!("{rates}; keeping up"),
             LagTrend::Growing => format!("{rates}; the lag is growing"),
             LagTrend::Shrinking => {
@@ -177,6 +180,8 @@ mod tests {
             has_members: true,
         };
         assert_eq!(behind.lag_text(), "lag: 1200 records, the oldest is 3m old");
+        let slow = GroupProgress { unread_ms: Some(60_000), read: Some(3.4), ..behind };
+        assert_eq!(slow.rate_text(), "produced: 80.0 records/s, consumed: 3.4 records/s");
         for (progress, verdict) in [
             (behind, "; the lag is growing"),
             (GroupProgress { unread_ms: Some(60_000), ..behind }, "; keeping up"),

@@ -3,7 +3,7 @@
 use super::{MirrorCommand, TransitionArgs, check_errors, differences, tables};
 use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::stderr;
+use crate::terminal::output::StandardStream;
 use crate::terminal::screen::Screen;
 use common::btree::{IntoBTree, btree_set};
 use common::mirror::*;
@@ -135,7 +135,7 @@ impl MirrorCommand<'_> {
         let known = btree_set(&shown.differences);
         let new = Vec::from_iter(report.differences.iter().filter(|it| !known.contains(it)).cloned());
         if !new.is_empty() {
-            let (mut table, rest) = differences::table(&new, self.screen.may_abridge(stderr()));
+            let (mut table, rest) = differences::table(&new, self.screen.may_abridge(StandardStream::Error));
             table.add_heading(format!("differences from the source ({}):", differences::counts(&new)));
             self.screen.show_aside(table)?;
             self.tell_all(rest.as_slice())?;

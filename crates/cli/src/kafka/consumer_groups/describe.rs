@@ -3,10 +3,9 @@
 use crate::kafka::columns::{Columns, or_none, partition_list};
 use crate::operations::groups::{GroupLagRow, lag};
 use crate::terminal::error::CommandError;
-use crate::terminal::output::stderr;
+use crate::terminal::output::tell_apart;
 use client::{ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition};
 use common::sorting::SharedSort;
-use std::io::Write;
 
 /// The protocol type of consumers.
 const CONSUMER: &str = "consumer";
@@ -20,9 +19,9 @@ fn check_group(name: &str, group: &ConsumerGroup) -> Result<(), CommandError> {
     match &*group.state {
         "Stable" => Ok(()),
         _ if group.members.is_empty() => {
-            Ok(writeln!(stderr(), "\nConsumer group '{name}' has no active members.")?)
+            Ok(tell_apart(&format!("Consumer group '{name}' has no active members."))?)
         }
-        _ => Ok(writeln!(stderr(), "\nWarning: Consumer group '{name}' is rebalancing.")?),
+        _ => Ok(tell_apart(&format!("Warning: Consumer group '{name}' is rebalancing."))?),
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) use offsets::{
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
 use crate::operations::partitions::PartitionChoice;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{stderr, stdout};
+use crate::terminal::output::{stdout, tell};
 use clap::{ArgGroup, Parser};
 use client::ClusterClient;
 use common::types::whole_match;
@@ -155,7 +155,7 @@ impl GroupsOptions {
             return Err(CommandError::Usage(why.into()));
         }
         if !self.execute && !self.dry_run {
-            writeln!(stderr(), "WARN: No action will be performed as the --execute option is missing.")?;
+            tell("WARN: No action will be performed as the --execute option is missing.")?;
         }
         let mut resets = vec![];
         for group in groups {

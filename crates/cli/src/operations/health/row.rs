@@ -2,7 +2,7 @@
 
 use crate::terminal::layout::{hanging, labelled};
 use crate::terminal::output::{Table, visible};
-use common::problems::{self, Problem, ProblemSubject, Severity};
+use common::problems::{self, Problem, ProblemEvidence, ProblemSubject, Severity};
 use common::types::counted;
 use serde_json::json;
 use transport::wire::tagged;
@@ -15,13 +15,16 @@ pub struct StatusRow {
     pub consequence: String,
     pub remedy: String,
     pub subject: Option<ProblemSubject>,
-    /// Another row reports the same absent node. Only scripts get this one.
-    pub is_repetition: bool,
+    pub observation: Option<ProblemEvidence>,
+    /// Further consequences, which only people get. Scripts have rows for them.
+    pub effects: Vec<String>,
 }
 
 impl From<Problem> for StatusRow {
-    fn from(Problem { severity, summary, consequence, remedy, subject, .. }: Problem) -> StatusRow {
-        StatusRow { severity, problem: summary, consequence, remedy, subject, is_repetition: false }
+    fn from(problem: Problem) -> StatusRow {
+        let observation = problem.observation().cloned();
+        let Problem { severity, summary, consequence, remedy, subject, .. } = problem;
+        StatusRow { severity, problem: summary, consequence, remedy, subject, observation, effects: vec![] }
     }
 }
 
@@ -40,7 +43,11 @@ impl StatusRow {
             Some(json) => serde_json::from_str(json).ok(),
             None => subject_in_sentence(&problem),
         };
-        Some(StatusRow { severity, problem, consequence, remedy, subject, is_repetition: false })
+        let observation = match fields.next() {
+            Some(json) => serde_json::from_str(json).ok(),
+            None => observation_in_sentence(&problem),
+        };
+        Some(StatusRow { severity, problem, consequence, remedy, subject, observation, effects: vec![] })
     }
 
     /// A warning does not make a command fail.
@@ -76,21 +83,32 @@ fn subject_in_sentence(sentence: &str) -> Option<ProblemSubject> {
     }
 }
 
+/// Nodes before 0.8.0 send no observation.
+fn observation_in_sentence(sentence: &str) -> Option<ProblemEvidence> {
+    Some(match Vec::from_iter(sentence.split(' ')).as_slice() {
+        ["node", _, "cannot", "reach", "node", to, "at", ..] => {
+            ProblemEvidence::FailedLink { to: to.parse().ok()? }
+        }
+        ["node", node, "cannot", "find", "an", "active", "controller"] => {
+            ProblemEvidence::NoController { node: node.parse().ok()? }
+        }
+        _ => return None,
+    })
+}
+
 pub fn table(problems: &[StatusRow]) -> Table {
     let mut table = Table::new(&["problem", "consequence", "remedy"]);
     for row @ StatusRow { problem, consequence, remedy, .. } in problems {
         let label = if row.is_warning() { "warning: " } else { "" };
         table.push([format!("{label}{problem}").into(), consequence.as_str().into(), remedy.as_str().into()]);
     }
-    let facts =
-        |row: &StatusRow| json!({ "isWarning": row.is_warning(), "damagedTopic": row.damaged_topic() });
+    let facts = |row: &StatusRow| json!({ "isWarning": row.is_warning(), "damagedTopic": row.damaged_topic(), "effects": row.effects });
     table.add_fact("problems", problems.iter().map(facts).collect());
     table
 }
 
 /// The verdict, and a block for each problem. Problems with the same consequence and remedy share their block.
 pub fn report(problems: &[StatusRow], width: usize) -> String {
-    let problems = Vec::from_iter(problems.iter().filter(|row| !row.is_repetition));
     let warnings = problems.iter().filter(|row| row.is_warning()).count();
     let mut text = match (problems.len() - warnings, counted(warnings, "warning")) {
         (0, _) if warnings == 0 => "healthy: no problems found\n".to_owned(),
@@ -100,17 +118,23 @@ pub fn report(problems: &[StatusRow], width: usize) -> String {
     };
     for (index, first) in problems.iter().enumerate() {
         let is_alike = |row: &StatusRow| {
-            (row.severity, &row.consequence, &row.remedy)
-                == (first.severity, &first.consequence, &first.remedy)
+            (row.severity, &row.remedy) == (first.severity, &first.remedy)
+                && (row.consequence == first.consequence
+                    || row.consequence.is_empty()
+                    || first.consequence.is_empty())
         };
-        if problems[..index].iter().any(|row| is_alike(row)) {
+        if problems[..index].iter().any(is_alike) {
             continue;
         }
         let label = if first.is_warning() { "warning: " } else { "" };
+        let mut effects = vec![];
         for row in problems[index..].iter().filter(|row| is_alike(row)) {
             text += &format!("\n{}", hanging(label, &visible(&row.problem), 4, width));
+            effects.extend([&row.consequence].into_iter().chain(&row.effects).filter(|it| !it.is_empty()));
         }
-        for (label, sentence) in [("  effect: ", &first.consequence), ("  remedy: ", &first.remedy)] {
+        effects.dedup();
+        let effects = effects.into_iter().map(|effect| ("  effect: ", effect));
+        for (label, sentence) in effects.chain([("  remedy: ", &first.remedy)]) {
             text += &format!("\n{}", labelled(label, &visible(sentence), width));
         }
         text.push('\n');

@@ -1,24 +1,67 @@
 //! The problems that `drave status` derives from responses.
 
+use super::nodes::Absence;
 use super::*;
 use crate::terminal::layout::text_width;
 use client::scripted_broker::client_of;
+use client::{DescribedQuorum, QuorumMember};
+use common::types::ErrorCode;
+use config::HostPort;
 use kafka_protocol::messages::DescribeLogDirsResponse;
 use regex::{Captures, Regex};
 use std::fs;
 use std::path::Path;
 use storage::disk::Volume;
-use tokio::time::Instant;
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_hangs_after_a_response_is_named_in_time() {
-    let mut cluster = client_of(|request| {
+    let cluster = client_of(|request| {
         request.respond(&DescribeLogDirsResponse::default()).filter(|_| request.number == 0)
     })
     .await;
     let begun = Instant::now();
-    assert_eq!(check_node(&mut cluster, 1).await.unwrap().problems, [silent_node(1)]);
-    assert_eq!(begun.elapsed(), MAX_RESPONSE_TIME);
+    let broker = ClusterBroker { id: 1, address: address(1), rack: None };
+    let report = check_node(cluster, &broker, begun + VERDICT_TIME).await.unwrap();
+    assert_eq!((report.absence, begun.elapsed()), (Some(Absence::Stalled), VERDICT_TIME));
+}
+
+fn address(node: i32) -> HostPort {
+    HostPort { host: format!("node{node}"), port: 9092 }
+}
+
+/// Node 1 leads.
+fn quorum_of(last_fetches: &[i64]) -> DescribedQuorum {
+    let voters = (1..).zip(last_fetches).map(|(node, &last_fetch)| QuorumMember {
+        node,
+        directory: Default::default(),
+        log_end: 0,
+        last_fetch,
+        last_caught_up: -1,
+        endpoints: vec![],
+    });
+    DescribedQuorum { leader: 1, epoch: 1, high_watermark: 0, voters: voters.collect(), observers: vec![] }
+}
+
+#[test]
+fn a_failed_connection_is_an_outage_only_if_the_quorum_misses_the_node_too() {
+    let rows = |failed: &[i32], quorum: QuorumHealth| {
+        let report = |node| {
+            let absence = failed.contains(&node).then(|| Absence::Failed(address(node), "refused".into()));
+            NodeReport { node, absence, ..NodeReport::default() }
+        };
+        absent_nodes(&[1, 2, 3].map(report), &[], &quorum)
+    };
+    let healthy = || QuorumHealth::Described(quorum_of(&[9_000, 8_900, 8_900]));
+    let [all] = &rows(&[1, 2, 3], healthy())[..] else { panic!() };
+    assert!(
+        all.problem.starts_with("the advertised address of nodes 1,2,3 cannot be reached from this machine")
+    );
+    assert!(all.remedy.starts_with("if the nodes have another listener"));
+    assert!(rows(&[3], healthy())[0].remedy.starts_with("start any node that has just stopped"));
+    for quorum in [QuorumHealth::Described(quorum_of(&[9_000, 8_900, 7_000])), QuorumHealth::Lost(vec![1, 3])]
+    {
+        assert_eq!(rows(&[3], quorum)[0].problem, "node 3 is not serving clients");
+    }
 }
 
 #[test]
@@ -64,16 +107,58 @@ fn under_replication_is_blamed_on_stopped_nodes_only_if_one_is_stopped() {
 }
 
 #[test]
-fn an_absent_node_is_not_reported_again_as_a_voter_or_as_the_end_of_a_link() {
-    for (problem, expected) in [
-        ("controller 2 is not responding", true),
-        ("node 1 cannot reach node 2 at host:9092: Connection refused", true),
-        ("node 2 cannot reach node 21 at host:9092: Connection refused", false),
-        ("node 2 is not responding", false),
+fn one_cause_is_one_problem() {
+    use ProblemEvidence::*;
+    let replicas = |nodes: &[i32]| MissingReplicas { nodes: nodes.to_vec() };
+    let (missing, link) = (|node| Missing { node }, |to| FailedLink { to });
+    // The rows are numbered from 0. Each cause is followed by its effects.
+    for (observations, expected) in [
+        (vec![missing(3), replicas(&[3]), link(3), SilentVoter { node: 3 }], "0(1)"),
+        (vec![missing(3), replicas(&[2, 3]), link(2)], "0 1 2"),
+        (vec![missing(2), missing(3), replicas(&[2, 3])], "0 1(2)"),
+        (vec![missing(3), replicas(&[3]), Refused { node: 3 }], "2(1)"),
+        (vec![Silent { node: 2 }, link(2), Overloaded { node: 2 }], "2"),
+        (vec![replicas(&[1]), UnusableDisk { node: 1 }], "1(0)"),
+        (vec![Unreachable { nodes: vec![2] }, replicas(&[2]), link(2)], "0(2) 1"),
+        (vec![SilentController, NoController { node: 2 }, missing(1)], "0 2"),
+        (
+            vec![
+                LostQuorum { silent: vec![1, 3] },
+                missing(3),
+                Silent { node: 1 },
+                NoController { node: 2 },
+                missing(4),
+            ],
+            "0 4",
+        ),
     ] {
-        let row = StatusRow { problem: problem.into(), ..StatusRow::default() };
-        assert_eq!(repeats_absence(&row, 2), expected, "{problem}");
+        let rows = observations.into_iter().zip(0..).map(|(observation, number)| StatusRow {
+            problem: format!("{number}"),
+            observation: Some(observation),
+            ..StatusRow::default()
+        });
+        let text = |row: StatusRow| {
+            row.effects
+                .iter()
+                .fold(row.problem.clone(), |text, it| format!("{text}({})", it.trim_end_matches("; ")))
+        };
+        assert_eq!(
+            Vec::from_iter(conclusions(&Vec::from_iter(rows)).into_iter().map(text)).join(" "),
+            expected
+        );
     }
+}
+
+#[test]
+fn only_the_failed_link_of_an_older_node_is_recognised_by_its_sentence() {
+    let observation = |rest: &str| {
+        let line =
+            format!("problem\tnode 1 cannot reach node 21 at host:9092: refused\t\t\taddress\tnull{rest}");
+        StatusRow::parse(&line).unwrap().observation
+    };
+    assert_eq!(observation(""), Some(ProblemEvidence::FailedLink { to: 21 }));
+    assert_eq!(observation("\t{\"failed_link\":{\"to\":2}}"), Some(ProblemEvidence::FailedLink { to: 2 }));
+    assert_eq!([observation("\tnull"), observation("\t{\"later\":{}}")], [None, None]);
 }
 
 #[test]
@@ -222,24 +307,7 @@ fn a_disk_may_be_busy_for_seconds_but_not_longer() {
 
 #[test]
 fn the_quorum_is_lost_if_half_of_the_voters_are_silent() {
-    let is_lost = |last_fetches: &[i64]| {
-        let voters = (1..).zip(last_fetches).map(|(node, &last_fetch)| QuorumMember {
-            node,
-            directory: Default::default(),
-            log_end: 0,
-            last_fetch,
-            last_caught_up: -1,
-            endpoints: vec![],
-        });
-        let quorum = DescribedQuorum {
-            leader: 1,
-            epoch: 1,
-            high_watermark: 0,
-            voters: voters.collect(),
-            observers: vec![],
-        };
-        lost_quorum(&Ok(quorum)).is_some()
-    };
+    let is_lost = |last_fetches: &[i64]| lost_quorum(&Ok(quorum_of(last_fetches))).is_some();
     assert!(is_lost(&[60_000, 30_000, -1]) && is_lost(&[60_000, 30_000]));
     assert!(!is_lost(&[60_000]) && !is_lost(&[60_000, 59_000, -1]));
     assert!(!is_lost(&[-1, -1, -1]), "older Kafka releases report no timestamps");

@@ -1,8 +1,8 @@
 //! Proof that all voters follow the metadata log at this moment.
 
-use super::{StatusRow, silent_voter};
+use super::StatusRow;
+use super::quorum::{missing_voter, newest_fetch};
 use client::{ClientError, ClusterClient, DescribedQuorum, QuorumMember};
-use common::problems::ProblemSubject;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -29,18 +29,14 @@ pub async fn unconfirmed_voter(cluster: &mut ClusterClient) -> Result<Option<Sta
 }
 
 fn first_unconfirmed(before: &DescribedQuorum, now: &DescribedQuorum) -> Option<StatusRow> {
-    // The leader reports its own clock as its last fetch. Older Kafka releases report -1 for all voters.
-    let begun = before.voters.iter().map(|voter| voter.last_fetch).max().unwrap_or(-1);
+    let begun = newest_fetch(before);
     let problem = |voter: &QuorumMember| {
-        let node = voter.node;
-        let problem = if voter.last_fetch < begun {
-            silent_voter(node)
-        } else if voter.log_end < before.high_watermark {
-            format!("controller {node} has not caught up with the metadata log")
-        } else {
-            return None;
-        };
-        Some(StatusRow { problem, subject: Some(ProblemSubject::Voter { node }), ..StatusRow::default() })
+        let (node, missing) = (voter.node, missing_voter(voter.node, ""));
+        if voter.last_fetch < begun {
+            return Some(missing);
+        }
+        let problem = format!("controller {node} has not caught up with the metadata log");
+        (voter.log_end < before.high_watermark).then_some(StatusRow { problem, ..missing })
     };
     now.voters.iter().filter(|voter| voter.node != now.leader).find_map(problem)
 }

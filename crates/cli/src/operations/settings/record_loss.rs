@@ -246,7 +246,12 @@ impl fmt::Display for LossCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LossCause::Age(ms) => write!(f, "retention deletes records older than {}", duration_text(*ms)),
-            LossCause::Size(limit) => write!(f, "retention shrinks each partition to {}", bytes(*limit)),
+            LossCause::Size(limit) => write!(
+                f,
+                "retention deletes old segments beyond {} in each partition; a partition can keep one segment \
+                 (segment.bytes) more, so to free space at once, lower retention.ms or run drave topic empty",
+                bytes(*limit)
+            ),
             LossCause::Compaction => write!(f, "compaction keeps only the latest record of each key"),
             LossCause::Queue(groups) => write!(f, "the queue deletes records already processed by {groups}"),
             LossCause::Schedule(target) => write!(

@@ -1,0 +1,77 @@
+//! The warning of `drave status` about running consumers that fall behind.
+
+use super::group_lag::GroupLag;
+use crate::services::Services;
+use common::problems::{Problem, abridged, shell_word};
+use common::types::{LagTrend, counted};
+
+/// The lag of a group in one topic.
+struct TopicTrend<'a> {
+    topic: &'a str,
+    records: i64,
+    age_ms: Option<i64>,
+    per_minute: Option<f64>,
+}
+
+pub(crate) fn problems(services: &Services) -> Vec<Problem> {
+    let (groups, history) = (services.group_lags.borrow().clone(), services.activity.lock());
+    let problem = |group: &GroupLag| {
+        let topics = history.lags.current(&group.group).map(|(topic, series, sample)| TopicTrend {
+            topic,
+            records: sample.lag,
+            age_ms: series.unread_since.map(|since| sample.at_ms.saturating_sub(since)),
+            per_minute: series.trend(),
+        });
+        warning(&group.group, topics)
+    };
+    // A group without members may be a nightly job, or may have been retired.
+    groups.iter().filter(|group| group.members > 0).filter_map(problem).collect()
+}
+
+fn warning<'a>(group: &str, topics: impl Iterator<Item = TopicTrend<'a>>) -> Option<Problem> {
+    let is_growing = |it: &TopicTrend<'_>| {
+        it.age_ms > Some(0)
+            && LagTrend::of(true, Some(it.records), it.age_ms, it.per_minute) == LagTrend::Growing
+    };
+    let growing = Vec::from_iter(topics.filter(is_growing));
+    let records = growing.iter().map(|it| it.records).reduce(i64::saturating_add)?;
+    let names = Vec::from_iter(growing.iter().map(|it| it.topic.to_owned()));
+    let problem = Problem::new(
+        format!(
+            "group {group} is falling behind: {} in {}",
+            counted(records, "unread record"),
+            abridged(&names)
+        ),
+        "records are processed later and later, and retention can delete them unread",
+        format!(
+            "add consumers, up to the number of partitions, or speed up their processing; `drave group show {}` names \
+             the partitions and their consumers",
+            shell_word(group)
+        ),
+    );
+    Some(names.iter().fold(problem.group(group), |problem, topic| problem.topic(topic)).warning())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_old_and_growing_lag_is_a_warning() {
+        let summary = |age_ms, per_minute| {
+            let topic = TopicTrend { topic: "orders", records: 900, age_ms, per_minute };
+            warning("shop", [topic].into_iter()).map(|problem| problem.summary)
+        };
+        let expected = "group shop is falling behind: 900 unread records in orders";
+        assert_eq!(summary(Some(90_000), Some(600.0)).as_deref(), Some(expected));
+        // Between two commits, while catching up, and without a trend or the time of the records.
+        for (age_ms, per_minute) in [
+            (Some(60_000), Some(600.0)),
+            (Some(90_000), Some(-600.0)),
+            (Some(90_000), None),
+            (None, Some(600.0)),
+        ] {
+            assert_eq!(summary(age_ms, per_minute), None);
+        }
+    }
+}
