@@ -8,7 +8,7 @@ use super::private_calls::CallResult;
 use backup::{LoadPosition, LoadStep};
 use host::backup_broker;
 use host::private_call::{Encoded, WithBatches, to_json};
-use host::steps::BackupStep;
+use host::steps::{BackupStep, InstantStep};
 use metadata::change::Operation;
 use serde_json::{Value, json};
 use transport::wire::backup::{BackupOperation, BackupOverview, BackupReport, BackupRequest, EraseOptions};
@@ -89,6 +89,10 @@ fn without_credentials(url: &str) -> String {
 
 pub(super) async fn perform_step(cx: &Context, step: BackupStep) -> CallResult<Encoded> {
     Ok(Encoded(cx.node.services.steps.perform(step).await?))
+}
+
+pub(super) async fn perform_for_instant(cx: &Context, step: InstantStep) -> CallResult<Encoded> {
+    Ok(Encoded(cx.node.services.steps.local.perform_for_instant(step).await?))
 }
 
 pub(super) async fn load(cx: &Context, request: WithBatches<LoadStep>) -> CallResult<LoadPosition> {

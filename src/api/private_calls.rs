@@ -24,7 +24,7 @@ use common::mirror::{MirrorReport, MirrorRequest};
 use common::types::ErrorCode;
 use futures_util::future::{BoxFuture, FutureExt};
 use host::private_call::{Encoded, Payload, PrivateCall, WithBatches};
-use host::steps::{BackupStep, STEP_CALL};
+use host::steps::{BackupStep, INSTANT_CALL, InstantStep, STEP_CALL};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use metadata::change::Operation::{self, Alter, ClusterAction, Describe};
 use mirror::{LedPositions, LocalChunk, POSITIONS_CALL, PositionsRequest, RECORDS_CALL, RecordsRequest};
@@ -130,6 +130,9 @@ private_calls! {
         Some(ClusterAction), max UNLIMITED, as TRANSACTION_CALL;
     PERMISSIONS: AccessQuery => Vec<bool>, any_node(acls::own_permissions), Alone, NoEvent,
         None, max MIB, since 9;
+    // A hold waits for markers, which can follow on the same connection.
+    BACKUP_INSTANT: InstantStep => Encoded, broker(backup::perform_for_instant), Pipelined, NoEvent,
+        Some(ClusterAction), max UNLIMITED, as INSTANT_CALL;
 }
 
 /// One row of the table of private calls.

@@ -78,6 +78,12 @@ impl From<HttpBodyError> for ConsoleError {
 }
 
 impl ConsoleError {
+    /// Whether a cluster without a quorum causes such errors.
+    pub fn may_be_outage(&self) -> bool {
+        matches!(self, ConsoleError::Slow | ConsoleError::Unfinished)
+            || matches!(self, ConsoleError::Command(error) if error.may_be_outage())
+    }
+
     pub fn status(&self) -> StatusCode {
         match self {
             ConsoleError::Disabled

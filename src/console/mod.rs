@@ -169,7 +169,10 @@ impl Console {
     async fn respond(self, visitor: Visitor, request: HttpRequest) -> HttpResponse {
         let answered = self.answer(visitor, request).await;
         let mut response = answered.unwrap_or_else(|error| {
-            let text = json!({ "error": error.to_string() }).to_string();
+            let lacks_quorum =
+                error.may_be_outage() && self.0.node.get().is_some_and(|node| !node.has_quorum());
+            let cause = if lacks_quorum { "; the controllers have no quorum: see the overview" } else { "" };
+            let text = json!({ "error": format!("{error}{cause}") }).to_string();
             with_type("application/json", error.status(), text)
         });
         let headers = response.headers_mut();

@@ -22,9 +22,9 @@ impl OversizedRecords {
         }
     }
 
-    pub fn problems(&self) -> Vec<Problem> {
+    pub fn problems(&self, exists: impl Fn(&str) -> bool) -> Vec<Problem> {
         let mut topics = self.0.lock();
-        topics.retain(|_, (at, _)| at.elapsed() < NOTICE);
+        topics.retain(|topic, (at, _)| at.elapsed() < NOTICE && exists(topic));
         let problem = |(topic, (_, why)): (&String, &(Instant, String))| {
             let problem = Problem::new(
                 format!("topic {topic} has rejected records in the last 10 minutes: {why}"),
@@ -50,8 +50,8 @@ mod tests {
         (0..2 * MAX_TOPICS).for_each(|number| oversized.note(&format!("t{number}"), "too large"));
         advance(NOTICE / 2).await;
         oversized.note("t1", "too large");
-        assert_eq!(oversized.problems().len(), MAX_TOPICS);
+        assert_eq!(oversized.problems(|_| true).len(), MAX_TOPICS);
         advance(NOTICE / 2).await;
-        assert_eq!(Vec::from_iter(oversized.problems().into_iter().flat_map(|it| it.topics)), ["t1"]);
+        assert_eq!(Vec::from_iter(oversized.problems(|_| true).into_iter().flat_map(|it| it.topics)), ["t1"]);
     }
 }

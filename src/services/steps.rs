@@ -4,6 +4,7 @@ use crate::services::share_groups::share_state::LocalShareCoordinator;
 use crate::services::topics::auto_create;
 use bytes::Bytes;
 use common::btree::IntoBTree;
+use common::concurrent::join_all;
 use common::types::{ErrorCode, Offset};
 use coordinator::group::command::CommitReply;
 use coordinator::group::groups::GroupCoordinator;
@@ -13,7 +14,9 @@ use coordinator::transaction::coordinator::TransactionCoordinator;
 use futures_util::future::{BoxFuture, FutureExt};
 use host::LocalBroker;
 use host::private_call::to_json;
-use host::steps::{BackupStep, MirrorStep, RETRY_INTERVAL, StepHandler, TIMEOUT, UploadProgress};
+use host::steps::{
+    BackupStep, InstantAction, InstantStep, MirrorStep, RETRY_INTERVAL, StepHandler, TIMEOUT, UploadProgress,
+};
 use metadata::controller::OFFSETS_TOPIC;
 use replication::partition::replica::{BackupCopy, PinRequest, Replica};
 use share::leader::{SessionMember, ShareLeader};
@@ -33,6 +36,30 @@ pub(super) struct LocalSteps {
 impl StepHandler for LocalSteps {
     fn perform(&self, step: BackupStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>> {
         self.perform_step(step).boxed()
+    }
+
+    fn perform_for_instant(
+        &self,
+        InstantStep { action, partitions }: InstantStep,
+    ) -> BoxFuture<'_, Result<Bytes, ErrorCode>> {
+        let (transactions, replicas, led) =
+            (&self.transactions, &self.broker.replicas, partitions.into_iter());
+        Box::pin(async move {
+            Ok(match action {
+                InstantAction::Hold(id) => {
+                    to_json(join_all(led.map(|(at, _)| transactions.hold_commits(at.partition, id))).await)
+                }
+                InstantAction::Release(id) => {
+                    to_json(join_all(led.map(|(at, _)| transactions.release_commits(at.partition, id))).await)
+                }
+                InstantAction::Cut(number) => to_json(Vec::from_iter(
+                    led.map(|(at, epoch)| replicas.get(at)?.cut_for_backup(number, epoch)),
+                )),
+                InstantAction::Confirm(number) => to_json(Vec::from_iter(
+                    led.map(|(at, epoch)| replicas.get(at)?.has_kept_cut(number, epoch)),
+                )),
+            })
+        })
     }
 
     fn create_offsets_topic(&self) -> BoxFuture<'_, ()> {

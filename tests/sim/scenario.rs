@@ -33,6 +33,7 @@ mod sustained_load;
 mod swarm;
 mod tiering;
 mod timing;
+mod transfers;
 mod transitions;
 mod trouble;
 mod two_stops;
@@ -128,6 +129,7 @@ pub const SCENARIOS: [Scenario; 39] = [
     ("unclean_tiering", tiering::run_unclean),
     ("backups", backups::run),
     ("backed_up_changes", backed_up_changes::run),
+    ("transfers", transfers::run),
     ("balancing", balancing::run),
     ("operator", operator::run),
     ("schemas", schemas::run),

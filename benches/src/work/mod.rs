@@ -355,6 +355,7 @@ pub const BEDS: &[Bed] = &[
     Bed { kafka: false, ..Bed::alone("Scheduled delivery", schedule::WORKS) },
     Bed { kafka: false, ..Bed::alone("Detection and repair of damage", repair::WORKS) },
     Bed { kafka: false, ..Bed::alone("Tiered storage", tiered::WORKS) },
+    Bed { kafka: false, ..Bed::alone("Transactions during backups", &[transactions::BESIDE_BACKUPS]) },
     Bed { kafka: false, ..Bed::alone("Balancing", planner::WORKS) },
     Bed { kafka: false, ..Bed::alone("Mirrors", mirror::WORKS) },
     Bed { kafka: false, ..Bed::alone("Schema registry", schemas::WORKS) },

@@ -1,12 +1,14 @@
 //! Transactions of a few records: their cost, and the time until a commit is decided.
 
-use super::{Goal, KAFKA, Run, Scale, TUNED_KAFKA, Work, at_most, with_topic};
+use super::{
+    DRAVE, Goal, KAFKA, Run, Scale, TUNED_KAFKA, Work, absolute, at_most, repair, tiered, with_topic,
+};
 use crate::load::closed::histogram;
 use crate::load::topics;
 use crate::load::wire::{Wire, accepted, name};
 use crate::measure::spent;
 use crate::record::Found;
-use crate::system::{System, Tuning};
+use crate::system::{Kind, Programs, System, Tuning};
 use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -14,6 +16,9 @@ use kafka_protocol::messages::{
     EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest, ProducerId, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
+use std::process::Command;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use storage::batch::{BatchBuilder, ProducerFields};
 use storage::compress::Compression;
@@ -92,6 +97,61 @@ pub const THREE_NODES: &[Work] = &[
     },
 ];
 
+pub const BESIDE_BACKUPS: Work = Work {
+    id: "transactions-backup",
+    row: 16,
+    title: "the longest commit during backups of 1,000 partitions on three nodes, 8 producers",
+    columns: &["without ms", "during backups ms", "added ms", "backups"],
+    goals: &[absolute("added ms", 100.0)],
+    run: Run::Alone(beside_backups),
+};
+
+/// Earlier builds have no figures.
+fn beside_backups(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
+    if kind.name() != DRAVE {
+        return Ok(Found::default());
+    }
+    let store = tempfile::tempdir()?;
+    let url = format!("file://{}", store.path().display());
+    let settings = [("drave.remote.storage.url", &*url), ("drave.backup.interval.ms", "0")];
+    let system = repair::start(programs, kind, 3, &settings)?;
+    system.create("idle", if scale.is_quick { 100 } else { 1000 } - PRODUCERS, &[])?;
+    let back_up = || {
+        let mut command = Command::new(&programs.drave.program);
+        let output = command.args(["backup", "create", "--bootstrap", system.address()]).output()?;
+        let said = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success() && !said.contains("split"), "a backup is not one instant: {said}");
+        Ok(())
+    };
+    back_up()?;
+    let longest_ms = |topic: &str, is_done: &(dyn Fn(Instant) -> bool + Sync)| -> Result<f64> {
+        let on_time =
+            |number: u32, begun| (!is_done(begun)).then(|| begun + Duration::from_secs(number.into()) / 400);
+        Ok(measure(&system, topic, 1, on_time)?.1.commits.max() as f64 / 1e6)
+    };
+    let without = longest_ms("alone", &|begun| begun.elapsed() > scale.duration)?;
+    let (begun, has_begun, is_done) = (Instant::now(), AtomicBool::new(false), AtomicBool::new(false));
+    let (during, backups) = std::thread::scope(|scope| {
+        let backups = scope.spawn(|| -> Result<usize> {
+            let (mut count, mut outcome) =
+                (0, tiered::until("the producers run", || Ok(has_begun.load(Relaxed))));
+            while outcome.is_ok() && (count < 3 || begun.elapsed() < scale.duration) {
+                (count, outcome) = (count + 1, back_up());
+            }
+            is_done.store(true, Relaxed);
+            outcome.map(|()| count)
+        });
+        let during = longest_ms("backed-up", &|_| has_begun.swap(true, Relaxed) && is_done.load(Relaxed));
+        has_begun.store(true, Relaxed);
+        (during, backups.join().expect("a backup does not panic"))
+    });
+    let (during, found) = (during?, Found::default().with("without ms", without));
+    Ok(found
+        .with("during backups ms", during)
+        .with("added ms", during - without)
+        .with("backups", backups? as f64))
+}
+
 /// Each producer begins a transaction as soon as it has committed the last one.
 fn transactions(system: &System, scale: &Scale, round: usize, records: usize) -> Result<Found> {
     let at_once = |_, begun: Instant| Some(Instant::now()).filter(|now| *now < begun + scale.duration);
@@ -105,17 +165,17 @@ fn paced(system: &System, scale: &Scale, round: usize, per_second: u32) -> Resul
         (delay < scale.duration).then(|| begun + delay)
     };
     let (found, latencies) = measure(system, &format!("transactions-paced-{round}"), 10, on_time)?;
-    Ok(found.with_latency(&latencies))
+    Ok(found.with_latency(&latencies.transactions))
 }
 
 /// `due` gets the number of a transaction among those of all producers, and the start of the measurement. It returns
-/// the time at which that transaction begins, or `None` at the end. The latencies are those of whole transactions.
+/// the time at which that transaction begins, or `None` at the end.
 fn measure(
     system: &System,
     topic: &str,
     records: usize,
     due: impl Fn(u32, Instant) -> Option<Instant> + Sync,
-) -> Result<(Found, Histogram<u64>)> {
+) -> Result<(Found, Latencies)> {
     with_topic(system, topic, PRODUCERS, |leaders| {
         let producers = leaders
             .iter()
@@ -124,13 +184,13 @@ fn measure(
         let producers = producers.collect::<Result<Vec<_>>>()?;
         let begun = Instant::now();
         let run = || run_all(producers, records, &|number| due(number, begun));
-        let (Latencies { commits, transactions }, spent) = spent(&system.pids(), run)?;
-        let count = commits.len() as f64;
+        let (latencies, spent) = spent(&system.pids(), run)?;
+        let count = latencies.commits.len() as f64;
         let found = Found::default()
             .with("transactions/s", count / spent.wall.as_secs_f64())
             .with("CPU µs/transaction", spent.cpu.as_secs_f64() * 1e6 / count)
-            .with_percentiles("commit ", &commits);
-        Ok((found, transactions))
+            .with_percentiles("commit ", &latencies.commits);
+        Ok((found, latencies))
     })
 }
 

@@ -1,6 +1,7 @@
 //! The stored form of a backup. Times are in milliseconds since the epoch.
 //!
-//! Format 1 is a [`ClusterBackup`], whose fields are final. In format 2, a [`BackupExtension`] follows it.
+//! Format 1 is a [`ClusterBackup`], whose fields are final. In format 2, a [`BackupExtension`] follows it,
+//! and since 0.8.0 a [`BackupInstant`], which earlier releases ignore.
 //! From `drave.version` 9 on, a share state can contain spans of dead letters, which earlier releases fail to decode.
 
 use super::abridged;
@@ -25,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::kafka_uuid;
 use tiered::{
-    KeptManifest, ManifestRef, PartitionHead, RemoteStore, RestoreExtent, RestorePoint, StoredFields,
+    KeptManifest, LogCut, ManifestRef, PartitionHead, RemoteStore, RestoreExtent, RestorePoint, StoredFields,
     TierError, VersionedObject,
 };
 use transport::wire::backup::{BackupDetails, BackupSummary};
@@ -59,6 +60,9 @@ pub(super) struct ClusterBackup {
     /// `None` in format 1, which is written below `drave.version` 7.
     #[serde(skip)]
     pub extension: Option<BackupExtension>,
+    /// `None` if a release before 0.8.0 has taken it, or in format 1.
+    #[serde(skip)]
+    pub instant: Option<BackupInstant>,
     /// From the name of its object.
     #[serde(skip)]
     pub number: u64,
@@ -79,6 +83,14 @@ pub(super) struct BackupExtension {
     pub backup_only_bytes: u64,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct BackupInstant {
+    /// The ends of the logs at an instant at which no commit was under way. Empty without the proof of that.
+    pub cuts: BTreeMap<TopicPartition, LogCut>,
+    /// The reason why a restore may have only a part of a transaction.
+    pub split_risk: Option<String>,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct SavedManifest {
     pub manifest: ManifestRef,
@@ -88,18 +100,18 @@ pub(super) struct SavedManifest {
 
 impl VersionedObject for ClusterBackup {
     fn to_stored(&self) -> Bytes {
-        match &self.extension {
-            None => StoredFields::encode(1, self),
-            Some(extension) => StoredFields::encode(2, &(self, extension)),
+        match (&self.extension, &self.instant) {
+            (None, _) => StoredFields::encode(1, self),
+            (Some(extension), None) => StoredFields::encode(2, &(self, extension)),
+            (Some(extension), Some(instant)) => StoredFields::encode(2, &(self, extension, instant)),
         }
     }
 
-    fn from_stored(fields: StoredFields<'_>) -> Option<ClusterBackup> {
+    fn from_stored(mut fields: StoredFields<'_>) -> Option<ClusterBackup> {
+        let base = fields.take()?;
         match fields.version {
-            1 => fields.decode(),
-            2 => {
-                fields.decode().map(|(base, extension)| ClusterBackup { extension: Some(extension), ..base })
-            }
+            1 => Some(base),
+            2 => Some(ClusterBackup { extension: Some(fields.take()?), instant: fields.take(), ..base }),
             _ => None,
         }
     }
@@ -197,6 +209,16 @@ impl ClusterBackup {
 
     pub fn manifest(&self, at: TopicPartition) -> Option<SavedManifest> {
         self.extension.as_ref()?.manifests.get(&at).copied()
+    }
+
+    pub fn cut(&self, at: TopicPartition) -> Option<&LogCut> {
+        self.instant.as_ref()?.cuts.get(&at)
+    }
+
+    /// `None` also for the backups of earlier releases, whose restores warn by the records that they find.
+    pub fn split_warning(&self) -> Option<String> {
+        let why = self.instant.as_ref()?.split_risk.as_ref()?;
+        Some(format!("backup {} may split transactions, because {why}", self.number))
     }
 
     pub fn manifests(&self) -> impl Iterator<Item = (TopicPartition, SavedManifest)> {
@@ -387,8 +409,13 @@ mod tests {
     #[test]
     fn both_formats_are_read_and_a_later_one_is_refused() {
         let read = |bytes: Bytes| StoredFields::of(&bytes).and_then(ClusterBackup::from_stored);
-        for (version, extension) in [(1, None), (2, Some(BackupExtension::default()))] {
-            let backup = ClusterBackup { time: 7, extension, ..ClusterBackup::default() };
+        let (extension, instant) = (Some(BackupExtension::default()), Some(BackupInstant::default()));
+        for (version, extension, instant) in
+            [(1, None, None), (2, extension.clone(), None), (2, extension, instant)]
+        {
+            let backup = ClusterBackup { time: 7, extension, instant, ..ClusterBackup::default() };
+            let earlier = StoredFields::of(&backup.to_stored()).and_then(|it| it.decode::<ClusterBackup>());
+            assert_eq!(earlier.map(|it| it.time), Some(7));
             assert_eq!(backup.to_stored()[0], version);
             assert_eq!(read(StoredFields::encode(3, &backup)), None);
             assert_eq!(read(backup.to_stored()), Some(backup));

@@ -1,13 +1,14 @@
 //! Takes a backup.
 //!
 //! ```text
-//!   begin ─► reserve the logs ─► progress of groups ─► markers of commits ─► metadata
-//!         ─► upload and pin schedule topics ─► queues ─► other topics ─► schemas ─► verify ─► seal ─► write
+//!   begin ─► reserve the logs ─► progress of share groups ─► the instant: offsets of groups, and end offsets
+//!         ─► metadata ─► upload and pin schedule topics ─► queues ─► other topics ─► schemas ─► verify ─► write
 //! ```
 //! In this order, a record that the backup shows as processed, delivered or dead-lettered has its result in the store.
 //! A part that is unavailable keeps its state from the previous backup, and does not stop the others.
 
 mod gaps;
+mod instant;
 mod pinning;
 
 use super::contents::{ClusterBackup, TopicBackup, has_new_records};
@@ -22,12 +23,14 @@ use gaps::{BackupGaps, GapReason, reason_to_give_up};
 use host::metadata_wait::catch_up;
 use host::steps::{BackupStep, StepResult, UploadProgress};
 use host::steps::{RETRY_INTERVAL, retry_during_failover};
+use instant::InstantFinder;
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::{ConfigResource, TopicImage};
 use schema::registry::SCHEMAS_TOPIC;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tiered::{PartitionHead, PinnedLog, TierError};
 use tokio::time::{Instant, sleep};
 
@@ -41,7 +44,7 @@ pub(super) enum BackupCause {
     Manual,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Schedules,
     Queues,
@@ -125,7 +128,7 @@ async fn begin_and_take(
 
 impl NewBackup<'_> {
     async fn take(mut self, cause: BackupCause) -> BackupResult<(ClusterBackup, BackupGaps)> {
-        let (store, metadata) = (self.cx.store, &self.cx.services.broker.metadata);
+        let store = self.cx.store;
         (self.on_progress)("reading the progress of groups".into());
         let previous = match ClusterBackup::latest(store).await {
             Err(TierError::Corrupt(_)) => ClusterBackup::default(),
@@ -133,9 +136,6 @@ impl NewBackup<'_> {
         };
         self.backup.time = Clock::wall().unix_ms();
         self.reserve().await;
-        self.backup.offsets = self
-            .read_all(OFFSETS_TOPIC, |partition| BackupStep::ReadOffsets { partition }, &previous.offsets)
-            .await;
         self.backup.share_states = self
             .read_all(
                 SHARE_STATE_TOPIC,
@@ -143,13 +143,14 @@ impl NewBackup<'_> {
                 &previous.share_states,
             )
             .await;
-        if self.running.is_some() {
-            // The saved progress may stem from a transaction whose output has no marker yet. A restore would abort it.
-            self.read_all::<()>(TRANSACTIONS_TOPIC, |partition| BackupStep::AwaitMarkers { partition }, &[])
-                .await;
-        }
-        retry_during_failover(|| catch_up(metadata)).await?;
-        let image = metadata.image();
+        let mut instant = InstantFinder(&self).choose().await;
+        let image = match &mut instant {
+            Ok(instant) => {
+                self.backup.offsets = std::mem::take(&mut instant.offsets);
+                instant.image.clone()
+            }
+            Err(_) => self.read_offsets_while_committing(&previous).await?,
+        };
         self.backup.add_metadata(&image, store, &previous, self.all_topics);
         self.previous = previous;
         for phase in [Phase::Schedules, Phase::Queues, Phase::Others, Phase::Schemas] {
@@ -158,13 +159,30 @@ impl NewBackup<'_> {
             self.upload(partitions, false).await?;
         }
         match self.running {
-            Some(running) => self.commit(running, cause, &image).await?,
+            Some(running) => self.commit(running, cause, &image, instant).await?,
             None => {
                 self.backup.gaps = self.gaps.describe();
                 self.backup.number = store.add_backup(&self.backup).await?;
             }
         }
         Ok((self.backup, self.gaps))
+    }
+
+    /// Returns metadata that is at least as recent as the offsets.
+    async fn read_offsets_while_committing(
+        &mut self,
+        previous: &ClusterBackup,
+    ) -> BackupResult<Arc<MetadataImage>> {
+        let step = |partition| BackupStep::ReadOffsets { partition };
+        self.backup.offsets = self.read_all(OFFSETS_TOPIC, step, &previous.offsets).await;
+        if self.running.is_some() {
+            // The saved progress may stem from a transaction whose output has no marker yet. A restore would abort it.
+            self.read_all::<()>(TRANSACTIONS_TOPIC, |partition| BackupStep::AwaitMarkers { partition }, &[])
+                .await;
+        }
+        let metadata = &self.cx.services.broker.metadata;
+        retry_during_failover(|| catch_up(metadata)).await?;
+        Ok(metadata.image())
     }
 
     /// The partitions of the backup. A topic whose uploads are suspended still has earlier uploads to pin.

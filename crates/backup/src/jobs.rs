@@ -5,13 +5,14 @@ use super::create::BackupCause;
 use super::error::{BackupError, BackupResult};
 use super::source::BackupSource;
 use super::store_access::{await_store, take_over};
-use super::{BackupContext, BackupServices, create, erasure, restore, verify};
+use super::{BackupContext, BackupServices, abridged, create, erasure, restore, verify};
 use common::audit::{AuditEvent, AuditOutcome};
 use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use host::steps::RETRY_INTERVAL;
 use metadata::principals::ConfigRequester;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::kafka_uuid;
 use storage::sync::Mutex;
@@ -209,6 +210,7 @@ impl Job {
         let (numbers, erasures) = (store.backup_numbers().await?, store.erasures().await?);
         let (image, expiry_times) = (cx.services.broker.metadata.image(), cx.expiry_times());
         let (is_own, count) = (cx.own_id() == Some(id), count.min(numbers.len()));
+        let mut split_risks = BTreeMap::<String, Vec<String>>::new();
         for (nth, number) in numbers.into_iter().rev().take(count).enumerate() {
             self.set_progress(format!("reading backup {} of {count} of {name}", nth + 1));
             let loaded = match ClusterBackup::load(&store, number).await {
@@ -224,6 +226,10 @@ impl Job {
                 details.erased_topics = backup.erased_topics(&erasures);
             }
             self.report.lock().backups.push(summary);
+            let earlier = || Some("drave.version was below 10".into());
+            if let Some(why) = backup.instant.as_ref().map_or_else(earlier, |it| it.split_risk.clone()) {
+                split_risks.entry(why).or_default().push(number.to_string());
+            }
             if is_own && image.backups.damaged.contains(&number) {
                 self.warn(format!(
                     "backup {number} has failed its verification: `drave backup verify --backup {number}` names the faults"
@@ -239,6 +245,10 @@ impl Job {
                     .for_each(|gap| self.warn(format!("the backup of {name} is incomplete: {gap}")));
             }
         }
+        for (why, numbers) in split_risks {
+            let backups = if numbers.len() == 1 { "backup" } else { "backups" };
+            self.warn(format!("{backups} {} may split transactions, because {why}", abridged(&numbers)));
+        }
         Ok(())
     }
 
@@ -247,7 +257,7 @@ impl Job {
         let backup = create::create(cx, BackupCause::Manual, &|progress| self.set_progress(progress)).await?;
         let mut report = self.report.lock();
         report.backups.push(backup.summary(id, &cx.services.broker.metadata.image()));
-        report.warnings.extend(backup.exclusions());
+        report.warnings.extend(backup.exclusions().into_iter().chain(backup.split_warning()));
         report.failures = backup.gaps;
         Ok(())
     }

@@ -11,6 +11,7 @@
 //! | manifest | an immutable copy of a head, as of one backup |
 //! | pin | a note in a head that keeps the objects of a manifest when the partition deletes their records |
 //! | catalog | the backups of this cluster and their stages, in the metadata. Leaders release pins by it |
+//! | cut | the end of a log at the backup's instant, at which no commit was under way. A restore stops there |
 //! | gap | a partition or coordinator that was unavailable, and is as old as in an earlier backup |
 //! | hold | an object with which a restore keeps its backup from expiring |
 //! | erasure | an order to remove a topic's records from all backups |
@@ -20,6 +21,7 @@
 //!
 //! - The progress of groups is read before the records are pinned, so a restored group repeats records, but skips none
 //!   (`create`).
+//! - A backup has cuts only with the proof that they split no transaction (`create::instant`).
 //! - The store lists a backup only while the catalog keeps its pins (`catalog`).
 //! - One broker takes the backups and applies their retention. For a moment two may believe that they are it, so the
 //!   controller decides each event of the catalog.

@@ -54,7 +54,9 @@ fn key_mistake(name: &str) -> Option<KeyMistake> {
         return Some(KeyMistake::OfTopic(key.broker));
     }
     let similar = misspelled(name).or_else(|| in_another_unit(name)).or_else(|| without_prefix(name));
-    similar.map(KeyMistake::Resembles).or(name.starts_with("drave.").then_some(KeyMistake::Unknown))
+    // A line without a separator may contain a secret.
+    let is_own = name.starts_with("drave.") && name.bytes().all(|c| c.is_ascii_lowercase() || c == b'.');
+    similar.map(KeyMistake::Resembles).or(is_own.then_some(KeyMistake::Unknown))
 }
 
 fn broker_keys() -> impl Iterator<Item = &'static str> {
@@ -95,7 +97,8 @@ fn without_prefix(name: &str) -> Option<&'static str> {
 
 fn path_mistake(dir: &str) -> Option<&'static str> {
     let is_variable = |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphabetic() || "{(_".contains(c));
-    if dir.split_whitespace().skip(1).any(|word| ["#", ";", "//"].iter().any(|mark| word.starts_with(mark))) {
+    let has_mark = dir.split_whitespace().skip(1).any(|word| word.starts_with(';') || word.starts_with("//"));
+    if has_mark || dir.replace("/#", "/").contains('#') {
         Some("a comment")
     } else if dir.starts_with(['"', '\'']) || dir.ends_with(['"', '\'']) {
         Some("a quotation")
@@ -151,7 +154,10 @@ mod tests {
     #[test]
     fn a_path_can_look_like_other_syntax() {
         for (dirs, expected) in [
-            (&["/data # the fast disk", "/data\t; fast", "/data // fast"][..], Some("a comment")),
+            (
+                &["/data # the fast disk", "/data\t; fast", "/data // fast", "data#fast"][..],
+                Some("a comment"),
+            ),
             (&["\"/data\"", "'/data", "/b'"], Some("a quotation")),
             (&["~/drave", "$HOME/drave", "/data/${POD}", "/data/$(hostname)"], Some("a variable")),
             (&["/data", "/My Data/#1", "/anna's/data", "/progra~1", "/mnt/c$/data"], None),

@@ -28,6 +28,8 @@ use tokio::time::{Instant, sleep};
 use transport::wire::tagged;
 
 pub const STEP_CALL: PrivateCall<BackupStep, Encoded> = PrivateCall::new(tagged::BACKUP_STEP, 6);
+#[doc(hidden)]
+pub const INSTANT_CALL: PrivateCall<InstantStep, Encoded> = PrivateCall::new(tagged::BACKUP_INSTANT, 10);
 /// The time within which a step is answered.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// Covers an election, and the time in which a coordinator loads its state.
@@ -48,6 +50,12 @@ pub struct Steps {
 pub trait StepHandler: Send + Sync {
     /// The response is JSON.
     fn perform(&self, step: BackupStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>>;
+
+    /// The response is JSON: a result for each partition.
+    #[doc(hidden)]
+    fn perform_for_instant(&self, _: InstantStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>> {
+        Box::pin(ready(Err(ErrorCode::UnsupportedVersion)))
+    }
 
     /// Creates `__consumer_offsets` unless it exists.
     fn create_offsets_topic(&self) -> BoxFuture<'_, ()>;
@@ -123,6 +131,40 @@ pub enum BackupStep {
     },
 }
 
+/// A step with which a backup chooses or proves its instant, for the partitions that a broker leads in these epochs.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct InstantStep {
+    pub action: InstantAction,
+    pub partitions: Vec<(TopicPartition, LeaderEpoch)>,
+}
+
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum InstantAction {
+    /// For `__transaction_state`, with the id of the hold. Returns whether the earlier commits have their markers.
+    Hold(u64),
+    /// Returns whether the hold was unbroken.
+    Release(u64),
+    /// With the number of the backup. Returns a `LogCut`.
+    Cut(u64),
+    /// Returns whether the uploads still have the records of the cut.
+    Confirm(u64),
+}
+
+/// The requests of both private calls.
+enum AnyStep {
+    Backup(BackupStep),
+    Instant(InstantStep),
+}
+
+impl From<BackupStep> for AnyStep {
+    fn from(step: BackupStep) -> AnyStep {
+        AnyStep::Backup(step)
+    }
+}
+
 /// The steps for the progress of groups in mirrored topics.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -195,13 +237,20 @@ impl Steps {
     /// Makes one attempt on the broker that `leader_of` finds.
     async fn send<T: DeserializeOwned>(
         &self,
-        step: BackupStep,
+        step: impl Into<AnyStep>,
         leader_of: impl Fn(&MetadataImage) -> Option<BrokerId>,
     ) -> StepResult<T> {
-        let response = match self.leaders.route(leader_of).ok_or(ErrorCode::LeaderNotAvailable)? {
-            LeaderRoute::Local => self.perform(step).await?,
-            LeaderRoute::Remote(leader) => STEP_CALL.send(&leader, &step, TIMEOUT).await??.0,
-        };
+        let response =
+            match (self.leaders.route(leader_of).ok_or(ErrorCode::LeaderNotAvailable)?, step.into()) {
+                (LeaderRoute::Local, AnyStep::Backup(step)) => self.perform(step).await?,
+                (LeaderRoute::Local, AnyStep::Instant(step)) => self.local.perform_for_instant(step).await?,
+                (LeaderRoute::Remote(to), AnyStep::Backup(step)) => {
+                    STEP_CALL.send(&to, &step, TIMEOUT).await??.0
+                }
+                (LeaderRoute::Remote(to), AnyStep::Instant(step)) => {
+                    INSTANT_CALL.send(&to, &step, TIMEOUT).await??.0
+                }
+            };
         Ok(serde_json::from_slice(&response)
             .map_err(|error| LeaderCallError::Malformed(error.to_string()))?)
     }
@@ -305,7 +354,30 @@ impl Steps {
         partitions: Vec<TopicPartition>,
         step: impl Fn(Vec<(TopicPartition, LeaderEpoch)>) -> BackupStep,
     ) -> Vec<(TopicPartition, StepResult<T>)> {
-        let (image, mut by_leader) = (self.broker.metadata.image(), BTreeMap::<_, Vec<_>>::new());
+        self.ask_leaders_in(&self.broker.metadata.image(), partitions, |led| step(led).into()).await
+    }
+
+    /// Like [`Steps::ask_leaders`], with the leader epochs of `image`.
+    #[doc(hidden)]
+    pub async fn ask_for_instant<T: DeserializeOwned + Clone>(
+        &self,
+        image: &MetadataImage,
+        partitions: Vec<TopicPartition>,
+        action: InstantAction,
+    ) -> Vec<(TopicPartition, StepResult<T>)> {
+        self.ask_leaders_in(image, partitions, |partitions| {
+            AnyStep::Instant(InstantStep { action, partitions })
+        })
+        .await
+    }
+
+    async fn ask_leaders_in<T: DeserializeOwned + Clone>(
+        &self,
+        image: &MetadataImage,
+        partitions: Vec<TopicPartition>,
+        step: impl Fn(Vec<(TopicPartition, LeaderEpoch)>) -> AnyStep,
+    ) -> Vec<(TopicPartition, StepResult<T>)> {
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
         for at in partitions {
             let (leader, epoch) = image
                 .topics
@@ -322,7 +394,7 @@ impl Steps {
 
     async fn ask_leader<T: DeserializeOwned + Clone>(
         &self,
-        step: BackupStep,
+        step: AnyStep,
         led: Vec<(TopicPartition, LeaderEpoch)>,
     ) -> Vec<(TopicPartition, StepResult<T>)> {
         let first = led[0].0;

@@ -191,6 +191,12 @@ pub fn allows_release_0_7(image: &MetadataImage) -> bool {
     image.drave_version() < RELEASE_0_8_SINCE
 }
 
+/// Whether every node can hold back commits for a backup, and name the end offsets of its instant.
+#[doc(hidden)]
+pub fn has_backup_instants(image: &MetadataImage) -> bool {
+    image.drave_version() >= RELEASE_0_8_SINCE
+}
+
 /// The replicas that the minimum ISR of a partition leaves out, because they are still being copied for the first time.
 #[doc(hidden)]
 pub fn uncounted_replicas(image: &MetadataImage, partition: &PartitionImage) -> Vec<BrokerId> {

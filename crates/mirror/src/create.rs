@@ -37,7 +37,7 @@ impl Mirror {
         self.check_is_other_cluster(&client)?;
         let copies = read_copies(&mut client, is_failback).await?;
         let topics = self.select_at_source(&all, &options, is_failback.then_some(&copies), &mut findings)?;
-        survey(&mut client, &topics, &options, &mut findings).await?;
+        survey(&mut client, &self.image(), &topics, &options, &mut findings).await?;
         let forked = self.find_forked(&topics, copies, &owner, is_failback, &mut findings);
         let scope = self.plan(&mut client, topics, &options, &forked, &mut findings, report).await?;
         (report.notes, report.errors) = (findings.notes(), findings.errors());
@@ -176,6 +176,7 @@ impl Mirror {
 /// Checks the permissions at the source, and lists the groups that follow.
 async fn survey(
     source: &mut ClusterClient,
+    image: &metadata::MetadataImage,
     topics: &SourceTopics,
     options: &MirrorOptions,
     findings: &mut SyncFindings,
@@ -183,7 +184,7 @@ async fn survey(
     for (name, _) in topics.iter().filter(|(_, topic)| !topic.may_read) {
         findings.topic_failed(name, source_error(ErrorCode::TopicAuthorizationFailed, "Read").to_string());
     }
-    read_settings(source, topics, findings).await?;
+    read_settings(source, image, topics, findings).await?;
     let groups = source.groups_matching(&options.groups.matcher()?).await?;
     for some in groups.chunks(GROUPS_PER_SLICE) {
         for group in source.read_groups(some.to_vec(), false).await? {

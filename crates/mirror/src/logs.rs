@@ -162,7 +162,9 @@ impl LogState {
         topics: &SourceTopics,
     ) -> MirrorResult<()> {
         let (broker, mut by_retention) = (&mirror.services.broker, BTreeMap::<u64, SourceTopics>::new());
-        for (name, own) in read_settings(source, topics, &mut SyncFindings::default()).await? {
+        for (name, own) in
+            read_settings(source, &mirror.image(), topics, &mut SyncFindings::default()).await?
+        {
             let cleanup = LogCleanup::of(&name, &TopicConfig::resolve(&broker.config, &own));
             self.topics.entry(name.clone()).or_default().cleanup = Some(cleanup);
             if let Some(ms) = cleanup.retention_ms {

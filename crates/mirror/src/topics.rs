@@ -38,19 +38,25 @@ pub(super) fn awaits_failback(image: &MetadataImage, mirror: &str, name: &str) -
 /// Omits the topics whose settings cannot be read: this cluster's defaults could delete their records.
 pub(super) async fn read_settings(
     source: &mut ClusterClient,
+    image: &MetadataImage,
     topics: &SourceTopics,
     findings: &mut SyncFindings,
 ) -> MirrorResult<BTreeMap<String, Overrides>> {
-    Ok(describe(source, topics, findings).await?.into_iter().map(|(name, it)| (name, it.values)).into_btree())
+    Ok(describe(source, image, topics, findings)
+        .await?
+        .into_iter()
+        .map(|(name, it)| (name, it.values))
+        .into_btree())
 }
 
 async fn describe(
     source: &mut ClusterClient,
+    image: &MetadataImage,
     topics: &SourceTopics,
     findings: &mut SyncFindings,
 ) -> MirrorResult<BTreeMap<String, ReportedSettings>> {
     let mut described = BTreeMap::new();
-    for (name, settings) in ReportedSettings::read(source, ConfigOwner::Topic, topics.keys()).await? {
+    for (name, settings) in ReportedSettings::read(source, image, ConfigOwner::Topic, topics.keys()).await? {
         match settings {
             Ok(settings) => {
                 for (key, value) in &settings.omitted {
@@ -112,7 +118,7 @@ impl Mirror {
         topics: &SourceTopics,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let (described, mut edits) = (describe(source, topics, findings).await?, vec![]);
+        let (described, mut edits) = (describe(source, &self.image(), topics, findings).await?, vec![]);
         let (definition, image) = (self.definition()?, self.image());
         for (name, described) in described {
             let SourceTopic { id, leaders, may_read, .. } = &topics[&name];

@@ -6,6 +6,7 @@ use crate::head::{PartitionHead, RemoteSegment};
 use crate::manifest::KeptManifest;
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
+use crate::requests::TimeLimit;
 use crate::store::{RemoteStore, if_found, random};
 use common::btree::IntoBTree;
 use common::concurrent::try_join_all;
@@ -141,7 +142,7 @@ impl RemoteStore {
 
     async fn is_archived(&self, name: &str) -> Result<bool, TierError> {
         let path = self.path(name)?;
-        match self.call(0, || self.bucket.get_range(&path, 0..1)).await {
+        match self.call(TimeLimit::Total(0), || self.bucket.get_range(&path, 0..1)).await {
             Err(error) if !error.is_lost_object() => Err(error),
             read => Ok(matches!(read, Err(TierError::Bucket(BucketError::Archived(_))))),
         }
@@ -153,7 +154,7 @@ impl RemoteStore {
             return Ok(Some(*size));
         }
         let path = self.path(name)?;
-        if_found(self.call(0, || self.bucket.size(&path)).await)
+        if_found(self.call(TimeLimit::Total(0), || self.bucket.size(&path)).await)
     }
 
     pub(crate) async fn fault_of(

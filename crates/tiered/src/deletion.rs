@@ -9,7 +9,7 @@ use crate::object::ObjectId;
 use crate::pinned_objects::PinnedObjects;
 use crate::pins::HeadPins;
 use crate::remote_log::RemoteLog;
-use crate::requests::Retries;
+use crate::requests::{Retries, TimeLimit};
 use crate::store::{RemoteStore, if_found};
 use crate::topic_copy::RESTORES;
 use bytes::Bytes;
@@ -72,7 +72,7 @@ impl RemoteStore {
             // The right to delete can end between two attempts.
             self.check_guards(reason, name)?;
             let request = self.unless_expired(reason.needs_lease(), self.bucket.delete(path));
-            match if_found(self.requests.attempt(0, request).await) {
+            match if_found(self.requests.attempt(TimeLimit::Total(0), request).await) {
                 Ok(Some(())) => break,
                 Ok(None) => return Ok(()),
                 Err(error) => retries.after(error).await?,
@@ -129,7 +129,7 @@ impl RemoteStore {
             on_progress(paths.len() - nth * PARALLEL_DELETES);
             try_join_all(some.iter().map(&delete)).await?;
         }
-        if_found(self.call(0, || self.bucket.remove_empty_directory(&root)).await)?;
+        if_found(self.call(TimeLimit::Total(0), || self.bucket.remove_empty_directory(&root)).await)?;
         delete(&format!("{CLUSTERS}/{root}")).await
     }
 

@@ -3,6 +3,7 @@
 use crate::backups::backup_name;
 use crate::deletion::ObjectDeletion;
 use crate::error::TierError;
+use crate::requests::TimeLimit;
 use crate::store::{RemoteStore, random};
 use common::seam::bucket::PutCondition;
 use common::types::Wall;
@@ -29,7 +30,7 @@ impl<'a> RestoreHold<'a> {
             RestoreHold { source, path: format!("{HOLDS}/{}/{number}-{:016x}", source.root()?, random()) };
         hold.renew().await?;
         let backup = source.path(&backup_name(number))?;
-        source.call(0, || source.bucket.size(&backup)).await?;
+        source.call(TimeLimit::Total(0), || source.bucket.size(&backup)).await?;
         Ok(hold)
     }
 

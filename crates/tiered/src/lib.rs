@@ -51,6 +51,7 @@ mod check;
 mod cluster;
 mod compact;
 mod comparison;
+mod cut;
 mod deletion;
 mod disk_copy;
 mod encoding;
@@ -80,6 +81,8 @@ pub use cache::Downloads;
 pub use check::ObjectCheck;
 pub use compact::{CompactionPolicy, RemoteCompaction};
 pub use comparison::{IntactManifests, ObjectFault, StoreComparison};
+#[doc(hidden)]
+pub use cut::{LogCut, UnfinishedTransaction};
 pub use deletion::{ObjectDeletion, UnusedObjects};
 pub use disk_copy::{CleanerProgress, UploadedVersion};
 pub use encoding::{StoredFields, VersionedObject};

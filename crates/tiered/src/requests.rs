@@ -3,16 +3,20 @@
 
 use crate::error::{TOLERATED, TierError};
 use crate::store::random;
-use common::seam::bucket::{BucketError, BucketResult};
+use common::seam::bucket::{BucketError, BucketResult, TransferMeter};
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 const BASE_TIMEOUT: Duration = Duration::from_secs(15);
-/// A slower transfer counts as hanging.
+/// The rate that is assumed while nothing shows: for work within the store, and for bytes in the buffers of sockets.
 const MIN_BYTES_PER_SECOND: usize = 128 << 10;
+/// A slower transfer only trickles. Up to 64 of them share the link.
+const TRICKLE_BYTES_PER_SECOND: f64 = 1024.0;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) const MAX_PARALLEL_REQUESTS: usize = 64;
 /// The permits that a request takes. Throttling doubles them, and each other response subtracts one.
@@ -51,6 +55,36 @@ impl StoreRetry {
             TierError::Timeout(_) => Some(StoreRetry::Timeout),
             _ => None,
         }
+    }
+}
+
+/// The time that one attempt may take. Both kinds begin with a limit that allows for so many bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TimeLimit {
+    /// For requests that are silent while they work, or whose writers compete.
+    Total(usize),
+    /// The limit is on silence: it starts again as the bytes flow. A directory store reports none.
+    Silence(usize),
+}
+
+impl TimeLimit {
+    async fn apply<T>(self, request: impl Future<Output = BucketResult<T>>) -> Result<T, TierError> {
+        let (TimeLimit::Total(bytes) | TimeLimit::Silence(bytes)) = self;
+        let limit = BASE_TIMEOUT + Duration::from_secs((bytes / MIN_BYTES_PER_SECOND) as u64);
+        let (meter, mut deadline) = (TransferMeter::default(), Instant::now() + limit);
+        let mut request = pin!(meter.measure(request));
+        while Instant::now() < deadline {
+            if let Ok(response) =
+                timeout_at(deadline.min(Instant::now() + PROGRESS_INTERVAL), &mut request).await
+            {
+                return Ok(response?);
+            }
+            if matches!(self, TimeLimit::Silence(_)) {
+                let earned = Duration::from_secs_f64(meter.take() as f64 / TRICKLE_BYTES_PER_SECOND);
+                deadline = (deadline + earned).min(Instant::now() + limit);
+            }
+        }
+        Err(TierError::Timeout(limit))
     }
 }
 
@@ -116,22 +150,18 @@ impl Default for Requests {
 }
 
 impl Requests {
-    /// Makes one attempt that transfers about so many bytes. Its timeout begins when it leaves the queue.
+    /// Makes one attempt. Its time limit begins when it leaves the queue.
     pub async fn attempt<T>(
         &self,
-        bytes: usize,
+        limit: TimeLimit,
         request: impl Future<Output = BucketResult<T>>,
     ) -> Result<T, TierError> {
         let turn = self.queue.acquire().await;
         let weight = self.state.lock().weight;
         let _permits = self.permits.acquire_many(weight as u32).await;
         drop(turn);
-        let limit = BASE_TIMEOUT + Duration::from_secs((bytes / MIN_BYTES_PER_SECOND) as u64);
         let sent_at = Instant::now();
-        let outcome = match timeout(limit, request).await {
-            Ok(response) => response.map_err(TierError::Bucket),
-            Err(_) => Err(TierError::Timeout(limit)),
-        };
+        let outcome = limit.apply(request).await;
         self.state.lock().record(sent_at, outcome.as_ref().err());
         outcome
     }
@@ -140,14 +170,14 @@ impl Requests {
     pub async fn attempt_write(
         &self,
         path: &str,
-        bytes: usize,
+        limit: TimeLimit,
         request: impl Future<Output = BucketResult<()>>,
     ) -> Result<(), TierError> {
         let due = self.state.lock().next_write(path);
         if let Some(due) = due {
             sleep_until(due).await;
         }
-        let outcome = self.attempt(bytes, request).await;
+        let outcome = self.attempt(limit, request).await;
         let (now, mut state) = (Instant::now(), self.state.lock());
         let outdated = state.writes.partition_point(|(_, time)| *time + WRITE_SPACING <= now);
         state.writes.drain(..outdated);
@@ -214,6 +244,33 @@ mod tests {
         let store = RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage);
         store.set_id(Uuid::max());
         (bucket, store)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_transfer_times_out_on_silence_or_if_it_only_trickles() {
+        use TimeLimit::{Silence, Total};
+        // The request moves so many bytes in each of so many seconds, and would end after 300 s.
+        for (limit, bytes, flowing, expected) in [
+            (Silence(0), 2048, 300, (true, 300)),
+            (Silence(0), 2048, 100, (false, 114)),
+            (Silence(0), 100, 300, (false, 16)),
+            (Silence(1 << 20), 0, 0, (false, 23)),
+            (Total(1 << 20), 2048, 300, (false, 23)),
+        ] {
+            let request = async {
+                for second in 0..300 {
+                    TransferMeter::current().unwrap().add(if second < flowing { bytes } else { 0 });
+                    sleep(Duration::from_secs(1)).await;
+                }
+                Ok(())
+            };
+            let begun = Instant::now();
+            assert_eq!(
+                (limit.apply(request).await.is_ok(), begun.elapsed().as_secs()),
+                expected,
+                "{limit:?}"
+            );
+        }
     }
 
     #[tokio::test(start_paused = true)]

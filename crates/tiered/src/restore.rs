@@ -1,5 +1,6 @@
 //! Copies the remote log of a partition to a new topic, or reads it for one. The source is only read.
 
+use crate::cut::LogCut;
 use crate::error::TierError;
 use crate::head::{HeadExtension, PartitionHead, RemoteSegment};
 use crate::object::{BLOCK_BYTES, Block, ObjectId};
@@ -60,21 +61,41 @@ impl PartitionRestore {
         }
         let mut readable = head.clone();
         readable.segments = intact;
-        let mut producers = source.start_at(&readable, head.end()).await?.producers;
+        let producers = source.start_at(&readable, head.end()).await?.producers;
         let ended = producers.iter().filter(|(_, state)| state.coordinator_epoch.known().is_some());
         let last_transaction = ended.map(|(_, state)| state.last_timestamp).max();
-        let open = producers.iter().filter(|(_, state)| state.txn_first_offset.is_some());
-        let open: Vec<_> = open.map(|(id, state)| (id, state.clone())).collect();
+        let cut = LogCut::at(head.end(), &producers);
+        Ok(PartitionRestore { lost, last_transaction, ..PartitionRestore::of_cut(source, head, &cut)? })
+    }
+
+    /// For intact segments that have no transactional batch after the cut. Sends no request.
+    #[doc(hidden)]
+    pub fn of_cut(
+        source: Arc<RemoteLog>,
+        head: PartitionHead,
+        cut: &LogCut,
+    ) -> Result<PartitionRestore, TierError> {
         let (mut aborted, mut markers) = (vec![], vec![]);
-        for ((id, state), offset) in open.into_iter().zip(head.end()..) {
+        // A log without records has nothing to abort.
+        let open = if head.segments.is_empty() { &[][..] } else { &cut.open };
+        for ((nth, txn), offset) in open.iter().enumerate().zip(head.end()..) {
             let abort = EndTxn { outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch(0) };
-            let marker = abort.batch(id, state.epoch, state.last_timestamp);
+            let marker = abort.batch(txn.producer_id, txn.epoch, txn.last_timestamp);
             let mut marker = marker.map_err(|error| TierError::Local(error.to_string()))?;
             marker.assign(offset, head.epochs().epoch_at(offset).unwrap_or(head.leader_epoch));
-            aborted.extend(producers.apply(&marker.header, Some(abort)));
             markers.push(RawBatch { header: marker.header, bytes: marker.to_bytes() });
+            aborted.push(AbortedTxn {
+                producer_id: txn.producer_id,
+                first_offset: txn.first_offset,
+                last_offset: offset,
+                last_stable_offset: open[nth + 1..]
+                    .iter()
+                    .map(|it| it.first_offset)
+                    .fold(offset + 1, Offset::min),
+            });
         }
-        Ok(PartitionRestore { source, head: Arc::new(head), aborted, markers, lost, last_transaction })
+        let (head, lost) = (Arc::new(head), BTreeSet::new());
+        Ok(PartitionRestore { source, head, aborted, markers, lost, last_transaction: None })
     }
 
     /// The offsets of the copy.

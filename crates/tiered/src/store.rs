@@ -7,7 +7,7 @@ use crate::error::{TierError, TierFailure};
 use crate::object::{BLOCK_BYTES, SCAN_BUFFER_BYTES, Section, UPLOAD_BUFFER_BYTES};
 use crate::permit::StorePermit;
 use crate::rate_limit::TransferLimit;
-use crate::requests::{MAX_PARALLEL_REQUESTS, Requests, Retries};
+use crate::requests::{MAX_PARALLEL_REQUESTS, Requests, Retries, TimeLimit};
 use crate::{backups, buckets};
 use bytes::Bytes;
 use common::backup_catalog::BackupCatalog;
@@ -190,15 +190,15 @@ impl RemoteStore {
         self.requests.parallel_limit()
     }
 
-    /// Runs an idempotent request that transfers about so many bytes.
+    /// Runs an idempotent request.
     pub(crate) async fn call<T, F: Future<Output = BucketResult<T>>>(
         &self,
-        bytes: usize,
+        limit: TimeLimit,
         request: impl Fn() -> F,
     ) -> Result<T, TierError> {
         let mut retries = Retries::default();
         loop {
-            match self.requests.attempt(bytes, request()).await {
+            match self.requests.attempt(limit, request()).await {
                 Ok(response) => return Ok(response),
                 Err(error) => retries.after(error).await?,
             }
@@ -227,15 +227,15 @@ impl RemoteStore {
     pub(crate) async fn get_at(&self, path: &str) -> Result<(Bytes, ObjectVersion), TierError> {
         let mut retries = Retries::default();
         loop {
-            match self.requests.attempt(0, self.bucket.get(path)).await {
+            match self.requests.attempt(TimeLimit::Silence(0), self.bucket.get(path)).await {
                 Ok(found) => return Ok(found),
                 Err(TierError::Timeout(_)) => break,
                 Err(error) => retries.after(error).await?,
             }
         }
-        // Few objects need more than the shortest timeout, so only those cost a request for their size.
-        let size = self.call(0, || self.bucket.size(path)).await?;
-        self.call(size as usize, || self.bucket.get(path)).await
+        // A directory store is silent for longer than the shortest timeout only if the object is large.
+        let size = self.call(TimeLimit::Total(0), || self.bucket.size(path)).await?;
+        self.call(TimeLimit::Silence(size as usize), || self.bucket.get(path)).await
     }
 
     pub(crate) async fn get_decoded<T: DeserializeOwned>(
@@ -261,7 +261,9 @@ impl RemoteStore {
     async fn get_sections_at(&self, path: &str, sections: &[Section]) -> Result<Bytes, TierError> {
         let (at, len) = Section::span(sections);
         let bytes = self
-            .call(len as usize, || self.bucket.get_range(path, at..at.saturating_add(len.into())))
+            .call(TimeLimit::Silence(len as usize), || {
+                self.bucket.get_range(path, at..at.saturating_add(len.into()))
+            })
             .await?;
         let rest = sections.iter().try_fold(&bytes[..], |rest, section| {
             let (part, rest) = rest.split_at_checked(section.len as usize)?;
@@ -287,10 +289,14 @@ impl RemoteStore {
         condition: PutCondition,
     ) -> Result<(), TierError> {
         let (mut retries, has_lease) = (Retries::default(), self.check_writable().is_ok());
+        // Leases and heads are written under a condition.
+        let limit = if condition == PutCondition::Always { TimeLimit::Silence } else { TimeLimit::Total }(
+            bytes.len(),
+        );
         loop {
             let write =
                 self.unless_expired(has_lease, self.bucket.put(path, bytes.clone(), condition.clone()));
-            let Err(mut error) = self.requests.attempt_write(path, bytes.len(), write).await else {
+            let Err(mut error) = self.requests.attempt_write(path, limit, write).await else {
                 return Ok(());
             };
             if condition != PutCondition::Always
@@ -312,7 +318,7 @@ impl RemoteStore {
     /// Copies an object of about so many bytes. `from` is a name in the bucket, and `to` one of this cluster.
     pub(crate) async fn copy(&self, from: &str, to: &str, bytes: u64) -> Result<(), TierError> {
         let to = self.path(to)?;
-        self.call(bytes as usize, || self.bucket.copy(from, &to)).await
+        self.call(TimeLimit::Total(bytes as usize), || self.bucket.copy(from, &to)).await
     }
 
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>, TierError> {
@@ -332,7 +338,7 @@ impl RemoteStore {
         let bytes = if is_directory { LISTING_BYTES } else { LISTING_PAGE_BYTES };
         let (mut objects, mut next) = (vec![], None::<String>);
         loop {
-            let page = self.call(bytes, || self.bucket.list(path, next.clone())).await?;
+            let page = self.call(TimeLimit::Silence(bytes), || self.bucket.list(path, next.clone())).await?;
             objects.extend(page.objects);
             match page.next {
                 None => return Ok(objects),

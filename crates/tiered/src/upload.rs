@@ -4,7 +4,7 @@ use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::{ObjectEncoder, ObjectId, PART_BYTES};
 use crate::remote_log::RemoteLog;
-use crate::requests::Retries;
+use crate::requests::{Retries, TimeLimit};
 use crate::store::{RemoteStore, if_found, random};
 use bytes::Bytes;
 use common::metrics::TopicCount;
@@ -79,7 +79,7 @@ impl<'a> NewObject<'a> {
                 Some(multipart) => multipart,
                 none => {
                     let path = store.path(&self.log.object_name(self.id))?;
-                    none.insert(store.call(0, || store.bucket.begin_upload(&path)).await?)
+                    none.insert(store.call(TimeLimit::Total(0), || store.bucket.begin_upload(&path)).await?)
                 }
             };
             store.put_part(multipart.as_mut(), self.encoder.take_part(self.part_bytes)).await?;
@@ -96,7 +96,7 @@ impl<'a> NewObject<'a> {
         }
         if let Some(mut multipart) = self.multipart.filter(|_| uploaded.is_err()) {
             // The first error is the one to report.
-            let _ = self.log.store.requests.attempt(0, multipart.abort()).await;
+            let _ = self.log.store.requests.attempt(TimeLimit::Total(0), multipart.abort()).await;
         }
         uploaded
     }
@@ -124,7 +124,9 @@ impl RemoteStore {
         part: Bytes,
     ) -> Result<(), TierError> {
         let mut retries = Retries::default();
-        while let Err(error) = self.requests.attempt(part.len(), upload.put_part(part.clone())).await {
+        while let Err(error) =
+            self.requests.attempt(TimeLimit::Silence(part.len()), upload.put_part(part.clone())).await
+        {
             retries.after(error).await?;
         }
         Ok(())
@@ -133,7 +135,9 @@ impl RemoteStore {
     /// After a lost response the store no longer knows the upload, so only reading the object proves success.
     async fn complete_upload(&self, upload: &mut dyn MultipartUpload) -> Result<(), TierError> {
         let mut retries = Retries::default();
-        while let Err(error) = if_found(self.requests.attempt(PART_BYTES, upload.complete()).await) {
+        while let Err(error) =
+            if_found(self.requests.attempt(TimeLimit::Total(PART_BYTES), upload.complete()).await)
+        {
             retries.after(error).await?;
         }
         Ok(())

@@ -81,7 +81,9 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("log", replicas::stray_directories),
     ("queue", |node| node.services.queues.problems()),
     ("reassignment", replicas::blocked_reassignments),
-    ("record_size", |node| node.services.oversized.problems()),
+    ("record_size", |node| {
+        node.services.oversized.problems(|topic| node.metadata.image().topics.by_name(topic).is_some())
+    }),
     ("replication_factor", replicas::too_few_replicas),
     ("replication_factor", durability::internal_topics),
     ("schedule", |node| node.services.scheduler.problems()),

@@ -3,7 +3,7 @@
 use crate::api::{BrokerContext, ControllerContext};
 use common::problems::{CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem, ProblemSubject};
 use common::seam::Clock;
-use config::KeyMistake;
+use config::{KeyMistake, Scope};
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::ConfigResource;
 use net::ConnectionUsage;
@@ -73,25 +73,36 @@ pub(super) fn contradictory_settings(node: &ControllerContext) -> Vec<Problem> {
 pub(super) fn ignored_settings(node: &ControllerContext) -> Vec<Problem> {
     let problem = |(key, mistake): (&str, KeyMistake)| {
         let change = match mistake {
-            KeyMistake::OfTopic(Some(meant)) => {
-                format!("that is a topic's key: for the default of all topics, use {meant}")
-            }
+            KeyMistake::OfTopic(Some(meant)) | KeyMistake::Resembles(meant) => replacement(key, meant),
             KeyMistake::OfTopic(None) => {
-                "that is a topic's key: set it with `drave topic set`, and remove it here".into()
-            }
-            KeyMistake::Resembles(meant) => {
-                format!("if you meant {meant}, use that key, with a value in its unit")
+                "remove the key, and set it on each topic with `drave topic set`".into()
             }
             KeyMistake::Unknown => "correct or remove the key".into(),
         };
+        let what = if matches!(mistake, KeyMistake::OfTopic(_)) { "a setting of topics" } else { "unknown" };
         let problem = Problem::new(
-            format!("node {} ignores the setting {key}", node.config.node_id),
-            "it is no key of a broker, so the default applies",
+            format!("node {} ignores the setting {key}, which is {what}", node.config.node_id),
+            "the node behaves as if the key were absent",
             format!("{change}; then restart the node"),
         );
         problem.warning().key(key)
     };
     config::mistaken_keys(&node.config).map(problem).collect()
+}
+
+fn replacement(key: &str, meant: &str) -> String {
+    let [own, other] =
+        [key, meant].map(|name| name.rsplit('.').next().unwrap_or_default().trim_end_matches('s'));
+    let has_unit =
+        config::keys::find(Scope::Broker, meant).is_some_and(|it| it.family.len() > 1) || other == "byte";
+    let unit = if has_unit && own != other { " and convert its value" } else { "" };
+    if meant.contains("retention") || meant.contains("cleanup.policy") {
+        return format!(
+            "check the value, because {meant} also applies to existing data, and can delete it; if you want that \
+             value, rename the key to {meant}{unit}; otherwise remove the key"
+        );
+    }
+    format!("if you meant {meant}, rename the key{unit}; otherwise remove it")
 }
 
 pub(super) fn mistaken_paths(node: &ControllerContext) -> Vec<Problem> {

@@ -61,6 +61,16 @@ impl LagSeries {
         Some((last.lag - first.lag) as f64 * MINUTE_MS as f64 / (last.at_ms - first.at_ms) as f64)
     }
 
+    /// Whether the lag is lower than at the last sample that is half a minute old, although [`LagSeries::trend`] may
+    /// not show that yet.
+    pub(crate) fn has_just_shrunk(&self) -> bool {
+        let Some(last) = self.samples.last() else { return false };
+        self.samples
+            .iter()
+            .rfind(|it| last.at_ms - it.at_ms >= MINUTE_MS / 2)
+            .is_some_and(|it| last.lag < it.lag)
+    }
+
     /// The last sample of each minute, with the records consumed per second before it.
     pub fn minutes(&self) -> impl Iterator<Item = (Minute, &LagSample, Option<f64>)> {
         self.samples.iter().enumerate().filter_map(|(nth, sample)| {

@@ -34,6 +34,8 @@ pub struct GroupLag {
     pub(crate) has_history: bool,
     /// The number of the pass that has measured `topics`, and the group's last use at that time.
     measured: Option<(u64, Wall)>,
+    /// The topics with old unread records to which the members subscribe.
+    pub(crate) overdue: Vec<String>,
 }
 
 /// The lag of a group in one partition with a committed offset.
@@ -123,6 +125,7 @@ async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -
     };
     let mut lags = Vec::from_iter(chosen.iter().map(lag));
     lags.shared_sort_by(|a, b| a.group.cmp(&b.group));
+    super::slow_groups::find_overdue(services, &mut lags).await;
     services.group_lags.send_replace(lags.into());
     services.group_counts.send_replace(counts);
     Ok(())

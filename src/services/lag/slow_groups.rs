@@ -1,9 +1,16 @@
 //! The warning of `drave status` about running consumers that fall behind.
 
-use super::group_lag::GroupLag;
+use super::group_lag::{GroupLag, LagInTopic};
 use crate::services::Services;
 use common::problems::{Problem, abridged, shell_word};
 use common::types::{LagTrend, counted};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// [`LagTrend`] tolerates a little more.
+const OVERDUE: Duration = Duration::from_secs(60);
+/// The search for each topic's subscribers visits all groups.
+const MAX_TOPICS: usize = 100;
 
 /// The lag of a group in one topic.
 struct TopicTrend<'a> {
@@ -16,16 +23,36 @@ struct TopicTrend<'a> {
 pub(crate) fn problems(services: &Services) -> Vec<Problem> {
     let (groups, history) = (services.group_lags.borrow().clone(), services.activity.lock());
     let problem = |group: &GroupLag| {
-        let topics = history.lags.current(&group.group).map(|(topic, series, sample)| TopicTrend {
+        let overdue = history.lags.current(&group.group).filter(|(topic, ..)| group.overdue.contains(topic));
+        let topics = overdue.map(|(topic, series, sample)| TopicTrend {
             topic,
             records: sample.lag,
             age_ms: series.unread_since.map(|since| sample.at_ms.saturating_sub(since)),
-            per_minute: series.trend(),
+            per_minute: series.trend().filter(|_| !series.has_just_shrunk()),
         });
         warning(&group.group, topics)
     };
-    // A group without members may be a nightly job, or may have been retired.
-    groups.iter().filter(|group| group.members > 0).filter_map(problem).collect()
+    groups.iter().filter(|group| !group.overdue.is_empty()).filter_map(problem).collect()
+}
+
+/// Fills [`GroupLag::overdue`]. A group keeps the offsets of topics that it has left, and one without members may be a
+/// nightly job.
+pub(super) async fn find_overdue(services: &Services, lags: &mut [GroupLag]) {
+    let limit = services.broker.clock.now().wall.minus(OVERDUE).unix_ms();
+    let mut subscribers = BTreeMap::new();
+    for lag in lags.iter_mut().filter(|lag| lag.members > 0) {
+        for LagInTopic { topic, .. } in
+            lag.topics.iter().filter(|it| it.unread_since.is_some_and(|at| at < limit))
+        {
+            if !subscribers.contains_key(topic) && subscribers.len() < MAX_TOPICS {
+                subscribers
+                    .insert(topic.clone(), services.groups.subscribers(topic).await.unwrap_or_default());
+            }
+            if subscribers.get(topic).is_some_and(|groups| groups.contains(&lag.group)) {
+                lag.overdue.push(topic.clone());
+            }
+        }
+    }
 }
 
 fn warning<'a>(group: &str, topics: impl Iterator<Item = TopicTrend<'a>>) -> Option<Problem> {
@@ -38,11 +65,11 @@ fn warning<'a>(group: &str, topics: impl Iterator<Item = TopicTrend<'a>>) -> Opt
     let names = Vec::from_iter(growing.iter().map(|it| it.topic.to_owned()));
     let problem = Problem::new(
         format!(
-            "group {group} is falling behind: {} in {}",
-            counted(records, "unread record"),
+            "group {group} is falling behind: its lag is {} in {}",
+            counted(records, "record"),
             abridged(&names)
         ),
-        "records are processed later and later, and retention can delete them unread",
+        "its committed offsets are further and further behind, and retention can delete records that it has not processed",
         format!(
             "add consumers, up to the number of partitions, or speed up their processing; `drave group show {}` names \
              the partitions and their consumers",
@@ -62,7 +89,7 @@ mod tests {
             let topic = TopicTrend { topic: "orders", records: 900, age_ms, per_minute };
             warning("shop", [topic].into_iter()).map(|problem| problem.summary)
         };
-        let expected = "group shop is falling behind: 900 unread records in orders";
+        let expected = "group shop is falling behind: its lag is 900 records in orders";
         assert_eq!(summary(Some(90_000), Some(600.0)).as_deref(), Some(expected));
         // Between two commits, while catching up, and without a trend or the time of the records.
         for (age_ms, per_minute) in [

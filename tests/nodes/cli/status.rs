@@ -43,8 +43,7 @@ fn a_lost_quorum_is_one_problem_that_other_commands_name_too() {
     let shown = user.drave("status -o table");
     assert!(shown.out.starts_with("unhealthy: 1 problem\n\nthe metadata quorum is unavailable"), "{shown}");
     assert!(
-        shown.out.contains("start nodes 1,3 ")
-            && shown.out.contains("fail while these nodes are down: orders"),
+        shown.out.contains("start nodes 1,3, ") && shown.out.contains("if it leads them: orders"),
         "{shown}"
     );
     let listed = user.drave("status").out;
@@ -77,8 +76,8 @@ fn ignored_keys_and_rejected_records_are_warnings() {
     let shown = user.drave("status -o table").ok();
     for text in [
         "with 2 warnings",
-        "the setting log.retention.hour\n",
-        "meant log.retention.hours",
+        "the setting log.retention.hour,",
+        "can delete it; if you want that value, rename the key to log.retention.hours;",
         "orders has rejected",
     ] {
         assert!(shown.contains(text) && !shown.contains("a-secret"), "{shown}");

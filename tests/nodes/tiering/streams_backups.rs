@@ -37,6 +37,42 @@ fn a_running_application_skips_no_input_despite_throttling() {
     back_up_while_running(&Store::throttled());
 }
 
+#[test]
+#[ignore = "slow, needs Kafka applications, S3 servers, curl"]
+fn a_busy_application_ends_with_exact_counts_from_any_of_twenty_backups() {
+    let store = Store::reliable();
+    let (original, user) = store.start_cluster();
+    user.drave("topic create words counts --partitions 2").ok();
+    let application = start_application(&user);
+    write_each_key(&user, "early", 1);
+    await_exact_counts(&user, 1);
+    let feed = "while seq -f key-%g:busy 0 19 | drave produce words --separator :; do :; done";
+    let feeder = Running::start(&mut user.command("sh", &["-c", feed]), &user.home.path().join("feeder.log"));
+    let backups = Vec::from_iter((0..20).map(|_| back_up(&user)));
+    assert!(!user.drave("backup list --all").err.contains("split"));
+    drop((feeder, application, original));
+    for backup in [&backups[2], &backups[10], &backups[19]] {
+        let (_cluster, user) = store.start_cluster();
+        let store_id = source_of(&user, backup);
+        user.drave(&format!("backup restore --from {store_id} --backup {backup} --yes")).ok();
+        let (input, _application) = (input_keys(&user), start_application(&user));
+        wait_until("all input is counted once", || {
+            let counts = committed_counts(&user);
+            for (key, found) in &counts {
+                let expected = input.iter().filter(|it| *it == key).count();
+                assert!(found.iter().copied().eq((1..=expected).take(found.len())), "{key}: {found:?}");
+            }
+            counts.values().map(Vec::len).sum::<usize>() == input.len()
+        });
+    }
+}
+
+/// Each restored cluster adds its own backups to the store.
+fn source_of(user: &User, backup: &str) -> String {
+    let listed = user.drave("backup list --all").ok();
+    listed.lines().find(|line| line.starts_with(backup)).unwrap().split('\t').nth(1).unwrap().to_owned()
+}
+
 fn back_up_while_stopped(store: &Store) {
     let (original, user) = store.start_cluster();
     user.drave("topic create words counts --partitions 2").ok();

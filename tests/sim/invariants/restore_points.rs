@@ -10,7 +10,7 @@ use crate::world::World;
 use kafka_protocol::ResponseError;
 use std::collections::BTreeMap;
 use std::io;
-use transport::wire::backup::{BackupOperation, RestoreOptions};
+use transport::wire::backup::{BackupOperation, BackupReport, RestoreOptions};
 
 /// A restore may still meet the effects of a fault that has ended.
 const RETRIES: usize = 2;
@@ -24,7 +24,7 @@ pub type KeyTable = BTreeMap<Vec<u8>, Vec<u8>>;
 #[derive(Clone)]
 pub struct Backup {
     store_id: String,
-    number: u64,
+    pub number: u64,
 }
 
 /// A topic with one partition, as a consumer saw it at the time of a backup.
@@ -50,8 +50,17 @@ pub fn back_up(world: &mut World, client: &Client, topics: &[&'static str]) -> V
 impl Backup {
     /// Takes a complete backup.
     pub async fn create(client: &Client) -> Backup {
-        let summary =
-            client.until_done(|| backup_job(client, BackupOperation::Create)).await.backups.remove(0);
+        Backup::of(client.until_done(|| backup_job(client, BackupOperation::Create)).await)
+    }
+
+    /// Makes one attempt.
+    pub async fn of_one_instant(client: &Client) -> Option<Backup> {
+        let report = backup_job(client, BackupOperation::Create).await.ok()?;
+        report.warnings.iter().all(|line| !line.contains("may split")).then(|| Backup::of(report))
+    }
+
+    fn of(mut report: BackupReport) -> Backup {
+        let summary = report.backups.remove(0);
         Backup {
             store_id: summary.store_id,
             number: summary.details.expect("the details of a backup").number,
@@ -66,7 +75,7 @@ impl Backup {
     }
 
     /// Restores a topic under a new name, and consumes it.
-    fn restore(
+    pub fn restore(
         &self,
         world: &mut World,
         client: &Client,

@@ -76,6 +76,7 @@ seeds! {
         tiering: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5, seed_6, seed_7, seed_8, seed_9;
         backups: seed_0, seed_1, seed_2, seed_3;
         backed_up_changes: seed_0, seed_1, seed_2, seed_3;
+        transfers: seed_0, seed_1, seed_2, seed_3;
         unclean_tiering: seed_0, seed_1;
     }
     mirrors {

@@ -1,6 +1,7 @@
 //! The steps that make a backup own its records, from `drave.version` 7.
 
 use super::gaps::{GapReason, PinnedPartition};
+use super::instant::{ChosenInstant, InstantFinder, SplitRisk};
 use super::{BackupCause, NewBackup};
 use crate::catalog;
 use crate::contents::{BackupExtension, PartitionBackup, SavedManifest, has_new_records};
@@ -49,11 +50,12 @@ impl NewBackup<'_> {
         running: RunningBackup,
         cause: BackupCause,
         image: &MetadataImage,
+        instant: Result<ChosenInstant, SplitRisk>,
     ) -> BackupResult<()> {
         let is_manual = cause == BackupCause::Manual;
         let verifies = is_manual || self.is_verification_due(image);
         let lost = if verifies { self.verify().await? } else { BTreeSet::new() };
-        let mut manifests = self.inherited_manifests(image);
+        let (mut manifests, mut has_lost_start) = (self.inherited_manifests(image), false);
         for (at, pinned) in self.pinned.clone() {
             manifests.insert(at, SavedManifest { manifest: pinned.manifest, pinned_for: running.number });
             let found = PinnedPartition {
@@ -61,8 +63,10 @@ impl NewBackup<'_> {
                 starts_by_retention: pinned.starts_by_retention,
                 is_lost: lost.contains(&at),
             };
+            has_lost_start |= found.has_later_start && !found.starts_by_retention;
             self.complete(at, pinned.manifest.end, found.gap(running.is_pinned));
         }
+        self.backup.instant = Some(InstantFinder(self).prove(instant, has_lost_start).await);
         self.backup.gaps = self.gaps.describe();
         let (services, is_complete) = (self.cx.services, self.gaps.is_empty());
         let record = BackupRecord {

@@ -7,6 +7,7 @@
 mod choice;
 mod copy;
 mod defaults;
+mod extent;
 mod groups;
 mod load;
 mod permissions;
@@ -118,6 +119,7 @@ fn report_choice(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions, cho
     let ChosenBackup { store_id, backup, is_earlier, skipped } = chosen;
     let (image, number) = (cx.services.broker.metadata.image(), backup.number);
     let (mut warnings, mut failures) = (vec![], vec![]);
+    warnings.extend(backup.split_warning());
     if *is_earlier {
         warnings.push(format!("the topic was deleted; backup {number} is the last one that contains it"));
     }

@@ -7,6 +7,7 @@
 //!                                  └────────┴─► read all objects ─► plan again ─► write, or copy in the store
 //! ```
 
+use super::extent::PartitionExtent;
 use super::load::TopicLoader;
 use super::progress::TopicStage;
 use super::{PARALLEL_PARTITIONS, Restore};
@@ -18,8 +19,8 @@ use common::concurrent::try_join_all;
 use common::seam::Clock;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{
-    Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TopicPolicy, has_opted_out_of_backups, is_queue,
-    is_schedule_paused, is_tiered, schedule_target,
+    Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TopicPolicy, has_opted_out_of_backups, is_schedule_paused,
+    is_tiered, schedule_target,
 };
 use metadata::change::{TopicLoad, TopicOrigin};
 use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
@@ -32,7 +33,7 @@ use storage::kafka_uuid;
 use tiered::{
     FoundRecords, ObjectCheck, ObjectFault, PartitionRestore, RestoreCaveat, RestoreExtent, RestoreLoss,
 };
-use transport::wire::backup::{RestoreOptions, RestoredPartition};
+use transport::wire::backup::RestoredPartition;
 
 /// The records with which one topic is restored.
 struct TopicPlan<'a> {
@@ -191,14 +192,14 @@ impl Restore<'_> {
         {
             return Err(BackupError::RestoredPartly(Some(losses)));
         }
-        let (erasures, extent) =
-            (self.cx.erasures_of(self.source_id).await?, extent(self.options, &saved.configs));
+        let erasures = self.cx.erasures_of(self.source_id).await?;
         let has_offsets = (0..saved.partitions.len() as i32).all(|partition| {
             let at = TopicPartition { topic: origin.source, partition };
-            let point = self.backup.restore_point(at, &erasures, extent);
+            let point =
+                PartitionExtent::of(&self.backup, at, &erasures, self.options, self.is_fallback).point;
             origin.offsets_of(partition).is_some_and(|copy| point.is_within(copy))
         });
-        let is_exact = matches!(extent, RestoreExtent::Exact | RestoreExtent::OwnObjects);
+        let is_exact = self.options.backup.is_some() || self.options.at.is_some();
         if has_offsets && (!is_exact || origin.backup_time == self.backup.time) {
             return Ok(());
         }
@@ -252,19 +253,20 @@ impl Restore<'_> {
         check: &ObjectCheck,
     ) -> BackupResult<(PartitionRestore, FoundRecords)> {
         let log = self.cx.remote_log(&self.source, &topic.name, at);
-        let mut point = self.backup.restore_point(at, erasures, extent(self.options, &topic.configs));
-        let is_continued = point.extent == RestoreExtent::Continued;
+        let mut extent = PartitionExtent::of(&self.backup, at, erasures, self.options, self.is_fallback);
+        let is_continued = extent.point.extent == RestoreExtent::Continued;
         let confirmed = self.options.plan.as_ref().filter(|_| is_continued);
         let later_end = confirmed.and_then(|plan| plan.later_ends.get(&topic.name)?.get(&at.partition));
         let (is_covered, mut omissions) = (self.backup.covers(topic), vec![]);
         if confirmed.is_some() && later_end.is_none() {
             if is_covered && self.is_fallback {
                 // The plan may lack the later uploads because they are unusable, which is a failure.
-                omissions = point.find(&log, check).await?.caveats;
+                omissions = extent.point.find(&log, check).await?.caveats;
                 omissions.retain(RestoreCaveat::omits_later_uploads);
             }
-            point.extent = RestoreExtent::Saved;
+            extent.point.extent = RestoreExtent::Saved;
         }
+        let point = &extent.point;
         let mut found = if is_covered { point.find(&log, check).await? } else { FoundRecords::default() };
         found.caveats.extend(omissions);
         if later_end
@@ -272,12 +274,29 @@ impl Restore<'_> {
         {
             return Err(BackupError::OutdatedPlan);
         }
+        let (end, uploaded_end) = (extent.consistent_end(&log, &found).await?, found.head.end());
+        let cut = extent.cut.filter(|_| end.is_some_and(|end| found.cut_at(end)));
+        let name = format!("{}-{}", topic.name, at.partition);
+        if extent.cut.is_some() && cut.is_none() {
+            self.job
+                .warn(format!("{name} does not end at the backup's instant, so it may split transactions"));
+        } else if point.extent == RestoreExtent::Continued && found.head.end() < uploaded_end {
+            self.job.warn(format!(
+                "{name}: the later uploads of offsets {} to {} are omitted, because they could split a transaction; \
+                 --live restores them",
+                found.head.end(),
+                uploaded_end - 1
+            ));
+        }
         if let Some(plan) =
             self.job.report.lock().plan.as_mut().filter(|_| is_continued && found.head.end() > point.end)
         {
             plan.later_ends.entry(topic.name.clone()).or_default().insert(at.partition, found.head.end());
         }
-        let plan = PartitionRestore::plan(log, &found.head, &found.lost).await?;
+        let plan = match cut {
+            Some(cut) => PartitionRestore::of_cut(log, found.head.clone(), cut)?,
+            None => PartitionRestore::plan(log, &found.head, &found.lost).await?,
+        };
         Ok((plan, found))
     }
 
@@ -409,46 +428,6 @@ impl Restore<'_> {
         let limit = Clock::wall().unix_ms().saturating_sub_unsigned(retention_ms);
         if plans.iter().filter_map(PartitionRestore::times).any(|(first, _)| first < limit) {
             self.job.warn(format!("topic {name} contains records that retention deletes at once, unless you use --config retention.ms=-1"));
-        }
-    }
-}
-
-/// How far beyond its backup a topic with these settings is restored.
-fn extent(options: &RestoreOptions, configs: &Overrides) -> RestoreExtent {
-    if options.backup.is_some() || options.at.is_some() {
-        // The live copy of a compacted log may be a later version, which cannot be cut at the backup's end.
-        if is_tiered(configs) { RestoreExtent::Exact } else { RestoreExtent::OwnObjects }
-    } else if is_queue(configs) || schedule_target(configs).is_some() {
-        // A later head may lack records whose copies are not uploaded.
-        RestoreExtent::Saved
-    } else if options.is_live {
-        RestoreExtent::Live
-    } else {
-        RestoreExtent::Continued
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use RestoreExtent::*;
-
-    #[test]
-    fn queues_and_schedules_never_continue_beyond_their_backup() {
-        let plain = RestoreOptions::default;
-        for (options, expected) in [
-            (plain(), [Continued, Saved, Saved]),
-            (RestoreOptions { is_live: true, ..plain() }, [Live, Saved, Saved]),
-            (RestoreOptions { backup: Some(1), ..plain() }, [Exact; 3]),
-            (RestoreOptions { at: Some(1), ..plain() }, [Exact; 3]),
-        ] {
-            let with = |key: &str| {
-                extent(
-                    &options,
-                    &Overrides::from([(key.into(), "x".into()), (REMOTE_STORAGE.into(), "true".into())]),
-                )
-            };
-            assert_eq!(["retention.ms", "drave.queue.groups", SCHEDULE_TARGET].map(with), expected);
         }
     }
 }

@@ -255,5 +255,5 @@ impl MirrorCommand<'_> {
 }
 
 fn check_errors(report: &MirrorReport) -> Result<(), CommandError> {
-    if report.errors.is_empty() { Ok(()) } else { Err(CommandError::Refused(report.errors.join("; "))) }
+    if report.errors.is_empty() { Ok(()) } else { Err(CommandError::Refused(report.errors.join("\n  "))) }
 }

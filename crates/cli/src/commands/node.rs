@@ -3,7 +3,7 @@
 mod mark;
 
 use crate::operations::balancer::warn_of_deleted_topics;
-use crate::operations::health::{QuorumHealth, VERDICT_TIME, clock_warnings, no_quorum};
+use crate::operations::health::{QuorumHealth, clock_warnings, no_quorum, verdict_deadline};
 use crate::operations::nodes::{check_nodes, list};
 use crate::operations::reassignment::rebalance::RebalanceArgs;
 use crate::operations::target::ClusterArgs;
@@ -78,9 +78,10 @@ impl NodeArgs {
         match self.action {
             NodeAction::List => {
                 screen.show(list(cluster).await?)?;
-                let why = match QuorumHealth::find(&cluster.optional(), Instant::now() + VERDICT_TIME).await {
+                let deadline = verdict_deadline(cluster).await?;
+                let why = match QuorumHealth::find(&cluster.optional(), deadline).await {
                     Ok(QuorumHealth::Lost(silent)) => no_quorum(&silent),
-                    Ok(QuorumHealth::Unanswered) => "no answer yet from an active controller".into(),
+                    Ok(QuorumHealth::Unanswered { .. }) => "no answer yet from an active controller".into(),
                     _ => return Ok(()),
                 };
                 Ok(screen.warn(format!("warning: {why}; stopped nodes may be listed as active"))?)

@@ -152,7 +152,7 @@ fn info(dirs: &BTreeSet<PathBuf>) -> Result<(), CommandError> {
     if problems.is_empty() {
         Ok(())
     } else {
-        Err(CommandError::Refused(format!("Found problems:\n{}", problems.concat())))
+        Err(CommandError::Refused(format!("Found problems:\n{}", problems.concat().trim_end())))
     }
 }
 

@@ -41,7 +41,9 @@ const NEARLY_FULL: u64 = 10;
 /// Fewer nodes cannot tolerate a failure.
 const MIN_CLUSTER_SIZE: usize = 3;
 /// With the time to connect, an outage gets its verdict within 5 s.
-pub const VERDICT_TIME: Duration = Duration::from_secs(4);
+const VERDICT_TIME: Duration = Duration::from_secs(4);
+/// For the check of a node with TLS and SCRAM, with a margin.
+const ROUND_TRIPS: u32 = 18;
 /// For checks that can skip a node, or repeat their request.
 const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
 const FEWER_COPIES: &str = "new records are stored on fewer replicas";
@@ -64,7 +66,7 @@ pub async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, Cli
 /// All problems, and a line for each node that leads tiered partitions. The nodes are asked in parallel.
 pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<String>), ClientError> {
     let inventory = Inventory::read(cluster).await?;
-    let deadline = Instant::now() + VERDICT_TIME;
+    let (deadline, begun) = (verdict_deadline(cluster).await?, Instant::now());
     let active = cluster.brokers.values().filter(|broker| inventory.serving.contains(&broker.id));
     let (quorum, replicas, reports, of_controllers) = tokio::join!(
         QuorumHealth::find(cluster, deadline),
@@ -72,7 +74,9 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
         join_all(active.map(|broker| check_node(cluster.fork(), broker, deadline))),
         controller_problems(cluster.fork(), deadline),
     );
-    let (quorum, reports) = (quorum?, reports.into_iter().collect::<Result<Vec<NodeReport>, _>>()?);
+    let reports = reports.into_iter().collect::<Result<Vec<NodeReport>, _>>()?;
+    let absent = Vec::from_iter(reports.iter().filter(|it| it.absence.is_some()).map(|it| it.node));
+    let quorum = quorum?.confirmed(cluster, &absent, begun).await.or_lost(&inventory, &absent);
     let mut reported =
         Vec::from_iter(reports.iter().flat_map(|it| it.problems.clone()).chain(of_controllers));
     // An election has ended meanwhile.
@@ -81,11 +85,18 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
     );
     let mut problems = duplicate_addresses(cluster);
     problems.extend(inventory.missing_nodes(&quorum));
-    problems.extend(absent_nodes(&reports, &reported, &quorum));
+    problems.extend(absent_nodes(&reports, &quorum));
     problems.extend(replicas?.into_iter().map(|row| quorum.qualify(row)));
     problems.extend(reported);
     problems.extend(comparisons(&reports, &problems));
     Ok((merged(problems), reports.into_iter().filter_map(|report| report.tiers).collect()))
+}
+
+/// Over a long distance, the round trips of a login and of the requests to a node take longer than [`VERDICT_TIME`].
+pub async fn verdict_deadline(cluster: &mut ClusterClient) -> Result<Instant, ClientError> {
+    let sent = Instant::now();
+    cluster.fenced_brokers().await?;
+    Ok(Instant::now() + (ROUND_TRIPS * sent.elapsed()).clamp(VERDICT_TIME, 5 * VERDICT_TIME))
 }
 
 /// The problems that only the command sees in the answers of the nodes.
@@ -175,9 +186,9 @@ pub async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<StatusR
 
 impl Inventory {
     async fn read(cluster: &mut ClusterClient) -> Result<Inventory, ClientError> {
-        let fenced = cluster.fenced_brokers().await?;
         let topics = cluster.all_topics().await?;
-        // The metadata can still list a broker that was just fenced.
+        let fenced = cluster.fenced_brokers().await?;
+        // A broker that is fenced between the two requests is in both.
         let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().into_btree();
         serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
         Ok(Inventory { fenced, serving, topics })
@@ -351,7 +362,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
         problem,
         consequence: consequence.into(),
         remedy: format!(
-            "enlarge the volume, or remove files from it that are not Drave's; or delete old records for good: find the \
+            "enlarge the volume, or remove other programs' files from it; or delete old records for good: find the \
              largest topics with `drave disk --node {node}`, and lower their retention.ms with `drave topic set`"
         ),
         ..if left == 0 { unusable } else { StatusRow::default() }

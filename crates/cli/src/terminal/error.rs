@@ -1,6 +1,6 @@
 //! The errors of commands, and their exit codes.
 
-use super::output::visible;
+use super::output::{visible, visible_message};
 use client::{ClientError, QueuePlanError};
 use common::types::ErrorCode;
 use schema::registry::RegistryError;
@@ -95,7 +95,8 @@ impl CommandError {
     }
 
     /// Whether a cluster without a quorum causes such errors.
-    pub(crate) fn may_be_outage(&self) -> bool {
+    #[doc(hidden)]
+    pub fn may_be_outage(&self) -> bool {
         use ErrorCode::{NotController, NotEnoughReplicas, NotEnoughReplicasAfterAppend, RequestTimedOut};
         match self {
             CommandError::Incomplete { cause, .. } => cause.may_be_outage(),
@@ -111,14 +112,14 @@ impl CommandError {
         }
     }
 
-    /// The text for a terminal. Only a usage error, which quotes nothing but the user's own words, has several lines.
+    /// The text for a terminal. A usage error keeps all its lines: it quotes only the user's own words.
     #[doc(hidden)]
     pub fn message(&self) -> String {
         let text = self.to_string();
         if matches!(self, CommandError::Usage(_)) {
             return Vec::from_iter(text.split('\n').map(visible)).join("\n");
         }
-        visible(&text)
+        visible_message(&text)
     }
 
     /// A schema registry has answered, and would give the same answer again.

@@ -30,9 +30,9 @@ pub(super) fn stderr() -> StandardStream {
     StandardStream::Error
 }
 
-/// Prints a message that is no result, as one line that only the terminal's width breaks.
+/// Prints a message that is no result.
 pub fn tell(message: &str) -> io::Result<()> {
-    tell_lines(&visible(message))
+    tell_lines(&visible_message(message))
 }
 
 /// Like [`tell`], after an empty line.
@@ -313,6 +313,11 @@ pub fn visible(text: &str) -> String {
     text.chars().map(escape).collect()
 }
 
+/// Like [`visible`], but keeps the indented items of a list, which cannot pass for messages of their own.
+pub fn visible_message(text: &str) -> String {
+    Vec::from_iter(text.split("\n  ").map(visible)).join("\n  ")
+}
+
 /// `1.5 GB`
 pub fn bytes(count: u64) -> String {
     let units = ["bytes", "KB", "MB", "GB", "TB"];
@@ -353,6 +358,7 @@ mod tests {
     #[test]
     fn a_message_cannot_control_the_terminal() {
         assert_eq!(fitted_message("a\u{1b}]0;b\u{7}\nc"), "a\\u{1b}]0;b\\u{7}\nc");
+        assert_eq!(visible_message("group a\ndrave: b:\n  an item"), "group a\\ndrave: b:\n  an item");
     }
 
     #[test]

@@ -228,7 +228,8 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
     }
     if !io::stdin().is_terminal() {
         return Err(CommandError::Usage(format!(
-            "nothing was changed: {question} To confirm, rerun the command with --yes"
+            "nothing was changed: {} To confirm, rerun the command with --yes",
+            visible(question)
         )));
     }
     if ask(question)? { Ok(()) } else { Err(CommandError::Refused("nothing was changed".into())) }

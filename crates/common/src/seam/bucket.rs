@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
@@ -95,6 +96,35 @@ pub trait MultipartUpload: Send {
     async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()>;
     async fn complete(&mut self) -> BucketResult<()>;
     async fn abort(&mut self) -> BucketResult<()>;
+}
+
+/// Counts the bytes that a request has sent and received, so that its caller can tell a slow transfer from silence.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct TransferMeter(Arc<AtomicU64>);
+
+tokio::task_local! {
+    static METER: TransferMeter;
+}
+
+impl TransferMeter {
+    /// The meter of the request that the current task is making.
+    pub fn current() -> Option<TransferMeter> {
+        METER.try_with(Clone::clone).ok()
+    }
+
+    pub async fn measure<T>(&self, request: impl Future<Output = T>) -> T {
+        METER.scope(self.clone(), request).await
+    }
+
+    pub fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// The bytes since the last call.
+    pub fn take(&self) -> u64 {
+        self.0.swap(0, Ordering::Relaxed)
+    }
 }
 
 /// The bucket that replaces the configured one in a simulation.

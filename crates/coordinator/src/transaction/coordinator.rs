@@ -142,6 +142,20 @@ impl TransactionCoordinator {
         self.shards.execute(partition, find).await
     }
 
+    /// Holds back the commits of a shard for at most a second. Returns whether the earlier ones have their markers.
+    #[doc(hidden)]
+    pub async fn hold_commits(&self, partition: i32, id: u64) -> Result<bool, ErrorCode> {
+        self.shards
+            .execute(partition, |machine, ticket, now| machine.hold_commits(id, ticket, now.mono))
+            .await
+    }
+
+    /// Ends the hold with this id. Returns whether no commit has passed it.
+    #[doc(hidden)]
+    pub async fn release_commits(&self, partition: i32, id: u64) -> Result<bool, ErrorCode> {
+        self.shards.execute(partition, |machine, ticket, _| machine.release_commits(id, ticket)).await
+    }
+
     /// See [`TransactionMachine::await_ending`].
     pub async fn ending(&self, partition: i32, again: bool) -> Result<Vec<EndingTransaction>, ErrorCode> {
         let ending = |machine: &mut TransactionMachine, ticket, _| machine.await_ending(again, ticket);

@@ -6,6 +6,7 @@
 use super::command::*;
 use super::config::TransactionConfig;
 use super::continuity::Continuity;
+use super::hold::{CommitHold, MAX_HOLD};
 use super::record::{NamedPartition, TransactionEvent, TransactionRecord, TransactionStatus};
 use super::transition::Transition;
 use crate::connection_order::NewestConnection;
@@ -47,6 +48,9 @@ pub struct TransactionMachine {
     waiting: VecDeque<Waiting>,
     /// Requests whose transaction has ended.
     resumed: VecDeque<Waiting>,
+    hold: Option<CommitHold>,
+    /// Commits that wait for the end of the hold.
+    held: Vec<Waiting>,
     loaded_at: Mono,
     timeout_check: Mono,
     expiry_check: Mono,
@@ -80,6 +84,8 @@ impl TransactionMachine {
             writer: None,
             waiting: VecDeque::new(),
             resumed: VecDeque::new(),
+            hold: None,
+            held: vec![],
             loaded_at: Mono::MIN,
             timeout_check: Mono::MIN,
             expiry_check: Mono::MIN,
@@ -109,6 +115,12 @@ impl TransactionMachine {
     fn decide_or_wait(&mut self, waiting: Waiting, now: Now) -> Output {
         if self.record(&waiting.request.id).is_some_and(|record| record.status.is_ending()) {
             return self.wait(waiting, now);
+        }
+        if matches!(waiting.request.action, TransactionAction::End { committed: true, .. })
+            && self.hold.as_mut().is_some_and(|hold| hold.stops(now.mono))
+        {
+            self.held.push(waiting);
+            return Output::default();
         }
         let decision =
             self.check_connection(&waiting.request).and_then(|()| self.decide(&waiting.request, now.wall));
@@ -390,6 +402,38 @@ impl TransactionMachine {
         out
     }
 
+    /// Holds back new commits. The reply comes once the earlier ones have all their markers, or is `false`.
+    pub(super) fn hold_commits(&mut self, id: u64, ticket: Ticket<bool>, now: Mono) -> Output {
+        if self.hold.as_ref().is_some_and(|other| now < other.until) {
+            return StepOutput::reply(ticket, false);
+        }
+        let out = self.end_hold();
+        let committing =
+            self.transactions.iter().filter(|(_, it)| it.record.status == TransactionStatus::PrepareCommit);
+        let (committing, until) = (committing.map(|(id, _)| id.clone()).into_btree(), now.plus(MAX_HOLD));
+        self.hold = Some(CommitHold { id, until, is_broken: false, committing, ticket: Some(ticket) });
+        // A transaction must not time out because its commit is held.
+        self.timeout_check = self.timeout_check.max(until);
+        out
+    }
+
+    /// Replies whether no commit has been decided since the hold began.
+    pub(super) fn release_commits(&mut self, id: u64, ticket: Ticket<bool>) -> Output {
+        let Some(hold) = self.hold.as_ref().filter(|hold| hold.id == id) else {
+            return StepOutput::reply(ticket, false);
+        };
+        let reply = ticket.answer(!hold.is_broken);
+        let mut out = self.end_hold();
+        out.replies.push(reply);
+        out
+    }
+
+    fn end_hold(&mut self) -> Output {
+        self.resumed.extend(self.held.drain(..));
+        let replies = Vec::from_iter(self.hold.take().and_then(|mut hold| hold.reply()));
+        StepOutput { replies, ..Output::default() }
+    }
+
     /// Lets requests continue that waited for the end of this transaction.
     fn resume(&mut self, id: &str) {
         let all = std::mem::take(&mut self.waiting).into_iter();
@@ -418,6 +462,14 @@ impl CoordinatorMachine for TransactionMachine {
     type Event = TransactionEvent;
 
     fn tick(&mut self, now: Now) -> Output {
+        if let Some(hold) = &mut self.hold {
+            if hold.reply_deadline().is_some_and(|due| due <= now.mono) {
+                return StepOutput { replies: Vec::from_iter(hold.reply()), ..Output::default() };
+            }
+            if hold.until <= now.mono {
+                self.resumed.extend(self.held.drain(..));
+            }
+        }
         if let Some(resumed) = self.resumed.pop_front() {
             return self.decide_or_wait(resumed, now);
         }
@@ -435,6 +487,11 @@ impl CoordinatorMachine for TransactionMachine {
 
     fn apply(&mut self, event: &TransactionEvent) {
         let TransactionEvent { id, value } = event;
+        if let Some(hold) =
+            self.hold.as_mut().filter(|_| value.as_ref().is_none_or(|it| !it.status.is_ending()))
+        {
+            hold.committing.remove(id);
+        }
         let Some(record) = value else {
             self.transactions.remove(id);
             return;
@@ -458,7 +515,9 @@ impl CoordinatorMachine for TransactionMachine {
         }
         let timeouts = (!self.open.is_empty()).then_some(self.timeout_check);
         let waiting = self.waiting.front().map(|waiting| waiting.until);
-        [timeouts, waiting, Some(self.expiry_check)].into_iter().flatten().min()
+        let held = self.hold.as_ref().filter(|_| !self.held.is_empty()).map(|hold| hold.until);
+        let hold = self.hold.as_ref().and_then(CommitHold::reply_deadline);
+        [timeouts, waiting, held, hold, Some(self.expiry_check)].into_iter().flatten().min()
     }
 
     fn set_expiry_lag(&mut self, lag: Duration) {

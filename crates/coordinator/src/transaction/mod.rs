@@ -11,6 +11,7 @@ pub mod command;
 pub mod config;
 pub mod continuity;
 pub mod coordinator;
+mod hold;
 pub mod machine;
 pub mod record;
 mod topics;

@@ -110,7 +110,9 @@ impl Mirror {
         if groups.is_partial {
             findings.note(UNLISTED.into(), "groups");
         }
-        for (name, settings) in ReportedSettings::read(source, ConfigOwner::Group, groups.names()).await? {
+        for (name, settings) in
+            ReportedSettings::read(source, &image, ConfigOwner::Group, groups.names()).await?
+        {
             let (is_required, subject) = (groups.required.contains(&name), format!("group {name}"));
             let outcome = match settings {
                 Ok(settings) => self.follow_group(&name, &settings, is_required, findings).await?,

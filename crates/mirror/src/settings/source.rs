@@ -4,15 +4,16 @@ use crate::{Mirror, MirrorResult};
 use client::{ClientError, ClusterClient, ConfigOwner, MirroredSettings, SourceConfigs};
 use common::btree::{IntoBTree, btree_map};
 use common::mirror::{MirrorOptions, TopicSettingRule};
-use config::{Overrides, Scope, validate};
+use config::{Overrides, SHARE_ORDER, Scope, validate};
 use host::acls::refusal;
+use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
-use metadata::features::has_format_5;
+use metadata::features::{has_format_5, setting_needs};
 use metadata::image::{AclRequester, ConfigResource, ResourceKind};
 use metadata::principals::{
     self, ConfigRequester, copy_target, has_same_copies, only_principals, with_unknown_principal,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings of a topic or group at the source.
 #[derive(Debug, Default)]
@@ -21,6 +22,8 @@ pub struct ReportedSettings {
     pub values: Overrides,
     /// The overrides that are not copied.
     pub omitted: Overrides,
+    /// The omitted keys that this cluster could store at a higher feature level.
+    pub above_level: BTreeSet<String>,
     /// `None` if the source does not tell.
     principals: Option<Overrides>,
 }
@@ -28,13 +31,14 @@ pub struct ReportedSettings {
 impl ReportedSettings {
     pub(crate) async fn read(
         source: &mut ClusterClient,
+        image: &MetadataImage,
         owner: ConfigOwner,
         names: impl IntoIterator<Item = &String>,
     ) -> MirrorResult<BTreeMap<String, Result<ReportedSettings, ClientError>>> {
         let names = Vec::from_iter(names.into_iter().cloned());
         let described = source.source_configs(owner, &names).await?.into_iter();
         Ok(described
-            .map(|(name, found)| (name, found.map(|it| ReportedSettings::of(owner, it))))
+            .map(|(name, found)| (name, found.map(|it| ReportedSettings::of(owner, it).storable_in(image))))
             .into_btree())
     }
 
@@ -51,7 +55,22 @@ impl ReportedSettings {
             reported.filter(is_copied).into_btree()
         };
         omitted.retain(|key, _| !values.contains_key(key));
-        ReportedSettings { values, omitted, principals: principals.as_ref().map(only_principals) }
+        let principals = principals.as_ref().map(only_principals);
+        ReportedSettings { values, omitted, principals, above_level: BTreeSet::new() }
+    }
+
+    /// One key above the cluster's level would make it refuse all others. That is right only if the copy would
+    /// deliver records in another order, or twice.
+    fn storable_in(mut self, image: &MetadataImage) -> ReportedSettings {
+        let is_indispensable = |key: &str| key == SHARE_ORDER || key.starts_with("drave.fifo.");
+        let too_new = self
+            .values
+            .extract_if(.., |key, _| setting_needs(image, key).is_some() && !is_indispensable(key));
+        for (key, value) in too_new {
+            self.above_level.insert(key.clone());
+            self.omitted.insert(key, value);
+        }
+        self
     }
 
     /// The values with their principals. Whatever the source has failed to report keeps its `last` value.
@@ -120,6 +139,19 @@ const COPIES_UNCHECKED: &str = "the source names no principal for its schedule o
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+
+    #[test]
+    fn keys_above_the_level_are_omitted_unless_they_order_or_deduplicate() {
+        let features = [(metadata::change::DRAVE_VERSION.to_owned(), 8)].into_iter().collect();
+        let keys = ["drave.fifo.enable", "drave.sqs.tags", "share.record.lock.duration.ms"];
+        let settings = ReportedSettings {
+            values: keys.map(|key| (key.into(), "1".into())).into(),
+            ..Default::default()
+        };
+        let settings = settings.storable_in(&MetadataImage { features, ..MetadataImage::default() });
+        assert_eq!(Vec::from_iter(settings.values.keys()), [keys[0], keys[2]]);
+        assert_eq!(Vec::from_iter(settings.omitted.keys()), [keys[1]]);
+    }
 
     /// From `key=value;key=value`.
     pub fn values(text: &str) -> Overrides {

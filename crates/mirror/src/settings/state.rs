@@ -38,6 +38,8 @@ struct Settings {
     values: Overrides,
     /// The overrides that a mirror does not copy.
     omitted: Overrides,
+    /// At the source: the omitted keys that need a higher feature level here.
+    above_level: BTreeSet<String>,
     /// Here: the last copy.
     last: Overrides,
     /// Here: the essential settings of a topic that it does not override.
@@ -103,9 +105,15 @@ impl SettingsState {
                         &last_copy(&image, &mirror.name, &resource, is_failback),
                     );
                     let principal_warning = mirror.principal_warning(&next);
-                    let (values, omitted) = (next.clone(), found.omitted);
-                    let settings =
-                        Settings { values, omitted, is_optional, principal_warning, ..Default::default() };
+                    let (values, omitted, above_level) = (next.clone(), found.omitted, found.above_level);
+                    let settings = Settings {
+                        values,
+                        omitted,
+                        above_level,
+                        is_optional,
+                        principal_warning,
+                        ..Default::default()
+                    };
                     self.resources.insert(resource, settings);
                     return next;
                 }
@@ -119,12 +127,12 @@ impl SettingsState {
             ));
             Overrides::new()
         };
-        let mut found = ReportedSettings::read(source, ConfigOwner::Topic, topics.keys()).await?;
+        let mut found = ReportedSettings::read(source, &image, ConfigOwner::Topic, topics.keys()).await?;
         for name in topics.keys() {
             values.insert(name.clone(), add(ConfigResource::topic(name), found.remove(name), false));
         }
         let groups = mirror.select_groups(source, &options.groups.matcher()?, &values).await?;
-        let mut found = ReportedSettings::read(source, ConfigOwner::Group, groups.names()).await?;
+        let mut found = ReportedSettings::read(source, &image, ConfigOwner::Group, groups.names()).await?;
         for name in groups.names() {
             add(ConfigResource::group(name), found.remove(name), groups.optional.contains(name));
         }
@@ -224,6 +232,7 @@ impl Settings {
             last,
             defaults,
             awaits_failback,
+            above_level: _,
             is_optional: _,
             principal_warning: _,
         } = self;
@@ -248,7 +257,13 @@ impl Settings {
                 }
                 _ => format!("{key} is {} at the target and {} at the source", shown(own), shown(theirs)),
             };
-            if source.omitted.contains_key(key) || omitted.contains_key(key) {
+            if source.above_level.contains(key) {
+                add(
+                    Warning,
+                    format!("{detail}; to store it, the target needs `drave feature upgrade`"),
+                    false,
+                );
+            } else if source.omitted.contains_key(key) || omitted.contains_key(key) {
                 add(Warning, format!("{detail}; a mirror does not copy it"), false);
             } else if merge(theirs, values.get(key), last.get(key)) == MergeStep::Follow {
                 add(effect_of(key, theirs, own), detail, true);

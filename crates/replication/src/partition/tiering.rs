@@ -358,7 +358,8 @@ impl TieringTask {
         };
         let (head, now) = (writer.head().clone(), self.clock.for_expiry(self.clock.now()));
         let (epoch, sealed_end) = (head.leader_epoch, self.replica.reader().view().active_base_offset());
-        let due_below = |limit: Offset| policy.due(&head, limit.min(sealed_end), now.wall);
+        let end = sealed_end.min(self.replica.tiering().cleaner_limit());
+        let due_below = |limit: Offset| policy.due(&head, limit.min(end), now.wall);
         if round.is_none() && due_below(Offset::MAX).is_some() {
             let free = || self.tier.log.store.compactions.clone().try_acquire_owned().ok();
             let Some(turn) = self.turn.take().or_else(free) else {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use storage::sync::Mutex;
 use transport::http::{HttpClient, HttpLimits};
 
-/// `RemoteStore` applies shorter timeouts, by the size of the transfer.
+/// `RemoteStore` ends a request much earlier if it is silent, or only trickles.
 const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(3600), max_response_bytes: 256 << 20 };
 /// The library falls back to these services if it finds no credentials.
 const METADATA_HOSTS: [&str; 3] = ["169.254.169.254", "[fd00:ec2::254]", "metadata.google.internal"];

@@ -1,10 +1,11 @@
 //! Opens HTTP connections, and keeps a few for later requests.
 
 use super::HttpError;
-use super::yielding::YieldingStream;
+use super::yielding::{MeterSlot, YieldingStream};
 use crate::resolver::RESOLVER;
 use crate::tls::{ClientTls, Stream};
 use bytes::Bytes;
+use common::seam::bucket::TransferMeter;
 use common::seam::net::{self, TcpStream};
 use config::HostPort;
 use http_body_util::Full;
@@ -39,6 +40,7 @@ pub(super) struct HttpPool {
 pub(super) struct PooledConnection {
     server: HostPort,
     sender: SendRequest<Full<Bytes>>,
+    meter: MeterSlot,
     /// Owns the socket. Dropping it closes the connection, even if the server hangs.
     _task: JoinSet<hyper::Result<()>>,
 }
@@ -84,24 +86,26 @@ impl HttpPool {
     async fn open(&self, server: HostPort) -> Result<PooledConnection, HttpError> {
         let socket = connect(&server).await?;
         socket.set_nodelay(true)?;
-        let stream = YieldingStream(match &self.tls {
+        let stream = match &self.tls {
             Some(tls) => tls.connect(&server.host, socket).await?,
             None => Stream::Plain(socket),
-        });
+        };
+        let meter = MeterSlot::default();
         // Otherwise the connection copies each body, and keeps a buffer of that size.
         let (sender, connection) = http1::Builder::new()
             .writev(true)
             .max_buf_size(READ_BUFFER_BYTES)
-            .handshake(TokioIo::new(stream))
+            .handshake(TokioIo::new(YieldingStream(stream, meter.clone())))
             .await?;
         let mut task = JoinSet::new();
         task.spawn(connection);
-        Ok(PooledConnection { server, sender, _task: task })
+        Ok(PooledConnection { server, sender, meter, _task: task })
     }
 }
 
 impl PooledConnection {
     async fn send(&mut self, request: Request<Full<Bytes>>) -> hyper::Result<Response<Incoming>> {
+        *self.meter.lock() = TransferMeter::current();
         self.sender.ready().await?;
         self.sender.send_request(request).await
     }

@@ -2,12 +2,25 @@
 
 use crate::tls::Stream;
 use common::seam::YIELD_BYTES;
+use common::seam::bucket::TransferMeter;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
+use storage::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-pub(super) struct YieldingStream(pub Stream);
+/// The meter of the request that uses a connection.
+pub(super) type MeterSlot = Arc<Mutex<Option<TransferMeter>>>;
+
+pub(super) struct YieldingStream(pub Stream, pub MeterSlot);
+
+impl YieldingStream {
+    fn count(&self, bytes: usize) -> usize {
+        self.1.lock().iter().for_each(|meter| meter.add(bytes));
+        bytes
+    }
+}
 
 impl AsyncRead for YieldingStream {
     fn poll_read(
@@ -15,7 +28,10 @@ impl AsyncRead for YieldingStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buffer)
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.0).poll_read(cx, buffer);
+        self.count(buffer.filled().len() - before);
+        read
     }
 }
 
@@ -24,7 +40,8 @@ impl AsyncWrite for YieldingStream {
         if bytes.len() > YIELD_BYTES {
             std::thread::yield_now();
         }
-        Pin::new(&mut self.0).poll_write(cx, &bytes[..bytes.len().min(YIELD_BYTES)])
+        let written = Pin::new(&mut self.0).poll_write(cx, &bytes[..bytes.len().min(YIELD_BYTES)]);
+        written.map_ok(|bytes| self.count(bytes))
     }
 
     fn poll_write_vectored(
@@ -35,7 +52,7 @@ impl AsyncWrite for YieldingStream {
         let is_large = slices.iter().any(|slice| slice.len() > YIELD_BYTES);
         match slices.iter().find(|slice| !slice.is_empty()) {
             Some(first) if is_large => self.poll_write(cx, first),
-            _ => Pin::new(&mut self.0).poll_write_vectored(cx, slices),
+            _ => Pin::new(&mut self.0).poll_write_vectored(cx, slices).map_ok(|bytes| self.count(bytes)),
         }
     }
 

@@ -116,6 +116,9 @@ pub const TRANSACTION: i32 = 10_020;
 /// The request has a JSON array: the numbers of an ACL operation and of a resource type, and a list of names. The
 /// response tells for each name whether the client has that permission. Unlike an attempt, it logs no denial.
 pub const PERMISSIONS: i32 = 10_021;
+/// A backup has the coordinators hold back commits, and the leaders name their end offsets.
+#[doc(hidden)]
+pub const BACKUP_INSTANT: i32 = 10_022;
 
 /// A field of ListGroups, without a value, which the response repeats. It then lists only the groups that can be
 /// pruned, each with this field: the milliseconds since its last use, the number of its offsets, and 1 if it is

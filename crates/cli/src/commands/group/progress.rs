@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The time over which new records are counted.
 const WINDOW: Duration = Duration::from_secs(60);
-/// The two rates cover different periods, so only a clear difference contradicts "keeping up".
+/// The two rates cover different periods, so only a clear difference contradicts a verdict.
 const MIN_READ_SHARE: f64 = 0.8;
 
 /// The progress of a group in all its partitions.
@@ -141,9 +141,11 @@ impl GroupProgress {
         ) {
             LagTrend::KeepingUp if read < MIN_READ_SHARE * self.written => rates,
             LagTrend::KeepingUp => format!("{rates}; keeping up"),
+            LagTrend::Growing if self.written < MIN_READ_SHARE * read => rates,
             LagTrend::Growing => format!("{rates}; the lag is growing"),
             LagTrend::Shrinking => {
-                let minutes = self.lag as f64 / -self.growth.unwrap_or_default();
+                let minutes =
+                    self.lag as f64 / (60.0 * (read - self.written)).max(-self.growth.unwrap_or_default());
                 format!("{rates}; expected to catch up in {}", duration_text((minutes * 60e3) as u64))
             }
             LagTrend::Steady | LagTrend::Unknown => rates,

@@ -280,7 +280,7 @@ impl Import<'_> {
 fn report_retention(created: &[String]) -> Result<(), CommandError> {
     if let Some(first) = created.first() {
         tell(&format!(
-            "new topics retain all records (retention.ms=-1): {}\nto apply the cluster's default \
+            "new topics retain all records (retention.ms=-1): {}\n  to apply the cluster's default \
              retention: drave topic set {first} --reset retention.ms --reset retention.bytes",
             created.join(", ")
         ))?;

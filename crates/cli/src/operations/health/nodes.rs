@@ -79,11 +79,7 @@ async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, 
 }
 
 /// The command's failure to reach a node proves an outage only if the quorum misses that node too.
-pub(super) fn absent_nodes(
-    reports: &[NodeReport],
-    reported: &[StatusRow],
-    quorum: &QuorumHealth,
-) -> Vec<StatusRow> {
+pub(super) fn absent_nodes(reports: &[NodeReport], quorum: &QuorumHealth) -> Vec<StatusRow> {
     let (mut rows, mut unreachable) = (vec![], vec![]);
     for (node, absence) in reports.iter().filter_map(|report| Some((report.node, report.absence.as_ref()?))) {
         match absence {
@@ -97,12 +93,8 @@ pub(super) fn absent_nodes(
         }
     }
     let (nodes, addresses): (Vec<i32>, Vec<String>) = unreachable.into_iter().unzip();
-    let has_failed_link = |to: &i32| {
-        reported.iter().any(|row| row.observation == Some(ProblemEvidence::FailedLink { to: *to }))
-    };
-    // One of all nodes has answered at the bootstrap address. A link counts as failed later than a crash is noticed.
-    let are_running =
-        nodes.len() == reports.len() || nodes.iter().all(|it| quorum.hears(*it) && has_failed_link(it));
+    // One of all nodes has answered at the bootstrap address.
+    let are_running = nodes.len() == reports.len() || nodes.iter().all(|node| quorum.hears(*node));
     rows.extend((!nodes.is_empty()).then(|| unreachable_nodes(nodes, &addresses, are_running)));
     rows
 }
@@ -115,7 +107,7 @@ fn unreachable_nodes(nodes: Vec<i32>, addresses: &[String], are_running: bool) -
             named_nodes(&node_list(&nodes)),
             abridged(addresses)
         ),
-        consequence: "clients on this machine cannot use the partitions and groups there".into(),
+        consequence: "clients on this machine cannot use the partitions and groups of these nodes".into(),
         remedy: format!(
             "{start}if the nodes have another listener for this network, connect to its port; if not, set \
              advertised.listeners to an address that clients can reach, and restart the changed nodes one at a time; \

@@ -1,6 +1,6 @@
 //! The state of the metadata quorum, found in a few seconds, and the problems that follow from it.
 
-use super::{FEWER_COPIES, StatusRow, VERDICT_TIME, names, select};
+use super::{FEWER_COPIES, Inventory, StatusRow, VERDICT_TIME, names, select};
 use crate::operations::target::{connect_in_parallel, first_cluster};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::node_list;
@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use transport::wire::tagged;
 
 /// Several heartbeats of the quorum.
@@ -29,8 +29,10 @@ pub enum QuorumHealth {
     Described(DescribedQuorum),
     /// These voters do not respond, and the others are no majority. The list is empty if they are unknown.
     Lost(Vec<i32>),
-    /// No active controller has answered, but nothing shows that a majority is down.
-    Unanswered,
+    /// No active controller has answered. A broker of 0.8.0 or later may know that a majority runs.
+    Unanswered {
+        has_majority: bool,
+    },
     /// A cluster with ZooKeeper.
     Absent,
 }
@@ -47,12 +49,49 @@ impl QuorumHealth {
     }
 
     pub async fn find(cluster: &ClusterClient, deadline: Instant) -> Result<QuorumHealth, ClientError> {
-        let lost = async { silent_majority(cluster, deadline).await.map_or(Ok(()), Err) };
+        let lost = async {
+            match silent_majority(cluster, deadline).await {
+                Some(silent) if !silent.is_empty() => Err(silent),
+                found => Ok(found.is_some()),
+            }
+        };
         let described = async { Ok(timeout_at(deadline, describe(cluster)).await) };
         match tokio::try_join!(lost, described) {
             Err(silent) => Ok(QuorumHealth::Lost(silent)),
-            Ok(((), Ok(described))) => QuorumHealth::of(described),
-            Ok(((), Err(_))) => Ok(QuorumHealth::Unanswered),
+            Ok((_, Ok(described))) => QuorumHealth::of(described),
+            Ok((has_majority, Err(_))) => Ok(QuorumHealth::Unanswered { has_majority }),
+        }
+    }
+
+    /// Asks again if the controller has heard an `absent` node: that may have stopped just before the survey `begun`.
+    pub(super) async fn confirmed(
+        self,
+        cluster: &ClusterClient,
+        absent: &[i32],
+        begun: Instant,
+    ) -> QuorumHealth {
+        if !absent.iter().any(|node| self.hears(*node)) {
+            return self;
+        }
+        sleep_until(begun + Duration::from_millis(HEARTBEAT_SILENCE_MS as u64) + HEAD_START).await;
+        match timeout(2 * HEAD_START, cluster.fork().quorum()).await {
+            Ok(Ok(quorum)) => QuorumHealth::Described(quorum),
+            _ => self,
+        }
+    }
+
+    /// Kafka and earlier releases do not name their silent voters, so the missing brokers stand in for those.
+    pub(super) fn or_lost(self, inventory: &Inventory, absent: &[i32]) -> QuorumHealth {
+        let missing: BTreeSet<i32> =
+            inventory.fenced.iter().map(|it| it.id).chain(absent.iter().copied()).into_btree();
+        let is_half = 2 * missing.len() >= inventory.serving.len() + inventory.fenced.len();
+        match self {
+            QuorumHealth::Unanswered { has_majority: false }
+                if is_half && absent.len() < inventory.serving.len() =>
+            {
+                QuorumHealth::Lost(Vec::from_iter(missing))
+            }
+            other => other,
         }
     }
 
@@ -76,7 +115,8 @@ impl QuorumHealth {
 
     /// Without an active controller, the ISR in the metadata says nothing about new records.
     pub(super) fn qualify(&self, mut row: StatusRow) -> StatusRow {
-        if matches!(self, QuorumHealth::Lost(_) | QuorumHealth::Unanswered) && row.consequence == FEWER_COPIES
+        if matches!(self, QuorumHealth::Lost(_) | QuorumHealth::Unanswered { .. })
+            && row.consequence == FEWER_COPIES
         {
             row.consequence = "their ISRs cannot change without an active controller".into();
         }
@@ -92,7 +132,7 @@ impl QuorumHealth {
         };
         match self {
             QuorumHealth::Absent => vec![],
-            QuorumHealth::Unanswered => vec![silent_controller()],
+            QuorumHealth::Unanswered { .. } => vec![silent_controller()],
             QuorumHealth::Lost(silent) => {
                 let missing = voters(silent.clone(), "the metadata quorum has too few voters");
                 [lost_majority(silent, topics)].into_iter().chain(missing).collect()
@@ -127,8 +167,10 @@ pub async fn explain_outage(error: CommandError) -> CommandError {
         return error;
     };
     match silent_majority(&cluster.optional(), Instant::now() + VERDICT_TIME).await {
-        Some(silent) => error.with_advice(format!("{}: see `drave status`", no_quorum(&silent))),
-        None => error,
+        Some(silent) if !silent.is_empty() => {
+            error.with_advice(format!("{}: see `drave status`", no_quorum(&silent)))
+        }
+        _ => error,
     }
 }
 
@@ -151,7 +193,7 @@ async fn describe(cluster: &ClusterClient) -> Result<DescribedQuorum, ClientErro
     }
 }
 
-/// The voters that do not respond, if no broker that answers in time reaches a majority. One broker may be cut off.
+/// The voters that do not respond. The list is empty if any broker reaches a majority, because one may be cut off.
 async fn silent_majority(cluster: &ClusterClient, deadline: Instant) -> Option<Vec<i32>> {
     let ask = async |to: Destination| {
         if to != Destination::Any {
@@ -167,7 +209,7 @@ async fn silent_majority(cluster: &ClusterClient, deadline: Instant) -> Option<V
         match answer {
             // Kafka and releases before 0.8.0 have no such report.
             (Destination::Any, None) => return None,
-            (_, Some(silent)) if silent.is_empty() => return None,
+            (_, Some(silent)) if silent.is_empty() => return Some(silent),
             (_, silent) => fewest = fewest.into_iter().chain(silent).min_by_key(Vec::len),
         }
     }
@@ -211,7 +253,7 @@ fn lost_majority(silent: &[i32], topics: &[ClusterTopic]) -> StatusRow {
     let mut row = StatusRow::from(problems::lost_quorum());
     if !silent.is_empty() {
         row.remedy = format!(
-            "start {} with the same data; if a node is running, check its log and the network between the \
+            "start {}, with the existing data; if a node is running, check its log and the network between the \
              controllers; empty nodes cannot restore the quorum",
             named_nodes(&node_list(silent))
         );
@@ -219,7 +261,7 @@ fn lost_majority(silent: &[i32], topics: &[ClusterTopic]) -> StatusRow {
     let stopped =
         names(&select(topics, |_, partition| partition.isr.iter().any(|node| silent.contains(node))));
     row.effects.extend(
-        stopped.map(|names| format!("writes with acks=all fail while these nodes are down: {names}")),
+        stopped.map(|names| format!("partitions that need a missing node reject acks=all, and cannot be read if it leads them: {names}")),
     );
     StatusRow { observation: Some(ProblemEvidence::LostQuorum { silent: silent.to_vec() }), ..row }
 }

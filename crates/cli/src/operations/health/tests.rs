@@ -49,7 +49,7 @@ fn a_failed_connection_is_an_outage_only_if_the_quorum_misses_the_node_too() {
             let absence = failed.contains(&node).then(|| Absence::Failed(address(node), "refused".into()));
             NodeReport { node, absence, ..NodeReport::default() }
         };
-        absent_nodes(&[1, 2, 3].map(report), &[], &quorum)
+        absent_nodes(&[1, 2, 3].map(report), &quorum)
     };
     let healthy = || QuorumHealth::Described(quorum_of(&[9_000, 8_900, 8_900]));
     let [all] = &rows(&[1, 2, 3], healthy())[..] else { panic!() };
@@ -57,7 +57,11 @@ fn a_failed_connection_is_an_outage_only_if_the_quorum_misses_the_node_too() {
         all.problem.starts_with("the advertised address of nodes 1,2,3 cannot be reached from this machine")
     );
     assert!(all.remedy.starts_with("if the nodes have another listener"));
-    assert!(rows(&[3], healthy())[0].remedy.starts_with("start any node that has just stopped"));
+    assert!(
+        rows(&[3], QuorumHealth::Unanswered { has_majority: true })[0]
+            .remedy
+            .starts_with("start any node that has just stopped")
+    );
     for quorum in [QuorumHealth::Described(quorum_of(&[9_000, 8_900, 7_000])), QuorumHealth::Lost(vec![1, 3])]
     {
         assert_eq!(rows(&[3], quorum)[0].problem, "node 3 is not serving clients");

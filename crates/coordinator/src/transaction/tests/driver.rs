@@ -26,6 +26,8 @@ pub enum TransactionCommand {
     Describe(String),
     AwaitEnding { again: bool },
     Marked(Vec<MarkedPartitions>),
+    Hold(u64),
+    Release(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +35,7 @@ pub enum TransactionReply {
     Request(TransactionOutcome),
     Described(DescribedTransaction),
     Ending(Vec<EndingTransaction>),
+    Confirmed(bool),
     Done,
 }
 
@@ -126,6 +129,8 @@ impl Driver {
             TransactionCommand::Describe(id) => StepOutput::reply(Ticket::new(ticket), machine.describe(&id)),
             TransactionCommand::AwaitEnding { again } => machine.await_ending(again, Ticket::new(ticket)),
             TransactionCommand::Marked(marked) => machine.marked(marked, Ticket::new(ticket), now.wall),
+            TransactionCommand::Hold(id) => machine.hold_commits(id, Ticket::new(ticket), now.mono),
+            TransactionCommand::Release(id) => machine.release_commits(id, Ticket::new(ticket)),
         };
         self.finish(output);
         ticket
@@ -258,6 +263,9 @@ fn read(value: Box<dyn Any + Send>) -> TransactionReply {
         Ok(found) => return TransactionReply::Described(*found),
         Err(value) => value,
     };
+    if let Some(is_confirmed) = value.downcast_ref() {
+        return TransactionReply::Confirmed(*is_confirmed);
+    }
     match value.downcast::<Vec<EndingTransaction>>() {
         Ok(ending) => TransactionReply::Ending(*ending),
         Err(_) => TransactionReply::Done,

@@ -28,6 +28,16 @@ pub(super) struct BackupState {
     pinned: Option<PinnedLog>,
     /// The cleaner has spoilt an upload for this backup.
     disturbed: Option<u64>,
+    cut: Option<CleanerLimit>,
+}
+
+/// The last stable offset at the instant of a backup. Compaction stays below it.
+#[derive(Clone, Copy, Debug)]
+struct CleanerLimit {
+    number: u64,
+    epoch: LeaderEpoch,
+    stable_end: Offset,
+    since: Instant,
 }
 
 #[derive(Clone, Debug)]
@@ -92,6 +102,20 @@ impl<'a> ReplicaBackup<'a> {
             && reservation.since.elapsed() < MAX_RESERVATION
             && self.is_running(reservation.number);
         is_valid.then_some(reservation)
+    }
+
+    /// The caller holds the replica's lock, so that no record is appended meanwhile.
+    pub fn cut(&self, number: u64, epoch: LeaderEpoch, stable_end: Offset) {
+        self.state.lock().cut = Some(CleanerLimit { number, epoch, stable_end, since: Instant::now() });
+    }
+
+    /// The number of the running backup, and the offset from which no record may replace an earlier one.
+    pub fn cleaner_limit(&self) -> Option<(u64, Offset)> {
+        let cut = self.state.lock().cut?;
+        let is_valid = cut.epoch == self.replica.published.current().leader_epoch
+            && cut.since.elapsed() < MAX_RESERVATION
+            && self.is_running(cut.number);
+        is_valid.then_some((cut.number, cut.stable_end))
     }
 
     /// The offset from which the records must stay on disk.

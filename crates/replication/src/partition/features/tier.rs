@@ -180,6 +180,11 @@ impl<'a> ReplicaTiering<'a> {
         self.backup()?.first_needed()
     }
 
+    /// Compaction stays below this offset, so that the running backup can be cut at its instant.
+    pub(in crate::partition) fn cleaner_limit(&self) -> Offset {
+        self.backup().and_then(|backup| backup.cleaner_limit()).map_or(Offset::MAX, |(_, limit)| limit)
+    }
+
     pub(in crate::partition) fn copy_lag(&self) -> Option<CopyLag> {
         self.replica.settings.load().tier.as_ref()?.copy_lag
     }

@@ -18,7 +18,7 @@ use storage::log::{
     Compactable, CompactionLimits, CompactionRules, LogError, LogView, ReadError, SegmentRewrite, Unsynced,
 };
 use storage::producers::ProducerState;
-use tiered::PinnedLog;
+use tiered::{LogCut, PinnedLog};
 use tokio::time::Instant;
 
 /// The values of one log in the checkpoints of its directory.
@@ -244,7 +244,11 @@ impl Replica {
         let overdue_from = inner.log.overdue_from();
         let first_dirty = overdue_from.unwrap_or(inner.log.compacted_end());
         drop(inner);
-        let last_stable = self.published_offsets().last_stable;
+        // In this order, a cut that comes in between is above the limit.
+        let mut last_stable = self.published_offsets().last_stable;
+        if !self.dir().space().is_low() {
+            last_stable = last_stable.min(self.tiering().cleaner_limit());
+        }
         let newest = (config.min_lag_ms > 0)
             .then(|| Wall::from_unix_ms(now.wall.unix_ms().saturating_sub(config.min_lag_ms)));
         let found = self.reader.compactable(CompactionLimits { first_dirty, last_stable, newest })?;
@@ -337,6 +341,35 @@ impl Replica {
         let inner = self.inner.lock();
         inner.state.check_leader(LeaderEpoch::NONE)?;
         Ok(backup.reserve(number, inner.state.assignment().leader_epoch))
+    }
+
+    /// The end of the leader's log for the instant of a backup.
+    #[doc(hidden)]
+    pub fn cut_for_backup(&self, number: u64, epoch: LeaderEpoch) -> Result<LogCut, ErrorCode> {
+        let backup = self.tiering().backup().ok_or(ErrorCode::KafkaStorageError)?;
+        self.check_dir()?;
+        let inner = self.inner.lock();
+        inner.state.check_leader(epoch)?;
+        if !backup.is_running(number) || inner.log.lacks_producer_state() {
+            return Err(ErrorCode::OperationNotAttempted);
+        }
+        let cut = LogCut::at(inner.log.log_end_offset(), inner.log.producers());
+        backup.cut(number, epoch, cut.stable_end());
+        Ok(cut)
+    }
+
+    /// Whether the uploads since the cut have the records of that instant: a leader truncates nothing, and no cleaner
+    /// has let a later record replace one of them.
+    #[doc(hidden)]
+    pub fn has_kept_cut(&self, number: u64, epoch: LeaderEpoch) -> Result<bool, ErrorCode> {
+        self.check_leader(epoch)?;
+        let limit = self.tiering().backup().and_then(|backup| backup.cleaner_limit());
+        let Some((_, limit)) = limit.filter(|(of, _)| *of == number) else { return Ok(false) };
+        let remote =
+            self.tiering().remote_log().and_then(|log| log.view().ok()).map(|it| it.head.compacted_end);
+        let local =
+            self.compacted_end().filter(|_| !self.tiering().is_tiered()).map(|_| self.unseen_by_cleaner());
+        Ok(remote.max(local) <= Some(limit))
     }
 
     /// Has the remote log pinned once its uploads reach `goal`. `None` until then.
