@@ -84,6 +84,9 @@ struct ActiveGroup {
     #[serde(flatten)]
     deliveries: Option<DeliveryCounts>,
     dead_letter_topic: Option<String>,
+    /// The names under which SQS clients reach a share group.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sqs_queues: Vec<String>,
 }
 
 pub async fn read(cx: &Context, query: ActivityQuery) -> Result<ActivityPage, ConsoleError> {
@@ -178,6 +181,7 @@ fn groups(cx: &Context, mut all: ActivityReport) -> Vec<ActiveGroup> {
         let deliveries = (activity.kind == "share").then(|| all.deliveries.remove(&name).unwrap_or_default());
         ActiveGroup {
             totals: activity.totals(deliveries.as_ref()),
+            sqs_queues: sqs::queue_names(&image, &name, &activity.topics()),
             deliveries,
             dead_letter_topic: topic
                 .filter(|name| cx.may(&image, Operation::Describe, Resource::Topic(name))),

@@ -119,16 +119,24 @@ impl SqsUser for UserConnection {
     }
 
     fn may_see(&self, topic: &str) -> bool {
-        may(self, Operation::Describe, topic)
+        may(self, Operation::Describe, Resource::Topic(topic))
+    }
+
+    fn may_see_group(&self, group: &str) -> bool {
+        may(self, Operation::Describe, Resource::Group(group))
+    }
+
+    fn may_configure(&self, topic: &str) -> bool {
+        may(self, Operation::AlterConfigs, Resource::Topic(topic))
     }
 
     fn may_read(&self, topic: &str) -> bool {
-        may(self, Operation::Read, topic)
+        may(self, Operation::Read, Resource::Topic(topic))
     }
 }
 
-fn may(user: &UserConnection, operation: Operation, topic: &str) -> bool {
-    user.node.refusal(&user.node.metadata.peek(), &user.client, operation, Resource::Topic(topic)).is_none()
+fn may(user: &UserConnection, operation: Operation, resource: Resource<'_>) -> bool {
+    user.node.refusal(&user.node.metadata.peek(), &user.client, operation, resource).is_none()
 }
 
 fn permits(

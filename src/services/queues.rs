@@ -22,6 +22,7 @@ pub use dead_letters::{count_dead_letters, letters_start, recover_merged_ranges}
 pub use expiry::expire_records;
 use fifo::ObservedFifo;
 use metadata::controller::SHARE_STATE_TOPIC;
+use metadata::features::has_queue_fan_out;
 use mistakes::QueueMistakes;
 pub(crate) use offsets::is_queue_of;
 pub use offsets::{start_in_queue, start_listed_groups};
@@ -150,8 +151,20 @@ pub async fn delete_finished_records(services: Arc<Services>) {
         }
         *services.queues.observed.lock() = observed;
         *services.queues.fifo.lock() = fifo::observe(&services);
-        *services.queues.mistakes.lock() = mistakes::warnings(&mistakes, services.broker.clock.mono());
+        let mut warnings = mistakes::warnings(&mistakes, services.broker.clock.mono());
+        warnings.extend(name_collisions(&services));
+        *services.queues.mistakes.lock() = warnings;
     }
+}
+
+/// The leader of a queue's first partition reports them, if it serves SQS.
+fn name_collisions(services: &Services) -> Vec<Problem> {
+    let image = services.broker.metadata.image();
+    if services.broker.config.monitoring.sqs_listeners.0.is_empty() || !has_queue_fan_out(&image) {
+        return vec![];
+    }
+    let first = led_queues(services).into_iter().filter(|replica| replica.id().partition == 0);
+    first.flat_map(|it| mistakes::name_collisions(&image, it.topic(), &it.queue().groups())).collect()
 }
 
 async fn look_at(

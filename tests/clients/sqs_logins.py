@@ -121,6 +121,31 @@ def redrives(carol: RoundRobin) -> None:
     assert bodies(jobs.take(1)) == ["job"]
 
 
+def move_task_without_permissions(carol: RoundRobin) -> None:
+    """The task ends although its user can no longer store that."""
+    drave("produce failed", b"job\n" * 600)
+    arns = {"SourceArn": arn_of("failed"), "DestinationArn": arn_of("jobs")}
+    carol.start_message_move_task(**arns, MaxNumberOfMessagesPerSecond=1)
+    drave("acl add User:carol --operation describe-configs --group failed")
+    drave("acl remove User:carol --operation read,alter-configs --group failed --yes")
+    assert "permission" in last_move(carol, "failed", "FAILED")["FailureReason"]
+
+
+def groups_as_queues(carol: RoundRobin) -> None:
+    """A topic that only lists a group neither replaces nor blocks the group's queue."""
+    drave("queue create jobs --group auditors")
+    drave("topic create claim --config drave.queue.groups=auditors")
+    catch_up(carol)
+    refused("AccessDenied", Queue(carol, "auditors").poll)
+    drave("acl add User:carol --operation read --group auditors")
+    catch_up(carol)
+    auditors = Queue(carol, "auditors")
+    auditors.purge_queue()
+    auditors.send_message(MessageBody="own")
+    assert bodies(auditors.take(1)) == ["own"]
+    refused("AccessDenied", auditors.delete_queue)
+
+
 def receipt_of_another_user(alice: RoundRobin, bob: RoundRobin) -> None:
     own = Queue(alice, "mails")
     own.send_message(MessageBody=BODY)
@@ -158,6 +183,8 @@ def main() -> None:
         signatures(url, secrets["alice"])
     permissions(alice)
     redrives(RoundRobin("carol", set_password("carol", "first-password")))
+    move_task_without_permissions(RoundRobin("carol", set_password("carol", "first-password")))
+    groups_as_queues(RoundRobin("carol", set_password("carol", "first-password")))
     receipt_of_another_user(alice, bob)
     quota(alice, bob)
 

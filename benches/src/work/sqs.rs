@@ -50,7 +50,7 @@ const BATCHES: Figures =
 const FIFO_IDS: usize = 3_000 * 300;
 const FIFO: Figures = (
     &["CPU µs/record", "baseline CPU µs/record", "CPU ÷ baseline", "records/s", "B per id"],
-    &[absolute("CPU ÷ baseline", 2.0)],
+    &[absolute("CPU ÷ baseline", 1.5)],
 );
 
 const fn work(id: &'static str, title: &'static str, (columns, goals): Figures, run: Measure) -> Work {

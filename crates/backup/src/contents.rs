@@ -221,6 +221,11 @@ impl ClusterBackup {
         Some(format!("backup {} may split transactions, because {why}", self.number))
     }
 
+    /// Whether it has the proven instant of a cluster with transactions.
+    pub(crate) fn has_cuts(&self) -> bool {
+        self.instant.as_ref().is_some_and(|it| it.split_risk.is_none() && !it.cuts.is_empty())
+    }
+
     pub fn manifests(&self) -> impl Iterator<Item = (TopicPartition, SavedManifest)> {
         self.extension.iter().flat_map(|extension| &extension.manifests).map(|(at, saved)| (*at, *saved))
     }

@@ -226,7 +226,7 @@ impl Job {
                 details.erased_topics = backup.erased_topics(&erasures);
             }
             self.report.lock().backups.push(summary);
-            let earlier = || Some("drave.version was below 10".into());
+            let earlier = || Some("a release before 0.8.0 was running".into());
             if let Some(why) = backup.instant.as_ref().map_or_else(earlier, |it| it.split_risk.clone()) {
                 split_risks.entry(why).or_default().push(number.to_string());
             }

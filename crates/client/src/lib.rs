@@ -33,6 +33,7 @@ mod quorum;
 mod quotas;
 mod records;
 mod reopen;
+mod saved_group;
 #[cfg(any(test, feature = "testing"))]
 pub mod scripted_broker;
 mod share_backlog;
@@ -72,6 +73,8 @@ pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
 pub use reopen::{GivenUpList, RedriveOutcome, offset_runs};
+#[doc(hidden)]
+pub use saved_group::restore_queue_group;
 pub use share_backlog::{ShareBacklog, ShareHistoryCounts, SourceFailures};
 pub use share_groups::{DescribedShareGroup, SharedOffsets};
 pub use share_membership::ShareMembership;

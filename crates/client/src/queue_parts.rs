@@ -4,7 +4,9 @@ use crate::queue_plan::{dead_letter_name, redrive_group_name};
 use crate::{ClientError, ClusterClient, ConfigOwner, sqs_dead_letter_name};
 use common::btree::{IntoBTree, btree_set};
 use common::types::ErrorCode;
-use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, schedule_target};
+use config::{
+    DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, has_share_settings, schedule_target,
+};
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -82,6 +84,15 @@ impl QueueInventory {
     pub fn groups_of(&self, topic: &str) -> Vec<&str> {
         let listed = self.topics.get(topic).and_then(|own| own.get(QUEUE_GROUPS)).map_or("", String::as_str);
         listed.split(',').map(str::trim).filter(|group| !group.is_empty()).collect()
+    }
+
+    /// Whether SQS clients reach a group of this queue only under the group's own name.
+    #[doc(hidden)]
+    pub fn is_further_sqs_queue(&self, queue: &str, group: &str) -> bool {
+        let is_share_group = |name: &&str| self.groups.get(*name).is_some_and(|own| has_share_settings(own));
+        self.groups_of(queue).into_iter().filter(is_share_group).skip(1).any(|listed| listed == group)
+            && !self.topics.contains_key(group)
+            && self.other_use_of_group(queue, group).is_none()
     }
 
     /// The topics that deliver delayed records to this one.
@@ -200,6 +211,20 @@ impl QueueRemoval {
             .filter(|part| part.other_use.is_none())
             .map(|part| part.name.clone())
             .collect()
+    }
+
+    /// Lets `drave topic restore` bring back a group that is about to be deleted. Needs `drave.version` 10.
+    #[doc(hidden)]
+    pub async fn save_group(
+        &self,
+        cluster: &mut ClusterClient,
+        inventory: &QueueInventory,
+        queue: &str,
+    ) -> Result<(), ClientError> {
+        if self.group.other_use.is_some() {
+            return Ok(());
+        }
+        crate::saved_group::save(cluster, inventory, queue, &self.group.name).await
     }
 
     /// Deletes the group with its settings, unless it has another use. With members, it fails after the settings.

@@ -17,6 +17,8 @@ const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
 const BREAKER: &str = "drave.share.breaker.ms";
 const ISOLATION: &str = "share.isolation.level";
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+/// 14 days, which is AWS's longest retention period.
+const SQS_DEAD_LETTER_MS: &str = "1209600000";
 /// Bytes for the headers that a dead letter adds to its record.
 const HEADER_ROOM: i32 = 64 << 10;
 /// First level of `drave.version` at which a record that the queue has deleted can be redriven from its copy.
@@ -346,7 +348,9 @@ fn plan_timing(group: &mut PlannedResource, options: &QueueSpec, is_new: bool, l
 /// The copy in a dead letter is all that is left of a failed job, so it is as durable as the job was.
 fn plan_dead_letters(topic: &mut PlannedResource, queue: &PlannedResource) {
     topic.set(TAKES_LETTERS, "true".into());
-    topic.set_default("retention.ms", "-1");
+    // SQS deletes the messages that expire, and its users may never look at this topic.
+    let expires = !topic.exists && topic.name.starts_with(&sqs_dead_letter_name(""));
+    topic.set_default("retention.ms", if expires { SQS_DEAD_LETTER_MS } else { "-1" });
     topic.set_default("retention.bytes", "-1");
     if let Some(bytes) = max_message_bytes(queue) {
         topic.set_default(MAX_MESSAGE_BYTES, &bytes.saturating_add(HEADER_ROOM).to_string());

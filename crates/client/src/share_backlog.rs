@@ -4,14 +4,14 @@ use super::cluster::ClusterClient;
 use super::groups::{id, subject};
 use super::{ClientError, OffsetAt, SourceTopic};
 use bytes::Bytes;
-use common::types::{ErrorCode, GivenUpIndex, NamedPartition, Offset};
+use common::types::{ErrorCode, GivenUpIndex, NamedPartition, Offset, PortableProgress};
 use futures_util::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use transport::messages::DescribeShareGroupOffsetsRequest;
 use transport::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use transport::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition as DescribedPartition;
-use transport::wire::tagged::{SHARE_COUNTS, SHARE_GIVEN_UP, decode_numbers};
+use transport::wire::tagged::{SHARE_COUNTS, SHARE_GIVEN_UP, SHARE_PROGRESS, SHARE_RETAINED, decode_numbers};
 
 /// Numbers of records in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +94,29 @@ impl ClusterClient {
             let unlisted =
                 counts(&it).get(2).is_some_and(|given_up| *given_up > 0).then_some(SourceFailures::Unlisted);
             found.extend(listed.or(unlisted).map(|failures| (place, failures)));
+        }
+        Ok(found)
+    }
+
+    /// The whole progress in each partition, with the runs of failed records that their dead letters do not contain.
+    /// Kafka and clusters below `drave.version` 10 report none.
+    #[doc(hidden)]
+    pub async fn share_progress(
+        &mut self,
+        group: &str,
+        topics: &BTreeSet<&str>,
+    ) -> Result<BTreeMap<NamedPartition, (PortableProgress, Vec<(Offset, Offset)>)>, ClientError> {
+        let mut found = BTreeMap::new();
+        for (place, it) in self.shared_partitions(group, &[SHARE_PROGRESS], |it| topics.contains(it)).await? {
+            let Some(field) = it.unknown_tagged_fields.get(&SHARE_PROGRESS) else { continue };
+            let progress = PortableProgress::decode(field).ok_or_else(|| {
+                let (code, why) = (ErrorCode::CorruptMessage, "its progress is unreadable".into());
+                ClientError::Refused { subject: subject(group), code, why }
+            })?;
+            let retained = it.unknown_tagged_fields.get(&SHARE_RETAINED).into_iter();
+            let retained = Vec::from_iter(retained.flat_map(|bytes| decode_numbers(bytes)));
+            let runs = retained.as_chunks().0.iter().map(|[first, last]| (*first, *last));
+            found.insert(place, (progress, runs.collect()));
         }
         Ok(found)
     }

@@ -21,7 +21,7 @@ use transport::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
     ShareGroupDescribeRequest, TopicName,
 };
-use transport::wire::tagged::{SHARE_OUTCOMES, decode_numbers};
+use transport::wire::tagged::{SHARE_OUTCOMES, SHARE_PROGRESS, decode_numbers};
 use transport::wire::text;
 
 /// The errors for a name that is not that of a share group, or for a cluster without share groups.
@@ -139,11 +139,23 @@ impl ClusterClient {
         group: &'a str,
         offsets: &'a BTreeMap<NamedPartition, i64>,
     ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
+        self.set_share_progress(group, offsets, BTreeMap::new())
+    }
+
+    /// The same for one topic, with the encoded `PortableProgress` of some partitions.
+    pub(crate) fn set_share_progress<'a>(
+        &'a mut self,
+        group: &'a str,
+        offsets: &'a BTreeMap<NamedPartition, i64>,
+        mut progress: BTreeMap<i32, Vec<u8>>,
+    ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
         Box::pin(async move {
             let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
-            for ((topic, partition), offset) in offsets {
-                let partition =
-                    AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*partition);
+            for ((topic, index), offset) in offsets {
+                let mut partition =
+                    AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*index);
+                let beyond = progress.remove(index).map(|bytes| (SHARE_PROGRESS, bytes.into()));
+                partition.unknown_tagged_fields.extend(beyond);
                 topics.entry(topic).or_default().push(partition.with_start_offset(*offset));
             }
             let topic = |(name, partitions): (&str, Vec<AlterShareGroupOffsetsRequestPartition>)| {

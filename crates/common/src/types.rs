@@ -8,6 +8,7 @@ mod given_up;
 mod host_lookup;
 mod lag_trend;
 mod plural;
+mod portable_progress;
 mod share;
 mod share_leases;
 mod share_outcomes;
@@ -25,6 +26,8 @@ pub use given_up::{
 pub use host_lookup::look_up;
 pub use lag_trend::LagTrend;
 pub use plural::counted;
+#[doc(hidden)]
+pub use portable_progress::PortableProgress;
 pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState,

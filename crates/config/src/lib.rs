@@ -101,6 +101,10 @@ pub use topic_policy::{
 };
 pub use validate::{ListChange, change_list, validate, validate_all, validate_dynamic};
 
+/// The highest `drave.share.order.lookahead`.
+#[doc(hidden)]
+pub const MAX_LOOK_AHEAD: usize = 1_000_000;
+
 storage::integer_newtype! {
     /// The id of a broker or controller: `node.id`.
     BrokerId(i32)

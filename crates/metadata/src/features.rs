@@ -84,6 +84,7 @@ const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("drave.balancer.", "The settings of the balancer", FORMAT_4_SINCE),
     ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
     ("drave.fifo.", "FIFO queues", FORMAT_7_SINCE),
+    ("drave.queue.saved.", "Saved groups of deleted queues", RELEASE_0_8_SINCE),
     ("drave.schedule.max.", "Schedule topic limits", FORMAT_4_SINCE),
     ("drave.schedule.paused", "Paused schedule topics", FORMAT_4_SINCE),
     ("drave.share.lock.", "Long locks for share groups", FORMAT_6_SINCE),
@@ -194,6 +195,18 @@ pub fn allows_release_0_7(image: &MetadataImage) -> bool {
 /// Whether every node can hold back commits for a backup, and name the end offsets of its instant.
 #[doc(hidden)]
 pub fn has_backup_instants(image: &MetadataImage) -> bool {
+    image.drave_version() >= RELEASE_0_8_SINCE
+}
+
+/// Whether every node keeps a message that names its group from the other groups of the queue.
+#[doc(hidden)]
+pub fn has_queue_fan_out(image: &MetadataImage) -> bool {
+    image.drave_version() >= RELEASE_0_8_SINCE
+}
+
+/// Whether every node reports and accepts the whole progress of a share group, and keeps it current in a mirror.
+#[doc(hidden)]
+pub fn has_portable_progress(image: &MetadataImage) -> bool {
     image.drave_version() >= RELEASE_0_8_SINCE
 }
 

@@ -1,4 +1,4 @@
-//! Lets committed offsets, and the start offsets and failed records of share groups, follow the source.
+//! Lets committed offsets, and the progress and failed records of share groups, follow the source.
 //!
 //! ```text
 //!   read the offsets ─► read the source's ends ─► wait for these records ─► merge with the local offsets ─► write
@@ -7,6 +7,7 @@
 //! A pass takes these steps for one slice of the groups after another.
 
 mod arrival;
+mod beyond;
 mod compare;
 mod failures;
 mod plan;
@@ -98,13 +99,15 @@ impl Mirror {
         let SlicePass { slice, all, state, copies, logs } = *pass;
         let names = self.definition()?.options.groups.matcher()?;
         let mut groups = source.read_groups(listed, state == MirrorState::Promoting).await?;
-        let local = self.local_positions(&topics_of(logs), slice).await?;
+        let mut local = self.local_positions(&topics_of(logs), slice).await?;
         // A listing omits the groups of an offline coordinator, and those that the user may not describe.
         for (group, is_share) in unlisted(&groups, &local, logs).into_iter().filter(|it| names.matches(&it.0))
         {
             groups.push(source.unlisted_group(&group, is_share).await);
         }
-        let progress = self.source_progress(groups, copies, logs, findings)?;
+        let mut progress = self.source_progress(groups, copies, logs, findings)?;
+        beyond::read_source(self, source, &mut progress, (copies, state), findings).await?;
+        beyond::read_local(self, &mut local, |key| progress.whole.contains(key)).await?;
         arrival::note_stopped(copies, &progress, findings);
         let failures = failures::read(source, &progress, copies, state, &self.image(), findings).await?;
         let Plan { changes, kept } = Plan::new(&progress, &progress.positions, &local, logs);
@@ -112,7 +115,7 @@ impl Mirror {
         if changes.is_empty() {
             self.progress.lock().await.waiting.forget(slice);
             note_kept(kept, findings);
-            return self.follow_failures(&failures, all, pass).await;
+            return self.follow_failures((&failures, &progress), all, pass).await;
         }
         // A topic can be new since `all`, or deleted with its offsets.
         let listed = source.source_topics(None).await?;
@@ -121,13 +124,17 @@ impl Mirror {
             MirrorState::Promoting => self.final_offsets(checkpoint, all, findings).await,
             _ => self.safe_offsets(checkpoint, &changes, pass, findings).await,
         };
+        if !progress.whole.is_empty() {
+            // A failed job must be retained before it counts as finished.
+            self.follow_failures((&failures, &progress), &listed, pass).await?;
+        }
         self.merge_progress(&progress, &safe, &listed, pass, findings).await?;
-        self.follow_failures(&failures, &listed, pass).await
+        self.follow_failures((&failures, &progress), &listed, pass).await
     }
 
     async fn follow_failures(
         &self,
-        found: &FailuresByGroup,
+        (found, progress): (&FailuresByGroup, &SourceProgress),
         topics: &SourceTopics,
         pass: &SlicePass<'_>,
     ) -> MirrorResult<()> {
@@ -136,9 +143,10 @@ impl Mirror {
         }
         // As in `merge_progress`, the states are read under the lock.
         let memory = self.progress.lock().await;
-        let logs = followed_logs(&self.copies().await, topics, pass.state);
+        let copies = self.copies().await;
+        let logs = followed_logs(&copies, topics, pass.state);
         let local = memory.complete(self.stored_positions(&topics_of(&logs), pass.slice).await?);
-        failures::store(self, found, &local, &logs).await
+        failures::store(self, (found, &progress.whole), &local, (&logs, &copies)).await
     }
 
     async fn copies(&self) -> Copies {
@@ -170,7 +178,8 @@ impl Mirror {
             let positions =
                 Vec::from_iter(offsets.iter().filter_map(|((topic, partition), (offset, metadata))| {
                     let at = TopicPartition { topic: copies.get(topic)?.id, partition: *partition };
-                    let position = GroupPosition { offset: *offset, metadata: metadata.clone() };
+                    let position =
+                        GroupPosition { offset: *offset, metadata: metadata.clone(), beyond: None };
                     logs.contains_key(&at)
                         .then(|| (PositionKey { group: group.clone(), is_share, at }, position))
                 }));
@@ -198,7 +207,8 @@ impl Mirror {
         let mut memory = self.progress.lock().await;
         // The states are read under the lock, so that an older pass cannot undo that of a promotion.
         let logs = followed_logs(&self.copies().await, topics, state);
-        let local = memory.complete(self.stored_positions(&topics_of(&logs), slice).await?);
+        let mut local = memory.complete(self.stored_positions(&topics_of(&logs), slice).await?);
+        beyond::read_local(self, &mut local, |key| progress.whole.contains(key)).await?;
         let Plan { mut changes, mut kept } = Plan::new(progress, safe, &local, &logs);
         self.check_removals(&mut changes)?;
         for (group, error) in self.write_changes(&changes, &mut memory).await {
@@ -245,7 +255,8 @@ impl Mirror {
     ) -> MirrorResult<()> {
         let (mut memory, topics) = (self.progress.lock().await, topics_of(ranges));
         for slice in self.slices(&topics, 0).await? {
-            let stored = self.stored_positions(&topics, slice).await?;
+            let mut stored = self.stored_positions(&topics, slice).await?;
+            beyond::read_local(self, &mut stored, |key| ranges.contains_key(&key.at)).await?;
             let changes = plan::clamped(memory.complete(stored), ranges, resets_shares);
             for (group, error) in self.write_changes(&changes, &mut memory).await {
                 findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));

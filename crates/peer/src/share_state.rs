@@ -249,6 +249,29 @@ impl ShareStateClient {
         }
     }
 
+    /// Reads the state without fencing a leader. `None` if there is none.
+    #[doc(hidden)]
+    pub async fn peek(&self, key: SharePartitionKey) -> Result<Option<LoadedShareState>, ErrorCode> {
+        let Some(summary) = self.summary(key.clone()).await? else { return Ok(None) };
+        self.read(key, summary.leader_epoch).await.map(Some)
+    }
+
+    /// Changes the whole state in place of the partition's leader, which must have no members to serve.
+    #[doc(hidden)]
+    pub async fn replace(
+        &self,
+        key: SharePartitionKey,
+        change: impl FnOnce(&mut ShareStateChange),
+    ) -> Result<(), ErrorCode> {
+        let epoch = self.metadata.peek().topics.partition(key.partition).map(|it| it.leader_epoch);
+        let state = self.read(key.clone(), epoch.ok_or(ErrorCode::UnknownTopicId)?).await?.state;
+        let epochs = (state.state_epoch, state.leader_epoch);
+        let mut replacement = ShareStateChange { state, replaces: true, given_up: vec![] };
+        change(&mut replacement);
+        (replacement.state.state_epoch, replacement.state.leader_epoch) = epochs;
+        self.write(key, replacement).await
+    }
+
     /// Saves changes of the state. The caller waits for the response before it writes to the same share partition
     /// again.
     pub async fn write(&self, key: SharePartitionKey, change: ShareStateChange) -> Result<(), ErrorCode> {

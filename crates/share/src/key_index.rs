@@ -6,7 +6,7 @@
 use crate::budget::{OrderBudget, Reservation};
 use crate::delivery::Delivery;
 use crate::offsets::OffsetRange;
-use crate::ranges::RangeTree;
+use crate::ranges::{MAX_RANGES, RANGE_BYTES, RangeTree};
 use common::types::{Mono, Offset};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map};
@@ -67,6 +67,18 @@ struct KeyQueue {
     locked: u32,
 }
 
+/// The state of an ordered group's look-ahead in one partition.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LookAheadUsage {
+    /// The indexed records.
+    pub records: usize,
+    /// `drave.share.order.lookahead`
+    pub lookahead: usize,
+    /// The broker's budget is the lower bound.
+    pub lacks_memory: bool,
+}
+
 pub struct KeyIndex {
     /// `drave.share.order.lookahead`
     pub lookahead: usize,
@@ -123,11 +135,38 @@ impl KeyIndex {
     /// The records that the next scan may add. A scan overshoots the lookahead by a sixteenth, so that a full index
     /// does not decode a batch for every record that completes.
     pub fn room(&self) -> usize {
-        let count = self.records.len();
-        let affordable = (count + self.memory.room() / RECORD_BYTES).max(GUARANTEED_RECORDS);
-        let limit = affordable.min(self.lookahead + self.lookahead / 16);
+        let (count, limit) = (self.records.len(), self.affordable().min(self.capacity()));
         let room = if count < limit - limit / 17 { limit - count } else { 0 };
         room.max(self.is_drained().into())
+    }
+
+    /// The most records that the look-ahead permits.
+    pub fn capacity(&self) -> usize {
+        self.lookahead + self.lookahead / 16
+    }
+
+    /// The most records that the broker's budget permits at the moment.
+    fn affordable(&self) -> usize {
+        (self.records.len() + self.memory.room() / RECORD_BYTES).max(GUARANTEED_RECORDS)
+    }
+
+    /// The ranges that an unordered group could not have count towards the budget too.
+    fn reserve_memory(&mut self, ranges: &RangeTree) {
+        let of_ranges = ranges.count().saturating_sub(MAX_RANGES) * RANGE_BYTES;
+        self.memory.resize(self.records.len() * RECORD_BYTES + of_ranges);
+    }
+
+    pub fn usage(&self) -> LookAheadUsage {
+        LookAheadUsage {
+            records: self.records.len(),
+            lookahead: self.lookahead,
+            lacks_memory: self.affordable() < self.capacity(),
+        }
+    }
+
+    /// `None` for a record without a key.
+    pub fn head_of(&self, key: HashedKey) -> Option<Offset> {
+        self.queues.get(&key).map(|queue| queue.head)
     }
 
     /// The records that may be acquired, in ascending order.
@@ -168,8 +207,10 @@ impl KeyIndex {
 
     /// The head with the most records behind it, and their number. Visits all keys.
     pub fn longest_queue(&self) -> Option<(Offset, usize)> {
-        if self.queues.contains_key(&HashedKey::UNREADABLE) || self.blocked.is_empty() {
-            return self.records.first_key_value().map(|(oldest, _)| (*oldest, self.records.len() - 1));
+        let has_barrier = self.queues.contains_key(&HashedKey::UNREADABLE);
+        if has_barrier || self.blocked.is_empty() {
+            let (oldest, _) = self.records.first_key_value()?;
+            return Some((*oldest, if has_barrier { self.records.len() - 1 } else { 0 }));
         }
         let queues = self.queues.values().map(|queue| (queue.head, queue.behind as usize));
         queues.max_by_key(|(head, behind)| (*behind, -head))
@@ -182,7 +223,7 @@ impl KeyIndex {
             btree_map::Entry::Vacant(entry) if delivery != Delivery::FINISHED => entry.insert(record),
             _ => return,
         };
-        self.memory.resize(self.records.len() * RECORD_BYTES);
+        self.reserve_memory(ranges);
         if key == HashedKey::NULL {
             return self.set_available(offset, Some(delivery));
         }
@@ -253,7 +294,7 @@ impl KeyIndex {
 
     fn remove(&mut self, offset: Offset, ranges: &RangeTree) {
         let Some(IndexedRecord { key, is_locked }) = self.records.remove(&offset) else { return };
-        self.memory.resize(self.records.len() * RECORD_BYTES);
+        self.reserve_memory(ranges);
         if !is_locked {
             self.set_available(offset, None);
         }

@@ -1,10 +1,14 @@
 //! The part of leases that the deliveries of their records do not contain.
 //!
 //! Most leases end within moments, so their changes are written only with the next other change, or after a delay. A
-//! leader that loses its partition writes the rest, and its successor waits for that.
+//! leader that loses its partition writes the rest, and its successor waits for that. In an ordered group, a request
+//! waits for the write: see `partition::stored`.
 
+use crate::AcquiredRange;
+use crate::lock_holders::MemberNumber;
 use crate::offsets::OffsetRange;
 use common::types::{Mono, Now, Offset, RangeValues, Wall};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest time for which a lease is not written. A crash forgets such leases.
@@ -12,6 +16,16 @@ const WRITE_DELAY: Duration = Duration::from_millis(500);
 /// The most ranges with the time of a first delivery. Further records get theirs with a later delivery, so they are
 /// retried for longer.
 const MAX_FIRST_DELIVERIES: usize = 22_000;
+
+/// The records that one request has leased in an ordered group.
+pub struct Handout {
+    /// Tells apart the holders with the same hash. `None` under a later leader, which knows only the hash.
+    pub holder: Option<u64>,
+    pub at: Mono,
+    pub records: Vec<AcquiredRange>,
+    /// A later request has returned the records too, so the failure of the first one does not release them.
+    pub is_repeated: bool,
+}
 
 #[derive(Default)]
 pub struct Leases {
@@ -27,6 +41,8 @@ pub struct Leases {
     pub write_at: Option<Mono>,
     /// For the unfinished records that have had a lease.
     first_deliveries: RangeValues<Wall>,
+    /// By the stored number of their holder. An entry ends with the first change of one of its leases.
+    pub handouts: BTreeMap<u32, Handout>,
 }
 
 impl Leases {
@@ -46,6 +62,11 @@ impl Leases {
 
     pub fn set_first_delivery(&mut self, offsets: OffsetRange, time: Wall) {
         self.first_deliveries.insert(offsets.first, offsets.last, time);
+    }
+
+    /// A lock or lease of this member has ended or changed.
+    pub fn forget_handout(&mut self, member: MemberNumber) {
+        self.handouts.remove(&member.stored());
     }
 
     pub fn ended(&mut self, offsets: OffsetRange) {

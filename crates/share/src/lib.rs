@@ -35,6 +35,8 @@ pub use budget::OrderBudget;
 pub use delivery::DeadLetterReason;
 pub use failures::{FoundLetter, FoundLetters, LetterSearch, MergedRecords, RecoveredRecords};
 pub use key_index::HashedKey;
+#[doc(hidden)]
+pub use key_index::LookAheadUsage;
 pub use limits::ShareLimits;
 pub use offsets::OffsetRange;
 pub use partition::{

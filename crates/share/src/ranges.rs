@@ -11,6 +11,11 @@ use crate::offsets::OffsetRange;
 use common::types::Offset;
 use std::mem;
 
+/// The ranges from which on an unordered group creates no more: enough for 10,000 failing records between others that
+/// succeed. A redrive needs room below its own limit.
+pub const MAX_RANGES: usize = 22_000;
+/// The typical memory for one range.
+pub const RANGE_BYTES: usize = 40;
 /// The entries of a full node. More entries take longer to summarize, fewer take more memory.
 const ENTRIES: usize = 16;
 /// The entries for which a node gets memory at a time.

@@ -6,7 +6,7 @@ use crate::caller::{check_partition, offline};
 use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::fifo::FifoAttributes;
 use crate::message::{MAX_BYTES, MAX_DELAY_SECONDS};
-use crate::queue::{DELAY, MAX_SIZE, SqsQueue, VISIBILITY_TIMEOUT, WAIT, arn_of, by_leader};
+use crate::queue::{DELAY, FOR_SENDING, MAX_SIZE, SqsQueue, VISIBILITY_TIMEOUT, WAIT, arn_of, by_leader};
 use crate::redrive;
 use crate::request::{SqsRequest, names, pairs};
 use client::{ClientError, ClusterClient, ConfigOwner, PlannedResource};
@@ -118,6 +118,16 @@ impl QueueAttributes {
         number.map(|(name, ..)| *name).or(has_other_policy.then_some(REDRIVE_POLICY)).or(of_fifo)
     }
 
+    /// They belong to the topic, so a client can only repeat their values under the name of a group.
+    fn remove_those_for_sending(&mut self, queue: &SqsQueue) -> SqsResult<()> {
+        let numbers = self.numbers.extract_if(.., |(_, key, _)| FOR_SENDING.contains(key)).collect();
+        let for_sending = QueueAttributes { numbers, redrive: None, fifo: self.fifo.clone() };
+        for_sending.difference(queue).map_or(Ok(()), |name| {
+            let why = format!("{name} applies to all groups of queue {}: set it there", queue.topic_name());
+            Err(SqsCode::InvalidAttributeName.because(why))
+        })
+    }
+
     pub fn has_delay(&self) -> bool {
         self.numbers.iter().any(|(_, key, ms)| *key == DELAY && *ms > 0)
     }
@@ -128,7 +138,7 @@ impl QueueAttributes {
 }
 
 pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsResult<()> {
-    let wanted = to_set(request)?;
+    let mut wanted = to_set(request)?;
     if request.attributes.as_ref().is_none_or(|attributes| attributes.0.is_empty()) {
         return Err(SqsCode::MissingParameter.because("Attributes is required, and cannot be empty"));
     }
@@ -136,27 +146,30 @@ pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
     call.catch_up().await?;
     let queue = queue.renewed(&call.image())?;
     wanted.fifo.check(queue.is_fifo(), &queue.topic_settings, wanted.has_delay())?;
+    if queue.has_group_name() {
+        wanted.remove_those_for_sending(&queue)?;
+    }
     if let Some(Some(policy)) = &wanted.redrive {
-        redrive::check(call, (queue.name(), queue.is_fifo()), &queue.group, policy).await?;
+        redrive::check(call, (queue.topic_name(), queue.is_fifo()), &queue.group, policy).await?;
     }
     call.administer(async move |cluster| {
         if let Some(size) = wanted.size()
-            && size > max_size_in(cluster, queue.name()).await?
+            && size > max_size_in(cluster, queue.topic_name()).await?
         {
             return Err(SqsCode::InvalidAttributeValue.because(format!(
                 "{SIZE} needs a max.message.bytes of {} on the topics of queue {}: raise it with drave topic set",
                 size + RECORD_OVERHEAD,
-                queue.name()
+                queue.topic_name()
             )));
         }
         let changes = wanted.fifo.changes(&queue.topic_settings).into_iter();
         let of_topic = Vec::from_iter(changes.map(|(_, key, value)| (key.to_owned(), value)));
         if !of_topic.is_empty() {
-            cluster.set_configs(ConfigOwner::Topic, queue.name(), &of_topic, &[]).await?;
+            cluster.set_configs(ConfigOwner::Topic, queue.topic_name(), &of_topic, &[]).await?;
         }
         let (mut values, mut reset) = (wanted.settings(queue.number(MAX_SIZE)), vec![]);
         if wanted.redrive == Some(None) && queue.redrive_policy().is_some() {
-            values.push(redrive::own_dead_letter_topic(cluster, queue.name()).await?);
+            values.push(redrive::own_dead_letter_topic(cluster, queue.topic_name()).await?);
             reset.push(MAX_RECEIVES.to_owned());
         }
         let values = Vec::from_iter(values.into_iter().map(|(key, value)| (key.to_owned(), value)));
@@ -201,7 +214,8 @@ pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
     }
     if is_wanted(SIZE) {
         let limit = queue.number(MAX_SIZE);
-        let room = call.administer(async move |cluster| max_size_in(cluster, queue.name()).await).await?;
+        let room =
+            call.administer(async move |cluster| max_size_in(cluster, queue.topic_name()).await).await?;
         values.insert(SIZE, room.min(limit).to_string());
     }
     values.retain(|name, _| is_wanted(name));

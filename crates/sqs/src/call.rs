@@ -2,6 +2,7 @@
 
 use crate::caller::SqsCaller;
 use crate::error::{SqsCode, SqsError, SqsResult};
+use crate::fan_out;
 use crate::host::{SqsBroker, SqsUser};
 use crate::producer::SqsProducers;
 use crate::queue::{ACCOUNT, SqsQueue, name_in_url};
@@ -65,12 +66,27 @@ impl SqsCall<'_> {
     }
 
     pub async fn queue_named(&self, name: &str) -> SqsResult<SqsQueue> {
+        if self.image().topics.by_name(name).is_none()
+            && let Some(queue) = Box::pin(self.group_named(name)).await?
+        {
+            return Ok(queue);
+        }
         self.require_on_topic(Operation::Describe, name)?;
         if let Ok(queue) = SqsQueue::find(&self.image(), name) {
             return Ok(queue);
         }
         self.catch_up().await?;
         SqsQueue::find(&self.image(), name)
+    }
+
+    async fn group_named(&self, name: &str) -> SqsResult<Option<SqsQueue>> {
+        match fan_out::find(self, name).await? {
+            None if self.user().may_see_group(name) => {
+                self.catch_up().await?;
+                fan_out::find(self, name).await
+            }
+            found => Ok(found),
+        }
     }
 
     /// See [`SqsBroker::is_queue_of`].
@@ -82,9 +98,7 @@ impl SqsCall<'_> {
     /// Whether the group has another queue than `topic`. That includes one without workers that this user could serve.
     pub async fn has_other_queue(&self, group: &str, topic: &str) -> SqsResult<bool> {
         let image = self.image();
-        let names = image.queues().map(|(queue, _)| queue.name.as_str());
-        let listing = Vec::from_iter(names.filter(|it| *it != topic && image.configs.is_queue_of(it, group)));
-        for name in listing {
+        for name in Vec::from_iter(image.configs.queues_listing(group).filter(|it| *it != topic)) {
             if self.user().may_read(name) || self.is_queue_of(name, group).await? {
                 return Ok(true);
             }
@@ -138,17 +152,19 @@ impl SqsCall<'_> {
         if error.code() != Some(ErrorCode::GroupIdNotFound) {
             return Ok(());
         }
-        self.administer(async move |cluster| match cluster.start_in_queue(&queue.group, queue.name()).await {
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                Err(SqsCode::UnsupportedOperation.because(format!(
-                    "group {} is no share group: add one to the queue with drave queue create",
-                    queue.group
-                )))
+        self.administer(async move |cluster| {
+            match cluster.start_in_queue(&queue.group, queue.topic_name()).await {
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                    Err(SqsCode::UnsupportedOperation.because(format!(
+                        "group {} is no share group: add one to the queue with drave queue create",
+                        queue.group
+                    )))
+                }
+                Err(error) if !can_pass(&error) && error.code() != Some(ErrorCode::NonEmptyGroup) => {
+                    Err(error.into())
+                }
+                _ => Ok(()),
             }
-            Err(error) if !can_pass(&error) && error.code() != Some(ErrorCode::NonEmptyGroup) => {
-                Err(error.into())
-            }
-            _ => Ok(()),
         })
         .await
     }

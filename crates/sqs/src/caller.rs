@@ -1,6 +1,7 @@
 //! The requests of one user at one address to the leaders of partitions.
 
 use crate::error::{SqsCode, SqsResult};
+use crate::fan_out::ProvenQueues;
 use crate::host::{SqsBroker, SqsUser};
 use crate::queue::leader_of;
 use crate::recent::RecentValues;
@@ -36,6 +37,8 @@ pub struct SqsCaller {
     /// Separate, so that a slow or throttled producer delays no deletion.
     pub sending: BrokerLinks,
     pub receiving: BrokerLinks,
+    /// By the name of the group.
+    pub groups: RecentValues<String, Mutex<Option<ProvenQueues>>>,
 }
 
 pub struct BrokerLinks {
@@ -67,7 +70,7 @@ impl SqsCaller {
             idle_room: idle_room.clone(),
             throttled_until: Mutex::new(Instant::now()),
         };
-        SqsCaller { sending: links(), receiving: links() }
+        SqsCaller { sending: links(), receiving: links(), groups: RecentValues::new() }
     }
 
     /// Appends a batch with `acks=all`, in one attempt.

@@ -74,7 +74,7 @@ pub fn require_order(queue: &SqsQueue) -> SqsResult<()> {
     }
     Err(SqsCode::UnsupportedOperation.because(format!(
         "the group of FIFO queue {} needs {SHARE_ORDER}={ORDER_BY_KEY}: set it with drave config set group",
-        queue.name()
+        queue.topic_name()
     )))
 }
 

@@ -69,6 +69,18 @@ pub trait SqsUser: HostBroker {
     /// Whether a list may include the topic.
     fn may_see(&self, topic: &str) -> bool;
 
+    /// Whether the user has Describe on the group. Nothing is logged.
+    #[doc(hidden)]
+    fn may_see_group(&self, _group: &str) -> bool {
+        false
+    }
+
+    /// Whether the user has AlterConfigs on the topic. Nothing is logged.
+    #[doc(hidden)]
+    fn may_configure(&self, _topic: &str) -> bool {
+        false
+    }
+
     /// Whether the user has Read on the topic. Nothing is logged.
     #[doc(hidden)]
     fn may_read(&self, topic: &str) -> bool {

@@ -5,7 +5,7 @@
 //!                                      ├─► receive ─► watch ─┼─► caller ──► the leaders: Produce, leases
 //!                                      ├─► acknowledge ──────┘
 //!                                      ├─► moves ──► receive, send, acknowledge
-//!                                      └─► manage, attributes, redrive, tags ──► ClusterClient
+//!                                      └─► manage, fan_out, attributes, redrive, tags ──► ClusterClient
 //! ```
 //! The handlers of those requests apply ACLs, quotas and validation, and write the audit log. This package keeps only
 //! connections and producer ids, so any broker can answer any request.
@@ -20,6 +20,7 @@ mod call;
 mod caller;
 mod dead_letters;
 mod error;
+mod fan_out;
 mod fifo;
 mod host;
 mod manage;
@@ -43,5 +44,7 @@ pub mod testing;
 mod tests;
 mod watch;
 
+#[doc(hidden)]
+pub use fan_out::queue_names;
 pub use host::{SqsBroker, SqsUser};
 pub use server::{SqsServer, SqsServerSettings};

@@ -3,6 +3,7 @@
 use crate::attributes::{self, QueueAttributes, max_batch_bytes};
 use crate::call::{RETRY_INTERVAL, SqsCall, SqsReply, reply};
 use crate::error::{SqsCode, SqsResult};
+use crate::fan_out;
 use crate::message::MAX_BYTES;
 use crate::queue::{SqsQueue, listed_groups};
 use crate::redrive;
@@ -18,6 +19,7 @@ use common::types::ErrorCode;
 use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET};
 use metadata::MetadataImage;
 use metadata::change::Operation;
+use metadata::features::has_portable_progress;
 use metadata::image::{ConfigResource, TopicImage};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -57,7 +59,7 @@ pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
         }
         found => found?,
     };
-    if !call.is_queue_of(name, &queue.group).await? {
+    if !call.is_queue_of(queue.topic_name(), &queue.group).await? {
         // The comparisons would reveal the settings of another user's group.
         call.require_on_group(Operation::Describe, &queue.group)?;
     }
@@ -70,7 +72,7 @@ pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
     if tags.iter().any(|(key, value)| present.get(key) != Some(value)) {
         return differs("other tags: change them with TagQueue");
     }
-    if !queue.is_fifo() {
+    if !queue.is_fifo() && !queue.has_group_name() {
         schedule_of(call, &queue).await?;
     }
     reply(&json!({ "QueueUrl": call.url_of(name) }))
@@ -194,7 +196,7 @@ pub async fn schedule_of(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Arc<
         SqsCode::UnsupportedOperation.because(format!(
             "DelaySeconds needs topic {} to have {SCHEDULE_TARGET}={}",
             queue.schedule_name(),
-            queue.name()
+            queue.topic_name()
         ))
     })
 }
@@ -203,18 +205,25 @@ pub async fn list(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
     // Workers must find their queues even without a controller.
     let _ = call.catch_up().await;
     let (image, prefix) = (call.image(), request.queue_name_prefix.as_deref().unwrap_or_default());
-    let names = image.queues().map(|(topic, _)| topic.name.as_str());
-    let names = names.filter(|name| name.starts_with(prefix) && SqsQueue::find(&image, name).is_ok());
-    page(call, request, json!({}), "QueueUrls", names.collect())
+    let is_listed = |name: &&str| {
+        name.starts_with(prefix) && SqsQueue::find(&image, name).is_ok() && call.user().may_see(name)
+    };
+    let groups = fan_out::further_groups(call, prefix).await;
+    let topics = image.queues().map(|(topic, _)| topic.name.as_str()).filter(is_listed);
+    page(call, request, json!({}), "QueueUrls", topics.chain(groups.iter().map(String::as_str)).collect())
 }
 
 pub async fn list_sources(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsReply {
     let _ = call.catch_up().await;
-    let sources = redrive::sources(call, queue.name()).await?;
-    page(call, request, json!({ "queueUrls": [] }), "queueUrls", sources.iter().map(String::as_str).collect())
+    let sources = redrive::sources(call, queue.topic_name()).await?;
+    let is_visible = |it: &&SqsQueue| {
+        call.user().may_see(it.topic_name()) && (it.is_first_group() || call.user().may_see_group(&it.group))
+    };
+    let names = sources.iter().filter(is_visible).map(SqsQueue::listed_name);
+    page(call, request, json!({ "queueUrls": [] }), "queueUrls", names.collect())
 }
 
-/// Adds the URLs of the queues that the user may see to `body`. `NextToken` is the name of the last listed queue.
+/// Adds the URLs of the queues to `body`. `NextToken` is the name of the last listed queue.
 fn page(
     call: &SqsCall<'_>,
     request: &SqsRequest,
@@ -223,8 +232,9 @@ fn page(
     mut names: Vec<&str>,
 ) -> SqsReply {
     let limit = within("MaxResults", request.max_results, 1..=MAX_LISTED)?.unwrap_or(MAX_LISTED) as usize;
-    names.retain(|name| Some(*name) > request.next_token.as_deref() && call.user().may_see(name));
+    names.retain(|name| Some(*name) > request.next_token.as_deref());
     names.shared_sort();
+    names.dedup();
     if !names.is_empty() {
         body[field] = names.iter().take(limit).map(|name| call.url_of(name)).collect();
     }
@@ -247,20 +257,21 @@ async fn own_topics(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<Strin
                 .because(format!("topic {name} has drave.deletion.protection=true")));
         }
     }
-    if listed_groups(&image, queue.name()).any(|group| group != queue.group) {
+    if listed_groups(&image, queue.topic_name()).any(|group| group != queue.group) {
         return Err(SqsCode::UnsupportedOperation.because(format!(
-            "queue {} also keeps its messages for another group: use drave topic empty or drave topic delete",
-            queue.name()
+            "queue {} also keeps its messages for another group: purge or delete each group under its own name, or use \
+             drave topic empty or drave topic delete",
+            queue.topic_name()
         )));
     }
     Ok(names)
 }
 
 pub async fn purge(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
-    let names = own_topics(call, &queue).await?;
+    let names = if queue.has_group_name() { vec![] } else { own_topics(call, &queue).await? };
     call.require_on_group(Operation::Read, &queue.group)?;
-    if queue.is_fifo() {
-        // The queue deletes the skipped messages once their ids have expired. The next leader needs them until then.
+    if queue.is_fifo() || queue.has_group_name() {
+        // Other groups still need the skipped messages, and so does a FIFO queue's next leader until their ids expire.
         return attributes::count(call, &queue, LeaseAction::Purge).await.map(drop);
     }
     call.administer(async move |cluster| {
@@ -280,7 +291,7 @@ async fn cancel_redrives(
     queue: &SqsQueue,
     mut starts: BTreeMap<NamedPartition, i64>,
 ) -> SqsResult<()> {
-    let topics = cluster.source_topics(Some(vec![queue.name().to_owned()])).await?;
+    let topics = cluster.source_topics(Some(vec![queue.topic_name().to_owned()])).await?;
     let backlogs = cluster.retry(async |cluster| cluster.share_backlogs(&queue.group, &topics).await).await?;
     starts.retain(|place, _| backlogs.get(place).is_some_and(|backlog| backlog.redriven > 0));
     if starts.is_empty() {
@@ -296,42 +307,58 @@ async fn cancel_redrives(
 
 /// The dead letters stay, and so does a group that reads other topics.
 pub async fn delete(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
+    if queue.has_group_name() {
+        return fan_out::delete(call, queue).await;
+    }
     let (names, image) = (own_topics(call, &queue).await?, call.image());
-    if !redrive::sources(call, queue.name()).await?.is_empty() {
+    if !redrive::sources(call, queue.topic_name()).await?.is_empty() {
         return Err(SqsCode::UnsupportedOperation.because(format!(
             "the RedrivePolicy of another queue names queue {}: first delete the queues that \
              ListDeadLetterSourceQueues returns, or remove their policies",
-            queue.name()
+            queue.topic_name()
         )));
     }
-    let is_last = !call.has_other_queue(&queue.group, queue.name()).await?;
+    let is_last = !call.has_other_queue(&queue.group, queue.topic_name()).await?;
     if is_last {
         // Once the topic is deleted, the request cannot be repeated.
         call.require_on_group(Operation::Delete, &queue.group)?;
         call.require_on_group(Operation::AlterConfigs, &queue.group)?;
     }
+    let may_save = is_last && has_portable_progress(&image) && call.user().may_configure(queue.topic_name());
     call.administer(async move |cluster| {
-        let mut inventory = inventory_of(&image);
-        if is_last {
-            // Other topics that list the group are not its queues, and must not keep it.
-            let is_claim = |name: &str| name != queue.name() && image.configs.is_queue_of(name, &queue.group);
-            let claims = inventory.topics.iter_mut().filter(|(name, _)| is_claim(name));
-            claims.for_each(|(name, own)| {
-                let others = listed_groups(&image, name).filter(|group| *group != queue.group);
-                Arc::make_mut(own).insert(QUEUE_GROUPS.to_owned(), Vec::from_iter(others).join(","));
-            });
+        let inventory = if is_last { inventory_without_claims(&image, &queue) } else { inventory_of(&image) };
+        let mut removal =
+            QueueRemoval::prepare(cluster, &inventory, queue.topic_name(), &queue.group).await?;
+        if may_save {
+            // Without it, `drave topic restore` says what is missing.
+            let _ = timeout(PROOF_TIMEOUT, removal.save_group(cluster, &inventory, queue.topic_name())).await;
         }
-        let mut removal = QueueRemoval::prepare(cluster, &inventory, queue.name(), &queue.group).await?;
         topics::delete(cluster, &names, false).await?;
         // A user without permissions on the dead-letter topic can still delete the queue.
         let _ = timeout(PROOF_TIMEOUT, delete_empty_dead_letters(cluster, &inventory, &mut removal)).await;
-        match removal.delete_group(cluster).await {
-            // Share consumers are still running. The group loses its offsets with the topic.
-            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => Ok(()),
-            deleted => Ok(deleted?),
-        }
+        delete_group(cluster, &removal).await
     })
     .await
+}
+
+pub async fn delete_group(cluster: &mut ClusterClient, removal: &QueueRemoval) -> SqsResult<()> {
+    match removal.delete_group(cluster).await {
+        // Share consumers are still running, and keep the group without its settings.
+        Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => Ok(()),
+        deleted => Ok(deleted?),
+    }
+}
+
+/// For a group's only queue. Other topics that list the group must not keep it.
+pub fn inventory_without_claims(image: &MetadataImage, queue: &SqsQueue) -> QueueInventory {
+    let mut inventory = inventory_of(image);
+    for name in image.configs.queues_listing(&queue.group).filter(|name| *name != queue.topic_name()) {
+        let others = Vec::from_iter(listed_groups(image, name).filter(|group| *group != queue.group));
+        if let Some(own) = inventory.topics.get_mut(name) {
+            Arc::make_mut(own).insert(QUEUE_GROUPS.to_owned(), others.join(","));
+        }
+    }
+    inventory
 }
 
 fn inventory_of(image: &MetadataImage) -> QueueInventory {

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::batch::{BatchBuilder, Header, Record};
 use transport::wire::deduplication::{DEDUPLICATION_ID, MESSAGE_ID, StoredMessage};
+use transport::wire::leases::RECIPIENT;
 
 /// Of a message with its attributes, and of all messages in a batch.
 pub const MAX_BYTES: usize = 1 << 20;
@@ -56,6 +57,8 @@ pub struct OutgoingMessage<'a> {
     pub key: Option<&'a str>,
     deduplication_id: Option<Cow<'a, str>>,
     pub delay: Duration,
+    /// The value of [`RECIPIENT`].
+    pub recipient: Option<&'a str>,
     attributes: TypedValues<'a>,
     system_attributes: TypedValues<'a>,
 }
@@ -122,6 +125,7 @@ impl<'a> OutgoingMessage<'a> {
             deduplication_id: fifo
                 .map(|_| deduplication_id(request.message_deduplication_id.as_deref(), body)),
             delay: delay.map_or(default_delay, |seconds| Duration::from_secs(seconds.into())),
+            recipient: None,
             attributes: typed_values("MessageAttributes", &request.message_attributes)?,
             system_attributes,
         })
@@ -157,6 +161,7 @@ impl<'a> OutgoingMessage<'a> {
         let own = [
             (ID.as_bytes(), Some(self.id.as_bytes())),
             (DEDUPLICATION_ID.as_bytes(), self.deduplication_id.as_deref().map(str::as_bytes)),
+            (RECIPIENT.as_bytes(), self.recipient.map(str::as_bytes)),
             (TYPES.as_bytes(), types.as_ref().map(String::as_bytes)),
             (TRACE.as_bytes(), self.system_attributes.get(TRACE_ATTRIBUTE).map(|(_, value)| &**value)),
             (SENT.as_bytes(), times.as_ref().map(|(sent, _)| sent.as_bytes())),

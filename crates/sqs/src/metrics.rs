@@ -13,8 +13,8 @@ const OUTCOMES: [&str; 3] = ["success", "refused", "unavailable"];
 static REQUESTS: [[AtomicU64; OUTCOMES.len()]; ACTIONS.len() + 1] =
     [const { [const { AtomicU64::new(0) }; _] }; _];
 static WAITING_POLLS: AtomicUsize = AtomicUsize::new(0);
-/// The open connections that have polled each topic.
-static WORKERS: LazyLock<Mutex<BTreeMap<Uuid, usize>>> = LazyLock::new(Mutex::default);
+/// The open connections that have polled each topic and group.
+static WORKERS: LazyLock<Mutex<BTreeMap<(Uuid, String), usize>>> = LazyLock::new(Mutex::default);
 /// A connection counts as a worker of at most so many queues.
 const MAX_POLLED: usize = 1_000;
 
@@ -38,27 +38,35 @@ pub fn waiting_polls() -> usize {
 
 /// The number of SQS workers by the id of their topic. A worker is an open connection that has polled the queue.
 pub fn workers() -> BTreeMap<Uuid, usize> {
+    let mut sums = BTreeMap::new();
+    WORKERS.lock().iter().for_each(|((topic, _), count)| *sums.entry(*topic).or_default() += count);
+    sums
+}
+
+/// Likewise, by topic and group.
+#[doc(hidden)]
+pub fn workers_of_groups() -> BTreeMap<(Uuid, String), usize> {
     WORKERS.lock().clone()
 }
 
 /// Counts a connection as a worker of the queues that it has polled, until it is dropped.
 #[derive(Default)]
-pub(crate) struct PolledQueues(BTreeSet<Uuid>);
+pub(crate) struct PolledQueues(BTreeSet<(Uuid, String)>);
 
 impl PolledQueues {
-    pub fn add(&mut self, topic: Uuid) {
-        if self.0.len() < MAX_POLLED && self.0.insert(topic) {
-            *WORKERS.lock().entry(topic).or_default() += 1;
+    pub fn add(&mut self, topic: Uuid, group: &str) {
+        if self.0.len() < MAX_POLLED && self.0.insert((topic, group.to_owned())) {
+            *WORKERS.lock().entry((topic, group.to_owned())).or_default() += 1;
         }
     }
 }
 
 impl Drop for PolledQueues {
     fn drop(&mut self) {
-        for topic in &self.0 {
+        for queue in &self.0 {
             let mut workers = WORKERS.lock();
-            if let Some(count @ 2..) = workers.remove(topic) {
-                workers.insert(*topic, count - 1);
+            if let Some(count @ 2..) = workers.remove(queue) {
+                workers.insert(queue.clone(), count - 1);
             }
         }
     }

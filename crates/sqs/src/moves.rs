@@ -8,6 +8,7 @@ mod runner;
 use crate::attributes::count;
 use crate::call::{SqsCall, SqsReply, reply};
 use crate::error::{SqsCode, SqsResult};
+use crate::fan_out::may_name_group;
 use crate::host::SqsBroker;
 use crate::queue::{SqsQueue, arn_of, name_in};
 use crate::redrive;
@@ -17,9 +18,13 @@ use common::seam::Clock;
 use common::types::{BrokerId, Uuid};
 use metadata::MetadataImage;
 use metadata::change::Operation;
+use metadata::controller::{AlterConfigs, ConfigOperation, KeyChange, ResourceChanges};
+use metadata::image::ConfigResource;
 use runner::MoveRunner;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::timeout;
 use transport::wire::leases::LeaseAction;
 
 const TASKS: &str = "drave.sqs.move.tasks";
@@ -27,6 +32,7 @@ const CANCELLED: &str = "drave.sqs.move.cancelled";
 /// AWS's limits for the listed tasks, and for the messages per second.
 const MAX_TASKS: u32 = 10;
 const MAX_RATE: u32 = 500;
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The names are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -67,20 +73,34 @@ fn epoch_of(image: &MetadataImage, broker: i32) -> Option<i64> {
     Some(image.brokers.get(BrokerId(broker)).filter(|it| !it.fenced)?.epoch.0)
 }
 
-/// The tasks of the queue's group, with the changes of their status that no runner has stored.
+/// The tasks of the queue's group, with the changes of their status that no runner has stored. None of these can
+/// revert, as a fence can.
 fn tasks_of(image: &MetadataImage, queue: &SqsQueue) -> Vec<MoveTask> {
     let mut tasks = parse(queue.text(TASKS));
-    for task in tasks.iter_mut().filter(|task| task.is_active()) {
+    for task in &mut tasks {
         let (broker, epoch) = task.broker;
-        if epoch_of(image, broker) != Some(epoch) {
+        let has_restarted = image.brokers.get(BrokerId(broker)).is_none_or(|it| it.epoch.0 != epoch);
+        if queue.text(CANCELLED) == task.loss_mark() || task.is_active() && has_restarted {
             task.status = MoveStatus::Failed;
             task.failure =
                 Some(format!("broker {broker} has stopped: start another task for the remaining messages"));
-        } else if queue.text(CANCELLED) == task.id {
+        } else if task.is_active() && queue.text(CANCELLED) == task.id {
             task.status = MoveStatus::Cancelling;
         }
     }
     tasks
+}
+
+/// The tasks for a client. One whose broker is fenced fails first, so that it stays failed if the broker returns.
+async fn current_tasks(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<MoveTask>> {
+    let image = call.image();
+    let tasks = tasks_of(&image, &queue.renewed(&image)?);
+    let Some(lost) = tasks.iter().find(|it| it.is_active() && epoch_of(&image, it.broker.0).is_none()) else {
+        return Ok(tasks);
+    };
+    store_as_broker(call.broker, queue, CANCELLED, lost.loss_mark()).await;
+    let image = call.image();
+    Ok(tasks_of(&image, &queue.renewed(&image)?))
 }
 
 async fn store(call: &SqsCall<'_>, queue: &SqsQueue, key: &str, value: String) -> SqsResult<()> {
@@ -91,16 +111,36 @@ async fn store(call: &SqsCall<'_>, queue: &SqsQueue, key: &str, value: String) -
     .await
 }
 
-/// Makes `task` the newest one of the group.
+/// For the end of a task, which must not depend on the permissions of its user. Returns whether the controller has
+/// answered.
+async fn store_as_broker(broker: &dyn SqsBroker, queue: &SqsQueue, key: &str, value: String) -> bool {
+    let changes =
+        vec![KeyChange { key: key.to_owned(), operation: ConfigOperation::Set, value: Some(value) }];
+    let resources = vec![ResourceChanges { resource: ConfigResource::group(&queue.group), changes }];
+    let command = AlterConfigs { resources, validate_only: false, requester: None };
+    let stored = timeout(STORE_TIMEOUT, broker.metadata().submit(command)).await;
+    matches!(stored, Ok(Ok(_))) && broker.catch_up().await
+}
+
+/// The value of [`TASKS`] in which `task` is the newest one of the group.
+fn tasks_with(image: &MetadataImage, queue: &SqsQueue, task: &MoveTask) -> String {
+    let earlier = tasks_of(image, queue).into_iter().filter(|earlier| earlier.id != task.id);
+    json!(Vec::from_iter([task.clone()].into_iter().chain(earlier).take(MAX_TASKS as usize))).to_string()
+}
+
 async fn store_task(call: &SqsCall<'_>, queue: &SqsQueue, task: &MoveTask) -> SqsResult<()> {
-    let earlier = tasks_of(&call.image(), queue).into_iter().filter(|earlier| earlier.id != task.id);
-    let tasks = Vec::from_iter([task.clone()].into_iter().chain(earlier).take(MAX_TASKS as usize));
-    store(call, queue, TASKS, json!(tasks).to_string()).await
+    let image = call.image();
+    store(call, queue, TASKS, tasks_with(&image, &queue.renewed(&image)?, task)).await
 }
 
 impl MoveTask {
     fn is_active(&self) -> bool {
         matches!(self.status, MoveStatus::Running | MoveStatus::Cancelling)
+    }
+
+    /// The value of [`CANCELLED`] once the task has lost its broker.
+    fn loss_mark(&self) -> String {
+        format!("{} failed", self.id)
     }
 
     /// No name of a queue has a colon.
@@ -146,11 +186,11 @@ pub async fn start(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, request: &Sqs
     let source = queue_in(call, "SourceArn", &request.source_arn).await?;
     let destination = match request.destination_arn.as_deref() {
         None | Some("") => None,
-        Some(_) => Some(queue_in(call, "DestinationArn", &request.destination_arn).await?.name().to_owned()),
+        Some(_) => Some(queue_in(call, "DestinationArn", &request.destination_arn).await?),
     };
-    admit(call, &source, destination.as_deref()).await?;
+    admit(call, &source, destination.as_ref()).await?;
     let (image, id) = (call.image(), call.user().id());
-    if tasks_of(&image, &source).iter().any(MoveTask::is_active) {
+    if current_tasks(call, &source).await?.iter().any(MoveTask::is_active) {
         return Err(SqsCode::UnsupportedOperation
             .because(format!("queue {} already has a move task: wait for it, or cancel it", source.name())));
     }
@@ -158,7 +198,7 @@ pub async fn start(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, request: &Sqs
     let task = MoveTask {
         id: Uuid::new_v4().simple().to_string(),
         source: source.name().to_owned(),
-        destination,
+        destination: destination.as_ref().map(|queue| queue.name().to_owned()),
         rate,
         broker: (id, epoch_of(&image, id).ok_or_else(fenced)?),
         started_ms: Clock::wall().unix_ms(),
@@ -168,32 +208,36 @@ pub async fn start(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, request: &Sqs
         failure: None,
     };
     let handle = task.handle();
-    MoveRunner::new(call, broker, source).start(task).await?;
+    MoveRunner::new(call, broker, source, destination).start(task).await?;
     reply(&json!({ "TaskHandle": handle }))
 }
 
 /// The leaders check the permissions again for each message.
-async fn admit(call: &SqsCall<'_>, source: &SqsQueue, destination: Option<&str>) -> SqsResult<()> {
+async fn admit(call: &SqsCall<'_>, source: &SqsQueue, destination: Option<&SqsQueue>) -> SqsResult<()> {
     let invalid = |why: String| Err(SqsCode::InvalidParameterValue.because(why));
-    call.require_on_topic(Operation::Read, source.name())?;
+    call.require_on_topic(Operation::Read, source.topic_name())?;
     call.require_on_group(Operation::Read, &source.group)?;
     call.require_on_group(Operation::AlterConfigs, &source.group)?;
-    let image = call.image();
-    let origins = redrive::sources(call, source.name()).await?;
+    let origins = redrive::sources(call, source.topic_name()).await?;
     match destination {
-        Some(name) if name == source.name() => invalid("DestinationArn must differ from SourceArn".into()),
-        Some(name) if SqsQueue::find(&image, name)?.is_fifo() != source.is_fifo() => {
+        Some(queue) if queue.topic.id == source.topic.id => {
+            invalid("DestinationArn must differ from SourceArn".into())
+        }
+        Some(queue) if queue.is_fifo() != source.is_fifo() => {
             invalid("the source and the destination must both be FIFO queues, or both standard queues".into())
         }
-        Some(name) => call.require_on_topic(Operation::Write, name),
+        Some(queue) => call.require_on_topic(Operation::Write, queue.topic_name()),
         None if origins.is_empty() => {
-            invalid(format!("no RedrivePolicy names queue {}: specify a DestinationArn", source.name()))
+            invalid(format!("no RedrivePolicy names queue {}: specify a DestinationArn", source.topic_name()))
         }
         // The user may not be allowed to learn their names.
-        None if !origins.iter().all(|name| call.require_on_topic(Operation::Write, name).is_ok()) => {
+        None if !origins
+            .iter()
+            .all(|it| call.require_on_topic(Operation::Write, it.topic_name()).is_ok()) =>
+        {
             Err(SqsCode::AccessDenied.because(format!(
                 "this action requires the Write permission on each queue whose RedrivePolicy names queue {}",
-                source.name()
+                source.topic_name()
             )))
         }
         None => Ok(()),
@@ -206,8 +250,9 @@ pub async fn list(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
     let _ = call.catch_up().await;
     let queue = queue_in(call, "SourceArn", &request.source_arn).await?;
     call.require_on_group(Operation::DescribeConfigs, &queue.group)?;
-    let tasks = tasks_of(&call.image(), &queue);
-    let own = tasks.iter().filter(|task| task.source == queue.name());
+    let (tasks, image) = (current_tasks(call, &queue).await?, call.image());
+    let names_group = |task: &MoveTask| task.source == queue.group && may_name_group(&image, &queue.group);
+    let own = tasks.iter().filter(|task| task.source == queue.topic_name() || names_group(task));
     reply(&json!({ "Results": Vec::from_iter(own.take(limit).map(MoveTask::entry)) }))
 }
 
@@ -217,12 +262,13 @@ pub async fn cancel(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
     call.catch_up().await?;
     let queue = queue_named(call, handle.split_once(':').ok_or_else(missing)?.0).await?;
     call.require_on_group(Operation::AlterConfigs, &queue.group)?;
-    let task = tasks_of(&call.image(), &queue).into_iter().find(|it| it.is_active() && it.handle() == handle);
+    let task =
+        current_tasks(call, &queue).await?.into_iter().find(|it| it.is_active() && it.handle() == handle);
     let task = task.ok_or_else(missing)?;
     if task.status == MoveStatus::Running {
         store(call, &queue, CANCELLED, task.id.clone()).await?;
     } else {
-        // The runner cannot store its end if its user has lost the permission.
+        // A runner of release 0.7.0 can have left without storing its end.
         store_task(call, &queue, &MoveTask { status: MoveStatus::Cancelled, ..task.clone() }).await?;
     }
     reply(&json!({ "ApproximateNumberOfMessagesMoved": task.moved }))

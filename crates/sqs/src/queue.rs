@@ -1,8 +1,9 @@
 //! A queue in the metadata: its topic, its share group and its schedule topic.
 
-use crate::error::{SqsCode, SqsResult};
+use crate::error::{SqsCode, SqsError, SqsResult};
 use config::{Overrides, QUEUE_GROUPS, RedrivePolicy, group_duration, has_share_settings, schedule_target};
 use metadata::MetadataImage;
+use metadata::features::has_queue_fan_out;
 use metadata::image::{ConfigResource, TopicImage};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::time::Duration;
 pub const ACCOUNT: &str = "123456789012";
 pub const DELAY: &str = "drave.sqs.delay.ms";
 pub const MAX_SIZE: &str = "drave.sqs.max.message.bytes";
+pub const FOR_SENDING: [&str; 2] = [DELAY, MAX_SIZE];
 pub const VISIBILITY_TIMEOUT: &str = "drave.sqs.visibility.timeout.ms";
 pub const WAIT: &str = "drave.sqs.wait.ms";
 
@@ -23,6 +25,15 @@ pub struct SqsQueue {
     pub topic_settings: Arc<Overrides>,
     pub group: String,
     group_settings: Arc<Overrides>,
+    /// Set if the client has named the group instead of the topic.
+    first: Option<FirstGroup>,
+}
+
+/// The group that SQS clients reach under the topic's name. It has the attributes for sending.
+#[derive(Clone)]
+struct FirstGroup {
+    name: String,
+    settings: Arc<Overrides>,
 }
 
 pub fn listed_groups<'a>(image: &'a MetadataImage, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
@@ -30,36 +41,82 @@ pub fn listed_groups<'a>(image: &'a MetadataImage, topic: &str) -> impl Iterator
     listed.split(',').map(str::trim).filter(|group| !group.is_empty())
 }
 
+/// The listed groups whose settings show them to be share groups. Starting another one as a share group could lock out
+/// its consumers.
+pub fn share_groups<'a>(
+    image: &'a MetadataImage,
+    topic: &str,
+) -> impl Iterator<Item = (&'a str, &'a Arc<Overrides>)> + use<'a> {
+    listed_groups(image, topic)
+        .filter_map(|group| Some((group, image.configs.of(&ConfigResource::group(group))?)))
+        .filter(|(_, own)| has_share_settings(own))
+}
+
+pub fn missing(name: &str, why: &str) -> SqsError {
+    SqsCode::QueueDoesNotExist.because(format!("queue {name} does not exist{why}"))
+}
+
 impl SqsQueue {
-    /// The group is the first one whose settings show it to be a share group. Starting another one as a share group
-    /// could lock out its consumers.
+    /// The queue with the name of a topic.
     pub fn find(image: &MetadataImage, name: &str) -> SqsResult<SqsQueue> {
-        let missing =
-            |why: &str| SqsCode::QueueDoesNotExist.because(format!("queue {name} does not exist{why}"));
-        let topic = image.topics.by_name(name).ok_or_else(|| missing(""))?;
-        let (group, settings) = listed_groups(image, name)
-            .filter_map(|group| Some((group, image.configs.of(&ConfigResource::group(group))?)))
-            .find(|(_, own)| has_share_settings(own))
-            .ok_or_else(|| {
-                missing(": to give the topic of this name a share group, run drave queue create")
-            })?;
+        let topic = image.topics.by_name(name).ok_or_else(|| missing(name, ""))?;
+        let (group, settings) = share_groups(image, name).next().ok_or_else(|| {
+            missing(name, ": to give the topic of this name a share group, run drave queue create")
+        })?;
         let topic_settings =
-            image.configs.of(&ConfigResource::topic(name)).ok_or_else(|| missing(""))?.clone();
+            image.configs.of(&ConfigResource::topic(name)).ok_or_else(|| missing(name, ""))?.clone();
         Ok(SqsQueue {
             topic: topic.clone(),
             topic_settings,
             group: group.to_owned(),
             group_settings: settings.clone(),
+            first: None,
         })
+    }
+
+    /// A share group of a topic, under the group's name.
+    pub fn of_group(image: &MetadataImage, topic: &str, group: &str) -> Option<SqsQueue> {
+        let (_, settings) = share_groups(image, topic).find(|(listed, _)| *listed == group)?;
+        let whole = SqsQueue::find(image, topic).ok()?;
+        let first = Some(FirstGroup { name: whole.group, settings: whole.group_settings });
+        Some(SqsQueue { group: group.to_owned(), group_settings: settings.clone(), first, ..whole })
     }
 
     /// The same queue in newer metadata.
     pub fn renewed(&self, image: &MetadataImage) -> SqsResult<SqsQueue> {
-        SqsQueue::find(image, self.name())
+        if !self.has_group_name() {
+            return SqsQueue::find(image, self.topic_name());
+        }
+        SqsQueue::of_group(image, self.topic_name(), &self.group).ok_or_else(|| missing(&self.group, ""))
     }
 
+    /// The name by which the client knows it.
     pub fn name(&self) -> &str {
+        if self.has_group_name() { &self.group } else { self.topic_name() }
+    }
+
+    pub fn topic_name(&self) -> &str {
         &self.topic.name
+    }
+
+    pub fn has_group_name(&self) -> bool {
+        self.first.is_some()
+    }
+
+    /// Whether the topic's name leads to the same group.
+    pub fn is_first_group(&self) -> bool {
+        self.first.as_ref().is_none_or(|first| first.name == self.group)
+    }
+
+    /// The name under which lists and dead letters show it.
+    pub fn listed_name(&self) -> &str {
+        if self.is_first_group() { self.topic_name() } else { &self.group }
+    }
+
+    /// The value of the header `RECIPIENT` for a message to this group alone. `None` if the topic has no other.
+    pub fn address(&self, image: &MetadataImage) -> Option<String> {
+        let has_others = listed_groups(image, self.topic_name()).any(|group| group != self.group);
+        (has_others && has_queue_fan_out(image)).then(|| format!("{}/{}", self.topic_name(), self.group))
     }
 
     pub fn is_fifo(&self) -> bool {
@@ -67,7 +124,8 @@ impl SqsQueue {
     }
 
     pub fn setting(&self, key: &str) -> Duration {
-        group_duration(Some(&self.group_settings), key).unwrap_or_default()
+        let first = self.first.as_ref().filter(|_| FOR_SENDING.contains(&key));
+        group_duration(Some(first.map_or(&self.group_settings, |it| &it.settings)), key).unwrap_or_default()
     }
 
     /// A setting that is no time.
@@ -85,14 +143,14 @@ impl SqsQueue {
     }
 
     pub fn schedule_name(&self) -> String {
-        client::sqs_schedule_name(self.name())
+        client::sqs_schedule_name(self.topic_name())
     }
 
     /// `None` also if the topic of that name has another purpose.
     pub fn schedule(&self, image: &MetadataImage) -> Option<Arc<TopicImage>> {
         let topic = image.topics.by_name(&self.schedule_name())?;
         let target = schedule_target(image.configs.of(&ConfigResource::topic(&topic.name))?)?;
-        (target == self.name()).then(|| topic.clone())
+        (target == self.topic_name()).then(|| topic.clone())
     }
 }
 

@@ -16,6 +16,11 @@ use client::ClientError;
 use common::btree::btree_map;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid, Wall};
+use config::{ORDER_BY_KEY, SHARE_ORDER};
+use md5::{Digest, Md5};
+use metadata::MetadataImage;
+use metadata::features::has_format_7;
+use std::future::ready;
 use std::pin::pin;
 use std::time::Duration;
 use storage::batch::{MAX_DECOMPRESSED_BYTES, Record, Records, batches, records};
@@ -23,6 +28,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use transport::wire::leases::{
     LeaseAction, LeaseReceipt, LeaseRequest, LeaseResponse, MAX_DURATION_MS, MAX_RECORDS, MAX_WAIT_MS,
+    MAY_REPEAT,
 };
 
 /// For so long, a partition that is unavailable keeps a poll from answering that the others are empty.
@@ -70,10 +76,11 @@ pub async fn receive(
     let mut wanted = WantedAttributes::of(request)?;
     wanted.is_fifo = queue.is_fifo();
     fifo::require_order(&queue)?;
+    let holder = holder_of(call, &queue, request)?;
     let mut poll = Poll {
         call,
         queue,
-        holder: Uuid::new_v4().as_u64_pair().1,
+        holder,
         max_records: max_records.unwrap_or(1) as usize,
         duration_ms: duration.as_millis() as u32,
     };
@@ -82,7 +89,25 @@ pub async fn receive(
         acquired = poll.wait(watch, async { drop(timeout_at(deadline, stopping).await) }).await?;
     }
     let Some(acquired) = acquired else { return Ok(b"{}".into()) };
-    acquired.respond(&poll.queue, &wanted).ok_or_else(unreadable)?
+    acquired.respond(&call.image(), &poll.queue, &wanted).ok_or_else(unreadable)?
+}
+
+/// The bit [`MAY_REPEAT`] of a random UUID's second half is always 0.
+fn random_holder() -> u64 {
+    Uuid::new_v4().as_u64_pair().1
+}
+
+/// In an ordered queue, the requests of one user with the same `ReceiveRequestAttemptId` have the same holder.
+fn holder_of(call: &SqsCall<'_>, queue: &SqsQueue, request: &SqsRequest) -> SqsResult<u64> {
+    let id = request.receive_request_attempt_id.as_deref().filter(|id| !id.is_empty());
+    let Some(id) = id.filter(|_| has_stored_leases(&call.image(), queue)) else { return Ok(random_holder()) };
+    let input = serde_json::to_vec(&(call.user().audited(None).principal, id)).map_err(|_| unreadable())?;
+    Ok(Uuid::from_bytes(Md5::digest(input).into()).as_u64_pair().1 | MAY_REPEAT)
+}
+
+/// Whether a leader stores a lease before it responds, so that a lost response would hide its messages.
+fn has_stored_leases(image: &MetadataImage, queue: &SqsQueue) -> bool {
+    has_format_7(image) && queue.text(SHARE_ORDER) == ORDER_BY_KEY
 }
 
 /// Hides messages for a move task, without waiting for any.
@@ -92,10 +117,10 @@ pub async fn take(
     max_records: usize,
     duration_ms: u32,
 ) -> SqsResult<Option<(Vec<LeaseReceipt>, Records)>> {
-    let mut poll = Poll { call, queue, holder: Uuid::new_v4().as_u64_pair().1, max_records, duration_ms };
+    let mut poll = Poll { call, queue, holder: random_holder(), max_records, duration_ms };
     let Some(acquired) = poll.try_all_leaders().await? else { return Ok(None) };
     let receipts = acquired.leases.acquired.iter().map(|(receipt, _)| *receipt).collect();
-    Ok(Some((receipts, acquired.messages().ok_or_else(unreadable)?)))
+    Ok(Some((receipts, acquired.messages(&call.image()).ok_or_else(unreadable)?)))
 }
 
 fn unreadable() -> SqsError {
@@ -133,7 +158,7 @@ impl Poll<'_> {
             watch = watch.lock() => watch,
             () = &mut end => return Ok(None),
         };
-        let mut images = call.broker.metadata().watch();
+        let (mut images, mut is_in_doubt) = (call.broker.metadata().watch(), false);
         loop {
             let queue = self.queue.renewed(&images.borrow_and_update())?;
             if (queue.topic.id, &queue.group) != (self.queue.topic.id, &self.queue.group) {
@@ -145,11 +170,15 @@ impl Poll<'_> {
             let leader = tokio::select! {
                 biased;
                 () = &mut end => return Ok(None),
-                leader = watch.next_leader(&call.caller, &self.queue), if throttle_time.is_zero() => leader,
+                // The watch would not notice the messages that a failed attempt has hidden.
+                () = ready(()), if is_in_doubt => None,
+                leader = watch.next_leader(&call.caller, &self.queue), if throttle_time.is_zero() => Some(leader),
                 () = sleep(throttle_time), if !throttle_time.is_zero() => continue,
                 Ok(()) = images.changed() => continue,
             };
-            match Box::pin(self.attempt(Some(leader))).await {
+            let attempt = Box::pin(self.attempt(leader)).await;
+            is_in_doubt = !matches!(attempt, Attempt::Empty) && self.holder & MAY_REPEAT != 0;
+            match attempt {
                 Attempt::Acquired(acquired) => return Ok(Some(acquired)),
                 Attempt::Empty => {}
                 Attempt::Partial(error) | Attempt::Failed(error) if can_pass(&error) => {
@@ -160,9 +189,27 @@ impl Poll<'_> {
         }
     }
 
-    /// Asks one leader, or each in turn. A random partition comes first, so that none starves.
-    async fn attempt(&self, only: Option<i32>) -> Attempt {
-        let Poll { call, ref queue, holder, max_records, duration_ms } = *self;
+    /// Asks one leader, or each in turn.
+    async fn attempt(&mut self, only: Option<i32>) -> Attempt {
+        // The messages of an earlier request can be with any leader, and precede new ones.
+        if self.holder & MAY_REPEAT != 0
+            && self.queue.topic.partition_count() > 1
+            && let found @ Attempt::Acquired(_) = Box::pin(self.acquire(only, 0)).await
+        {
+            return found;
+        }
+        let attempt = self.acquire(only, self.max_records).await;
+        if matches!(attempt, Attempt::Partial(_) | Attempt::Failed(_))
+            && has_stored_leases(&self.call.image(), &self.queue)
+        {
+            self.holder |= MAY_REPEAT;
+        }
+        attempt
+    }
+
+    /// A random partition comes first, so that none starves.
+    async fn acquire(&self, only: Option<i32>, max_records: usize) -> Attempt {
+        let Poll { call, ref queue, holder, duration_ms, .. } = *self;
         let (mut has_empty, mut failure) = (false, None);
         for (leader, partitions) in by_leader(&queue.topic, holder) {
             if only.is_some_and(|only| only != leader) {
@@ -193,12 +240,17 @@ impl Poll<'_> {
 }
 
 impl Acquired {
-    fn messages(&self) -> Option<Records> {
-        as_messages(records(&batches(&self.batch).next()?.ok()?, MAX_DECOMPRESSED_BYTES).ok()?)
+    fn messages(&self, image: &MetadataImage) -> Option<Records> {
+        as_messages(records(&batches(&self.batch).next()?.ok()?, MAX_DECOMPRESSED_BYTES).ok()?, image)
     }
 
-    fn respond(&self, queue: &SqsQueue, wanted: &WantedAttributes<'_>) -> Option<SqsReply> {
-        let records = self.messages()?;
+    fn respond(
+        &self,
+        image: &MetadataImage,
+        queue: &SqsQueue,
+        wanted: &WantedAttributes<'_>,
+    ) -> Option<SqsReply> {
+        let records = self.messages(image)?;
         let (mut messages, now) = (vec![], Clock::wall());
         let mut first_deliveries = self.leases.first_deliveries.iter();
         for (record, (receipt, nth)) in records.iter().zip(&self.leases.acquired) {

@@ -2,10 +2,10 @@
 
 use crate::call::{RETRY_INTERVAL, SqsCall};
 use crate::error::{SqsCode, SqsResult};
-use crate::queue::{SqsQueue, arn_of, name_in};
+use crate::queue::{SqsQueue, arn_of, name_in, share_groups};
 use client::{ClusterClient, QueuePlan, sqs_dead_letter_name};
 use common::btree::btree_set;
-use config::{DEAD_LETTER_TOPIC, MAX_RECEIVES, RedrivePolicy};
+use config::{DEAD_LETTER_TOPIC, MAX_RECEIVES, Overrides, RedrivePolicy};
 use metadata::change::Operation;
 use serde_json::{Map, Value, json};
 
@@ -62,24 +62,34 @@ pub async fn check(
         |why: &str| SqsCode::InvalidAttributeValue.because(format!("RedrivePolicy is invalid: {why}"));
     call.require_on_topic(Operation::Read, source)?;
     call.require_on_topic(Operation::Write, &policy.queue)?;
-    let mut next = match call.queue_named(&policy.queue).await {
+    let next = match call.queue_named(&policy.queue).await {
         Err(error) if error.code == SqsCode::QueueDoesNotExist => return Err(invalid(&error.message)),
         target => Some(target?),
     };
+    if let Some(target) = next.as_ref().filter(|target| target.has_group_name()) {
+        return Err(invalid(&format!(
+            "{} is a group: name its queue {} instead",
+            target.group,
+            target.topic_name()
+        )));
+    }
     if next.as_ref().is_some_and(|target| target.is_fifo() != is_fifo) {
         return Err(invalid(
             "a queue and its dead-letter queue must both be FIFO queues, or both standard queues",
         ));
     }
-    let mut groups = btree_set([group.to_owned()]);
-    while let Some(queue) = next {
-        if !groups.insert(queue.group.clone()) {
-            return Err(invalid(&format!(
-                "the dead letters of queue {} would go round in a circle",
-                policy.queue
-            )));
+    // Each group of a queue receives its messages, and can pass them on.
+    let (image, mut reached) = (call.image(), btree_set([policy.queue.clone()]));
+    let mut unvisited = vec![policy.queue.clone()];
+    while let Some(topic) = unvisited.pop() {
+        for (reader, settings) in share_groups(&image, &topic) {
+            if reader == group || topic == source {
+                let why = format!("the dead letters of queue {} would go round in a circle", policy.queue);
+                return Err(invalid(&why));
+            }
+            let target = RedrivePolicy::of(settings).map(|policy| policy.queue);
+            unvisited.extend(target.filter(|target| reached.insert(target.clone())));
         }
-        next = queue.redrive_policy().and_then(|policy| SqsQueue::find(&call.image(), &policy.queue).ok());
     }
     Ok(())
 }
@@ -96,17 +106,16 @@ pub async fn own_dead_letter_topic(
     Ok((DEAD_LETTER_TOPIC, name))
 }
 
-/// The queues whose policy names this one.
-pub async fn sources(call: &SqsCall<'_>, target: &str) -> SqsResult<Vec<String>> {
-    let image = call.image();
-    let others = image.queues().map(|(topic, _)| &topic.name).filter(|name| *name != target);
-    let queues = others.filter_map(|name| SqsQueue::find(&image, name).ok());
-    let naming = Vec::from_iter(queues.filter(|it| it.redrive_policy().is_some_and(|it| it.queue == target)));
-    let mut names = vec![];
-    for queue in naming {
-        if call.is_queue_of(queue.name(), &queue.group).await? {
-            names.push(queue.name().to_owned());
+/// The groups whose policy names this queue, each with one of its topics.
+pub async fn sources(call: &SqsCall<'_>, target: &str) -> SqsResult<Vec<SqsQueue>> {
+    let (image, mut found) = (call.image(), vec![]);
+    for (topic, _) in Vec::from_iter(image.queues().filter(|(topic, _)| topic.name != target)) {
+        let names_it = |own: &Overrides| RedrivePolicy::of(own).is_some_and(|policy| policy.queue == target);
+        for (group, _) in Vec::from_iter(share_groups(&image, &topic.name).filter(|(_, own)| names_it(own))) {
+            if call.is_queue_of(&topic.name, group).await? {
+                found.extend(SqsQueue::of_group(&image, &topic.name, group));
+            }
         }
     }
-    Ok(names)
+    Ok(found)
 }

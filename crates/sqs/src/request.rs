@@ -107,6 +107,7 @@ pub struct SqsParameters<E> {
     pub max_number_of_messages: Option<i64>,
     pub visibility_timeout: Option<i64>,
     pub wait_time_seconds: Option<i64>,
+    pub receive_request_attempt_id: Option<String>,
     pub receipt_handle: Option<String>,
     pub message_body: Option<String>,
     pub delay_seconds: Option<i64>,

@@ -2,6 +2,7 @@
 
 use crate::call::SqsCall;
 use crate::error::{SqsCode, SqsResult};
+use crate::fan_out;
 use crate::fifo::{self, FifoRules};
 use crate::manage::schedule_of;
 use crate::message::{MAX_BYTES, OutgoingMessage, SentMessage};
@@ -49,9 +50,11 @@ pub async fn send<E: Sync>(
     if let Some(fifo) = fifo {
         entries.iter().try_for_each(|entry| fifo.check(entry))?;
     }
-    let numbered = (0..).zip(entries);
+    let (numbered, recipient) = ((0..).zip(entries), fan_out::recipient(&call.image(), queue)?);
     let mut messages = Vec::from_iter(numbered.map(|(nth, entry)| {
-        OutgoingMessage::of(entry, Uuid::from_u128(random ^ nth), delay, fifo)?.within(limit)
+        let mut message = OutgoingMessage::of(entry, Uuid::from_u128(random ^ nth), delay, fifo)?;
+        message.recipient = recipient.as_deref();
+        message.within(limit)
     }));
     let size: usize = messages.iter().flatten().map(OutgoingMessage::size).sum();
     if size > MAX_BYTES {
@@ -118,7 +121,7 @@ async fn append(
     let (mut topic, mut refusals, mut in_doubt) = (queue.topic.clone(), 0, None);
     loop {
         if route.is_delayed {
-            call.require_on_topic(Operation::Write, queue.name())?;
+            call.require_on_topic(Operation::Write, queue.topic_name())?;
             topic = Box::pin(schedule_of(call, queue)).await?;
         }
         let kept = in_doubt.take().filter(|producer: &LentProducer| producer.at.topic == topic.id);

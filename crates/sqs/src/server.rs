@@ -217,9 +217,10 @@ impl Connection<'_> {
             admin_turns: &server.admin_turns,
             producers: &server.producers,
         };
+        let resource = audit::resource(&call, &request);
         let reply = timeout(ACTION_TIMEOUT, self.perform(&call, user, action, &request)).await;
         let reply = reply.unwrap_or_else(|_| Err(timed_out()));
-        audit::record(&call, &request, &reply);
+        audit::record(&call, resource, &reply);
         reply
     }
 
@@ -263,7 +264,7 @@ impl Connection<'_> {
         match action {
             SqsAction::ReceiveMessage => {
                 let queue = queue().await?;
-                self.polled.lock().add(queue.topic.id);
+                self.polled.lock().add(queue.topic.id, &queue.group);
                 let key = (user.map(str::to_owned), queue.topic.id, queue.group.clone());
                 let watch = self.server.watches.get_or(key, Default::default);
                 receive::receive(call, queue, request, &watch, self.socket.stopping()).await

@@ -24,6 +24,9 @@ use storage::kafka_uuid;
 use storage::sync::Mutex;
 use tokio::sync::Semaphore;
 
+/// A larger object that is written under a condition, such as a backup, has no competing writer.
+const MAX_CONTESTED_BYTES: usize = 16 << 10;
+
 /// A directory is listed as one page, whose timeout allows for this size.
 const LISTING_BYTES: usize = 64 << 20;
 const LISTING_PAGE_BYTES: usize = 4 << 20;
@@ -289,10 +292,9 @@ impl RemoteStore {
         condition: PutCondition,
     ) -> Result<(), TierError> {
         let (mut retries, has_lease) = (Retries::default(), self.check_writable().is_ok());
-        // Leases and heads are written under a condition.
-        let limit = if condition == PutCondition::Always { TimeLimit::Silence } else { TimeLimit::Total }(
-            bytes.len(),
-        );
+        // Leases and heads are small, and written under a condition.
+        let is_transfer = condition == PutCondition::Always || bytes.len() > MAX_CONTESTED_BYTES;
+        let limit = if is_transfer { TimeLimit::Silence(bytes.len()) } else { TimeLimit::Total(bytes.len()) };
         loop {
             let write =
                 self.unless_expired(has_lease, self.bucket.put(path, bytes.clone(), condition.clone()));

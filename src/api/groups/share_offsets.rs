@@ -12,12 +12,14 @@ use crate::api::metadata::topic_name;
 use crate::api::request_merge::{first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
+use crate::services::Services;
 use crate::services::queues::start_in_queue;
 use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, outcomes, summaries};
 use common::btree::IntoBTree;
 use common::concurrent::join_all;
 use common::types::{
-    ErrorCode, GivenUpRange, Offset, ShareOutcomes, ShareStateSummary, TopicPartition, Uuid,
+    ErrorCode, GivenUpRange, Offset, PortableProgress, ShareOutcomes, SharePartitionKey, ShareStateSummary,
+    TopicPartition, Uuid,
 };
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::share::command::*;
@@ -44,7 +46,14 @@ use transport::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic,
 };
 use transport::messages::*;
-use transport::wire::tagged::{SHARE_COUNTS, SHARE_GIVEN_UP, SHARE_OUTCOMES, encode_numbers};
+use transport::wire::tagged::{
+    SHARE_COUNTS, SHARE_GIVEN_UP, SHARE_OUTCOMES, SHARE_PROGRESS, SHARE_RETAINED, encode_numbers,
+};
+
+/// The share partitions whose whole states are read at a time.
+const CONCURRENT_STATES: usize = 16;
+/// For the progress that a client sets in one partition. It bounds the memory of the share coordinator.
+const MAX_PROGRESS_BYTES: usize = 64 << 10;
 
 impl Api for DescribeShareGroupOffsetsRequest {
     async fn handle(self, cx: Context) -> Handled<DescribeShareGroupOffsetsResponse> {
@@ -126,10 +135,44 @@ async fn describe(
         summaries.keys().copied().filter(|_| group.unknown_tagged_fields.contains_key(&SHARE_GIVEN_UP));
     let indexed = Vec::from_iter(indexed);
     let given_up = cx.node.services.steps.given_up(&id, indexed).await;
-    let topics = topics
-        .into_iter()
-        .map(|topic| topic_response(topic, &summaries, &ends, &counts, &outcomes, &given_up));
-    DescribeShareGroupOffsetsResponseGroup::default().with_group_id(id).with_topics(topics.collect())
+    let mut topics = Vec::from_iter(
+        topics
+            .into_iter()
+            .map(|topic| topic_response(topic, &summaries, &ends, &counts, &outcomes, &given_up)),
+    );
+    if group.unknown_tagged_fields.contains_key(&SHARE_PROGRESS)
+        && features::has_portable_progress(&cx.image())
+        && let Err(code) = Box::pin(add_progress(cx, &id, &mut topics)).await
+    {
+        return failed(id, code);
+    }
+    DescribeShareGroupOffsetsResponseGroup::default().with_group_id(id).with_topics(topics)
+}
+
+async fn add_progress(
+    cx: &Context,
+    group: &str,
+    topics: &mut [DescribeShareGroupOffsetsResponseTopic],
+) -> Result<(), ErrorCode> {
+    for topic in topics {
+        let begun = topic.partitions.iter_mut().filter(|it| it.error_code == 0 && it.start_offset >= 0);
+        for some in Vec::from_iter(begun).chunks_mut(CONCURRENT_STATES) {
+            let reads = some.iter().map(|it| {
+                let partition = TopicPartition { topic: topic.topic_id, partition: it.partition_index };
+                cx.node.services.share_state.peek(SharePartitionKey { group: group.to_owned(), partition })
+            });
+            let found = join_all(Vec::from_iter(reads)).await;
+            for (partition, found) in some.iter_mut().zip(found) {
+                let found = found.ok().flatten().ok_or(ErrorCode::CoordinatorNotAvailable)?;
+                let given_up = found.history.iter().flat_map(|it| it.given_up.within(0, Offset::MAX));
+                let retained = given_up.filter(GivenUpRange::is_retained).flat_map(|it| [it.first, it.last]);
+                let fields = &mut partition.unknown_tagged_fields;
+                fields.insert(SHARE_RETAINED, encode_numbers(retained));
+                fields.insert(SHARE_PROGRESS, PortableProgress::of(&found.state).encode().into());
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The topics with offsets that the client may describe.
@@ -244,6 +287,7 @@ impl Api for AlterShareGroupOffsetsRequest {
                 |reply: AlterShareOffsetsReply| reply.map_or_else(Self::refuse, |()| Default::default());
             return Ok(call(&cx, right, start, response).await);
         }
+        let progress = requested_progress(&image, &self.topics)?;
         let offsets = |topic: AlterShareGroupOffsetsRequestTopic| {
             let partitions = topic.partitions.into_iter();
             (
@@ -257,7 +301,8 @@ impl Api for AlterShareGroupOffsetsRequest {
         let done = AlterShareGroupOffsetsResponse::default().with_responses(topics.collect());
         let alter = AlterShareOffsets { group: self.group_id.to_string(), start_offsets };
         let response = |reply: AlterShareOffsetsReply| reply.map_or_else(Self::refuse, |()| done);
-        Ok(call(&cx, right, |groups| execute_alter(groups, alter), response).await)
+        let services = cx.node.services.clone();
+        Ok(call(&cx, right, |_| execute_alter(services, alter, progress), response).await)
     }
 
     fn refuse(code: ErrorCode) -> AlterShareGroupOffsetsResponse {
@@ -293,11 +338,43 @@ fn altered(
         .with_partitions(partitions)
 }
 
-async fn execute_alter(groups: Arc<GroupCoordinator>, alter: AlterShareOffsets) -> AlterShareOffsetsReply {
+/// The values of [`SHARE_PROGRESS`] in a request.
+fn requested_progress(
+    image: &MetadataImage,
+    topics: &[AlterShareGroupOffsetsRequestTopic],
+) -> Result<BTreeMap<TopicPartition, PortableProgress>, ErrorCode> {
+    let mut found = BTreeMap::new();
+    for topic in topics {
+        let Some(id) = image.topics.by_name(&topic.topic_name).map(|it| it.id) else { continue };
+        for partition in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
+            let Some(field) = partition.unknown_tagged_fields.get(&SHARE_PROGRESS) else { continue };
+            if !features::has_portable_progress(image) || field.len() > MAX_PROGRESS_BYTES {
+                return Err(ErrorCode::InvalidRequest);
+            }
+            let progress = PortableProgress::decode(field).ok_or(ErrorCode::InvalidRequest)?;
+            found.insert(TopicPartition { topic: id, partition: partition.partition_index }, progress);
+        }
+    }
+    Ok(found)
+}
+
+async fn execute_alter(
+    services: Arc<Services>,
+    alter: AlterShareOffsets,
+    mut progress: BTreeMap<TopicPartition, PortableProgress>,
+) -> AlterShareOffsetsReply {
+    // The user may change only these partitions.
+    progress.retain(|at, _| alter.start_offsets.contains_key(at));
     let group = alter.group.clone();
-    let altered = groups
+    let altered = services
+        .groups
         .execute_with_id(&group, |machine, ticket, now| machine.alter_share_offsets(alter, ticket, now));
-    altered.await.flatten()
+    altered.await.flatten()?;
+    for (partition, progress) in progress {
+        let key = SharePartitionKey { group: group.clone(), partition };
+        services.share_state.replace(key, |change| progress.apply_to(&mut change.state)).await?;
+    }
+    Ok(())
 }
 
 impl Api for DeleteShareGroupOffsetsRequest {

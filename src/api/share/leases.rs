@@ -11,20 +11,22 @@ use bytes::Bytes;
 use common::audit::AuditOutcome;
 use common::metrics::REQUESTS;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid, Wall};
 use host::private_call::WithBatches;
 use metadata::change::Operation;
-use metadata::features;
+use metadata::{MetadataImage, features};
 use replication::partition::replica::Replica;
 use serde_json::json;
 use share::AcquireMode;
 use share::leader::{
-    DeliveredBatches, DeliveredRecords, FetchRoom, LeasedPartition, ShareLog, ShareSession, WriteOutcome,
+    DeliveredBatches, DeliveredRecords, FetchRoom, LeasedPartition, PendingHandout, ShareLog, ShareSession,
+    WriteOutcome,
 };
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchBuilder, MAX_DECOMPRESSED_BYTES, Records, batches, records};
 use storage::compress::Compression;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 use transport::wire::leases::*;
 
@@ -46,11 +48,9 @@ pub(in crate::api) async fn serve(
     let mut batch = Bytes::new();
     match request.action {
         LeaseAction::Acquire { holder, max_records, duration_ms } => {
-            let mut acquisition = Acquisition::new(cx, group, holder, max_records, duration_ms)?;
-            for partition in open(cx, group, replicas).await {
-                let taken = async { acquisition.take_from(&partition?).await };
-                response.errors.push(code_of(taken.await));
-            }
+            let mut acquisition =
+                Acquisition::new(cx, (request.topic, group), holder, max_records, duration_ms)?;
+            response.errors = acquisition.take_from_all(&open(cx, group, replicas).await).await;
             batch = acquisition.finish(cx, &mut response)?;
         }
         LeaseAction::Wait { max_ms } => {
@@ -67,7 +67,7 @@ pub(in crate::api) async fn serve(
         LeaseAction::Change(changes) => {
             let partition =
                 open(cx, group, replicas).await.into_iter().next().ok_or(ErrorCode::InvalidRequest)??;
-            response.errors = change(&partition, changes).await?;
+            response.errors = change(cx, &partition, changes).await?;
         }
         LeaseAction::Count => {
             open(cx, group, replicas)
@@ -183,8 +183,15 @@ fn scheduled(cx: &Context, at: TopicPartition, end: Offset) -> Result<(i64, i64)
     Ok((stats.waiting as i64 + (end - stats.applied).max(0), 0))
 }
 
+/// Whether a holder learns of a lease only once it is stored. Otherwise a new leader could hand out the next record of
+/// its key, or the same one.
+fn confirms_leases(image: &MetadataImage, partition: &LeasedPartition) -> bool {
+    features::has_format_7(image) && partition.is_ordered()
+}
+
 /// All acceptances become part of one write.
 async fn change(
+    cx: &Context,
     partition: &LeasedPartition,
     changes: Vec<(LeaseReceipt, LeaseChange)>,
 ) -> Result<Vec<i16>, ErrorCode> {
@@ -199,9 +206,16 @@ async fn change(
                 LeaseChange::Accept => {
                     partition.accept(&holder_name(holder), offset, LeaderEpoch(epoch)).map(Some)
                 }
-                LeaseChange::EndIn(ms) => partition
-                    .end_in(&holder_name(holder), offset, LeaderEpoch(epoch), lease_duration(ms)?)
-                    .map(|()| None),
+                LeaseChange::EndIn(ms) => {
+                    partition.end_in(
+                        &holder_name(holder),
+                        offset,
+                        LeaderEpoch(epoch),
+                        lease_duration(ms)?,
+                    )?;
+                    let is_written = ms > 0 && confirms_leases(&cx.image(), partition);
+                    is_written.then(|| partition.write_leases()).transpose()
+                }
             }
         }));
     let mut codes = vec![];
@@ -224,20 +238,32 @@ async fn stored(written: WriteOutcome) -> Result<(), ErrorCode> {
 
 /// The records of one response.
 struct Acquisition {
+    image: Arc<MetadataImage>,
+    topic: Uuid,
     holder: u64,
+    may_repeat: bool,
+    duration: Duration,
     session: Arc<ShareSession>,
-    /// A lease that ends within the request would let it acquire a record twice.
-    reads_once: bool,
     room: FetchRoom,
     batch: BatchBuilder,
     deliveries: Vec<(LeaseReceipt, i16)>,
     first_deliveries: Vec<Option<i64>>,
 }
 
+/// The records from one partition, before they become part of the response.
+#[derive(Default)]
+struct TakenRecords<'a> {
+    records: Vec<(DeliveredRecords, Vec<Records>)>,
+    handout: Option<PendingHandout<'a>>,
+    write: Option<WriteOutcome>,
+    /// It has ended the reads, and leaves the earlier ones valid.
+    error: Option<ErrorCode>,
+}
+
 impl Acquisition {
     fn new(
         cx: &Context,
-        group: &str,
+        (topic, group): (Uuid, &str),
         holder: u64,
         max_records: usize,
         duration_ms: u32,
@@ -247,10 +273,14 @@ impl Acquisition {
             .limits()
             .is_some_and(|it| it.consumed_bytes.as_ref().is_some_and(|quota| quota.is_exhausted()));
         let records = if is_throttled { 0 } else { max_records.min(MAX_RECORDS) as i32 };
+        let (may_repeat, holder) = (holder & MAY_REPEAT != 0, holder & !MAY_REPEAT);
         Ok(Acquisition {
+            image: cx.image(),
+            topic,
             holder,
+            may_repeat,
+            duration,
             session: cx.node.services.share_leader.lease_holder(group, &holder_name(holder), duration)?,
-            reads_once: duration < PATIENCE,
             room: FetchRoom {
                 records,
                 bytes: MAX_BYTES,
@@ -264,8 +294,57 @@ impl Acquisition {
         })
     }
 
+    /// Returns the error code of each partition. The writes of their leases run at the same time.
+    async fn take_from_all(&mut self, partitions: &[Opened]) -> Vec<i16> {
+        let (session, mut all) = (self.session.clone(), vec![]);
+        let holder = (session.member.as_str(), self.holder);
+        for partition in partitions {
+            all.push(match partition {
+                Ok(partition) => self.repeat(partition, holder).await.map(|taken| (partition, taken)),
+                Err(code) => Err(*code),
+            });
+        }
+        for (partition, taken) in all.iter_mut().flatten() {
+            taken.error = self.read(partition, &mut taken.records).await.err();
+            if !taken.records.is_empty() && confirms_leases(&self.image, partition) {
+                let ranges = taken.records.iter().flat_map(|(it, _)| it.acquired.iter().copied());
+                taken.handout = taken.write.is_none().then(|| partition.hand_out(holder, ranges.collect()));
+                // Without a state, the partition has ended, which the dropped sender reports.
+                taken.write = Some(partition.write_leases().unwrap_or_else(|_| oneshot::channel().1));
+            }
+        }
+        let mut codes = vec![];
+        for taken in all {
+            codes.push(code_of(async { self.deliver(taken?).await }.await));
+        }
+        codes
+    }
+
+    /// A request that receives earlier records again acquires no others.
+    async fn repeat<'a>(
+        &mut self,
+        partition: &LeasedPartition,
+        holder: (&str, u64),
+    ) -> Result<TakenRecords<'a>, ErrorCode> {
+        let mut taken = TakenRecords::default();
+        if self.may_repeat
+            && confirms_leases(&self.image, partition)
+            && let Some(delivered) = Box::pin(partition.repeat(holder, self.duration)).await?
+        {
+            self.room.records = 0;
+            let decoded = decode(delivered.batches.clone()).await.ok_or(ErrorCode::KafkaStorageError)?;
+            taken.records.push((delivered, decoded));
+            taken.write = Some(partition.write_leases()?);
+        }
+        Ok(taken)
+    }
+
     /// Retries and first attempts need separate reads.
-    async fn take_from(&mut self, partition: &LeasedPartition) -> Result<(), ErrorCode> {
+    async fn read(
+        &mut self,
+        partition: &LeasedPartition,
+        records: &mut Vec<(DeliveredRecords, Vec<Records>)>,
+    ) -> Result<(), ErrorCode> {
         while self.room.records > 0
             && self.room.bytes > 0
             && let Some(delivered) = partition.acquire(&self.session, self.room, PATIENCE).await?
@@ -275,12 +354,25 @@ impl Acquisition {
             self.room.bytes = self.room.bytes.saturating_sub(delivered.batches.size());
             self.room.joins_others = true;
             let decoded = decode(delivered.batches.clone()).await.ok_or(ErrorCode::KafkaStorageError)?;
-            self.add(partition, &delivered, &decoded)?;
-            if self.reads_once {
+            records.push((delivered, decoded));
+            // A lease that ends within the request would let it acquire a record twice.
+            if self.duration < PATIENCE {
                 break;
             }
         }
         Ok(())
+    }
+
+    async fn deliver(
+        &mut self,
+        (partition, taken): (&LeasedPartition, TakenRecords<'_>),
+    ) -> Result<(), ErrorCode> {
+        if let Some(write) = taken.write {
+            stored(write).await?;
+        }
+        taken.handout.into_iter().for_each(PendingHandout::complete);
+        taken.records.iter().try_for_each(|(delivered, decoded)| self.add(partition, delivered, decoded))?;
+        taken.error.map_or(Ok(()), Err)
     }
 
     fn add(
@@ -289,6 +381,7 @@ impl Acquisition {
         delivered: &DeliveredRecords,
         decoded: &[Records],
     ) -> Result<(), ErrorCode> {
+        let topic = self.image.topics.by_id(self.topic).map_or("", |topic| &topic.name);
         let ranges = delivered.acquired.iter();
         let mut locked =
             Vec::from_iter(ranges.flat_map(|it| {
@@ -297,6 +390,9 @@ impl Acquisition {
         for record in decoded.iter().flatten() {
             let record = record.map_err(|_| ErrorCode::CorruptMessage)?;
             let Some(nth) = locked.iter().position(|(offset, _)| *offset == record.offset) else { continue };
+            if is_recipient((topic, &self.session.group), record.headers) == Some(false) {
+                continue;
+            }
             let (offset, count) = locked.remove(nth);
             self.batch.push(record.timestamp, record.key, record.value, &Vec::from_iter(record.headers));
             let receipt = LeaseReceipt {
@@ -311,7 +407,7 @@ impl Acquisition {
                 break;
             }
         }
-        // Compaction has removed these records before the topic became a queue.
+        // These records were for a deleted group, or compaction removed them before the topic became a queue.
         locked.iter().try_for_each(|(offset, _)| {
             partition.accept(&self.session.member, *offset, partition.epoch()).map(drop)
         })

@@ -51,6 +51,9 @@ const SHARE_COLUMNS = [
   GROUP_COLUMNS.topics,
 ];
 
+const SQS_COLUMN = text("SQS queue", (row) => row.sqsQueues?.join(", "));
+const sqsColumns = () => (cluster.sqs ? [SQS_COLUMN] : []);
+
 const SCHEDULE_COLUMNS = [
   linked("Schedule", "topics"),
   linked("Target", "topics", (row) => row.target),
@@ -75,7 +78,7 @@ function shareRows(groups, topics) {
 /** The rows of the Queues page for the share groups of one topic. */
 export function queueRows(topic) {
   const empty = "No share group that you may describe reads this queue yet.";
-  const table = dataTable(SHARE_COLUMNS.slice(0, -1), { sort: "-Waiting", empty });
+  const table = dataTable([...SHARE_COLUMNS.slice(0, -1), ...sqsColumns()], { sort: "-Waiting", empty });
   keepCurrent(table, async () => {
     const { groups, omissions } = await activity("groups", { topics: [topic] });
     const letters = await activity("topics", { topics: groups.flatMap((group) => group.deadLetterTopic ?? []) });
@@ -88,7 +91,7 @@ export function queueRows(topic) {
 export async function queues(view) {
   const may = await permissions();
   const empty = "No share groups to show. Start a worker, for example with: drave consume TOPIC --share NAME";
-  const shared = dataTable(SHARE_COLUMNS, { sort: "-Waiting", empty });
+  const shared = dataTable([...SHARE_COLUMNS, ...sqsColumns()], { sort: "-Waiting", empty });
   const advice = "No schedules to show. For delayed delivery, create a topic with the setting drave.schedule.target.";
   const schedules = dataTable(SCHEDULE_COLUMNS, { sort: "Schedule", empty: advice });
   const period = note();

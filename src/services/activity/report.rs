@@ -80,6 +80,9 @@ pub struct TopicActivity {
     /// The SQS workers of a queue that are connected to this broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     sqs_workers: Option<usize>,
+    /// The same by group, for the groups that the user may describe.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    sqs_group_workers: BTreeMap<String, usize>,
     /// A mirror cannot copy one of its partitions.
     #[serde(rename = "isMirrorStopped", skip_serializing_if = "std::ops::Not::not")]
     is_mirror_stopped: bool,
@@ -180,6 +183,11 @@ pub struct GroupTotals {
 }
 
 impl GroupActivity {
+    /// The topics in which the group has offsets.
+    pub(crate) fn topics(&self) -> Vec<&str> {
+        self.topics.keys().map(String::as_str).collect()
+    }
+
     /// `deliveries` are those of a share group.
     pub fn totals(&self, deliveries: Option<&DeliveryCounts>) -> GroupTotals {
         let topics = || self.topics.values();
@@ -300,9 +308,11 @@ impl ActivityReport {
             self.topics.entry(copied.topic.to_string()).or_default().is_mirror_stopped = true;
         }
         let image = services.broker.metadata.image();
-        for (id, count) in sqs::metrics::workers() {
+        for ((id, group), count) in sqs::metrics::workers_of_groups() {
             if let Some(topic) = image.topics.by_id(id) {
-                self.topics.entry(topic.name.clone()).or_default().sqs_workers = Some(count);
+                let topic = self.topics.entry(topic.name.clone()).or_default();
+                *topic.sqs_workers.get_or_insert(0) += count;
+                topic.sqs_group_workers.extend(scope.has_group(&group).then_some((group, count)));
             }
         }
         let history = services.activity.lock();
@@ -402,6 +412,9 @@ impl ActivityReport {
             topic.fifo = topic.fifo.take().or(other.fifo);
             topic.is_mirror_stopped |= other.is_mirror_stopped;
             combine(&mut topic.sqs_workers, other.sqs_workers, |a, b| a + b);
+            for (group, count) in other.sqs_group_workers {
+                *topic.sqs_group_workers.entry(group).or_default() += count;
+            }
             combine(&mut topic.schedule, other.schedule, ScheduleActivity::plus);
         }
         self.groups.extend(other.groups);

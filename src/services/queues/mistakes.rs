@@ -3,6 +3,9 @@
 use common::btree::btree_set;
 use common::problems::{Problem, shell_word};
 use common::types::{Mono, Offset};
+use config::has_share_settings;
+use metadata::MetadataImage;
+use metadata::image::ConfigResource;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +48,25 @@ pub fn warnings(partitions: &BTreeMap<(Arc<str>, i32), QueueMistakes>, now: Mono
     absent
         .chain(btree_set(delayed.map(|((topic, _), _)| topic)).into_iter().map(|it| due_header(it)))
         .collect()
+}
+
+/// The further share groups of a topic that SQS clients cannot reach, because a topic has their name.
+pub fn name_collisions(image: &MetadataImage, topic: &str, groups: &[String]) -> Vec<Problem> {
+    let is_share_group = |group: &&String| {
+        image.configs.of(&ConfigResource::group(*group)).is_some_and(|own| has_share_settings(own))
+    };
+    let further = groups.iter().filter(is_share_group).skip(1);
+    let warning = |group: &String| {
+        let problem = Problem::new(
+            format!("group {group} of queue {topic} has the name of a topic"),
+            "under this name, SQS clients reach the topic, and no message of the group",
+            format!(
+                "if the group has SQS workers, give them another one: `drave queue create {topic} --group NAME`"
+            ),
+        );
+        problem.topic(topic).topic(group).group(group).warning()
+    };
+    further.filter(|group| image.topics.by_name(group).is_some()).map(warning).collect()
 }
 
 fn absent_group(topic: &str, group: &str) -> Problem {

@@ -5,9 +5,10 @@
 use crate::services::Services;
 use common::problems::{Problem, shell_word};
 use common::seam;
-use common::types::{SharePartitionKey, counted};
+use common::types::{Offset, SharePartitionKey, counted};
+use config::MAX_LOOK_AHEAD;
 use share::leader::ShareProblem;
-use share::{ShareStats, Stall};
+use share::{LookAheadUsage, ShareStats, Stall};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep_until;
@@ -102,7 +103,9 @@ pub fn problems(services: &Services) -> Vec<Problem> {
                     at.partition
                 ),
             ),
-            ShareProblem::Stalled(stall) => stalled(&subject, stall),
+            ShareProblem::Stalled(stall) => {
+                stalled(&subject, stall, services.share_leader.look_ahead(&group, at))
+            }
             ShareProblem::ExpiredLocks(count) => expired_locks(&subject, &group, topic, count),
             ShareProblem::SlowMember(member) => slow_member(&subject, &group, topic, &member),
             ShareProblem::UnmatchedFilter(count) => unmatched_filter(&group, topic, count),
@@ -168,7 +171,7 @@ fn slow_member(subject: &str, group: &str, topic: &str, member: &str) -> Problem
     .warning()
 }
 
-fn stalled(subject: &str, stall: Stall) -> Problem {
+fn stalled(subject: &str, stall: Stall, usage: Option<LookAheadUsage>) -> Problem {
     let problem = match stall {
         Stall::Window { oldest } => Problem::new(
             format!(
@@ -184,17 +187,35 @@ fn stalled(subject: &str, stall: Stall) -> Problem {
             "later records are not delivered until some of these are settled",
             "fix the cause of the failures, let the consumers reject these records, or add partitions",
         ),
-        Stall::Key { head, behind } => Problem::new(
+        Stall::Key { head, behind } => full_look_ahead(subject, (head, behind), usage),
+    };
+    problem.warning()
+}
+
+/// `head` is the record with the most others `behind` it.
+fn full_look_ahead(subject: &str, (head, behind): (Offset, usize), usage: Option<LookAheadUsage>) -> Problem {
+    let (problem, remedy) = match usage.filter(|usage| 2 * behind < usage.records) {
+        Some(LookAheadUsage { records, .. }) => (
+            format!("{subject} has filled its look-ahead with {records} unsettled records of many keys"),
+            "fix the consumers that hold or retry these records",
+        ),
+        None => (
             format!(
                 "{subject} is blocked by the record at offset {head}, with {} behind it",
                 counted(behind, "record")
             ),
-            "the broker looks no further ahead, so later records of other keys are not delivered",
-            "fix the consumer that holds or retries this record, spread the records over more keys, or raise \
-             drave.share.order.lookahead",
+            "fix the consumer that holds or retries this record, spread the records over more keys",
         ),
     };
-    problem.warning()
+    let last_resort = match usage {
+        Some(usage) if usage.lacks_memory => {
+            "move other ordered queues off this node, whose memory for look-aheads is used up"
+        }
+        Some(usage) if usage.lookahead >= MAX_LOOK_AHEAD => "divide the keys among several queues",
+        _ => "raise drave.share.order.lookahead",
+    };
+    let consequence = "the broker looks no further ahead, so later records of other keys are not delivered";
+    Problem::new(problem, consequence, format!("{remedy}, or {last_resort}"))
 }
 
 fn open_breaker(subject: &str, group: &str) -> Problem {

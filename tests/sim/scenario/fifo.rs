@@ -19,7 +19,8 @@ use replication::partition::replica::Replica;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tokio::time::sleep;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 const FIFO: &str = "orders.fifo";
 const STANDARD: &str = "mails";
@@ -28,7 +29,10 @@ const GROUPS: usize = 4;
 const WORKERS: usize = 3;
 const MAX_BATCH: usize = 4;
 /// A wrong clock would shorten the five minutes of an id.
-const FAULTS: [FaultKind; 10] = [Kill, Kill, KillAll, Stop, Hunt, Hunt, Isolation, OneWayCut, Pause, Reset];
+const FAULTS: [FaultKind; 12] =
+    [Kill, Kill, KillAll, Stop, Hunt, Hunt, Isolation, OneWayCut, Pause, Pause, Pause, Reset];
+/// Longer than a node stays frozen.
+const VISIBILITY: Duration = Duration::from_secs(20);
 /// Times in ms.
 const DURATION: u64 = 15_000;
 const MAX_PAUSE: usize = 200;
@@ -85,7 +89,7 @@ pub fn run(seed: u64) -> Outcome {
         senders.push(world.as_client(|| tokio::spawn(user.clone().send_jobs(number))));
         senders.push(world.as_client(|| tokio::spawn(user.clone().send_mails(number))));
     }
-    (0..WORKERS).for_each(|_| world.as_client(|| drop(tokio::spawn(user.clone().work()))));
+    (0..WORKERS).for_each(|nth| world.as_client(|| drop(tokio::spawn(user.clone().work(nth)))));
     let has_begun = world.run_until(TIMEOUT, |_| user.ledger.lock().deliveries > 0);
     assert!(has_begun, "no job is delivered\n{}", world.state());
 
@@ -220,31 +224,46 @@ impl SqsUser {
         }
     }
 
-    async fn work(self) {
-        let poll = json!({"QueueUrl": FIFO, "MaxNumberOfMessages": 10, "VisibilityTimeout": 2, "WaitTimeSeconds": 1});
+    /// Repeats each poll with its id until a node responds.
+    async fn work(self, worker: usize) {
+        let (mut number, mut begun) = (0, Instant::now());
         while self.client.phase() != Phase::Verify {
-            let node = self.node(self.client.below(REPLICAS));
-            let Some(response) = sqs::ask(node, "ReceiveMessage", &poll, PATIENCE).await else {
-                sleep(RETRY_INTERVAL).await;
-                continue;
-            };
+            let poll = json!({
+                "QueueUrl": FIFO, "MaxNumberOfMessages": 10, "VisibilityTimeout": VISIBILITY.as_secs(),
+                "WaitTimeSeconds": 1, "ReceiveRequestAttemptId": format!("{worker}/{number}"),
+            });
+            let Some(response) = self.ask_any_node("ReceiveMessage", &poll).await else { continue };
             let messages = response["Messages"].as_array().cloned().unwrap_or_default();
-            for message in messages {
-                self.note_delivery(job_in(message["Body"].as_str().expect("a body")));
-                let deletion = json!({"QueueUrl": FIFO, "ReceiptHandle": message["ReceiptHandle"]});
-                let node = self.node(self.client.below(REPLICAS));
-                sqs::ask(node, "DeleteMessage", &deletion, PATIENCE).await;
+            for message in &messages {
+                self.note_delivery(job_in(message["Body"].as_str().expect("a body")), begun);
             }
+            for message in messages {
+                let deletion = json!({"QueueUrl": FIFO, "ReceiptHandle": message["ReceiptHandle"]});
+                while self.ask_any_node("DeleteMessage", &deletion).await.is_none()
+                    && begun.elapsed() < VISIBILITY
+                {}
+            }
+            (number, begun) = (number + 1, Instant::now());
         }
     }
 
-    /// A job can return, for example from a leader that has been replaced, but none overtakes another.
-    fn note_delivery(&self, (group, number): Job) {
-        let mut ledger = self.ledger.lock();
+    async fn ask_any_node(&self, action: &str, request: &Value) -> Option<Value> {
+        let response = sqs::ask(self.node(self.client.below(REPLICAS)), action, request, PATIENCE).await;
+        if response.is_none() {
+            sleep(RETRY_INTERVAL).await;
+        }
+        response
+    }
+
+    /// No job overtakes another. None follows its successor, unless its visibility timeout can have ended since the
+    /// poll has `begun`.
+    fn note_delivery(&self, (group, number): Job, begun: Instant) {
+        let (mut ledger, history) = (self.ledger.lock(), &self.client.history);
         if number > 0 && !ledger.received.contains(&(group, number - 1)) {
-            self.client
-                .history
-                .violated(format!("job {number} of group {group} overtakes the one before it"));
+            history.violated(format!("job {number} of group {group} overtakes the one before it"));
+        }
+        if ledger.received.contains(&(group, number + 1)) && begun.elapsed() < VISIBILITY {
+            history.violated(format!("job {number} of group {group} is delivered after its successor"));
         }
         ledger.received.insert((group, number));
         ledger.deliveries += 1;

@@ -5,8 +5,8 @@ use crate::error::{BackupError, BackupResult};
 use common::btree::{IntoBTree, btree_map};
 use common::concurrent::join_all;
 use common::types::{
-    ErrorCode, GivenUpRange, LetterSpan, LoadedShareState, Offset, SharePartitionKey, ShareState,
-    ShareStateChange, TopicPartition, Uuid,
+    GivenUpRange, LetterSpan, LoadedShareState, Offset, SharePartitionKey, ShareStateChange, TopicPartition,
+    Uuid,
 };
 use coordinator::group::backup::SavedOffset;
 use host::steps::BackupStep;
@@ -229,27 +229,9 @@ impl Restore<'_> {
                 .await?;
         }
         for (at, change) in missing {
-            retry_during_failover(|| self.write_share_state(key(at), change.clone())).await?;
+            let states = &self.cx.services.steps.share_state;
+            retry_during_failover(|| states.replace(key(at), |it| it.clone_from(change))).await?;
         }
         Ok(())
-    }
-
-    /// Writes in place of the partition's leader, which has no members to serve yet.
-    async fn write_share_state(
-        &self,
-        key: SharePartitionKey,
-        mut change: ShareStateChange,
-    ) -> Result<(), ErrorCode> {
-        let states = &self.cx.services.steps.share_state;
-        let leader_epoch = self
-            .metadata()
-            .image()
-            .topics
-            .partition(key.partition)
-            .ok_or(ErrorCode::UnknownTopicId)?
-            .leader_epoch;
-        let state_epoch = states.read(key.clone(), leader_epoch).await?.state.state_epoch;
-        change.state = ShareState { state_epoch, leader_epoch, ..change.state };
-        states.write(key, change).await
     }
 }

@@ -135,6 +135,11 @@ fn report_choice(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions, cho
              it, which excludes queues and schedule topics; --backup {0} restores the incomplete one",
             later.number
         ));
+        if backup.has_cuts() {
+            warnings.push(format!(
+                "the later uploads may split transactions; --backup {number} restores one instant"
+            ));
+        }
         failures.extend(later_additions(backup, later, options.topic.as_deref()));
     }
     if let Some(name) = options.topic.as_ref().filter(|_| Some(*store_id) != image.store_id()) {

@@ -84,6 +84,7 @@ impl TopicSettingRule {
         "drave.balancer.",
         "drave.data.loss.",
         "drave.deletion.protection",
+        "drave.queue.saved.",
         "follower.replication.throttled.",
         "leader.replication.throttled.",
         "local.retention.",

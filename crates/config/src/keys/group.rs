@@ -1,7 +1,7 @@
 //! Keys of consumer, share and streams groups.
 
-use crate::STREAMS_ASSIGNOR;
 use crate::key::{Key, flag, int, list, long, text};
+use crate::{MAX_LOOK_AHEAD, STREAMS_ASSIGNOR};
 
 pub(super) const KEYS: &[Key] = &[
     int("consumer.assignment.interval.ms")
@@ -42,7 +42,7 @@ pub(super) const KEYS: &[Key] = &[
         "With key, a record is delivered only after all earlier records with the same key in its partition \
          are complete. It can be changed only while the group has no members.",
     ),
-    int("drave.share.order.lookahead").default("100000").between(100, 1_000_000).doc(
+    int("drave.share.order.lookahead").default("100000").between(100, MAX_LOOK_AHEAD as i64).doc(
         "The number of incomplete records per partition among which an ordered share group looks for keys \
          that are not blocked.",
     ),
@@ -77,7 +77,7 @@ pub(super) const KEYS: &[Key] = &[
     ),
     text("drave.sqs.move.cancelled")
         .default("")
-        .doc("The last message move task that an SQS client has cancelled. The SQS listener sets it."),
+        .doc("The last message move task that was cancelled, or has lost its broker. The SQS listener sets it."),
     text("drave.sqs.move.tasks")
         .default("")
         .doc("The progress of the queue's recent message move tasks. The SQS listener sets it."),

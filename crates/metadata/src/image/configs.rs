@@ -21,6 +21,8 @@ pub struct ConfigsImage {
     values: RedBlackTreeMapSync<ConfigResource, Arc<BTreeMap<String, String>>>,
     /// The topics that are queues.
     queues: RedBlackTreeSetSync<ConfigResource>,
+    /// Each group with the queues that list it.
+    listed: RedBlackTreeSetSync<(String, String)>,
     /// Each target topic with its schedule topics, and each dead-letter topic with its groups.
     writers: RedBlackTreeSetSync<(String, ConfigResource)>,
     /// The topics that the balancer must not move.
@@ -79,6 +81,13 @@ impl ConfigsImage {
     pub fn is_queue_of(&self, topic: &str, group: &str) -> bool {
         let groups = self.get(&ConfigResource::topic(topic), QUEUE_GROUPS);
         !group.is_empty() && groups.is_some_and(|groups| groups.split(',').any(|named| named.trim() == group))
+    }
+
+    /// The topics whose `drave.queue.groups` names the group.
+    #[doc(hidden)]
+    pub fn queues_listing<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a str> {
+        let following = self.listed.range((group.to_owned(), String::new())..);
+        following.take_while(move |(listed, _)| listed == group).map(|(_, topic)| topic.as_str())
     }
 
     /// Whether the topic has deletion protection.
@@ -184,7 +193,9 @@ impl ConfigsImage {
         if let Some(target) = copy_target(&values) {
             self.writers.remove_mut(&(target.to_owned(), resource.clone()));
         }
+        listings(resource, &values).for_each(|listing| _ = self.listed.remove_mut(&listing));
         let result = edit(&mut values);
+        listings(resource, &values).for_each(|listing| self.listed.insert_mut(listing));
         if let Some(target) = copy_target(&values) {
             self.writers.insert_mut((target.to_owned(), resource.clone()));
         }
@@ -213,4 +224,13 @@ impl ConfigsImage {
             }
         }
     }
+}
+
+/// The entries of a resource in [`ConfigsImage::listed`].
+fn listings(
+    resource: &ConfigResource,
+    own: &BTreeMap<String, String>,
+) -> impl Iterator<Item = (String, String)> {
+    let groups = own.get(QUEUE_GROUPS).into_iter().flat_map(|groups| groups.split(','));
+    groups.map(|group| (group.trim().to_owned(), resource.name.clone()))
 }

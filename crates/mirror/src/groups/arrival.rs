@@ -21,6 +21,8 @@ use tokio::time::{Instant, sleep};
 const PAUSES_MS: [u64; 5] = [0, 20, 80, 200, 500];
 /// An offset or an end takes up to 200 bytes, so the waiting checkpoints take about 3 % of the available memory.
 const MEMORY_PER_ENTRY: usize = 32 * 200;
+/// The runs of a share group's progress that take as much memory.
+const RUNS_PER_ENTRY: usize = 8;
 
 /// The source's offsets, and its end offsets from just after them.
 pub(super) struct Checkpoint {
@@ -56,7 +58,7 @@ impl WaitingCheckpoints {
         budget: usize,
         mut has_arrived: impl FnMut(&Checkpoint) -> bool,
     ) -> SafeOffsets {
-        let entries: usize = self.0.values().map(|it| it.offsets.len() + it.ends.len()).sum();
+        let entries: usize = self.0.values().map(Checkpoint::entries).sum();
         if let Some(oldest) = self.0.get_mut(&slice) {
             oldest.limit_to(&newest);
             if !has_arrived(oldest) {
@@ -73,12 +75,19 @@ impl WaitingCheckpoints {
 }
 
 impl Checkpoint {
+    fn entries(&self) -> usize {
+        let runs: usize =
+            self.offsets.values().filter_map(|it| it.beyond.as_ref()).map(|it| it.run_count()).sum();
+        self.offsets.len() + self.ends.len() + runs / RUNS_PER_ENTRY
+    }
+
     /// Follows resets, truncations and deletions at the source. A later end also covers an unknown one.
     fn limit_to(&mut self, newer: &Checkpoint) {
         self.offsets.retain(|key, own| {
             let Some(new) = newer.offsets.get(key) else { return false };
             if new.offset < own.offset {
-                own.clone_from(new);
+                // The output of the records beyond the new offset may not have arrived.
+                (own.offset, own.metadata) = (new.offset, new.metadata.clone());
             }
             true
         });
@@ -212,7 +221,7 @@ mod tests {
         let at = |partition| TopicPartition { topic: Default::default(), partition };
         let keys =
             (0..10).map(|partition| PositionKey { group: "g".into(), is_share: false, at: at(partition) });
-        let offsets = keys.clone().map(|key| (key, GroupPosition { offset: 7, metadata: String::new() }));
+        let offsets = keys.clone().map(|key| (key, GroupPosition { offset: 7, ..Default::default() }));
         let checkpoint =
             Checkpoint { offsets: offsets.collect(), ends: BTreeMap::new(), read_at: Instant::now() };
         (checkpoint, keys.take(changed).map(|key| (key, PositionChange::Remove)).collect())

@@ -1,8 +1,7 @@
 //! The differences between the progress of groups in two clusters.
 
-use super::plan::LocalPosition;
+use super::plan::{GroupPosition, LocalPosition};
 use super::state::{GroupKey, ProgressState};
-use super::within;
 use crate::compare::{ComparisonScope, Differences};
 use crate::merge::MergeStep;
 use client::{NamedPartition, ShareBacklog};
@@ -10,8 +9,9 @@ use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::{self, ChangesBehaviour, RepeatsRecords, SkipsRecords, Warning};
 use common::mirror::{DifferenceKind, MirrorDifference};
 use common::problems::abridged;
-use common::types::{Offset, counted};
+use common::types::{Offset, PortableProgress, counted};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A way in which a group's position in a partition differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +44,24 @@ impl Deviation {
             (MergeStep::KeepLocal, Some(offset)) if local.offset < offset => Some(Deviation::OwnBehind),
             (MergeStep::KeepLocal, Some(_)) => Some(Deviation::OwnAhead),
         }
+    }
+
+    /// For a share group whose start offsets agree.
+    fn beyond(source: &GroupPosition, local: &LocalPosition) -> Option<Deviation> {
+        let finished = |beyond: &Option<Arc<PortableProgress>>, start| {
+            beyond.clone().unwrap_or_default().finished_below(start).finished().collect::<Vec<_>>()
+        };
+        let (theirs, own) = (finished(&source.beyond, source.offset), finished(&local.beyond, local.offset));
+        let is_covered = |(first, last): &(Offset, Offset)| {
+            theirs[..theirs.partition_point(|run| run.0 <= *first)].last().is_some_and(|run| run.1 >= *last)
+        };
+        let is_copy = local.is_copy() && !local.has_own_outcomes;
+        (theirs != own).then(|| match (own.iter().all(is_covered), is_copy) {
+            (true, true) => Deviation::CopyBehind,
+            (true, false) => Deviation::OwnBehind,
+            (false, true) => Deviation::CopyAhead,
+            (false, false) => Deviation::OwnAhead,
+        })
     }
 
     /// The effect, whether the mirror removes it, and the detail, which omits the ever-changing offsets.
@@ -92,6 +110,8 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         digests: _,
         deviations,
         backlogs,
+        copies_whole_progress: _,
+        whole,
         logs: _,
         redriven: _,
         given_up: _,
@@ -125,7 +145,8 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         });
     }
     for (group, backlog) in backlogs {
-        found.extend(share_differences(group, backlog, local.given_up.get(group).copied().unwrap_or(0)));
+        let copied = local.given_up.get(group).copied().unwrap_or(0);
+        found.extend(share_differences(group, backlog, copied, whole.contains(group)));
         if backlog.values().any(|partition| partition.history.is_none()) {
             let detail = "the source reports no delivery counts and earlier failures; at the target, the counts restart, and the \
                 failures cannot be redriven";
@@ -160,7 +181,14 @@ pub(super) fn deviations(source: &ProgressState, local: &ProgressState) -> Devia
         // The comparison of the logs reports the records that are missing here, and the partitions that are offline.
         let Some(log) = local.logs.get(place) else { continue };
         let finished = source.backlogs.get(&key.0).and_then(|all| all.get(place)).map_or(0, |it| it.finished);
-        if let Some(deviation) = Deviation::of(theirs.map(|it| within(it.offset, log)), finished, own) {
+        let theirs = theirs.map(|it| {
+            GroupPosition { offset: it.offset, metadata: String::new(), beyond: it.beyond.clone() }
+                .within(log)
+        });
+        let beyond = || Deviation::beyond(theirs.as_ref()?, own.filter(|_| source.whole.contains(&key.0))?);
+        if let Some(deviation) =
+            Deviation::of(theirs.as_ref().map(|it| it.offset), finished, own).or_else(beyond)
+        {
             found.entry((deviation, key)).or_default().push(place);
         }
     }
@@ -172,16 +200,17 @@ pub(super) fn deviations(source: &ProgressState, local: &ProgressState) -> Devia
     found.into_iter().map(summary).into_btree()
 }
 
-/// Only the start offset of a share partition is mirrored, and the failures below it. `copied` counts these.
+/// Unless the progress `is_whole`, only the start offset is mirrored, and the failures below it. `copied` counts these.
 fn share_differences(
     group: &str,
     backlog: &BTreeMap<NamedPartition, ShareBacklog>,
     copied: i64,
+    is_whole: bool,
 ) -> Differences {
     let sum = |count: fn(&ShareBacklog) -> i64| backlog.values().map(count).sum::<i64>();
     let redriven = sum(|it| it.redriven);
-    let finished = sum(|it| it.finished);
-    let attempted = sum(|it| it.history.map_or(0, |history| history.attempted));
+    let finished = if is_whole { 0 } else { sum(|it| it.finished) };
+    let attempted = if is_whole { 0 } else { sum(|it| it.history.map_or(0, |history| history.attempted)) };
     let given_up = sum(|it| it.history.map_or(0, |history| history.given_up)) - copied;
     let all = [
         (

@@ -16,7 +16,7 @@ use coordinator::share::history;
 use host::steps::retry_during_failover;
 use metadata::MetadataImage;
 use metadata::features::has_format_7;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 const UNLISTED: &str = "the source does not list this group's failed records, so a queue retains all its finished \
@@ -78,22 +78,24 @@ async fn list(source: &mut ClusterClient, group: &str, place: &NamedPartition) -
     Some(source.given_up_at(leader, group, topic.id, place).await.ok()??.1)
 }
 
-/// Stores the failures below the `local` positions. The group receives all later records again.
+/// Stores the failures below the `local` positions, and also those beyond them if the `whole` progress follows.
 pub(super) async fn store(
     mirror: &Mirror,
-    failures: &FailuresByGroup,
+    (failures, whole): (&FailuresByGroup, &BTreeSet<PositionKey>),
     local: &LocalPositions,
-    logs: &LogRanges,
+    (logs, copies): (&LogRanges, &Copies),
 ) -> MirrorResult<()> {
     let image = mirror.image();
     for (key, failures) in failures {
         let Some((own, log)) = local.get(key).filter(|own| own.is_copy()).zip(logs.get(&key.at)) else {
             continue;
         };
-        let finished = log.start..own.offset;
+        let finished = log.start..if whole.contains(key) { log.end } else { own.offset };
         let wanted = match failures {
             SourceFailures::Listed(bytes) => {
-                let (_, ranges) = history::decode(bytes).ok_or(ErrorCode::CorruptMessage)?;
+                let (_, mut ranges) = history::decode(bytes).ok_or(ErrorCode::CorruptMessage)?;
+                let missing = ranges.iter_mut().filter(|it| whole.contains(key) && lacks_letters(copies, it));
+                missing.for_each(|range| *range = range.with_letters_in(None));
                 let topics = |at| local_letters(&image, &mirror.name, at);
                 translated(ranges, finished, has_format_7(&image), topics)
             }
@@ -107,6 +109,14 @@ pub(super) async fn store(
         retry_during_failover(|| write(mirror, key, &wanted)).await?;
     }
     Ok(())
+}
+
+/// Whether dead letters of a source's range have yet to arrive, or never will because their partition has stopped.
+fn lacks_letters(copies: &Copies, range: &GivenUpRange) -> bool {
+    range.letters().is_some_and(|LetterSpan { at, last, .. }| {
+        let copy = copies.values().find(|copy| copy.link.source_topic == at.topic);
+        copy.and_then(|copy| copy.positions.get(&at.partition)).is_some_and(|log| log.end <= last)
+    })
 }
 
 fn is_queue(image: &MetadataImage, key: &PositionKey) -> bool {

@@ -3,10 +3,11 @@
 use super::within;
 use crate::merge::{MergeStep, merge};
 use common::btree::{IntoBTree, btree_set};
-use common::types::{Offset, TopicPartition};
+use common::types::{Offset, PortableProgress, RangeValues, TopicPartition};
 use coordinator::mirrored::LastCopy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PositionKey {
@@ -15,10 +16,12 @@ pub(super) struct PositionKey {
     pub at: TopicPartition,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupPosition {
     pub offset: Offset,
     pub metadata: String,
+    /// The progress of a share group from `offset` on. `None` if it is empty or unknown.
+    pub beyond: Option<Arc<PortableProgress>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +31,10 @@ pub(super) struct LocalPosition {
     pub last_copy: Option<LastCopy>,
     /// In milliseconds since the epoch. 0 below `drave.version` 7.
     pub changed_at: i64,
+    /// As in [`GroupPosition`]. It is read only if the source reports its own.
+    pub beyond: Option<Arc<PortableProgress>>,
+    /// Workers of this cluster have finished some of those records.
+    pub has_own_outcomes: bool,
 }
 
 pub(super) type LocalPositions = BTreeMap<PositionKey, LocalPosition>;
@@ -44,6 +51,8 @@ pub(super) struct SourceProgress {
     pub complete: BTreeSet<(String, bool)>,
     /// The partitions whose positions were read. One that had no leader here is missing, but may have one by now.
     pub partitions: BTreeSet<TopicPartition>,
+    /// The share partitions for which the source has reported its whole progress.
+    pub whole: BTreeSet<PositionKey>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +79,23 @@ impl SourceProgress {
         !self.positions.contains_key(key)
             && self.partitions.contains(&key.at)
             && self.complete.contains(&(key.group.clone(), key.is_share))
+    }
+}
+
+impl GroupPosition {
+    /// The first unfinished record from `from` on, and the progress beyond it.
+    pub fn of_share(progress: &PortableProgress, from: Offset) -> GroupPosition {
+        let offset = progress.first_unfinished(from);
+        let beyond = Some(progress.within(offset..Offset::MAX)).filter(|it| it.run_count() > 0);
+        GroupPosition { offset, metadata: String::new(), beyond: beyond.map(Arc::new) }
+    }
+
+    pub fn within(self, log: &Range<Offset>) -> GroupPosition {
+        let offset = within(self.offset, log);
+        match &self.beyond {
+            Some(beyond) => GroupPosition::of_share(&beyond.within(log.clone()), offset),
+            None => GroupPosition { offset, ..self },
+        }
     }
 }
 
@@ -126,8 +152,8 @@ impl Plan {
         let mut plan = Plan::default();
         for (key, newest) in &source.positions {
             let (Some(log), own) = (logs.get(&key.at), local.get(key)) else { continue };
-            if let Some(GroupPosition { offset, metadata }) = wanted(newest, safe.get(key), own) {
-                plan.follow(key, GroupPosition { offset: within(offset, log), metadata }, own);
+            if let Some(wanted) = wanted(newest, safe.get(key), own) {
+                plan.follow(key, wanted.within(log), own);
             }
         }
         let followed = || local.iter().filter(|(key, _)| logs.contains_key(&key.at));
@@ -156,8 +182,8 @@ impl Plan {
             self.kept.insert(key.group.clone());
         }
         // A share group can have finished records beyond an equal start offset.
-        let is_stale =
-            own.is_copy() && own.metadata != wanted.metadata || key.is_share && own.is_superseded();
+        let differs = own.metadata != wanted.metadata || own.beyond != wanted.beyond && !own.has_own_outcomes;
+        let is_stale = own.is_copy() && differs || key.is_share && own.is_superseded();
         if step == MergeStep::Follow || step == MergeStep::Equal && is_stale {
             self.changes.insert(key.clone(), PositionChange::Copy(wanted));
         } else if own.last_copy != last_copy {
@@ -173,17 +199,30 @@ fn wanted(
     safe: Option<&GroupPosition>,
     own: Option<&LocalPosition>,
 ) -> Option<GroupPosition> {
-    let plain = |offset| GroupPosition { offset, metadata: String::new() };
+    let plain = |offset| GroupPosition { offset, ..GroupPosition::default() };
     let earlier = match own.map(|own| (own, own.last_copy)) {
         None => Some(plain(0)),
         Some((_, Some(LastCopy::Superseded(offset)))) => Some(plain(offset.unwrap_or(0))),
         Some((own, Some(LastCopy::Copied(offset)))) => {
-            Some(GroupPosition { offset, metadata: own.metadata.clone() })
+            Some(GroupPosition { offset, metadata: own.metadata.clone(), beyond: own.beyond.clone() })
         }
-        Some((own, None)) => (newest.offset <= own.offset).then(|| newest.clone()),
+        Some((own, None)) => {
+            (newest.offset <= own.offset).then(|| GroupPosition { beyond: None, ..newest.clone() })
+        }
     };
-    let limit = earlier.into_iter().chain(safe.cloned()).max_by_key(|position| position.offset)?;
-    Some(if newest.offset <= limit.offset { newest.clone() } else { limit })
+    let vouched = Vec::from_iter(earlier.iter().chain(safe));
+    let limit = *vouched.iter().max_by_key(|position| position.offset)?;
+    if vouched.iter().chain([&newest]).all(|position| position.beyond.is_none()) {
+        return Some(if newest.offset <= limit.offset { newest } else { limit }.clone());
+    }
+    // A record counts as finished if it still is at the source, and was so before its output had to arrive.
+    let mut finished = RangeValues::default();
+    let runs = vouched.iter().filter_map(|it| it.beyond.as_ref()).flat_map(|it| it.finished());
+    runs.chain([(0, limit.offset - 1)]).filter(|(first, last)| first <= last).for_each(|(first, last)| {
+        finished.insert(first, last, ());
+    });
+    let at_source = newest.beyond.clone().unwrap_or_default().finished_below(newest.offset);
+    Some(GroupPosition::of_share(&at_source.finished_only_in(&finished), 0))
 }
 
 /// See `Mirror::clamp_groups`.
@@ -193,10 +232,11 @@ pub(super) fn clamped(local: LocalPositions, ranges: &LogRanges, resets_shares: 
             Some(LastCopy::Superseded(safe)) if !resets_shares => safe.unwrap_or(0).min(own.offset),
             _ => own.offset,
         };
-        let offset = within(offset, ranges.get(&key.at)?);
         let is_reset = key.is_share && (resets_shares || own.is_superseded());
-        (offset != own.offset || is_reset)
-            .then_some((key, PositionChange::Move(GroupPosition { offset, metadata: own.metadata })))
+        let beyond = own.beyond.clone().filter(|_| !is_reset);
+        let position = GroupPosition { offset, metadata: own.metadata, beyond }.within(ranges.get(&key.at)?);
+        let is_changed = (position.offset, &position.beyond) != (own.offset, &own.beyond);
+        (is_changed || is_reset).then_some((key, PositionChange::Move(position)))
     };
     local.into_iter().filter_map(change).into_btree()
 }
@@ -205,7 +245,7 @@ pub(super) fn clamped(local: LocalPositions, ranges: &LogRanges, resets_shares: 
 mod tests {
     use super::*;
     use LastCopy::{Copied, Superseded};
-    use common::types::Uuid;
+    use common::types::{LeaderEpoch, ShareState, ShareStateBatch, StoredDeliveryState, Uuid};
 
     fn key() -> PositionKey {
         PositionKey {
@@ -216,7 +256,7 @@ mod tests {
     }
 
     fn at(offset: Offset) -> GroupPosition {
-        GroupPosition { offset, metadata: String::new() }
+        GroupPosition { offset, ..GroupPosition::default() }
     }
 
     fn copy(offset: Offset) -> Option<PositionChange> {
@@ -242,7 +282,7 @@ mod tests {
     /// The source has answered for the group, in the partition of [`key`].
     fn answered() -> SourceProgress {
         let (complete, partitions) = ([("g".into(), false)].into(), [key().at].into());
-        SourceProgress { positions: BTreeMap::new(), complete, partitions }
+        SourceProgress { complete, partitions, ..SourceProgress::default() }
     }
 
     fn change(source: Option<Offset>, safe: Option<Offset>, own: Own) -> Option<PositionChange> {
@@ -289,6 +329,53 @@ mod tests {
             ("a rejoin", None, Some((50, Some(Superseded(Some(7))))), copy(7)),
         ] {
             assert_eq!(change(Some(50), safe, own), expected, "{story}");
+        }
+    }
+
+    /// One character for each record: `x` is finished, `.` waits, and a digit counts failed deliveries.
+    fn jobs(picture: &str) -> GroupPosition {
+        let batch = |(first, symbol): (Offset, char)| ShareStateBatch {
+            first,
+            last: first,
+            state: if symbol == 'x' {
+                StoredDeliveryState::Acknowledged
+            } else {
+                StoredDeliveryState::Available
+            },
+            delivery_count: symbol.to_digit(10).unwrap_or(0) as i16,
+        };
+        let (batches, leader_epoch) = ((0..).zip(picture.chars()).map(batch).collect(), LeaderEpoch(0));
+        let state = ShareState {
+            state_epoch: 1,
+            leader_epoch,
+            start_offset: Some(0),
+            delivery_complete_count: 0,
+            batches,
+        };
+        GroupPosition::of_share(&PortableProgress::of(&state), 0)
+    }
+
+    #[test]
+    fn a_job_is_finished_once_its_output_has_arrived_and_while_the_source_agrees() {
+        let (key, logs) = (PositionKey { is_share: true, ..key() }, [(key().at, 0..6)].into());
+        for (story, source, safe, own, is_moved, expected) in [
+            ("one job waits", "x2xxx", Some("x2xxx"), "x", false, Some("x2xxx")),
+            ("unchanged", "x.xxx", None, "x.xxx", false, None),
+            ("the output of later jobs is missing", "xxxxx", Some("x.xx"), "x", false, Some("x.xx")),
+            ("nothing more has arrived", "xxxxx", None, "x.x", false, None),
+            ("the records have not arrived", "x.xxxxxx", Some("x.xxxxxx"), "x", false, Some("x.xxxx")),
+            ("a reset to the same start", "x", Some("x.xx"), "x.xx", false, Some("x")),
+            ("a redrive", "x.x.x", Some("x.xxx"), "x.xxx", false, Some("x.x.x")),
+            ("the workers have moved here", "x.x", Some("x.x"), "x.xxx", true, None),
+        ] {
+            let GroupPosition { offset, beyond, .. } = jobs(own);
+            let last_copy = Some(Copied(offset));
+            let own =
+                LocalPosition { offset, beyond, last_copy, has_own_outcomes: is_moved, ..Default::default() };
+            let source = SourceProgress { positions: [(key.clone(), jobs(source))].into(), ..answered() };
+            let safe = safe.map(|safe| (key.clone(), jobs(safe))).into_iter().collect();
+            let change = Plan::new(&source, &safe, &[(key.clone(), own)].into(), &logs).changes.remove(&key);
+            assert_eq!(change, expected.map(|it| PositionChange::Copy(jobs(it))), "{story}");
         }
     }
 

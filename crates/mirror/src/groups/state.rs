@@ -1,7 +1,7 @@
 //! The progress of a cluster's groups in the compared topics.
 
 use super::compare::Deviations;
-use super::plan::{LocalPosition, PositionKey};
+use super::plan::{GroupPosition, LocalPosition, PositionKey};
 use super::slice::GroupSlice;
 use crate::compare::{ComparisonScope, unless_outage};
 use crate::report::positions;
@@ -10,6 +10,7 @@ use client::{ClientError, ClusterClient, CoordinatedGroup, NamedPartition, Share
 use common::btree::{btree_map, btree_set};
 use common::types::{ErrorCode, Offset, TopicPartition, Uuid};
 use metadata::controller::OFFSETS_TOPIC;
+use metadata::features::has_portable_progress;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
@@ -27,6 +28,9 @@ pub(crate) struct ProgressState {
     pub(super) deviations: Deviations,
     /// Only of the source, by share group.
     pub(super) backlogs: BTreeMap<String, BTreeMap<NamedPartition, ShareBacklog>>,
+    /// Only of the source: whether this cluster stores a share group's whole progress, and the groups that report it.
+    pub(super) copies_whole_progress: bool,
+    pub(super) whole: BTreeSet<String>,
     /// Only of this cluster.
     pub(super) logs: BTreeMap<NamedPartition, Range<Offset>>,
     /// Only of this cluster, by share group: the redriven records that only their dead letters contain.
@@ -54,6 +58,7 @@ impl ProgressState {
         local: &mut ProgressState,
     ) -> MirrorResult<ProgressState> {
         let (image, mut state) = (mirror.image(), ProgressState::default());
+        state.copies_whole_progress = has_portable_progress(&image);
         let ids = btree_set(scope.topics.keys().filter_map(|name| Some(image.topics.by_name(name)?.id)));
         let listed = state.list_source(source, scope).await;
         let listed = state.unless_incomplete(listed)?.unwrap_or_default();
@@ -151,6 +156,14 @@ impl ProgressState {
             }
         }
         let topics = btree_set(positions.keys().map(|(topic, _)| topic.clone()));
+        if is_share && self.copies_whole_progress && !topics.is_empty() {
+            let names = btree_set(topics.iter().map(String::as_str));
+            for (place, (whole, _)) in source.share_progress(name, &names).await? {
+                let GroupPosition { offset, beyond, .. } = GroupPosition::of_share(&whole, 0);
+                positions.insert(place, LocalPosition { offset, beyond, ..LocalPosition::default() });
+                self.whole.insert(name.clone());
+            }
+        }
         if !positions.is_empty() {
             self.groups.insert((name.clone(), is_share), positions);
         }
@@ -188,7 +201,13 @@ impl ProgressState {
         for (at, log) in positions(&mirror.services, ids).await {
             self.logs.extend(place(at).map(|place| (place, log.start..log.end)));
         }
-        let local = mirror.local_positions(ids, slice).await.unwrap_or_else(|error| {
+        let local = async {
+            let mut local = mirror.local_positions(ids, slice).await?;
+            super::beyond::read_local(mirror, &mut local, |key| ids.contains(&key.at.topic))
+                .await
+                .map(|()| local)
+        };
+        let local = local.await.unwrap_or_else(|error| {
             self.incomplete = Some(error.to_string());
             BTreeMap::new()
         });

@@ -115,7 +115,7 @@ impl Mirror {
             move |StoredPosition { group, at, offset, metadata, last_copy, changed_at }| {
                 (
                     PositionKey { group, is_share, at },
-                    LocalPosition { offset, metadata, last_copy, changed_at },
+                    LocalPosition { offset, metadata, last_copy, changed_at, ..LocalPosition::default() },
                 )
             }
         };
@@ -210,6 +210,7 @@ impl Mirror {
                 self.services.steps.ask_coordinator::<()>(group, step).await?;
             }
             if is_share && is_durable {
+                super::beyond::write(self, group, some).await?;
                 self.remember_share_starts(group, some).await?;
             }
         }
@@ -298,7 +299,7 @@ mod tests {
 
     #[test]
     fn coordinators_of_release_0_4_get_no_last_copies() {
-        let position = || GroupPosition { offset: 7, metadata: String::new() };
+        let position = || GroupPosition { offset: 7, ..Default::default() };
         let at = TopicPartition { topic: Default::default(), partition: 0 };
         for (changes, is_durable, expected) in [
             (

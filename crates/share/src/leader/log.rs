@@ -32,6 +32,12 @@ pub trait ShareLog: Send + Sync + 'static {
     /// Whether `drave.queue.groups` names the group.
     fn is_queue_of(&self, group: &str) -> bool;
 
+    /// The name of the topic and the number of its groups, if it is a queue.
+    #[doc(hidden)]
+    fn as_queue(&self) -> Option<(Arc<str>, usize)> {
+        None
+    }
+
     /// The offset from which on the records are from later leader epochs. `None` if that is unknown.
     fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset>;
 
@@ -78,6 +84,11 @@ impl ShareLog for Replica {
 
     fn is_queue_of(&self, group: &str) -> bool {
         self.queue().groups().iter().any(|named| named == group)
+    }
+
+    fn as_queue(&self) -> Option<(Arc<str>, usize)> {
+        let groups = self.queue().groups().len();
+        (groups > 0).then(|| (self.topic().clone(), groups))
     }
 
     fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset> {

@@ -2,7 +2,7 @@
 
 use super::expiry::RecordExpiry;
 use super::log::ShareLog;
-use super::withheld::RecordChecks;
+use super::withheld::{QueueReader, RecordChecks};
 use crate::OffsetRange;
 use common::seam::{self, DeletionHold};
 use common::sorting::SharedSort;
@@ -28,7 +28,7 @@ impl ExpiredRecords {
         first: Offset,
         max_bytes: usize,
         log: &Arc<dyn ShareLog>,
-        settings: &ShareGroupSettings,
+        (group, settings): (&str, &ShareGroupSettings),
         hold: DeletionHold,
     ) -> Option<ExpiredRecords> {
         let isolation =
@@ -44,13 +44,14 @@ impl ExpiredRecords {
         let expiry =
             RecordExpiry { hold, time_to_live: settings.time_to_live, reads_headers: log.has_record_ttl() };
         // The filter must not complete younger records before any member has asked for them.
-        let unfiltered = RecordChecks { expiry, filter: None, finds_holes: false };
+        let unfiltered = RecordChecks { expiry, filter: None, reader: None, finds_holes: false };
         let withheld = unfiltered.clone().withheld(&read).await;
         let mut skipped = without_records(first, &read.batches, settings.reads_committed);
         skipped.extend(withheld.unwanted);
         let offsets = run_from(first, [withheld.expired, skipped.clone()].concat())?;
-        if settings.filter.is_some() {
-            let checks = RecordChecks { filter: settings.filter.clone(), ..unfiltered };
+        let reader = QueueReader::of(&**log, group);
+        if settings.filter.is_some() || reader.as_ref().is_some_and(|it| it.has_others) {
+            let checks = RecordChecks { filter: settings.filter.clone(), reader, ..unfiltered };
             skipped.extend(checks.withheld(&read).await.unwanted);
         }
         skipped.shared_sort_by_key(|range| range.first);

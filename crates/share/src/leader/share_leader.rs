@@ -365,6 +365,12 @@ impl ShareLeader {
         problems
     }
 
+    /// `None` unless the group is ordered, and the partition is loaded.
+    #[doc(hidden)]
+    pub fn look_ahead(&self, group: &str, at: TopicPartition) -> Option<crate::LookAheadUsage> {
+        self.loaded(group, at)?.look_ahead()
+    }
+
     /// Whether a new member would be refused a session.
     pub fn is_full(&self) -> bool {
         self.groups.lock().sessions >= self.defaults.max_sessions

@@ -1,6 +1,7 @@
 //! Records that were read from the log, but that a member must not get.
 
 use super::expiry::RecordExpiry;
+use super::log::ShareLog;
 use crate::OffsetRange;
 use bytes::Bytes;
 use common::seam;
@@ -11,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use storage::batch::{BatchCursor, CursorEntry, UnreadableBatch};
 use storage::log::BatchRead;
+use transport::wire::leases::is_recipient;
 
 /// Ranges in ascending order.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -19,10 +21,19 @@ pub struct WithheldRecords {
     pub expired: Vec<OffsetRange>,
     /// Too old only by a clock that is in doubt, so they are neither delivered nor given up.
     pub held: Vec<OffsetRange>,
-    /// The filter excludes them, or the log has no record for a worker there.
+    /// The filter excludes them, they are for another group, or the log has no record for a worker there.
     pub unwanted: Vec<OffsetRange>,
     /// For the log: why some records could not be checked.
     pub warning: Option<String>,
+}
+
+/// A group of a queue, whose records can name one group as their recipient.
+#[derive(Debug)]
+pub struct QueueReader {
+    pub topic: Arc<str>,
+    pub group: String,
+    /// Without other groups, no record is decoded for its recipient alone.
+    pub has_others: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -30,14 +41,24 @@ pub struct RecordChecks {
     pub expiry: RecordExpiry,
     /// `drave.share.filter`
     pub filter: Option<Arc<ShareFilter>>,
+    pub reader: Option<Arc<QueueReader>>,
     /// Offsets without a record that a worker sees must not be acquired: they are no probe of the circuit breaker, and
     /// librdkafka does not acknowledge a response that has nothing else.
     pub finds_holes: bool,
 }
 
+impl QueueReader {
+    /// `None` unless the topic is a queue.
+    pub fn of(log: &dyn ShareLog, group: &str) -> Option<Arc<QueueReader>> {
+        let (topic, groups) = log.as_queue()?;
+        Some(Arc::new(QueueReader { topic, group: group.to_owned(), has_others: groups > 1 }))
+    }
+}
+
 impl RecordChecks {
     pub fn are_needed(&self) -> bool {
-        self.expiry.is_enabled() || self.filter.is_some() || self.finds_holes
+        let has_others = self.reader.as_ref().is_some_and(|reader| reader.has_others);
+        self.expiry.is_enabled() || self.filter.is_some() || self.finds_holes || has_others
     }
 
     /// Like [`RecordChecks::check_records`], but decodes nothing if there is nothing to check.
@@ -90,7 +111,10 @@ impl RecordChecks {
                 // Compaction has removed the records before it.
                 add(&mut withheld.unwanted, next..record.offset);
                 next = record.offset + 1;
-                if self.filter.as_ref().is_some_and(|filter| !filter.accepts(record.key, record.headers)) {
+                let named =
+                    self.reader.as_ref().and_then(|it| is_recipient((&it.topic, &it.group), record.headers));
+                let matches = || self.filter.as_ref().is_none_or(|it| it.accepts(record.key, record.headers));
+                if !named.unwrap_or_else(matches) {
                     add(&mut withheld.unwanted, record.offset..next);
                 } else if self.expiry.has_record_expired(record) {
                     add(&mut withheld.expired, record.offset..next);

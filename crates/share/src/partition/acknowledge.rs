@@ -144,7 +144,7 @@ impl SharePartition {
         Ok(())
     }
 
-    fn delivery_at(&self, offset: Offset) -> Delivery {
+    pub(super) fn delivery_at(&self, offset: Offset) -> Delivery {
         if offset < self.ranges.start() { Delivery::FINISHED } else { self.ranges.get(offset).delivery }
     }
 

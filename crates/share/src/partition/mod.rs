@@ -494,6 +494,11 @@ impl SharePartition {
     fn change(&mut self, range: DeliveryRange, to: Delivery) {
         self.assert_transition(range, to);
         let DeliveryRange { offsets, delivery: from } = range;
+        if let Some(member) = from.member
+            && (from.member, from.until, from.state) != (to.member, to.until, to.state)
+        {
+            self.leases.forget_handout(member);
+        }
         if from.member != to.member {
             if let Some(member) = to.member {
                 self.holders.lock(member, offsets.count());
@@ -550,6 +555,7 @@ impl SharePartition {
             self.leases.ended(offsets);
             if let Some(member) = delivery.member {
                 self.holders.unlock(member, offsets.count());
+                self.leases.forget_handout(member);
             }
             if delivery.is_finished() {
                 self.finished -= offsets.count();

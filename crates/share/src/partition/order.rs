@@ -10,16 +10,12 @@ use crate::budget::OrderBudget;
 use crate::delivery::{Delivery, DeliveryState};
 use crate::key_index::{HashedKey, KeyIndex};
 use crate::offsets::OffsetRange;
+use crate::ranges::MAX_RANGES;
 use common::types::{Mono, Offset};
 use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The ranges of delivery states from which on no more are created: enough for 10,000 failing records between others
-/// that succeed. A redrive needs room below its own limit.
-const MAX_RANGES: usize = 22_000;
-/// The heads that are considered at that limit.
-const HEADS_AT_MAX_RANGES: usize = 64;
 /// The time between a failed scan and the next one.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -48,8 +44,7 @@ impl SharePartition {
         let first = self.skip_complete()?;
         let index = self.order.as_ref()?;
         let room = index.room() as i64;
-        let is_stopped = !index.is_drained() && self.would_fragment(first);
-        let is_due = first < end && room > 0 && !is_stopped && index.retry_at == Mono::MIN;
+        let is_due = first < end && room > 0 && index.retry_at == Mono::MIN;
         is_due.then(|| OffsetRange { first, last: end - 1 }.limited_to(room))
     }
 
@@ -67,15 +62,14 @@ impl SharePartition {
         let is_scanned = |next: &Offset| (offsets.first..=offsets.last).contains(next);
         let Some(first) = self.skip_complete().filter(is_scanned) else { return };
         let offsets = OffsetRange { last: offsets.last.min(self.next_lost(first + 1) - 1), ..offsets };
-        let (mut next, mut end) = (first, offsets.last + 1);
+        let (mut next, end) = (first, offsets.last + 1);
         for &(offset, key) in keys.iter().filter(|(offset, _)| (first..=offsets.last).contains(offset)) {
-            if next > first && self.would_fragment(offset) {
-                end = next;
-                break;
-            }
             self.archive_gap(next, offset);
             self.order.iter_mut().for_each(|index| index.insert(offset, key, &self.ranges));
-            self.withhold(OffsetRange::single(offset), skipped, expired);
+            // The dead letters of a key keep its order too.
+            let head = self.order.as_ref().and_then(|index| index.head_of(key)).filter(|head| *head < offset);
+            let may_expire = head.is_none_or(|head| self.ranges.get(head).delivery.has_ended());
+            self.withhold(OffsetRange::single(offset), skipped, if may_expire { expired } else { &[] });
             next = offset + 1;
         }
         self.archive_gap(next, end);
@@ -102,15 +96,10 @@ impl SharePartition {
     pub fn heads(&self, max_records: usize) -> Vec<Offset> {
         let Some(index) = self.order.as_ref().filter(|_| self.delivers()) else { return vec![] };
         let room = max_records.min(self.free_locks());
-        let is_fragmented = self.is_fragmented();
-        let considered = if is_fragmented { HEADS_AT_MAX_RANGES } else { self.limits.record_locks as usize };
         let has_retries = index.has_retries();
         let count = |head: &Offset| if has_retries { self.ranges.get(*head).delivery.count } else { 0 };
         let (from, with_retries) = self.heads_in_turn(index);
-        let mut heads = index
-            .heads_from(from, with_retries)
-            .take(considered)
-            .filter(|head| !is_fragmented || self.follows_finished(*head));
+        let mut heads = index.heads_from(from, with_retries).take(self.limits.record_locks as usize);
         if self.is_probe(with_retries.into()) {
             let sign = if self.breaker.probes_newest() { -1 } else { 1 };
             let probes = heads.filter(|head| self.is_probe(count(head)));
@@ -128,10 +117,6 @@ impl SharePartition {
             return (Offset::MIN, true);
         }
         let is_paused = self.breaker.pause_end().is_some();
-        if self.is_fragmented() && !is_paused && index.has_retries() {
-            // Only some heads can be delivered, but the oldest one always can.
-            return (Offset::MIN, true);
-        }
         if is_paused || !index.has_retries() || self.has_retried && index.has_untried() {
             return (Offset::MIN, false);
         }
@@ -205,7 +190,8 @@ impl SharePartition {
         run.first == acquisition.read_from && run.count() <= self.free_locks() as i64 && index.are_heads(run)
     }
 
-    /// Each leased record counts as a range, because its holder can give it an end of its own.
+    /// Each leased record counts as a range, because its holder can give it an end of its own. The deliveries of an
+    /// ordered group ignore this limit: its look-ahead bounds the unfinished records, and with them the ranges.
     pub(super) fn is_fragmented(&self) -> bool {
         let leased_ranges = self.ranges.summary().leased_ranges as usize;
         self.ranges.count() - leased_ranges + self.holders.leased() as usize >= MAX_RANGES

@@ -7,7 +7,7 @@ use crate::offsets::OffsetRange;
 use crate::ranges::RangeTree;
 use common::types::{DISCARD, ErrorCode, GivenUpRange, LIST_GIVEN_UP, Offset, REOPEN, RedriveSource};
 
-/// The most ranges with reopened records. The share coordinator gets all of them in one write.
+/// The most ranges with reopened records, beyond those of a look-ahead. One write has all of them.
 const MAX_RANGES: usize = 26_000;
 
 /// A request of an administrator about records that the group has given up.
@@ -196,8 +196,9 @@ impl SharePartition {
     }
 
     fn check_room(&self, reopened_ranges: usize) -> Result<(), ErrorCode> {
-        // Each of them can split another range.
-        let has_room = self.ranges.count() + 2 * reopened_ranges <= MAX_RANGES;
+        // Each of them can split another range, as can each record in the look-ahead.
+        let limit = MAX_RANGES + 2 * self.order.as_ref().map_or(0, |index| index.capacity());
+        let has_room = self.ranges.count() + 2 * reopened_ranges <= limit;
         has_room.then_some(()).ok_or(ErrorCode::ThrottlingQuotaExceeded)
     }
 

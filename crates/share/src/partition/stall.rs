@@ -36,7 +36,7 @@ impl SharePartition {
     pub(super) fn found_nothing(&mut self, now: Mono, end: Offset) {
         let window_end = self.window_end();
         let is_held_back = match &self.order {
-            Some(_) => window_end < end || self.is_fragmented(),
+            Some(_) => window_end < end,
             None if self.retries_wait_alone() => window_end < end,
             None => window_end < end && self.next_available(window_end, end).is_some(),
         };

@@ -1,7 +1,11 @@
 //! The deliveries that a leader derives from the stored state, and the leases that it stores.
+//!
+//! In an ordered group, leases are written before their holder receives the records. That write also fences a former
+//! leader, whose records may have been finished meanwhile.
 
-use super::SharePartition;
+use super::{AcquiredRange, SharePartition, WriteNumber};
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
+use crate::leases::Handout;
 use crate::limits::ShareLimits;
 use crate::lock_holders::MemberNumber;
 use crate::offsets::OffsetRange;
@@ -13,6 +17,11 @@ use std::time::Duration;
 
 /// The longest lease. It bounds the effect of a wrong clock on the previous leader.
 const MAX_LEASE: Duration = Duration::from_hours(12);
+/// AWS's limit for repeating a `ReceiveRequestAttemptId`.
+const REPEAT_TIME: Duration = Duration::from_mins(5);
+
+/// The name of a holder, and the number from which it is derived.
+type NamedHolder<'a> = (&'a str, u64);
 
 impl SharePartition {
     /// Begins the back-offs anew after a change of the leader, because their ends are not stored. Otherwise a few
@@ -72,6 +81,69 @@ impl SharePartition {
 
     pub(crate) fn leased_records(&self) -> i64 {
         self.holders.leased()
+    }
+
+    /// Returns the write with all changes of leases so far.
+    pub(crate) fn write_leases(&mut self) -> WriteNumber {
+        self.writes.request();
+        self.writes.next
+    }
+
+    /// Remembers the records that a request has just leased, unless one of these leases has ended already.
+    pub(crate) fn hand_out(&mut self, (name, id): NamedHolder<'_>, records: Vec<AcquiredRange>, now: Mono) {
+        let number = MemberNumber::of_lease(name);
+        let mut offsets = records.iter().flat_map(|it| it.offsets.first..=it.offsets.last);
+        if offsets.all(|offset| self.delivery_at(offset).member == Some(number)) {
+            let handout = Handout { holder: Some(id), at: now, records, is_repeated: false };
+            self.leases.handouts.insert(number.stored(), handout);
+        }
+    }
+
+    /// Releases the records of a request that has failed. No worker has seen them, so they use no attempt.
+    pub(crate) fn take_back(&mut self, (name, id): NamedHolder<'_>) {
+        let found = self.leases.handouts.get(&MemberNumber::of_lease(name).stored());
+        let own = found.filter(|it| it.holder == Some(id) && !it.is_repeated);
+        for range in own.map_or(vec![], |it| it.records.clone()) {
+            self.update(range.offsets, Delivery::uncounted);
+            if range.delivery_count == 1 {
+                self.leases.ended(range.offsets);
+            }
+        }
+    }
+
+    /// The records of the holder's earlier request, if their leases are unchanged. The leases begin again.
+    pub(crate) fn repeat(
+        &mut self,
+        (name, id): NamedHolder<'_>,
+        duration: Duration,
+        now: Mono,
+    ) -> Option<Vec<AcquiredRange>> {
+        self.expire(now);
+        let number = MemberNumber::of_lease(name).stored();
+        let found =
+            self.leases.handouts.get(&number).filter(|it| it.holder.is_none_or(|known| known == id))?;
+        let (at, records) = (found.at, found.records.clone());
+        if now.since(at) >= REPEAT_TIME {
+            return None;
+        }
+        for range in &records {
+            self.update(range.offsets, |old| Delivery { until: now.plus(duration), ..old }.deferred());
+            self.leases.changed(range.offsets, now);
+        }
+        let handout = Handout { holder: Some(id), at, records: records.clone(), is_repeated: true };
+        self.leases.handouts.insert(number, handout);
+        Some(records)
+    }
+
+    /// Lets the holders of the previous leader's leases repeat their requests, whose responses it may not have sent.
+    pub(crate) fn restore_handouts(&mut self, now: Mono) {
+        let leased = self.ranges.iter().filter(|range| self.order.is_some() && range.delivery.is_leased());
+        for range in leased {
+            let number = range.delivery.member.map_or(0, MemberNumber::stored);
+            let empty = || Handout { holder: None, at: now, records: vec![], is_repeated: true };
+            let records = AcquiredRange { offsets: range.offsets, delivery_count: range.delivery.count };
+            self.leases.handouts.entry(number).or_insert_with(empty).records.push(records);
+        }
     }
 }
 

@@ -48,6 +48,12 @@ impl Queue {
         self.partition.has_leases = true;
     }
 
+    /// For a log with one record.
+    fn order(&mut self) {
+        self.partition.set_order(Some(100), &OrderBudget::new(usize::MAX));
+        self.partition.scanned(OffsetRange::single(0), &[(0, HashedKey::new(2))], &[], &[]);
+    }
+
     /// Returns the offset and the delivery count of each record.
     fn receive(&mut self, holder: &str, duration: Duration) -> Vec<(Offset, i16)> {
         let Some(read) = self.partition.next_read(self.now.mono, self.end) else { return vec![] };
@@ -78,6 +84,52 @@ impl Queue {
         self.saved.apply_leased(&write.change, &self.partition.leases_of(&write.change.state.batches));
         self.partition.write_committed(write.number, self.now.mono);
         true
+    }
+}
+
+const ANN: (&str, u64) = ("ann", 1);
+
+/// Ann has asked for the only record of an ordered queue.
+fn handed_out() -> Queue {
+    let mut queue = Queue::new(5, 1);
+    queue.order();
+    assert_eq!(queue.receive(ANN.0, HOUR), [(0, 1)]);
+    let records = vec![AcquiredRange { offsets: OffsetRange::single(0), delivery_count: 1 }];
+    queue.partition.hand_out(ANN, records, queue.now.mono);
+    queue.partition.write_leases();
+    queue
+}
+
+#[test]
+fn a_failed_handout_uses_no_attempt_unless_a_repeat_has_taken_it_over() {
+    for (is_repeated, expected) in [(false, vec![(0, 1)]), (true, vec![])] {
+        let mut queue = handed_out();
+        assert!(!is_repeated || queue.partition.repeat(ANN, HOUR, queue.now.mono).is_some());
+        queue.partition.take_back(ANN);
+        assert_eq!(queue.receive("bob", HOUR), expected);
+    }
+}
+
+#[test]
+fn a_holder_receives_its_records_again_while_their_leases_are_unchanged() {
+    let elect = |queue: &mut Queue| {
+        queue.elect();
+        queue.order();
+        queue.partition.restore_handouts(queue.now.mono);
+    };
+    type Event = fn(&mut Queue);
+    let stories: [(_, Event, _, _); _] = [
+        ("at once", |_| {}, ANN, true),
+        ("under the next leader", elect, ANN, true),
+        ("another holder with the same hash", |_| {}, ("ann", 2), false),
+        ("after five minutes", |queue| _ = queue.wait(300 * SECOND), ANN, false),
+        ("after a change", |queue| queue.hide(ANN.0, 0, 2 * HOUR), ANN, false),
+    ];
+    for (story, event, holder, expected) in stories {
+        let mut queue = handed_out();
+        assert!(queue.wait(Duration::ZERO), "the lease is written at once");
+        event(&mut queue);
+        assert_eq!(queue.partition.repeat(holder, HOUR, queue.now.mono).is_some(), expected, "{story}");
     }
 }
 

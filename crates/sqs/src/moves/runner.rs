@@ -1,10 +1,10 @@
 //! Runs a move task. A message is deleted only once its destination has it, so a failure loses none.
 
-use super::{MoveStatus, MoveTask, store_task, tasks_of};
+use super::{MoveStatus, MoveTask, TASKS, store_as_broker, store_task, tasks_of, tasks_with};
 use crate::attributes::count;
 use crate::call::{SqsCall, timed_out};
 use crate::caller::SqsCaller;
-use crate::dead_letters::push_moved;
+use crate::dead_letters::{origin_of, push_moved};
 use crate::error::{SqsCode, SqsResult};
 use crate::host::SqsBroker;
 use crate::message::{SOURCE, own_header};
@@ -15,6 +15,7 @@ use crate::{acknowledge, receive, send};
 use client::ClientError;
 use common::seam::Clock;
 use common::types::TopicPartition;
+use metadata::MetadataImage;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchBuilder, Record};
@@ -35,16 +36,23 @@ pub struct MoveRunner {
     admin_turns: Arc<Semaphore>,
     producers: Arc<SqsProducers>,
     source: SqsQueue,
+    destination: Option<SqsQueue>,
 }
 
 impl MoveRunner {
-    pub fn new(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, source: SqsQueue) -> MoveRunner {
+    pub fn new(
+        call: &SqsCall<'_>,
+        broker: Box<dyn SqsBroker>,
+        source: SqsQueue,
+        destination: Option<SqsQueue>,
+    ) -> MoveRunner {
         MoveRunner {
             broker,
             caller: call.caller.clone(),
             admin_turns: call.admin_turns.clone(),
             producers: call.producers.clone(),
             source,
+            destination,
         }
     }
 
@@ -88,11 +96,15 @@ impl MoveRunner {
             Ok(status) => task.status = status,
             Err(error) => (task.status, task.failure) = (MoveStatus::Failed, Some(error.message)),
         }
-        while let Some((source, _)) = self.state(&task)
-            && store_task(&self.call(), &source, &task)
-                .await
-                .is_err_and(|error| !error.code.is_sender_fault())
-        {
+        loop {
+            // The task may have failed while this broker was frozen.
+            if self.broker.catch_up().await {
+                let Some((source, _)) = self.state(&task) else { return };
+                let tasks = tasks_with(&self.broker.metadata().image(), &source, &task);
+                if store_as_broker(&*self.broker, &source, TASKS, tasks).await {
+                    return;
+                }
+            }
             sleep(PAUSE).await;
         }
     }
@@ -108,7 +120,9 @@ impl MoveRunner {
             };
             if reported.elapsed() >= REPORT_INTERVAL {
                 // Messages move without a controller too.
-                if let Err(error) = store_task(&call, &source, task).await
+                if self.broker.catch_up().await
+                    && self.state(task).is_some()
+                    && let Err(error) = store_task(&call, &source, task).await
                     && error.code.is_sender_fault()
                 {
                     return Err(error);
@@ -141,7 +155,7 @@ impl MoveRunner {
         };
         let (mut outcome, mut moved) = (Ok(()), 0);
         for (record, receipt) in messages.iter().map_while(Result::ok).zip(&receipts) {
-            outcome = self.forward(task, *receipt, &record).await;
+            outcome = self.forward(*receipt, &record).await;
             if outcome.is_err() {
                 break;
             }
@@ -161,24 +175,32 @@ impl MoveRunner {
         outcome.map(|()| moved as u64)
     }
 
-    async fn forward(&self, task: &MoveTask, receipt: LeaseReceipt, record: &Record<'_>) -> SqsResult<()> {
+    async fn forward(&self, receipt: LeaseReceipt, record: &Record<'_>) -> SqsResult<()> {
         let call = self.call();
-        let destination = match &task.destination {
-            Some(name) => SqsQueue::find(&call.image(), name)?,
-            None => self.origin_of(record)?,
-        };
+        let image = call.image();
+        let destination = self.destination_of(&image, record)?;
+        let recipient = destination.has_group_name().then(|| destination.address(&image)).flatten();
         let at = TopicPartition { topic: self.source.topic.id, partition: receipt.partition };
-        let mut batch = BatchBuilder::new(Compression::NONE);
-        push_moved(&mut batch, at, &Record { offset: receipt.offset, ..*record }, Clock::wall());
+        let (mut batch, record) =
+            (BatchBuilder::new(Compression::NONE), Record { offset: receipt.offset, ..*record });
+        push_moved(&mut batch, at, &record, recipient.as_deref(), Clock::wall());
         let batch = batch.finish().map_err(ClientError::unwritable)?;
         send::forward(&call, &destination, record.key, batch).await
     }
 
-    /// A producer can forge the source of a dead letter, so only a queue whose policy names this one qualifies.
-    fn origin_of(&self, record: &Record<'_>) -> SqsResult<SqsQueue> {
-        let image = self.broker.metadata().image();
-        let named = own_header(record, SOURCE).and_then(|name| SqsQueue::find(&image, name).ok());
-        named.filter(|it| it.redrive_policy().is_some_and(|policy| policy.queue == self.source.name())).ok_or_else(|| {
+    /// A dead letter that returns to its topic reaches only the group in which it has failed. A producer can forge its
+    /// source, so without a destination, only a group whose policy names this queue qualifies.
+    fn destination_of(&self, image: &MetadataImage, record: &Record<'_>) -> SqsResult<SqsQueue> {
+        let origin = own_header(record, SOURCE).and_then(|_| origin_of(image, record));
+        if let Some(named) = &self.destination {
+            let named = named.renewed(image)?;
+            return Ok(origin
+                .filter(|it| !named.has_group_name() && it.topic.id == named.topic.id)
+                .unwrap_or(named));
+        }
+        let names_source =
+            |it: &SqsQueue| it.redrive_policy().is_some_and(|it| it.queue == self.source.topic_name());
+        origin.filter(names_source).ok_or_else(|| {
             SqsCode::InvalidParameterValue.because(
                 "a message is not from a queue whose RedrivePolicy names this one: start a task with a DestinationArn",
             )

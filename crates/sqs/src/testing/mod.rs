@@ -78,7 +78,7 @@ pub fn received(fill: impl FnOnce(&mut BatchBuilder)) -> Value {
     fill(&mut batch);
     let bytes = batch.finish().unwrap().to_bytes();
     let records = records(&batches(&bytes).next().unwrap().unwrap(), usize::MAX).unwrap();
-    let records = dead_letters::as_messages(records).unwrap();
+    let records = dead_letters::as_messages(records, &Default::default()).unwrap();
     let all = request::parse(br#"{"AttributeNames":["All"],"MessageAttributeNames":["All"]}"#).unwrap();
     let (at, record) =
         (TopicPartition { topic: Uuid::nil(), partition: 0 }, records.iter().next().unwrap().unwrap());

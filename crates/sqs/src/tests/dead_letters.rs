@@ -61,10 +61,12 @@ fn a_dead_letter_is_received_as_the_message_that_has_failed() {
 #[test]
 fn a_moved_message_has_the_same_contents_and_a_new_id() {
     for send in [from_sqs, from_kafka] {
-        let letters = as_messages(stored(|batch| fail_in("jobs", &stored(send), batch))).unwrap();
+        let letters =
+            as_messages(stored(|batch| fail_in("jobs", &stored(send), batch)), &Default::default()).unwrap();
         let (at, letter) =
             (TopicPartition { topic: Uuid::max(), partition: 0 }, letters.iter().next().unwrap().unwrap());
-        let (moved, mut expected) = (received(|batch| push_moved(batch, at, &letter, NOW)), received(send));
+        let (moved, mut expected) =
+            (received(|batch| push_moved(batch, at, &letter, None, NOW)), received(send));
         assert_ne!(moved["MessageId"], expected["MessageId"]);
         expected["MessageId"] = moved["MessageId"].clone();
         expected["Attributes"]["SentTimestamp"] = json!(NOW.unix_ms().to_string());

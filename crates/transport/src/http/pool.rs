@@ -86,6 +86,8 @@ impl HttpPool {
     async fn open(&self, server: HostPort) -> Result<PooledConnection, HttpError> {
         let socket = connect(&server).await?;
         socket.set_nodelay(true)?;
+        // Otherwise a slow upload looks silent while megabytes drain from the kernel's buffer.
+        common::seam::net::limit_unsent(&socket, 64 << 10);
         let stream = match &self.tls {
             Some(tls) => tls.connect(&server.host, socket).await?,
             None => Stream::Plain(socket),

@@ -156,6 +156,14 @@ pub const SHARE_OUTCOMES: i32 = 10_001;
 /// Likewise. The response has the records that the group has given up, with the places of their dead letters, in the
 /// form in which the share coordinator stores them. From `drave.version` 8.
 pub const SHARE_GIVEN_UP: i32 = 10_002;
+/// Likewise. The response has the group's `PortableProgress`. In a partition of AlterShareGroupOffsets, the field sets
+/// the progress beyond the start offset. From `drave.version` 10.
+#[doc(hidden)]
+pub const SHARE_PROGRESS: i32 = 10_003;
+/// Accompanies [`SHARE_PROGRESS`] in a response: the first and last offset of each run of failed records whose dead
+/// letters do not contain them.
+#[doc(hidden)]
+pub const SHARE_RETAINED: i32 = 10_004;
 
 /// A field of a topic or group in DescribeConfigs, empty in a request. The response has its stored principals in JSON.
 pub const PRINCIPALS: i32 = 10_000;

@@ -5,10 +5,9 @@ use super::json_client::{JsonClient, batch};
 use super::retries::three_brokers;
 use crate::fixtures::http::get;
 use crate::fixtures::object_store::{self, MANUAL_BACKUPS};
-use crate::fixtures::user::{User, documented, drave};
+use crate::fixtures::user::{User, drave};
 use crate::support::cluster::{BOTH, Cluster};
-use crate::support::process::{poll, run, wait_until};
-use crate::support::python::python;
+use crate::support::process::{poll, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -133,18 +132,27 @@ fn attributes_dead_letters_and_refusals_follow_the_protocol() {
 #[test]
 #[ignore = "needs Python clients"]
 fn the_example_prints_what_the_page_shows() {
-    const PAGE: &str = include_str!("../../../../docs/use/fifo-queues.md");
-    let sqs = SqsCluster::start(Cluster::prepared(&[BOTH], &[]));
-    let user = User::of(&sqs.cluster.bootstrap());
-    let (home, program) = (user.home.path(), PAGE.split("```python\n").nth(1).unwrap());
-    std::fs::write(home.join("orders.py"), program.split("```").next().unwrap()).unwrap();
-    let path = format!("{}:{}:/usr/bin:/bin", home.display(), python().parent().unwrap().display());
-    assert_eq!(documented(PAGE).count(), 3);
-    for (line, expected) in documented(PAGE) {
-        let mut command = user.command("sh", &["-ec", &format!("exec 2>&1; {line}")]);
-        command.current_dir(home).env("PATH", &path).env("DRAVE_SQS_URL", sqs.endpoints.urls("http"));
-        assert_eq!(run(command.env("AWS_EC2_METADATA_DISABLED", "true"), b"").ok(), expected, "{line}");
-    }
+    super::page::follow_with_programs(include_str!("../../../../docs/use/fifo-queues.md"), &["orders.py"]);
+}
+
+#[test]
+fn a_repeated_receive_returns_the_same_messages_also_after_a_crash() {
+    let mut sqs = SqsCluster::start(Cluster::prepared(&[BOTH], &[]));
+    let client = create(&sqs);
+    client.call("SendMessageBatch", batch([job(0, 0), job(1, 0), job(0, 1)]));
+    let receive = |id: &str| {
+        let poll =
+            json!({"MaxNumberOfMessages": 10, "VisibilityTimeout": 3600, "ReceiveRequestAttemptId": id});
+        client.insist(&mut 0, "ReceiveMessage", &poll)["Messages"].as_array().cloned().unwrap_or_default()
+    };
+    let bodies = |messages: Vec<Value>| Vec::from_iter(messages.into_iter().map(|it| it["Body"].clone()));
+    let first = receive("first");
+    assert_eq!((first.len(), receive("first"), receive("other")), (2, first.clone(), vec![]));
+    sqs.cluster.node(1).kill9();
+    sqs.cluster.node(1).restart();
+    assert_eq!((bodies(receive("first")), receive("other")), (bodies(first.clone()), vec![]));
+    client.call("DeleteMessage", json!({"ReceiptHandle": first[0]["ReceiptHandle"]}));
+    assert_eq!(bodies(receive("first")), ["0/1"]);
 }
 
 #[test]

@@ -43,6 +43,38 @@ impl JsonClient {
         body.filter(has_succeeded).ok_or(response)
     }
 
+    /// One request to node 1, which must succeed.
+    #[track_caller]
+    pub fn call(&self, action: &str, request: Value) -> Value {
+        self.ask(1, action, request).unwrap()
+    }
+
+    /// Waits for exactly so many messages, which then stay hidden. Sorts them by their bodies.
+    #[track_caller]
+    pub fn take(&self, count: usize) -> Vec<Value> {
+        let request = json!({
+            "MaxNumberOfMessages": 10, "VisibilityTimeout": 3600, "WaitTimeSeconds": count.min(1), "AttributeNames": ["All"]
+        });
+        let mut messages = vec![];
+        poll(|| {
+            let response = self.call("ReceiveMessage", request.clone());
+            messages.extend(response["Messages"].as_array().into_iter().flatten().cloned());
+            (messages.len() >= count).then_some(())
+        });
+        assert_eq!(messages.len(), count, "{messages:?}");
+        messages.sort_by_key(|message| message["Body"].to_string());
+        messages
+    }
+
+    /// Receives and deletes messages, which must have these bodies.
+    #[track_caller]
+    pub fn finish(&self, bodies: &[&str]) {
+        for (message, body) in self.take(bodies.len()).iter().zip(bodies) {
+            assert_eq!(message["Body"], *body);
+            self.call("DeleteMessage", json!({"ReceiptHandle": message["ReceiptHandle"]}));
+        }
+    }
+
     pub fn node(&self, turn: usize) -> i32 {
         1 + (turn % self.addresses.len()) as i32
     }

@@ -2,6 +2,7 @@
 
 mod actions;
 pub mod cluster;
+mod fan_out;
 mod fifo;
 mod frameworks;
 mod hidden;
@@ -11,3 +12,4 @@ mod page;
 mod retries;
 mod suites;
 mod terraform;
+mod undo;

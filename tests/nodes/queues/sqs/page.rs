@@ -36,3 +36,20 @@ fn the_examples_print_what_the_page_shows() {
         }
     }
 }
+
+/// Saves the Python programs of a page in these files, runs its commands, and compares their output.
+pub(super) fn follow_with_programs(page: &str, files: &[&str]) {
+    let sqs = SqsCluster::start(Cluster::prepared(&[BOTH], &[]));
+    let user = User::of(&sqs.cluster.bootstrap());
+    let home = user.home.path();
+    for (file, text) in files.iter().zip(page.split("```python\n").skip(1)) {
+        std::fs::write(home.join(file), text.split("```").next().unwrap()).unwrap();
+    }
+    let path = format!("{}:{}:/usr/bin:/bin", home.display(), python().parent().unwrap().display());
+    assert!(documented(page).count() >= 3);
+    for (line, expected) in documented(page) {
+        let mut command = user.command("sh", &["-ec", &format!("exec 2>&1; {line}")]);
+        command.current_dir(home).env("PATH", &path).env("DRAVE_SQS_URL", sqs.endpoints.urls("http"));
+        assert_eq!(run(command.env("AWS_EC2_METADATA_DISABLED", "true"), b"").ok(), expected, "{line}");
+    }
+}

@@ -53,6 +53,11 @@ pub(super) async fn delete(
         topics.join(", "),
         shell_word(&removal.group.name)
     );
+    if let Err(error) = removal.save_group(&mut cluster.optional(), &inventory, queue).await {
+        screen.warn(format!(
+            "drave topic restore will not bring back the group's progress and settings: {error}"
+        ))?;
+    }
     screen.on_interrupt(&advice);
     let deletion = async {
         topics::delete(cluster, &topics, false).await?;

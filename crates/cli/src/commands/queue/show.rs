@@ -8,9 +8,12 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
-use client::{ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
+use client::{ClusterClient, ConfigOwner, Destination, OffsetAt, PlannedResource, QueueInventory};
 use common::types::counted;
 use config::{ORDER_BY_KEY, SHARE_ORDER, is_fifo};
+
+/// The level of `drave.version` from which SQS clients reach each group of a queue.
+const FAN_OUT_SINCE: i16 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartKind {
@@ -87,7 +90,11 @@ pub(super) async fn rows(
     let details = [counted(partitions, "partition")].into_iter().chain(fifo).chain(sources).collect();
     let mut rows = vec![PartRow { kind: PartKind::Topic, name: queue.to_owned(), jobs, details }];
     for group in inventory.groups_of(queue) {
-        rows.push(group_row(cluster, &activity, queue, group).await?);
+        let mut row = group_row(cluster, &activity, queue, group).await?;
+        if inventory.is_further_sqs_queue(queue, group) && has_fan_out(cluster).await {
+            row.details.push(format!("SQS queue {group}"));
+        }
+        rows.push(row);
     }
     for name in inventory.schedules_of(queue) {
         let jobs = activity.pending.get(name).map(|pending| *pending as i64);
@@ -117,6 +124,11 @@ pub(super) async fn rows(
         });
     }
     Ok(rows)
+}
+
+async fn has_fan_out(cluster: &mut ClusterClient) -> bool {
+    let found = cluster.features(Destination::Any).await.map_or(vec![], |it| it.features);
+    found.iter().any(|feature| feature.name == "drave.version" && feature.level >= FAN_OUT_SINCE)
 }
 
 /// The counts are unknown while the partition is offline.

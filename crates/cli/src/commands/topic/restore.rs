@@ -37,7 +37,13 @@ pub(crate) async fn restore(
     // Repeating --replace would delete the restored topic.
     screen.on_interrupt(&format!("the topic may already be restored: check with drave topic show {topic}"));
     let id = restore_metadata(cluster, topic, id, replaces).await?;
-    await_restored(cluster, screen, topic, id).await
+    let outcome = await_restored(cluster, screen, topic, id).await;
+    let warnings = match client::restore_queue_group(&mut cluster.optional(), topic, id).await {
+        Ok(warnings) => warnings,
+        Err(error) => vec![format!("if {topic} is a queue, its deleted group was not restored: {error}")],
+    };
+    warnings.into_iter().try_for_each(|warning| screen.warn(warning))?;
+    outcome
 }
 
 /// `id` chooses one of several deleted topics. With `replaces`, a newer topic of the same name is deleted.

@@ -107,6 +107,13 @@ pub fn listen(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     }
 }
 
+#[doc(hidden)]
+pub fn limit_unsent(stream: &TcpStream, bytes: u32) {
+    if let TcpStream::Kernel(stream) = stream {
+        kernel::limit_unsent(stream, bytes);
+    }
+}
+
 pub fn tune(stream: &TcpStream, send_buffer: Option<usize>, receive_buffer: Option<usize>) -> io::Result<()> {
     match stream {
         TcpStream::Kernel(stream) => kernel::tune(stream, send_buffer, receive_buffer),

@@ -68,6 +68,15 @@ pub fn listen(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
+/// Lets writes wait while the kernel has so many bytes that it has not sent yet.
+#[doc(hidden)]
+pub fn limit_unsent(stream: &TcpStream, bytes: u32) {
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+    #[cfg(not(target_os = "linux"))]
+    let _ = (stream, bytes);
+}
+
 /// Sets the options of an accepted connection. The kernel chooses buffer sizes that are `None`.
 pub fn tune(stream: &TcpStream, send_buffer: Option<usize>, receive_buffer: Option<usize>) -> io::Result<()> {
     stream.set_nodelay(true)?;

@@ -65,7 +65,9 @@ impl LedPartition {
     async fn expire_next(&self) -> Option<()> {
         let (first, hold) = (self.oldest_available()?, self.clock.hold());
         let settings = self.inner.lock().settings.clone();
-        let expired = ExpiredRecords::from_offset(first, READ_BYTES, &self.log, &settings, hold).await?;
+        let expired =
+            ExpiredRecords::from_offset(first, READ_BYTES, &self.log, (self.group(), &settings), hold)
+                .await?;
         self.check_leader().ok()?;
         let mut inner = self.inner.lock();
         if inner.settings != settings {

@@ -1,11 +1,13 @@
 //! Leases: locks that belong to no session. The holder chooses their duration, and their end is a normal retry, without
 //! a back-off and without an effect on the circuit breaker. They take no place in the window, and are stored.
 
-use super::{DeliveredRecords, FetchOutcome, FetchRoom, LedPartition, WriteOutcome};
+use super::{DeliveredBatches, DeliveredRecords, FetchOutcome, FetchRoom, LedPartition, WriteOutcome};
+use crate::leader::keyed_reads::read_heads;
 use crate::leader::session::ShareSession;
-use crate::{OffsetRange, SharePartition, WriteNumber};
+use crate::{AcquiredRange, OffsetRange, SharePartition, WriteNumber};
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, Wall};
 use replication::partition::changes::ChangeNotifier;
+use replication::partition::replica::{BatchSelection, Isolation};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -49,6 +51,28 @@ impl Drop for LeasedPartition {
         inner.sessions -= 1;
         if inner.leases.kept_until(self.0.clock.mono()).is_none() {
             self.0.work.notify_one();
+        }
+    }
+}
+
+/// Leases whose holder has not received its records yet. Dropping this value releases them.
+#[doc(hidden)]
+pub struct PendingHandout<'a> {
+    partition: &'a LeasedPartition,
+    /// `None` once the holder has the records.
+    holder: Option<(&'a str, u64)>,
+}
+
+impl PendingHandout<'_> {
+    pub fn complete(mut self) {
+        self.holder = None;
+    }
+}
+
+impl Drop for PendingHandout<'_> {
+    fn drop(&mut self) {
+        if let Some(holder) = self.holder {
+            self.partition.0.change_state(|state, _| state.take_back(holder));
         }
     }
 }
@@ -119,6 +143,62 @@ impl LeasedPartition {
             }
         }
         Ok(None)
+    }
+
+    #[doc(hidden)]
+    pub fn is_ordered(&self) -> bool {
+        self.0.inner.lock().settings.order_lookahead.is_some()
+    }
+
+    /// The outcome of the write with all changes of leases so far.
+    #[doc(hidden)]
+    pub fn write_leases(&self) -> Result<WriteOutcome, ErrorCode> {
+        self.stage(|state| Ok(state.write_leases()))
+    }
+
+    /// For the records that one request has acquired in an ordered group. `holder` has the name and the number.
+    #[doc(hidden)]
+    pub fn hand_out<'a>(&'a self, holder: (&'a str, u64), records: Vec<AcquiredRange>) -> PendingHandout<'a> {
+        self.0.change_state(|state, now| state.hand_out(holder, records, now));
+        PendingHandout { partition: self, holder: Some(holder) }
+    }
+
+    /// The records of the holder's earlier request, if their leases are unchanged. These then last for `duration`.
+    #[doc(hidden)]
+    pub async fn repeat(
+        &self,
+        holder: (&str, u64),
+        duration: Duration,
+    ) -> Result<Option<DeliveredRecords>, ErrorCode> {
+        let mut found = None;
+        self.0.change_state(|state, now| found = state.repeat(holder, duration, now));
+        let Some(acquired) = found else { return Ok(None) };
+        let mut bytes = vec![];
+        for offset in Vec::from_iter(acquired.iter().flat_map(|it| it.offsets.first..=it.offsets.last)) {
+            bytes.extend(self.read_again(offset).await?);
+        }
+        Ok(Some(DeliveredRecords {
+            batches: DeliveredBatches::Copies(bytes.into()),
+            acquired,
+            is_isolated: true,
+        }))
+    }
+
+    /// A batch with a leased record, from the log or from its dead letter.
+    async fn read_again(&self, first: Offset) -> Result<Vec<u8>, ErrorCode> {
+        let led = &self.0;
+        let copies = led.inner.lock().state.loaded().and_then(|state| state.copies_of([first].into_iter()));
+        if let Some(copies) = copies {
+            let restored = led.letters.clone().restore(led.key.clone(), copies).await;
+            return restored.map(|batches| batches.concat()).map_err(|_| ErrorCode::ReplicaNotAvailable);
+        }
+        let (log, isolation) = (led.log.clone(), Isolation::ReadUncommitted);
+        let wanted =
+            BatchSelection { epoch: led.epoch(), first, last: first, max_bytes: usize::MAX, isolation };
+        let found =
+            led.with_cache(led.take_cache(), false, move |it| read_heads(&*log, &wanted, &[first], it));
+        let found = found.await.ok().filter(|found| found.heads == 1);
+        found.map(|found| found.bytes).ok_or(ErrorCode::ReplicaNotAvailable)
     }
 
     /// Waits, in line with the members, until one of the partitions has records or has ended. Locks nothing.

@@ -55,6 +55,7 @@ impl LedPartition {
             partition.restore_leases(&leases, self.clock.now());
             partition.leases.retry_duration = inner.settings.retry_duration;
             partition.set_order(inner.settings.order_lookahead, &self.order.indexes);
+            partition.restore_handouts(self.clock.mono());
             partition.count_from(outcomes.unwrap_or(begun));
             inner.state = LoadState::Loaded(Box::new(partition));
             inner.next_look = Mono::MIN;

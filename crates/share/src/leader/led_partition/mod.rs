@@ -20,8 +20,8 @@ use super::log::ShareLog;
 use super::rebuilt::BatchCache;
 use super::session::ShareSession;
 use crate::{
-    Acknowledgement, OffsetRange, Redrive, RedriveReply, ShareLimits, SharePartition, ShareStats, Stall,
-    WriteNumber,
+    Acknowledgement, LookAheadUsage, OffsetRange, Redrive, RedriveReply, ShareLimits, SharePartition,
+    ShareStats, Stall, WriteNumber,
 };
 use common::metrics::RepeatedWarning;
 use common::seam::{self, SteadyClock};
@@ -31,7 +31,7 @@ pub(super) use expiry::ExpiryRun;
 use idle::IdleSessions;
 pub(super) use idle::IdleWatch;
 use leases::LeaseUse;
-pub use leases::LeasedPartition;
+pub use leases::{LeasedPartition, PendingHandout};
 use lifecycle::{LoadState, SeekCheck};
 pub(super) use read::FetchOutcome;
 pub use read::{DeliveredBatches, DeliveredRecords, FetchRoom};
@@ -232,6 +232,10 @@ impl LedPartition {
         let stuck = state.stuck_members().map(|member| ShareProblem::StuckMember(member.to_owned()));
         let slow = state.slow_members(now).map(|member| ShareProblem::SlowMember(member.to_owned()));
         problems.into_iter().flatten().chain(stuck).chain(slow).collect()
+    }
+
+    pub(super) fn look_ahead(&self) -> Option<LookAheadUsage> {
+        Some(self.inner.lock().state.loaded()?.order.as_ref()?.usage())
     }
 
     /// See [`SharePartition::unmatched_records`].

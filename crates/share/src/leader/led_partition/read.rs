@@ -5,7 +5,7 @@ use super::{Inner, LedPartition};
 use crate::leader::expiry::RecordExpiry;
 use crate::leader::rebuilt::BatchCache;
 use crate::leader::session::ShareSession;
-use crate::leader::withheld::{RecordChecks, WithheldRecords};
+use crate::leader::withheld::{QueueReader, RecordChecks, WithheldRecords};
 use crate::offsets::overlaps;
 use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange, SharePartition};
 use bytes::Bytes;
@@ -226,7 +226,8 @@ impl LedPartition {
             reads_headers: self.log.has_record_ttl(),
         };
         let finds_holes = is_probe || inner.settings.limits_records && self.log.is_compacted();
-        let checks = RecordChecks { expiry, filter: inner.settings.filter.clone(), finds_holes };
+        let reader = QueueReader::of(&*self.log, self.group());
+        let checks = RecordChecks { expiry, filter: inner.settings.filter.clone(), reader, finds_holes };
         Ok(Some(PartitionReading {
             partition: self,
             wanted,

@@ -22,7 +22,7 @@ impl ShareLeader {
         let stored = finished.max(log.published().current().log_start);
         let Some(first) = loaded.map_or(Some(stored), |led| led.oldest_available()) else { return };
         let (settings, hold) = (self.settings_of(group), self.clock.hold());
-        if ExpiredRecords::from_offset(first, 1, &log, &settings, hold).await.is_none() {
+        if ExpiredRecords::from_offset(first, 1, &log, (group, &settings), hold).await.is_none() {
             return;
         }
         if let Ok(led) = self.join_without_session(group, log) {

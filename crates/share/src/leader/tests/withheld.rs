@@ -67,12 +67,14 @@ async fn a_record_that_is_too_old_only_by_a_doubted_clock_is_held() {
     let found = read(&[&ttl("100"), &ttl("500"), &ttl("501")]);
     let expiry =
         RecordExpiry { hold: DeletionHold { trusted: Wall::from_unix_ms(1_100), ..EXPIRY.hold }, ..EXPIRY };
-    let withheld = RecordChecks { finds_holes: false, expiry, filter: None }.withheld(&found).await;
+    let withheld =
+        RecordChecks { reader: None, finds_holes: false, expiry, filter: None }.withheld(&found).await;
     assert_eq!((withheld.expired, withheld.held), (vec![range(0, 0)], vec![range(1, 1)]));
     let after_jump =
         RecordExpiry { hold: DeletionHold { jumped_at: Wall::default(), ..expiry.hold }, ..expiry };
-    let withheld =
-        RecordChecks { finds_holes: false, expiry: after_jump, filter: None }.withheld(&found).await;
+    let withheld = RecordChecks { reader: None, finds_holes: false, expiry: after_jump, filter: None }
+        .withheld(&found)
+        .await;
     assert_eq!((withheld.expired, withheld.held), (vec![range(0, 0)], vec![]));
 }
 
@@ -81,7 +83,7 @@ async fn a_record_can_set_its_own_time_to_live() {
     let ttl = |text: &'static str| [(&b"drave.ttl.ms"[..], Some(text.as_bytes()))];
     let found = read(&[&ttl("500"), &ttl("501"), &ttl("soon"), &[], &ttl(" 0 ")]);
     let expired = async |expiry| {
-        RecordChecks { finds_holes: false, expiry, filter: None }.withheld(&found).await.expired
+        RecordChecks { reader: None, finds_holes: false, expiry, filter: None }.withheld(&found).await.expired
     };
     assert_eq!(expired(EXPIRY).await, [range(0, 0), range(4, 4)]);
     assert!(expired(RecordExpiry { reads_headers: false, ..EXPIRY }).await.is_empty());
@@ -96,14 +98,15 @@ async fn a_group_gets_only_the_records_that_it_wants() {
     let found = read(&[&kind("sms"), &[], &kind("mail"), &ttl, &kind("fax")]);
     let filter = filter("header.type=mail");
     let unwanted = vec![range(0, 1), range(4, 4)];
-    let withheld =
-        RecordChecks { finds_holes: false, expiry: EXPIRY, filter: filter.clone() }.withheld(&found).await;
+    let withheld = RecordChecks { reader: None, finds_holes: false, expiry: EXPIRY, filter: filter.clone() }
+        .withheld(&found)
+        .await;
     assert_eq!(
         withheld,
         WithheldRecords { expired: vec![range(3, 3)], unwanted: unwanted.clone(), ..Default::default() }
     );
     let expiry = RecordExpiry { reads_headers: false, ..EXPIRY };
-    let withheld = RecordChecks { finds_holes: false, expiry, filter }.withheld(&found).await;
+    let withheld = RecordChecks { reader: None, finds_holes: false, expiry, filter }.withheld(&found).await;
     assert_eq!(withheld, WithheldRecords { expired: vec![], unwanted, ..Default::default() });
 }
 
@@ -111,7 +114,8 @@ async fn a_group_gets_only_the_records_that_it_wants() {
 async fn unwanted_records_are_listed_by_batch() {
     let sms = [(&b"type"[..], Some(&b"sms"[..]))];
     let found = read_batches(&[&[&sms, &sms], &[&sms, &sms, &sms]]);
-    let checks = RecordChecks { finds_holes: false, expiry: EXPIRY, filter: filter("header.type!=sms") };
+    let checks =
+        RecordChecks { reader: None, finds_holes: false, expiry: EXPIRY, filter: filter("header.type!=sms") };
     assert_eq!(checks.withheld(&found).await.unwanted, [range(0, 1), range(2, 4)]);
 }
 
@@ -120,13 +124,13 @@ fn the_time_to_live_of_a_group_applies_to_each_record() {
     let mut batch = BatchBuilder::new(Compression::NONE);
     [10, 10, 1_400, 10].into_iter().for_each(|timestamp| batch.push(timestamp, None, None, &[]));
     let expiry = RecordExpiry { time_to_live: Some(Duration::from_millis(500)), ..EXPIRY };
-    let checks = RecordChecks { expiry, filter: None, finds_holes: false };
+    let checks = RecordChecks { reader: None, expiry, filter: None, finds_holes: false };
     assert_eq!(checks.check_records(&batch.finish().unwrap().to_bytes()).expired, [range(0, 1), range(3, 3)]);
 }
 
 #[test]
 fn markers_and_compacted_offsets_are_no_probes() {
-    let checks = RecordChecks { expiry: EXPIRY, filter: None, finds_holes: true };
+    let checks = RecordChecks { reader: None, expiry: EXPIRY, filter: None, finds_holes: true };
     let mut marker = BatchBuilder::new(Compression::NONE).control();
     marker.push(1_000, None, None, &[]);
     assert_eq!(checks.check_records(&marker.finish().unwrap().to_bytes()).unwanted, [range(0, 0)]);
@@ -144,7 +148,8 @@ fn filters_and_expiry_apply_to_batches_of_any_size() {
     batch.push(1_000, None, Some(&vec![0; 33 << 20]), &[(b"type", Some(b"sms"))]);
     batch.push(1_000, None, None, &[(b"drave.ttl.ms", Some(b"0"))]);
     batch.push(1_000, None, None, &[]);
-    let checks = RecordChecks { expiry: EXPIRY, filter: filter("header.type!=sms"), finds_holes: false };
+    let checks =
+        RecordChecks { reader: None, expiry: EXPIRY, filter: filter("header.type!=sms"), finds_holes: false };
     let withheld = checks.check_records(&batch.finish().unwrap().to_bytes());
     assert_eq!(
         withheld,
@@ -156,7 +161,8 @@ fn filters_and_expiry_apply_to_batches_of_any_size() {
 fn an_unreadable_batch_is_delivered_with_a_warning() {
     let mut bytes = read_batches(&[&[&[]], &[&[]]]).slice.unwrap().read().unwrap();
     bytes[HEADER_LEN] ^= 0xff;
-    let checks = RecordChecks { expiry: EXPIRY, filter: filter("header.type=sms"), finds_holes: false };
+    let checks =
+        RecordChecks { reader: None, expiry: EXPIRY, filter: filter("header.type=sms"), finds_holes: false };
     let withheld = checks.check_records(&bytes.into());
     assert_eq!(withheld.unwanted, [range(1, 1)]);
     assert!(withheld.warning.is_some());

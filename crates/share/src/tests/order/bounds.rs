@@ -21,17 +21,36 @@ fn a_key_that_fills_the_lookahead_is_reported() {
 }
 
 #[test]
-fn blocked_records_between_complete_ones_stop_at_the_limit_of_ranges() {
+fn only_the_lookahead_limits_blocked_records_between_complete_ones() {
     for other in [Stored::NoKey, Stored::Filtered(1)] {
-        let mut world = World::of([Stored::Key(0), other].into_iter().cycle().take(26_000), 100_000);
+        let mut world = World::of([Stored::Key(0), other].into_iter().cycle().take(34_000), 15_000);
         world.work(&[0]);
         let ranges = world.partition.ranges.count();
-        assert!((22_000..23_100).contains(&ranges), "{ranges}");
+        assert!((30_000..32_000).contains(&ranges), "{ranges}");
         assert!(matches!(world.stall_after(10), Some(Stall::Key { head: 0, .. })));
+        assert!(world.partition.reopen(&[OffsetRange::single(1)]).is_ok(), "a redrive still has room");
         world.now = world.now.plus(LIMITS.backoff);
         world.work(&[]);
         assert_eq!(world.partition.stats().start_offset, world.end());
     }
+}
+
+#[test]
+fn a_lookahead_that_is_full_of_different_keys_blames_none() {
+    let mut world = World::of((0..200).map(|_| Stored::NoKey), 100);
+    world.work(&Vec::from_iter(0..200));
+    assert_eq!(world.stall_after(10), Some(Stall::Key { head: 0, behind: 0 }));
+}
+
+#[test]
+fn a_record_does_not_expire_before_a_locked_one_with_its_key() {
+    let mut world = World::of([Stored::Key(0)].into_iter(), 100);
+    assert_eq!(world.fetch(0, 1, 1), [0]);
+    let (later, keys) = (OffsetRange { first: 1, last: 2 }, [(1, HashedKey::new(2)), (2, HashedKey::new(3))]);
+    world.partition.scanned(later, &keys, &[], &[later]);
+    world.partition.expire_records(later, &[]);
+    assert_eq!([1, 2].map(|offset| world.delivery(offset).has_ended()), [false, true]);
+    assert_eq!(world.partition.oldest_available(), None);
 }
 
 #[test]

@@ -1,0 +1,126 @@
+//! Share groups as queues of their own. A message to the topic's queue reaches each of them, and whatever a client does
+//! under a group's name affects that group alone.
+
+use crate::call::SqsCall;
+use crate::error::{SqsCode, SqsResult};
+use crate::queue::{SqsQueue, share_groups};
+use crate::request::is_plain_name;
+use client::{ClusterClient, ConfigOwner, QueueRemoval};
+use common::types::Uuid;
+use config::{ListChange, QUEUE_GROUPS};
+use metadata::MetadataImage;
+use metadata::change::Operation;
+use metadata::features::has_queue_fan_out;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// For so long, a group's requests rely on the share coordinators' last answer about the topics that list it.
+const PROOF_TIME: Duration = Duration::from_secs(5);
+
+/// The topics that list a group, and those among them that are its queues.
+pub struct ProvenQueues {
+    listing: Vec<Uuid>,
+    queues: Vec<String>,
+    at: Instant,
+}
+
+/// Whether only a group can have this name as a queue. A topic's name always wins.
+pub fn may_name_group(image: &MetadataImage, name: &str) -> bool {
+    has_queue_fan_out(image)
+        && image.topics.by_name(name).is_none()
+        && name.split('.').all(is_plain_name)
+        && image.configs.queues_listing(name).next().is_some()
+}
+
+/// The names under which SQS clients reach a group that has offsets in these topics.
+#[doc(hidden)]
+pub fn queue_names(image: &MetadataImage, group: &str, topics: &[&str]) -> Vec<String> {
+    let queues = Vec::from_iter(topics.iter().filter_map(|topic| SqsQueue::of_group(image, topic, group)));
+    let by_topic = queues.iter().filter(|it| it.is_first_group()).map(SqsQueue::topic_name);
+    let by_group = (queues.len() == 1 && may_name_group(image, group)).then_some(group);
+    by_topic.chain(by_group).map(str::to_owned).collect()
+}
+
+/// The group of this name, if it has exactly one queue topic, and the user may describe both.
+pub async fn find(call: &SqsCall<'_>, group: &str) -> SqsResult<Option<SqsQueue>> {
+    let image = call.image();
+    if !may_name_group(&image, group) || !call.user().may_see_group(group) {
+        return Ok(None);
+    }
+    Ok(match &queues_of(call, &image, group).await?[..] {
+        [topic] if call.user().may_see(topic) => SqsQueue::of_group(&image, topic, group),
+        _ => None,
+    })
+}
+
+/// Listing a group needs no permission on it, so a topic's claim is not enough.
+async fn queues_of(call: &SqsCall<'_>, image: &MetadataImage, group: &str) -> SqsResult<Vec<String>> {
+    let topics = Vec::from_iter(image.configs.queues_listing(group).flat_map(|it| image.topics.by_name(it)));
+    let listing = Vec::from_iter(topics.iter().map(|topic| topic.id));
+    let proven = call.caller.groups.get_or(group.to_owned(), Default::default);
+    let is_current = |it: &&ProvenQueues| it.listing == listing && it.at.elapsed() < PROOF_TIME;
+    if let Some(earlier) = proven.lock().as_ref().filter(is_current).filter(|it| it.queues.len() == 1) {
+        return Ok(earlier.queues.clone());
+    }
+    let mut queues = vec![];
+    for topic in topics {
+        queues.extend(call.is_queue_of(&topic.name, group).await?.then(|| topic.name.clone()));
+    }
+    *proven.lock() = Some(ProvenQueues { listing, queues: queues.clone(), at: Instant::now() });
+    Ok(queues)
+}
+
+/// The groups that are queues of their own, and that no topic's name leads to. An unavailable share coordinator hides
+/// only its own groups, so that other workers still find their queues.
+pub async fn further_groups(call: &SqsCall<'_>, prefix: &str) -> Vec<String> {
+    let (image, mut names) = (call.image(), vec![]);
+    let further = image.queues().flat_map(|(topic, _)| share_groups(&image, &topic.name).skip(1));
+    for (group, _) in Vec::from_iter(further.filter(|(group, _)| group.starts_with(prefix))) {
+        let found = find(call, group).await.ok().flatten();
+        names.extend(found.filter(|it| !it.is_first_group()).map(|it| it.group));
+    }
+    names
+}
+
+/// The value of the header `RECIPIENT` for the messages that a client sends to this queue.
+pub fn recipient(image: &MetadataImage, queue: &SqsQueue) -> SqsResult<Option<String>> {
+    let address = queue.has_group_name().then(|| queue.address(image)).flatten();
+    if address.is_some() && queue.is_fifo() {
+        return Err(SqsCode::UnsupportedOperation.because(format!(
+            "group {} cannot take messages of its own, because it shares the deduplication ids of FIFO queue {}: send \
+             to that queue, which reaches all its groups",
+            queue.group,
+            queue.topic_name()
+        )));
+    }
+    Ok(address)
+}
+
+/// Removes a group from its topic, and deletes it unless it has another use. Its dead letters stay.
+pub async fn delete(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
+    call.require_on_topic(Operation::AlterConfigs, queue.topic_name())?;
+    call.require_on_group(Operation::Delete, &queue.group)?;
+    call.require_on_group(Operation::AlterConfigs, &queue.group)?;
+    call.catch_up().await?;
+    let image = call.image();
+    let queue = queue.renewed(&image)?;
+    let (group, topic) = (&queue.group, queue.topic_name());
+    if queue.is_first_group() {
+        return Err(SqsCode::UnsupportedOperation.because(format!(
+            "group {group} also serves the workers of queue {topic}: delete that queue after its other groups"
+        )));
+    }
+    if image.configs.is_protected(topic) {
+        let why = format!("topic {topic} has drave.deletion.protection=true");
+        return Err(SqsCode::UnsupportedOperation.because(why));
+    }
+    call.administer(async move |cluster: &mut ClusterClient| {
+        let (group, topic) = (&queue.group, queue.topic_name());
+        let inventory = crate::manage::inventory_without_claims(&image, &queue);
+        let removal = QueueRemoval::prepare(cluster, &inventory, topic, group).await?;
+        let unlisting = (QUEUE_GROUPS, ListChange::Subtract);
+        cluster.change_list(ConfigOwner::Topic, topic, unlisting, std::slice::from_ref(group)).await?;
+        crate::manage::delete_group(cluster, &removal).await
+    })
+    .await
+}
