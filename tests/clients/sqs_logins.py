@@ -127,7 +127,7 @@ def move_task_without_permissions(carol: RoundRobin) -> None:
     arns = {"SourceArn": arn_of("failed"), "DestinationArn": arn_of("jobs")}
     carol.start_message_move_task(**arns, MaxNumberOfMessagesPerSecond=1)
     drave("acl add User:carol --operation describe-configs --group failed")
-    drave("acl remove User:carol --operation read,alter-configs --group failed --yes")
+    drave("acl delete User:carol --operation read,alter-configs --group failed")
     assert "permission" in last_move(carol, "failed", "FAILED")["FailureReason"]
 
 

@@ -3,12 +3,13 @@
 //! The deletion stores the group in a setting of the topic, so that it lasts as long as the topic can be restored, and
 //! a new queue of the same name knows nothing of it. Both steps are ordinary requests of their user.
 
+use crate::queue_plan::{dead_letter_name, sqs_dead_letter_name};
 use crate::{ClientError, ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use common::btree::{IntoBTree, btree_set};
 use common::problems::shell_word;
 use common::types::{ErrorCode, Offset, PortableProgress, RangeValues, Uuid};
-use config::{Overrides, QUEUE_GROUPS};
+use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::slice::from_ref;
@@ -30,6 +31,8 @@ struct SavedGroup {
     /// The progress ends at the oldest unfinished record, because the rest did not fit.
     is_cut: bool,
     has_dead_letters: bool,
+    /// The waiting jobs that only their dead letters contain.
+    redriven: i64,
     /// The queue's schedules and dead-letter topics.
     other_topics: Vec<String>,
 }
@@ -51,6 +54,7 @@ pub(crate) async fn save(
         name: group.to_owned(),
         settings,
         has_dead_letters: backlogs.values().filter_map(|it| it.history).any(|it| it.given_up > 0),
+        redriven: backlogs.values().map(|it| it.redriven).sum(),
         other_topics: others.map(str::to_owned).collect(),
         ..SavedGroup::default()
     };
@@ -86,10 +90,28 @@ impl SavedGroup {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// The progress comes first: SQS workers find the queue as soon as its group has settings.
-    async fn restore(&self, cluster: &mut ClusterClient, queue: &str) -> Result<(), ClientError> {
-        let settings = Vec::from_iter(self.settings.clone());
+    /// The progress comes first: SQS workers find the queue as soon as its group has settings. Returns the warnings.
+    async fn restore(
+        &self,
+        cluster: &mut ClusterClient,
+        queue: &str,
+        has_progress: bool,
+    ) -> Result<Vec<String>, ClientError> {
+        let settings = Vec::from_iter(self.settings.clone().into_iter().filter(|(key, _)| is_setting(key)));
         cluster.check_configs(ConfigOwner::Group, &self.name, &settings, &[]).await?;
+        if !has_progress {
+            self.restore_progress(cluster, queue).await?;
+        }
+        cluster.set_configs(ConfigOwner::Group, &self.name, &settings, &[]).await?;
+        // The owner of the topic can have written this setting.
+        let defaults = [dead_letter_name(queue), sqs_dead_letter_name(queue)];
+        let target = self.settings.get(DEAD_LETTER_TOPIC).filter(|topic| !defaults.contains(topic));
+        let notice =
+            target.map(|it| format!("group {} now writes dead letters to {it} on your behalf", self.name));
+        Ok(notice.into_iter().chain(if has_progress { vec![] } else { self.gaps() }).collect())
+    }
+
+    async fn restore_progress(&self, cluster: &mut ClusterClient, queue: &str) -> Result<(), ClientError> {
         let (mut starts, mut beyond) = (BTreeMap::new(), BTreeMap::new());
         for topic in cluster.topics(&[queue.to_owned()]).await? {
             let leaders = topic.leaders()?;
@@ -105,31 +127,54 @@ impl SavedGroup {
         }
         cluster
             .retry_for_new_topic(async |it| it.set_share_progress(&self.name, &starts, beyond.clone()).await)
-            .await?;
-        cluster.set_configs(ConfigOwner::Group, &self.name, &settings, &[]).await
+            .await
     }
 
-    /// The warnings after a successful restore.
+    /// The parts of the progress that a restore lacks.
     fn gaps(&self) -> Vec<String> {
-        let name = &self.name;
+        let (name, copy) = (&self.name, "copy them from the dead-letter topic with drave topic copy");
         let cut = format!(
             "the progress of group {name} was too scattered to save: it repeats the finished jobs behind its oldest \
              waiting one"
         );
-        let letters = format!(
-            "drave group redrive cannot return the earlier dead letters of group {name}: copy them to the queue with \
-             drave topic copy"
-        );
-        self.is_cut.then_some(cut).into_iter().chain(self.has_dead_letters.then_some(letters)).collect()
+        let letters =
+            format!("drave group redrive cannot return the earlier dead letters of group {name}: {copy}");
+        let redriven =
+            format!("the redriven jobs of group {name} ({}) were not restored: {copy}", self.redriven);
+        let all = [(self.is_cut, cut), (self.has_dead_letters, letters), (self.redriven > 0, redriven)];
+        all.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
     }
 }
 
-/// Brings back the group of a restored queue. Returns a warning for each thing that is missing.
+/// The remains of a queue's group.
+enum GroupRemains {
+    None,
+    /// Share consumers were running, so the deletion has removed only the settings.
+    Progress,
+    InUse,
+}
+
+impl GroupRemains {
+    async fn of(cluster: &mut ClusterClient, group: &str, queue: &str) -> Result<GroupRemains, ClientError> {
+        if PlannedResource::read(cluster, ConfigOwner::Group, group).await?.has_own_settings() {
+            return Ok(GroupRemains::InUse);
+        }
+        let Some(listed) = cluster.groups().await?.into_iter().find(|listed| listed.group == group) else {
+            return Ok(GroupRemains::None);
+        };
+        let reads_only_queue =
+            listed.is_share() && cluster.shared_offsets(group).await?.keys().all(|(topic, _)| topic == queue);
+        Ok(if reads_only_queue { GroupRemains::Progress } else { GroupRemains::InUse })
+    }
+}
+
+/// Brings back the group of a restored queue. Returns a warning for each thing that is missing. If the topic
+/// `has_replaced` a newer one, its groups may be those of that topic.
 #[doc(hidden)]
 pub async fn restore_queue_group(
     cluster: &mut ClusterClient,
-    queue: &str,
-    id: Uuid,
+    (queue, id): (&str, Uuid),
+    has_replaced: bool,
 ) -> Result<Vec<String>, ClientError> {
     let topic = PlannedResource::read(cluster, ConfigOwner::Topic, queue).await?;
     let saved = topic.own(SAVED_GROUP).and_then(|text| serde_json::from_str::<SavedGroup>(text).ok());
@@ -137,40 +182,44 @@ pub async fn restore_queue_group(
     let listed = topic.own(QUEUE_GROUPS).into_iter().flat_map(|groups| groups.split(',')).map(str::trim);
     for group in listed.filter(|group| !group.is_empty() && !group.ends_with(".redrive")) {
         let saved = saved.as_ref().filter(|saved| saved.name == group);
-        let why = match (is_in_use(cluster, group).await, saved) {
-            (Ok(true), None) => continue,
-            (Ok(true), Some(_)) => "a group of that name is in use".to_owned(),
-            (Ok(false), None) => "the group does not exist, and no deletion has saved it".to_owned(),
-            (Ok(false), Some(saved)) => match saved.restore(cluster, queue).await {
-                Ok(()) => {
-                    warnings.extend(saved.gaps());
-                    continue;
+        let why = match (GroupRemains::of(cluster, group, queue).await, saved) {
+            (Ok(GroupRemains::InUse | GroupRemains::Progress), None) if !has_replaced => continue,
+            (Ok(GroupRemains::InUse), _) => "a group of that name is in use".to_owned(),
+            (Ok(_), None) => "no deletion has saved the group".to_owned(),
+            (Ok(remains), Some(saved)) => {
+                match saved.restore(cluster, queue, matches!(remains, GroupRemains::Progress)).await {
+                    Ok(gaps) => {
+                        warnings.extend(gaps);
+                        // The setting has no effect while the topic exists, and the next deletion replaces it.
+                        let _ = cluster
+                            .set_configs(ConfigOwner::Topic, queue, &[], &[SAVED_GROUP.to_owned()])
+                            .await;
+                        continue;
+                    }
+                    Err(error) => error.to_string(),
                 }
-                Err(error) => error.to_string(),
-            },
+            }
             (Err(error), _) => error.to_string(),
+        };
+        let remedy = match saved {
+            Some(_) => {
+                format!("Once that is resolved, run drave topic delete {queue}, and restore the topic again")
+            }
+            None => format!("A backup has both: see drave backup restore --topic {queue}"),
         };
         warnings.push(format!(
             "the progress and the attributes of group {group} were not restored, so it may repeat finished jobs: {why}. \
-             A backup has both: see drave backup restore --topic {}",
-            shell_word(queue)
+             {remedy}"
         ));
     }
     for name in saved.iter().flat_map(|saved| &saved.other_topics) {
-        let found = cluster.optional().configs(ConfigOwner::Topic, from_ref(name)).await;
+        let found = cluster.configs(ConfigOwner::Topic, from_ref(name)).await;
         if found.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition)) {
-            warnings.push(format!("the queue also needs its topic {name}: run drave topic restore {name}"));
+            warnings.push(format!(
+                "the queue also needs its topic {name}: run drave topic restore {}",
+                shell_word(name)
+            ));
         }
     }
-    if topic.own(SAVED_GROUP).is_some() {
-        // It has no effect while the topic exists, and the next deletion replaces it.
-        let _ =
-            cluster.optional().set_configs(ConfigOwner::Topic, queue, &[], &[SAVED_GROUP.to_owned()]).await;
-    }
     Ok(warnings)
-}
-
-async fn is_in_use(cluster: &mut ClusterClient, group: &str) -> Result<bool, ClientError> {
-    Ok(PlannedResource::read(cluster, ConfigOwner::Group, group).await?.has_own_settings()
-        || cluster.groups().await?.iter().any(|listed| listed.group == group))
 }

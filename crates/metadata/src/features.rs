@@ -84,6 +84,7 @@ const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("drave.balancer.", "The settings of the balancer", FORMAT_4_SINCE),
     ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
     ("drave.fifo.", "FIFO queues", FORMAT_7_SINCE),
+    ("drave.queue.recipients.", "Messages for one group of a queue", RELEASE_0_8_SINCE),
     ("drave.queue.saved.", "Saved groups of deleted queues", RELEASE_0_8_SINCE),
     ("drave.schedule.max.", "Schedule topic limits", FORMAT_4_SINCE),
     ("drave.schedule.paused", "Paused schedule topics", FORMAT_4_SINCE),

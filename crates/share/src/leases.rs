@@ -23,8 +23,17 @@ pub struct Handout {
     pub holder: Option<u64>,
     pub at: Mono,
     pub records: Vec<AcquiredRange>,
-    /// A later request has returned the records too, so the failure of the first one does not release them.
-    pub is_repeated: bool,
+    pub stage: HandoutStage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HandoutStage {
+    /// The request waits for the write of its leases.
+    Pending,
+    /// The leases would have ended meanwhile. They go on, because no worker has had its attempt yet.
+    Overdue,
+    /// This request or a repeated one may have returned the records.
+    Delivered,
 }
 
 #[derive(Default)]

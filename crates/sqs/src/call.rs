@@ -83,7 +83,10 @@ impl SqsCall<'_> {
         match fan_out::find(self, name).await? {
             None if self.user().may_see_group(name) => {
                 self.catch_up().await?;
-                fan_out::find(self, name).await
+                match fan_out::find(self, name).await? {
+                    None => fan_out::refusal(self, name).map_or(Ok(None), Err),
+                    found => Ok(found),
+                }
             }
             found => Ok(found),
         }

@@ -2,8 +2,8 @@
 //! under a group's name affects that group alone.
 
 use crate::call::SqsCall;
-use crate::error::{SqsCode, SqsResult};
-use crate::queue::{SqsQueue, share_groups};
+use crate::error::{SqsCode, SqsError, SqsResult};
+use crate::queue::{SqsQueue, missing, share_groups};
 use crate::request::is_plain_name;
 use client::{ClusterClient, ConfigOwner, QueueRemoval};
 use common::types::Uuid;
@@ -53,6 +53,13 @@ pub async fn find(call: &SqsCall<'_>, group: &str) -> SqsResult<Option<SqsQueue>
     })
 }
 
+/// The error for a name that [`find`] has not found, if the user may know that topics list such a group.
+pub fn refusal(call: &SqsCall<'_>, group: &str) -> Option<SqsError> {
+    let why = ": a group is a queue only if it has begun in exactly one queue topic, which the user may describe; see \
+               drave queue list";
+    (may_name_group(&call.image(), group) && call.user().may_see_group(group)).then(|| missing(group, why))
+}
+
 /// Listing a group needs no permission on it, so a topic's claim is not enough.
 async fn queues_of(call: &SqsCall<'_>, image: &MetadataImage, group: &str) -> SqsResult<Vec<String>> {
     let topics = Vec::from_iter(image.configs.queues_listing(group).flat_map(|it| image.topics.by_name(it)));
@@ -84,8 +91,7 @@ pub async fn further_groups(call: &SqsCall<'_>, prefix: &str) -> Vec<String> {
 
 /// The value of the header `RECIPIENT` for the messages that a client sends to this queue.
 pub fn recipient(image: &MetadataImage, queue: &SqsQueue) -> SqsResult<Option<String>> {
-    let address = queue.has_group_name().then(|| queue.address(image)).flatten();
-    if address.is_some() && queue.is_fifo() {
+    if queue.has_group_name() && queue.is_fifo() && queue.has_other_groups(image) {
         return Err(SqsCode::UnsupportedOperation.because(format!(
             "group {} cannot take messages of its own, because it shares the deduplication ids of FIFO queue {}: send \
              to that queue, which reaches all its groups",
@@ -93,7 +99,7 @@ pub fn recipient(image: &MetadataImage, queue: &SqsQueue) -> SqsResult<Option<St
             queue.topic_name()
         )));
     }
-    Ok(address)
+    Ok(queue.has_group_name().then(|| queue.address()))
 }
 
 /// Removes a group from its topic, and deletes it unless it has another use. Its dead letters stay.
@@ -110,14 +116,14 @@ pub async fn delete(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
             "group {group} also serves the workers of queue {topic}: delete that queue after its other groups"
         )));
     }
-    if image.configs.is_protected(topic) {
-        let why = format!("topic {topic} has drave.deletion.protection=true");
-        return Err(SqsCode::UnsupportedOperation.because(why));
-    }
+    crate::manage::refuse_protected(&image, topic)?;
     call.administer(async move |cluster: &mut ClusterClient| {
         let (group, topic) = (&queue.group, queue.topic_name());
         let inventory = crate::manage::inventory_without_claims(&image, &queue);
         let removal = QueueRemoval::prepare(cluster, &inventory, topic, group).await?;
+        // The group's own messages stay in the topic.
+        let checks = [("drave.queue.recipients.enable".to_owned(), "true".to_owned())];
+        cluster.set_configs(ConfigOwner::Topic, topic, &checks, &[]).await?;
         let unlisting = (QUEUE_GROUPS, ListChange::Subtract);
         cluster.change_list(ConfigOwner::Topic, topic, unlisting, std::slice::from_ref(group)).await?;
         crate::manage::delete_group(cluster, &removal).await

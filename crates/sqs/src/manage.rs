@@ -63,6 +63,10 @@ pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
         // The comparisons would reveal the settings of another user's group.
         call.require_on_group(Operation::Describe, &queue.group)?;
     }
+    if queue.has_group_name() && queue.is_first_group() {
+        // ListQueues omits this name, so Celery declares the queue, with attributes that nobody has chosen.
+        return reply(&json!({ "QueueUrl": call.url_of(name) }));
+    }
     let differs =
         |what: &str| Err(SqsCode::QueueNameExists.because(format!("queue {name} exists with {what}")));
     if let Some(attribute) = wanted.difference(&queue) {
@@ -244,6 +248,14 @@ fn page(
     reply(&body)
 }
 
+pub fn refuse_protected(image: &MetadataImage, topic: &str) -> SqsResult<()> {
+    if image.configs.is_protected(topic) {
+        return Err(SqsCode::UnsupportedOperation
+            .because(format!("topic {topic} has drave.deletion.protection=true")));
+    }
+    Ok(())
+}
+
 /// The schedule topic and the queue, if the user may delete the records of both, and no other group needs them.
 async fn own_topics(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<String>> {
     call.catch_up().await?;
@@ -252,15 +264,12 @@ async fn own_topics(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<Strin
         Vec::from_iter(queue.schedule(&image).iter().chain([&queue.topic]).map(|topic| topic.name.clone()));
     for name in &names {
         call.require_on_topic(Operation::Delete, name)?;
-        if image.configs.is_protected(name) {
-            return Err(SqsCode::UnsupportedOperation
-                .because(format!("topic {name} has drave.deletion.protection=true")));
-        }
+        refuse_protected(&image, name)?;
     }
-    if listed_groups(&image, queue.topic_name()).any(|group| group != queue.group) {
+    if queue.has_other_groups(&image) {
         return Err(SqsCode::UnsupportedOperation.because(format!(
-            "queue {} also keeps its messages for another group: purge or delete each group under its own name, or use \
-             drave topic empty or drave topic delete",
+            "queue {} also keeps its messages for another group: use the name of a group, drave group seek, drave \
+             topic empty or drave topic delete",
             queue.topic_name()
         )));
     }
@@ -270,6 +279,7 @@ async fn own_topics(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<Strin
 pub async fn purge(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
     let names = if queue.has_group_name() { vec![] } else { own_topics(call, &queue).await? };
     call.require_on_group(Operation::Read, &queue.group)?;
+    refuse_protected(&call.image(), queue.topic_name())?;
     if queue.is_fifo() || queue.has_group_name() {
         // Other groups still need the skipped messages, and so does a FIFO queue's next leader until their ids expire.
         return attributes::count(call, &queue, LeaseAction::Purge).await.map(drop);

@@ -3,7 +3,6 @@
 use crate::error::{SqsCode, SqsError, SqsResult};
 use config::{Overrides, QUEUE_GROUPS, RedrivePolicy, group_duration, has_share_settings, schedule_target};
 use metadata::MetadataImage;
-use metadata::features::has_queue_fan_out;
 use metadata::image::{ConfigResource, TopicImage};
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,10 +112,13 @@ impl SqsQueue {
         if self.is_first_group() { self.topic_name() } else { &self.group }
     }
 
-    /// The value of the header `RECIPIENT` for a message to this group alone. `None` if the topic has no other.
-    pub fn address(&self, image: &MetadataImage) -> Option<String> {
-        let has_others = listed_groups(image, self.topic_name()).any(|group| group != self.group);
-        (has_others && has_queue_fan_out(image)).then(|| format!("{}/{}", self.topic_name(), self.group))
+    pub fn has_other_groups(&self, image: &MetadataImage) -> bool {
+        listed_groups(image, self.topic_name()).any(|group| group != self.group)
+    }
+
+    /// The value of the header `RECIPIENT` for a message to this group alone.
+    pub fn address(&self) -> String {
+        format!("{}/{}", self.topic_name(), self.group)
     }
 
     pub fn is_fifo(&self) -> bool {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use common::audit::AuditOutcome;
 use common::metrics::REQUESTS;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
 use host::private_call::WithBatches;
 use metadata::change::Operation;
 use metadata::{MetadataImage, features};
@@ -48,8 +48,7 @@ pub(in crate::api) async fn serve(
     let mut batch = Bytes::new();
     match request.action {
         LeaseAction::Acquire { holder, max_records, duration_ms } => {
-            let mut acquisition =
-                Acquisition::new(cx, (request.topic, group), holder, max_records, duration_ms)?;
+            let mut acquisition = Acquisition::new(cx, group, holder, max_records, duration_ms)?;
             response.errors = acquisition.take_from_all(&open(cx, group, replicas).await).await;
             batch = acquisition.finish(cx, &mut response)?;
         }
@@ -239,7 +238,6 @@ async fn stored(written: WriteOutcome) -> Result<(), ErrorCode> {
 /// The records of one response.
 struct Acquisition {
     image: Arc<MetadataImage>,
-    topic: Uuid,
     holder: u64,
     may_repeat: bool,
     duration: Duration,
@@ -263,7 +261,7 @@ struct TakenRecords<'a> {
 impl Acquisition {
     fn new(
         cx: &Context,
-        (topic, group): (Uuid, &str),
+        group: &str,
         holder: u64,
         max_records: usize,
         duration_ms: u32,
@@ -276,7 +274,6 @@ impl Acquisition {
         let (may_repeat, holder) = (holder & MAY_REPEAT != 0, holder & !MAY_REPEAT);
         Ok(Acquisition {
             image: cx.image(),
-            topic,
             holder,
             may_repeat,
             duration,
@@ -370,7 +367,7 @@ impl Acquisition {
         if let Some(write) = taken.write {
             stored(write).await?;
         }
-        taken.handout.into_iter().for_each(PendingHandout::complete);
+        taken.handout.into_iter().for_each(|handout| handout.complete(self.duration));
         taken.records.iter().try_for_each(|(delivered, decoded)| self.add(partition, delivered, decoded))?;
         taken.error.map_or(Ok(()), Err)
     }
@@ -381,7 +378,6 @@ impl Acquisition {
         delivered: &DeliveredRecords,
         decoded: &[Records],
     ) -> Result<(), ErrorCode> {
-        let topic = self.image.topics.by_id(self.topic).map_or("", |topic| &topic.name);
         let ranges = delivered.acquired.iter();
         let mut locked =
             Vec::from_iter(ranges.flat_map(|it| {
@@ -390,9 +386,6 @@ impl Acquisition {
         for record in decoded.iter().flatten() {
             let record = record.map_err(|_| ErrorCode::CorruptMessage)?;
             let Some(nth) = locked.iter().position(|(offset, _)| *offset == record.offset) else { continue };
-            if is_recipient((topic, &self.session.group), record.headers) == Some(false) {
-                continue;
-            }
             let (offset, count) = locked.remove(nth);
             self.batch.push(record.timestamp, record.key, record.value, &Vec::from_iter(record.headers));
             let receipt = LeaseReceipt {
@@ -407,7 +400,7 @@ impl Acquisition {
                 break;
             }
         }
-        // These records were for a deleted group, or compaction removed them before the topic became a queue.
+        // Compaction has removed these records before the topic became a queue.
         locked.iter().try_for_each(|(offset, _)| {
             partition.accept(&self.session.member, *offset, partition.epoch()).map(drop)
         })

@@ -71,6 +71,9 @@ settings! {
         /// The number of records per partition at which back-pressure makes producers wait for the groups in
         /// drave.queue.groups; -1 means no limit.
         queue_max_records: i64 = long("drave.queue.max.records").default("-1").at_least(-1),
+        /// Whether a queue with a single group still looks for records that are addressed to another one. SQS's
+        /// DeleteQueue of a group sets it.
+        queue_checks_recipients: bool = flag("drave.queue.recipients.enable").default("false"),
         /// Whether share groups honour a per-record time to live (TTL) in the drave.ttl.ms header.
         has_record_ttl: bool = flag("drave.record.ttl.enable").default("false"),
         /// The maximum number of records that a schedule topic delivers in one batch.

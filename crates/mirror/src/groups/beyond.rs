@@ -11,6 +11,7 @@ use common::mirror::MirrorState;
 use common::types::{
     ErrorCode, PortableProgress, SharePartitionKey, ShareStateBatch, StoredDeliveryState, TopicPartition,
 };
+use futures_util::future::try_join;
 use host::steps::{StepResult, retry_during_failover};
 use metadata::features::has_portable_progress;
 
@@ -67,11 +68,14 @@ pub(super) async fn read_local(
         );
         let mut reads = vec![];
         for key in &keys {
-            reads.push(retry_during_failover(|| states.peek(key.clone())));
+            reads.push(retry_during_failover(|| {
+                try_join(states.peek(key.clone()), states.leases(key.clone()))
+            }));
         }
-        for ((_, own), stored) in some.iter_mut().zip(try_join_all(reads).await?) {
+        for ((_, own), (stored, leases)) in some.iter_mut().zip(try_join_all(reads).await?) {
             let Some(state) = stored.map(|it| it.state) else { continue };
             own.beyond = GroupPosition::of_share(&PortableProgress::of(&state), 0).beyond;
+            own.has_leases = leases.records.range_count() > 0;
             own.has_own_outcomes = state.batches.iter().any(was_finished_here);
         }
     }

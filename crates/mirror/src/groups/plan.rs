@@ -35,6 +35,8 @@ pub(super) struct LocalPosition {
     pub beyond: Option<Arc<PortableProgress>>,
     /// Workers of this cluster have finished some of those records.
     pub has_own_outcomes: bool,
+    /// SQS workers of this cluster have received some. They are no members, so nothing else protects their leases.
+    pub has_leases: bool,
 }
 
 pub(super) type LocalPositions = BTreeMap<PositionKey, LocalPosition>;
@@ -136,6 +138,12 @@ impl LocalPosition {
         }
     }
 
+    /// For a share group whose start offset agrees with the source's.
+    fn takes_progress_of(&self, source: &GroupPosition) -> bool {
+        let [own, theirs] = [&self.beyond, &source.beyond].map(|it| it.iter().flat_map(|it| it.finished()));
+        !self.has_own_outcomes && if self.has_leases { !own.eq(theirs) } else { self.beyond != source.beyond }
+    }
+
     fn is_superseded(&self) -> bool {
         matches!(self.last_copy, Some(LastCopy::Superseded(_)))
     }
@@ -182,7 +190,7 @@ impl Plan {
             self.kept.insert(key.group.clone());
         }
         // A share group can have finished records beyond an equal start offset.
-        let differs = own.metadata != wanted.metadata || own.beyond != wanted.beyond && !own.has_own_outcomes;
+        let differs = own.metadata != wanted.metadata || own.takes_progress_of(&wanted);
         let is_stale = own.is_copy() && differs || key.is_share && own.is_superseded();
         if step == MergeStep::Follow || step == MergeStep::Equal && is_stale {
             self.changes.insert(key.clone(), PositionChange::Copy(wanted));
@@ -377,6 +385,12 @@ mod tests {
             let change = Plan::new(&source, &safe, &[(key.clone(), own)].into(), &logs).changes.remove(&key);
             assert_eq!(change, expected.map(|it| PositionChange::Copy(jobs(it))), "{story}");
         }
+    }
+
+    #[test]
+    fn the_leases_of_this_cluster_give_way_only_to_finished_jobs() {
+        let own = LocalPosition { beyond: jobs("3.x").beyond, has_leases: true, ..Default::default() };
+        assert_eq!(["..x", "..xx"].map(|source| own.takes_progress_of(&jobs(source))), [false, true]);
     }
 
     #[test]

@@ -32,9 +32,9 @@ pub trait ShareLog: Send + Sync + 'static {
     /// Whether `drave.queue.groups` names the group.
     fn is_queue_of(&self, group: &str) -> bool;
 
-    /// The name of the topic and the number of its groups, if it is a queue.
+    /// For a queue: the name of the topic, and whether it has or had several groups.
     #[doc(hidden)]
-    fn as_queue(&self) -> Option<(Arc<str>, usize)> {
+    fn as_queue(&self) -> Option<(Arc<str>, bool)> {
         None
     }
 
@@ -86,9 +86,8 @@ impl ShareLog for Replica {
         self.queue().groups().iter().any(|named| named == group)
     }
 
-    fn as_queue(&self) -> Option<(Arc<str>, usize)> {
-        let groups = self.queue().groups().len();
-        (groups > 0).then(|| (self.topic().clone(), groups))
+    fn as_queue(&self) -> Option<(Arc<str>, bool)> {
+        self.queue().has_recipients().map(|has_recipients| (self.topic().clone(), has_recipients))
     }
 
     fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset> {

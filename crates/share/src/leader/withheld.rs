@@ -50,8 +50,8 @@ pub struct RecordChecks {
 impl QueueReader {
     /// `None` unless the topic is a queue.
     pub fn of(log: &dyn ShareLog, group: &str) -> Option<Arc<QueueReader>> {
-        let (topic, groups) = log.as_queue()?;
-        Some(Arc::new(QueueReader { topic, group: group.to_owned(), has_others: groups > 1 }))
+        let (topic, has_others) = log.as_queue()?;
+        Some(Arc::new(QueueReader { topic, group: group.to_owned(), has_others }))
     }
 }
 

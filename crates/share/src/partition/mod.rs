@@ -303,6 +303,9 @@ impl SharePartition {
             index.retry_at = Mono::MIN;
         }
         while let Some(expired) = self.ranges.next(self.ranges.start(), |range| range.wait_end <= now) {
+            if self.extend_if_pending(expired, now) {
+                continue;
+            }
             if expired.delivery.is_leased() {
                 // The holder has chosen this time for the retry.
                 let state = self.limits_for(expired.offsets, true, now).after_release(expired.delivery.count);

@@ -5,7 +5,7 @@
 
 use super::{AcquiredRange, SharePartition, WriteNumber};
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
-use crate::leases::Handout;
+use crate::leases::{Handout, HandoutStage};
 use crate::limits::ShareLimits;
 use crate::lock_holders::MemberNumber;
 use crate::offsets::OffsetRange;
@@ -19,6 +19,7 @@ use std::time::Duration;
 const MAX_LEASE: Duration = Duration::from_hours(12);
 /// AWS's limit for repeating a `ReceiveRequestAttemptId`.
 const REPEAT_TIME: Duration = Duration::from_mins(5);
+const PENDING_EXTENSION: Duration = Duration::from_secs(1);
 
 /// The name of a holder, and the number from which it is derived.
 type NamedHolder<'a> = (&'a str, u64);
@@ -94,15 +95,38 @@ impl SharePartition {
         let number = MemberNumber::of_lease(name);
         let mut offsets = records.iter().flat_map(|it| it.offsets.first..=it.offsets.last);
         if offsets.all(|offset| self.delivery_at(offset).member == Some(number)) {
-            let handout = Handout { holder: Some(id), at: now, records, is_repeated: false };
+            let handout = Handout { holder: Some(id), at: now, records, stage: HandoutStage::Pending };
             self.leases.handouts.insert(number.stored(), handout);
         }
+    }
+
+    /// The leases are written. If that has outlasted them, they begin again.
+    pub(crate) fn handed_out(&mut self, holder: NamedHolder<'_>, duration: Duration, now: Mono) {
+        let found = self.leases.handouts.get_mut(&MemberNumber::of_lease(holder.0).stored());
+        if found.map(|it| std::mem::replace(&mut it.stage, HandoutStage::Delivered))
+            == Some(HandoutStage::Overdue)
+        {
+            self.repeat(holder, duration, now);
+        }
+    }
+
+    /// Lets an expired lease go on if its holder still waits for it. Returns whether it does.
+    pub(super) fn extend_if_pending(&mut self, expired: DeliveryRange, now: Mono) -> bool {
+        let number = expired.delivery.member.map_or(0, MemberNumber::stored);
+        let is_pending =
+            self.leases.handouts.get(&number).is_some_and(|it| it.stage != HandoutStage::Delivered);
+        let Some(handout) = is_pending.then(|| self.leases.handouts.remove(&number)).flatten() else {
+            return false;
+        };
+        self.change(expired, Delivery { until: now.plus(PENDING_EXTENSION), ..expired.delivery });
+        self.leases.handouts.insert(number, Handout { stage: HandoutStage::Overdue, ..handout });
+        true
     }
 
     /// Releases the records of a request that has failed. No worker has seen them, so they use no attempt.
     pub(crate) fn take_back(&mut self, (name, id): NamedHolder<'_>) {
         let found = self.leases.handouts.get(&MemberNumber::of_lease(name).stored());
-        let own = found.filter(|it| it.holder == Some(id) && !it.is_repeated);
+        let own = found.filter(|it| it.holder == Some(id) && it.stage != HandoutStage::Delivered);
         for range in own.map_or(vec![], |it| it.records.clone()) {
             self.update(range.offsets, Delivery::uncounted);
             if range.delivery_count == 1 {
@@ -118,7 +142,6 @@ impl SharePartition {
         duration: Duration,
         now: Mono,
     ) -> Option<Vec<AcquiredRange>> {
-        self.expire(now);
         let number = MemberNumber::of_lease(name).stored();
         let found =
             self.leases.handouts.get(&number).filter(|it| it.holder.is_none_or(|known| known == id))?;
@@ -130,7 +153,8 @@ impl SharePartition {
             self.update(range.offsets, |old| Delivery { until: now.plus(duration), ..old }.deferred());
             self.leases.changed(range.offsets, now);
         }
-        let handout = Handout { holder: Some(id), at, records: records.clone(), is_repeated: true };
+        let handout =
+            Handout { holder: Some(id), at, records: records.clone(), stage: HandoutStage::Delivered };
         self.leases.handouts.insert(number, handout);
         Some(records)
     }
@@ -140,7 +164,7 @@ impl SharePartition {
         let leased = self.ranges.iter().filter(|range| self.order.is_some() && range.delivery.is_leased());
         for range in leased {
             let number = range.delivery.member.map_or(0, MemberNumber::stored);
-            let empty = || Handout { holder: None, at: now, records: vec![], is_repeated: true };
+            let empty = || Handout { holder: None, at: now, records: vec![], stage: HandoutStage::Delivered };
             let records = AcquiredRange { offsets: range.offsets, delivery_count: range.delivery.count };
             self.leases.handouts.entry(number).or_insert_with(empty).records.push(records);
         }

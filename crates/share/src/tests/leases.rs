@@ -111,6 +111,23 @@ fn a_failed_handout_uses_no_attempt_unless_a_repeat_has_taken_it_over() {
 }
 
 #[test]
+fn a_lease_does_not_end_before_its_holder_has_the_record() {
+    for (is_stored, expected) in [(false, (0, 1)), (true, (0, 2))] {
+        let mut queue = handed_out();
+        queue.wait(2 * HOUR);
+        if is_stored {
+            queue.partition.handed_out(ANN, HOUR, queue.now.mono);
+            queue.wait(HOUR - SECOND);
+            assert_eq!(queue.receive("bob", HOUR), []);
+            queue.wait(SECOND);
+        } else {
+            queue.partition.take_back(ANN);
+        }
+        assert_eq!(queue.receive("bob", HOUR), [expected]);
+    }
+}
+
+#[test]
 fn a_holder_receives_its_records_again_while_their_leases_are_unchanged() {
     let elect = |queue: &mut Queue| {
         queue.elect();

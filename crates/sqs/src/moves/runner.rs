@@ -13,9 +13,11 @@ use crate::queue::{SqsQueue, grouped};
 use crate::request::SqsAction;
 use crate::{acknowledge, receive, send};
 use client::ClientError;
+use client::letter_headers::own_text;
 use common::seam::Clock;
 use common::types::TopicPartition;
 use metadata::MetadataImage;
+use metadata::features::has_queue_fan_out;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchBuilder, Record};
@@ -179,7 +181,9 @@ impl MoveRunner {
         let call = self.call();
         let image = call.image();
         let destination = self.destination_of(&image, record)?;
-        let recipient = destination.has_group_name().then(|| destination.address(&image)).flatten();
+        let is_addressed =
+            destination.has_group_name() && destination.has_other_groups(&image) && has_queue_fan_out(&image);
+        let recipient = is_addressed.then(|| destination.address());
         let at = TopicPartition { topic: self.source.topic.id, partition: receipt.partition };
         let (mut batch, record) =
             (BatchBuilder::new(Compression::NONE), Record { offset: receipt.offset, ..*record });
@@ -194,9 +198,16 @@ impl MoveRunner {
         let origin = own_header(record, SOURCE).and_then(|_| origin_of(image, record));
         if let Some(named) = &self.destination {
             let named = named.renewed(image)?;
-            return Ok(origin
-                .filter(|it| !named.has_group_name() && it.topic.id == named.topic.id)
-                .unwrap_or(named));
+            let returns =
+                own_header(record, SOURCE).and(own_text(record.headers, "topic")) == Some(named.topic_name());
+            return match origin.filter(|_| returns) {
+                None if returns && !named.has_group_name() && named.has_other_groups(image) => {
+                    Err(SqsCode::InvalidParameterValue.because(
+                        "a message has failed in a group that its queue no longer lists: name one group as the DestinationArn",
+                    ))
+                }
+                origin => Ok(origin.unwrap_or(named)),
+            };
         }
         let names_source =
             |it: &SqsQueue| it.redrive_policy().is_some_and(|it| it.queue == self.source.topic_name());

@@ -31,7 +31,7 @@ fn listed(queue: &JsonClient) -> Vec<String> {
 
 #[test]
 fn an_action_under_the_name_of_a_group_affects_that_group_alone() {
-    let (_sqs, user, [videos, encoders, archivers]) = videos();
+    let (sqs, user, [videos, encoders, archivers]) = videos();
     assert_eq!(listed(&videos), ["archivers", "videos"]);
     assert!(user.drave("queue show videos").ok().contains("SQS queue archivers"));
     send(&videos, "purged");
@@ -46,13 +46,18 @@ fn an_action_under_the_name_of_a_group_affects_that_group_alone() {
     let attributes = videos.call("GetQueueAttributes", json!({"AttributeNames": ["VisibilityTimeout"]}));
     assert_eq!(attributes["Attributes"]["VisibilityTimeout"], "30");
 
+    videos.call("CreateQueue", json!({"QueueName": "encoders", "Attributes": {"VisibilityTimeout": "1800"}}));
     assert!(encoders.ask(1, "DeleteQueue", json!({})).unwrap_err().contains("also serves the workers"));
     send(&archivers, "deleted with its group");
     send(&videos, "last");
     archivers.call("DeleteQueue", json!({}));
     assert!(archivers.ask(1, "ReceiveMessage", json!({})).unwrap_err().contains("QueueDoesNotExist"));
-    videos.finish(&["last"]);
-    videos.take(0);
+    assert_eq!(user.drave("consume videos --share encoders --count 1").ok(), "last\n");
+    send(&encoders, "retry");
+    user.drave("queue create videos --group newcomers").ok();
+    user.drave("config set group newcomers drave.share.filter=header.drave.sqs.recipient=*").ok();
+    JsonClient::of(&sqs.endpoints, "newcomers").take(0);
+    videos.finish(&["retry"]);
 }
 
 #[test]
@@ -61,16 +66,18 @@ fn a_dead_letter_returns_only_to_the_group_in_which_it_failed() {
     let failed = JsonClient::of(&sqs.endpoints, "failed");
     failed.call("CreateQueue", json!({"QueueName": "failed"}));
     let policy = json!({"deadLetterTargetArn": format!("{ARN}failed"), "maxReceiveCount": 1}).to_string();
-    for (failing, other, destination) in [(&archivers, &videos, None), (&videos, &archivers, Some("videos"))]
-    {
+    for (failing, other, source, destination) in [
+        (&archivers, &videos, "archivers", None),
+        (&videos, &archivers, "videos", Some("videos")),
+        (&archivers, &videos, "archivers", Some("encoders")),
+    ] {
         failing.call("SetQueueAttributes", json!({"Attributes": {"RedrivePolicy": policy}}));
         send(&videos, "clip");
         other.finish(&["clip"]);
         let receipt = failing.take(1)[0]["ReceiptHandle"].clone();
         failing.call("ChangeMessageVisibility", json!({"ReceiptHandle": receipt, "VisibilityTimeout": 0}));
         let letter = failed.take(1).remove(0);
-        let source = letter["Attributes"]["DeadLetterQueueSourceArn"].as_str().unwrap();
-        assert_eq!(source, format!("{ARN}{}", destination.unwrap_or("archivers")));
+        assert_eq!(letter["Attributes"]["DeadLetterQueueSourceArn"], format!("{ARN}{source}"));
         failed.call(
             "ChangeMessageVisibility",
             json!({"ReceiptHandle": letter["ReceiptHandle"], "VisibilityTimeout": 0}),

@@ -4,6 +4,7 @@ use super::cluster::SqsCluster;
 use super::json_client::JsonClient;
 use crate::fixtures::user::User;
 use crate::support::cluster::{BOTH, Cluster};
+use crate::support::process::Running;
 use serde_json::json;
 
 /// The oldest job of `mails` is hidden, and the two later ones are finished.
@@ -52,4 +53,17 @@ fn a_new_queue_starts_clean_and_keeps_its_group() {
     let restore = user.drave("topic restore mails --replace --yes");
     assert!(restore.err.contains("a group of that name is in use") && restore.status.success(), "{restore}");
     assert_eq!(visibility_timeout(&mails), "30");
+    assert!(user.drave("config show topic mails").ok().contains("saved"), "a later restore can use it");
+}
+
+#[test]
+fn a_group_that_share_consumers_have_kept_gets_its_settings_back() {
+    let (_sqs, user, mails) = mails();
+    let mut command = user.command("drave", &["consume", "mails", "--share", "mails"]);
+    let _consumer = Running::start(&mut command, &user.home.path().join("consumer.log"));
+    user.await_text("group list", "Stable");
+    mails.call("DeleteQueue", json!({}));
+    let restore = user.drave("topic restore mails");
+    assert!(!restore.err.contains("not restored") && restore.status.success(), "{restore}");
+    assert_eq!(visibility_timeout(&mails), "900");
 }

@@ -9,6 +9,7 @@ use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, QueueInventory, QueueRemoval, redrive_group_name};
 use common::btree::IntoBTree;
 use common::problems::shell_word;
+use common::types::ErrorCode;
 
 pub(super) async fn delete(
     cluster: &mut ClusterClient,
@@ -54,8 +55,11 @@ pub(super) async fn delete(
         shell_word(&removal.group.name)
     );
     if let Err(error) = removal.save_group(&mut cluster.optional(), &inventory, queue).await {
+        let is_too_old = error.code() == Some(ErrorCode::InvalidConfig);
+        let why =
+            if is_too_old { "the cluster's drave.version is too low".into() } else { error.to_string() };
         screen.warn(format!(
-            "drave topic restore will not bring back the group's progress and settings: {error}"
+            "drave topic restore will not bring back the group's progress and settings: {why}"
         ))?;
     }
     screen.on_interrupt(&advice);

@@ -38,7 +38,7 @@ pub(crate) async fn restore(
     screen.on_interrupt(&format!("the topic may already be restored: check with drave topic show {topic}"));
     let id = restore_metadata(cluster, topic, id, replaces).await?;
     let outcome = await_restored(cluster, screen, topic, id).await;
-    let warnings = match client::restore_queue_group(&mut cluster.optional(), topic, id).await {
+    let warnings = match client::restore_queue_group(&mut cluster.optional(), (topic, id), replaces).await {
         Ok(warnings) => warnings,
         Err(error) => vec![format!("if {topic} is a queue, its deleted group was not restored: {error}")],
     };

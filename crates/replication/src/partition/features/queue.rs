@@ -14,6 +14,7 @@ const MAX_DELETED_BYTES: u64 = 64 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueSettings {
+    has_recipients: bool,
     /// `drave.queue.groups`
     groups: Vec<String>,
     /// `drave.queue.max.bytes`
@@ -60,6 +61,7 @@ impl QueueSettings {
         let limit = |value: i64| u64::try_from(value).unwrap_or(u64::MAX);
         (!topic.queue_groups.is_empty()).then(|| QueueSettings {
             groups: topic.queue_groups.clone(),
+            has_recipients: topic.queue_groups.len() > 1 || topic.queue_checks_recipients,
             max_bytes: limit(topic.queue_max_bytes),
             max_records: limit(topic.queue_max_records),
             fifo: FifoSettings::of(topic),
@@ -87,6 +89,12 @@ impl<'a> ReplicaQueue<'a> {
     /// `drave.queue.groups`
     pub fn groups(&self) -> Vec<String> {
         self.replica.settings.load().queue.as_ref().map_or(vec![], |queue| queue.groups.clone())
+    }
+
+    /// Whether a group may meet records that are addressed to another one. `None` unless the topic is a queue.
+    #[doc(hidden)]
+    pub fn has_recipients(&self) -> Option<bool> {
+        self.replica.settings.load().queue.as_ref().map(|queue| queue.has_recipients)
     }
 
     pub fn backlog(&self) -> QueueBacklog {

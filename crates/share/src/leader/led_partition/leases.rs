@@ -64,8 +64,11 @@ pub struct PendingHandout<'a> {
 }
 
 impl PendingHandout<'_> {
-    pub fn complete(mut self) {
-        self.holder = None;
+    /// `duration` is that of the leases.
+    pub fn complete(mut self, duration: Duration) {
+        if let Some(holder) = self.holder.take() {
+            self.partition.0.change_state(|state, now| state.handed_out(holder, duration, now));
+        }
     }
 }
 
@@ -171,7 +174,10 @@ impl LeasedPartition {
         duration: Duration,
     ) -> Result<Option<DeliveredRecords>, ErrorCode> {
         let mut found = None;
-        self.0.change_state(|state, now| found = state.repeat(holder, duration, now));
+        self.0.change_state(|state, now| {
+            state.expire(now);
+            found = state.repeat(holder, duration, now);
+        });
         let Some(acquired) = found else { return Ok(None) };
         let mut bytes = vec![];
         for offset in Vec::from_iter(acquired.iter().flat_map(|it| it.offsets.first..=it.offsets.last)) {
