@@ -1,7 +1,8 @@
 //! Tiered storage on this broker: checks the object store, runs a task for each replica that is tiered or backed
 //! up, and deletes the objects of deleted topics.
 //!
-//! All of it shares one thread, so that signing and encrypting large requests does not delay clients.
+//! It has threads of its own, so that signing and encrypting large requests does not delay clients. The replicas are
+//! dealt out among them, and the first one does everything else.
 
 mod ownership;
 
@@ -20,14 +21,18 @@ use metadata::MetadataImage;
 use replication::partition::replica::Replica;
 use replication::partition::tiering::{PeerDisks, TieringTask};
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tiered::{Downloads, RemoteStore, TierError, TierFailure};
-use tokio::sync::Notify;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+/// More threads than the uploads of the default buffer would be idle.
+const MAX_THREADS: usize = 8;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of task intervals between two looks for the deletions that a restart has interrupted.
 const DELETION_INTERVALS: u32 = 10;
@@ -114,12 +119,21 @@ pub async fn run(services: Arc<Services>, incarnation: Uuid) {
     services.tiering.incarnation.get_or_init(|| incarnation);
     let metadata = services.broker.metadata.clone();
     store.set_catalog(move || metadata.image().known_backups());
+    let (mut dedicated, mut further) = (JoinSet::new(), vec![]);
+    for _ in 1..seam::transfer_threads().min(MAX_THREADS) {
+        let (sender, started) = oneshot::channel();
+        dedicated.spawn(seam::run_dedicated("tiering", async move {
+            let _ = sender.send(Handle::current());
+            pending().await
+        }));
+        further.extend(started.await);
+    }
     let all = async move {
         let (services, store) = (&*services, &store);
         join5(
             store.run_downloads(),
             ownership::run(services, store),
-            run_replicas(services, store),
+            run_replicas(services, store, further),
             delete_topics(services, store),
             backup::run(services.for_backups(), store),
         )
@@ -132,7 +146,12 @@ fn alive_brokers(image: &MetadataImage) -> Vec<BrokerId> {
     image.brokers.alive().map(|broker| broker.id).collect()
 }
 
-async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, store: &Arc<RemoteStore>) {
+async fn run_replicas(
+    Services { broker, brokers, tiering, .. }: &Services,
+    store: &Arc<RemoteStore>,
+    further: Vec<Handle>,
+) {
+    let mut threads = [Handle::current()].into_iter().chain(further).cycle();
     // The last known leader epoch, and the topic's use of the store.
     let mut running: BTreeMap<TopicPartition, (Arc<Replica>, _)> = BTreeMap::new();
     let mut tasks = JoinSet::new();
@@ -173,7 +192,8 @@ async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, stor
                 }
                 _ => {
                     let table = broker.replicas.clone();
-                    tasks.spawn(TieringTask::new(replica, store, table, disks.clone(), broker.clock).run());
+                    let task = TieringTask::new(replica, store, table, disks.clone(), broker.clock).run();
+                    tasks.spawn_on(task, &threads.next().unwrap_or_else(Handle::current));
                 }
             }
         }

@@ -81,6 +81,8 @@ pub use share_membership::ShareMembership;
 pub use shared_records::{AcknowledgeType, SharedRecords};
 pub use source_groups::SourceGroup;
 pub use source_settings::SourceConfigs;
+#[doc(hidden)]
+pub use source_topics::SourceSession;
 pub use source_topics::{MirroredSettings, SourceBatches, SourceFetch, SourceTopic};
 pub use streams_groups::{DescribedStreamsGroup, StreamsThread, ThreadTasks};
 pub use tokens::{ListedToken, PrincipalName};

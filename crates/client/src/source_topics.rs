@@ -3,20 +3,21 @@
 use super::cluster::{ClusterClient, Destination, METADATA};
 use super::{AclOperation, ClientError, ConfigOwner, DescribedConfig, OffsetAt};
 use bytes::Bytes;
-use common::btree::IntoBTree;
+use common::btree::{IntoBTree, btree_set};
+use common::fetch_session::{ClientFetchSession, SessionHeader};
 use common::mirror::TopicSettingRule;
 use common::sorting::SharedSort;
 use common::types::NamedPartition;
-use common::types::{ErrorCode, LeaderEpoch, Offset, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use config::Overrides;
 use futures_util::future::BoxFuture;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{FetchRequest, MetadataRequest};
+use kafka_protocol::messages::{FetchRequest, FetchResponse, MetadataRequest};
 use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 use transport::wire::text;
 
@@ -56,6 +57,16 @@ pub struct SourceBatches {
     pub high_watermark: Offset,
     /// The last batch can be incomplete.
     pub records: Bytes,
+}
+
+/// A mirror's fetch session with one broker of its source.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct SourceSession {
+    /// The leader epoch, the offset, the last fetched epoch and the size limit of each partition.
+    state: ClientFetchSession<(LeaderEpoch, Offset, Option<LeaderEpoch>, i32)>,
+    /// The last reported log start offsets and high watermarks. A response omits a partition that still has them.
+    offsets: BTreeMap<TopicPartition, Range<Offset>>,
 }
 
 impl ClusterClient {
@@ -113,13 +124,38 @@ impl ClusterClient {
         bytes: RangeInclusive<i32>,
         max_wait: Duration,
     ) -> Result<Vec<Result<SourceBatches, ErrorCode>>, ClientError> {
+        self.source_batches_in(None, broker, wanted, bytes, max_wait).await
+    }
+
+    /// The same. With a session, a source that knows topic ids is sent only the partitions that have changed.
+    #[doc(hidden)]
+    pub async fn source_batches_in(
+        &mut self,
+        session: Option<&mut SourceSession>,
+        broker: i32,
+        wanted: &[SourceFetch<'_>],
+        bytes: RangeInclusive<i32>,
+        max_wait: Duration,
+    ) -> Result<Vec<Result<SourceBatches, ErrorCode>>, ClientError> {
         let has_ids = wanted.iter().all(|it| !it.topic_id.is_nil());
         let newest = if has_ids { FETCH_BY_TOPIC_ID } else { FETCH_WITH_DIVERGENCE };
         let version = newest.min(self.newest_version(Destination::Broker(broker), FetchRequest::KEY).await?);
-        let request = fetch_request(wanted, *bytes.end(), version)
-            .with_min_bytes(*bytes.start())
-            .with_max_wait_ms(max_wait.as_millis() as i32);
-        let response = self.call(Destination::Broker(broker), version, &request).await?;
+        let mut session = session.filter(|_| version >= FETCH_BY_TOPIC_ID);
+        let response = loop {
+            let request = match &mut session {
+                Some(session) => session.next_request(wanted, *bytes.end()),
+                None => fetch_request(wanted.iter(), *bytes.end(), version),
+            };
+            let request =
+                request.with_min_bytes(*bytes.start()).with_max_wait_ms(max_wait.as_millis() as i32);
+            let response = self.call(Destination::Broker(broker), version, &request).await;
+            session.iter_mut().for_each(|session| session.ended_with(response.as_ref().ok()));
+            let response = response?;
+            // The source has evicted the session, or restarted. The next request is a full one.
+            if response.error_code == 0 || request.session_epoch <= 0 {
+                break response;
+            }
+        };
         ClientError::check("the fetch", response.error_code, None)?;
         let mut found = BTreeMap::new();
         for topic in &response.responses {
@@ -130,14 +166,24 @@ impl ClusterClient {
                     .map(|it| ((topic.topic_id, topic.topic.as_str(), it.partition_index), it)),
             );
         }
-        let result = |SourceFetch { place: (name, index), topic_id, .. }: &SourceFetch<'_>| {
+        let idle = session.filter(|_| response.throttle_time_ms == 0).map(|session| &session.offsets);
+        let result = |fetch: &SourceFetch<'_>| {
+            let SourceFetch { place: (name, index), topic_id, .. } = fetch;
             let key = if version >= FETCH_BY_TOPIC_ID {
                 (*topic_id, "", *index)
             } else {
                 (Uuid::nil(), &**name, *index)
             };
-            // A quota empties the whole response.
-            let partition = found.get(&key).ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
+            let Some(partition) = found.get(&key) else {
+                // A quota empties the whole response.
+                let known =
+                    idle.and_then(|it| it.get(&fetch.id())).ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
+                return Ok(SourceBatches {
+                    log_start: known.start,
+                    high_watermark: known.end,
+                    records: Bytes::new(),
+                });
+            };
             ErrorCode::from_code(partition.error_code).map_or(Ok(()), Err)?;
             if partition.diverging_epoch.end_offset >= 0 {
                 return Err(ErrorCode::OffsetOutOfRange);
@@ -153,8 +199,61 @@ impl ClusterClient {
     }
 }
 
-fn fetch_request(wanted: &[SourceFetch<'_>], max_bytes: i32, version: i16) -> FetchRequest {
-    let partition = |it: &SourceFetch<'_>| {
+impl SourceFetch<'_> {
+    fn id(&self) -> TopicPartition {
+        TopicPartition { topic: self.topic_id, partition: self.place.1 }
+    }
+}
+
+impl SourceSession {
+    /// Keeps the order of `wanted`, which matters if the source refuses a session.
+    fn next_request(&mut self, wanted: &[SourceFetch<'_>], max_bytes: i32) -> FetchRequest {
+        let ids = btree_set(wanted.iter().map(SourceFetch::id));
+        for id in Vec::from_iter(self.state.targets().map(|(id, _)| *id).filter(|id| !ids.contains(id))) {
+            self.state.remove(id);
+            self.offsets.remove(&id);
+        }
+        for it in wanted {
+            self.state.add(it.id(), (it.leader_epoch, it.offset, it.last_epoch, max_bytes));
+        }
+        let SessionHeader { id, epoch, changed, forgotten } = self.state.next_header();
+        let changed = btree_set(changed.into_iter().map(|(id, _)| id));
+        let forgotten = forgotten.chunk_by(|a, b| a.topic == b.topic).map(|same| {
+            let partitions = same.iter().map(|it| it.partition).collect();
+            ForgottenTopic::default().with_topic_id(same[0].topic).with_partitions(partitions)
+        });
+        fetch_request(wanted.iter().filter(|it| changed.contains(&it.id())), max_bytes, FETCH_BY_TOPIC_ID)
+            .with_session_id(id)
+            .with_session_epoch(epoch)
+            .with_forgotten_topics_data(forgotten.collect())
+    }
+
+    /// `None` if no response has arrived.
+    fn ended_with(&mut self, response: Option<&FetchResponse>) {
+        let Some(response) = response.filter(|it| it.error_code == 0) else {
+            self.offsets.clear();
+            return self.state.reset();
+        };
+        self.state.response_received(response.session_id, false);
+        for topic in &response.responses {
+            for it in &topic.partitions {
+                let id = TopicPartition { topic: topic.topic_id, partition: it.partition_index };
+                self.offsets.remove(&id);
+                if it.error_code == 0 && response.session_id != 0 && self.state.target(&id).is_some() {
+                    self.offsets.insert(id, it.log_start_offset..it.high_watermark);
+                }
+            }
+        }
+    }
+}
+
+fn fetch_request<'a>(
+    wanted: impl Iterator<Item = &'a SourceFetch<'a>>,
+    max_bytes: i32,
+    version: i16,
+) -> FetchRequest {
+    let wanted = Vec::from_iter(wanted);
+    let partition = |it: &&SourceFetch<'_>| {
         FetchPartition::default()
             .with_partition(it.place.1)
             .with_current_leader_epoch(it.leader_epoch.0)
@@ -209,6 +308,26 @@ impl MirroredSettings {
 mod tests {
     use super::*;
     use crate::ValueSource;
+
+    #[test]
+    fn a_request_lists_only_changes_until_the_source_refuses_or_ends_the_session() {
+        let (places, mut session) = ([0, 1].map(|index| ("t".to_owned(), index)), SourceSession::default());
+        let mut fetch = |offsets: &[Offset], session_id, error_code| {
+            let (topic_id, leader_epoch) = (Uuid::max(), LeaderEpoch(0));
+            let one =
+                |(place, &offset)| SourceFetch { place, topic_id, leader_epoch, offset, last_epoch: None };
+            let request = session.next_request(&Vec::from_iter(places.iter().zip(offsets).map(one)), 100);
+            session.ended_with(Some(
+                &FetchResponse::default().with_session_id(session_id).with_error_code(error_code),
+            ));
+            let listed = request.topics.iter().map(|it| it.partitions.len()).sum::<usize>();
+            (request.session_epoch, listed, request.forgotten_topics_data.len())
+        };
+        assert_eq!([fetch(&[0, 0], 0, 0), fetch(&[0, 0], 7, 0)], [(0, 2, 0); 2]);
+        assert_eq!([fetch(&[5, 0], 7, 0), fetch(&[5], 7, 0)], [(1, 1, 0), (2, 0, 1)]);
+        let evicted = ErrorCode::FetchSessionIdNotFound.code();
+        assert_eq!([fetch(&[5], 0, evicted), fetch(&[5], 8, 0)], [(3, 0, 0), (0, 1, 0)]);
+    }
 
     #[test]
     fn unknown_and_local_settings_are_listed_and_retention_defaults_are_copied() {

@@ -6,6 +6,8 @@ pub mod audit;
 pub mod backup_catalog;
 pub mod btree;
 pub mod concurrent;
+#[doc(hidden)]
+pub mod fetch_session;
 pub mod metrics;
 pub mod mirror;
 pub mod problems;

@@ -4,7 +4,7 @@ use super::cursor::{CopyFailure, MirrorCursor};
 use super::error::FetcherResult;
 use super::status::GRACE_TIME;
 use super::{MirrorFetchers, SourceRoute};
-use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches};
+use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches, SourceSession};
 use common::btree::btree_map;
 use common::mirror::MirrorEvent;
 use common::quota::disk_turn;
@@ -33,6 +33,9 @@ struct Fetcher {
     shared: Arc<MirrorFetchers>,
     broker: i32,
     cursors: Vec<MirrorCursor>,
+    session: SourceSession,
+    /// The fetchers of this source broker, which divide the size of a throttled response.
+    siblings: u64,
     order: FetchOrder,
     next_probe: Instant,
     last_response_bytes: usize,
@@ -42,13 +45,16 @@ struct Fetcher {
 pub(super) async fn run(
     shared: Arc<MirrorFetchers>,
     broker: i32,
+    siblings: u64,
     mut assigned: watch::Receiver<Vec<SourceRoute>>,
 ) {
-    let (cursors, order, disk_share, mut source) = Default::default();
+    let (cursors, session, order, disk_share, mut source) = Default::default();
     let mut fetcher = Fetcher {
         shared,
         broker,
         cursors,
+        session,
+        siblings,
         order,
         next_probe: Instant::now(),
         last_response_bytes: 0,
@@ -88,7 +94,7 @@ impl Fetcher {
         throttle.set_rate(rate.try_into().unwrap_or(i64::MAX), now.mono);
         let pause = if definition.is_paused { MAX_WAIT } else { throttle.wait(now.mono, MAX_WAIT) };
         if pause.is_zero() {
-            self.fetch(&mut source, rate.min(MAX_FETCH_BYTES)).await?;
+            self.fetch(&mut source, rate.div_ceil(self.siblings).min(MAX_FETCH_BYTES)).await?;
         } else {
             sleep(pause).await;
         }
@@ -112,8 +118,8 @@ impl Fetcher {
             return Ok(());
         }
         let wanted = Vec::from_iter(ready.iter().map(|nth| self.cursors[*nth].request()));
-        let results =
-            source.source_batches(self.broker, &wanted, min_bytes as i32..=max_bytes as i32, wait).await?;
+        let (session, bytes) = (Some(&mut self.session), min_bytes as i32..=max_bytes as i32);
+        let results = source.source_batches_in(session, self.broker, &wanted, bytes, wait).await?;
         let (mut received, mut out_of_range, mut events) = (vec![], vec![], vec![]);
         for (nth, result) in ready.into_iter().zip(results) {
             if let Ok(found) = &result {

@@ -12,7 +12,7 @@ mod status;
 pub use error::{MirrorFailure, SourceError};
 pub use status::{CopiedPartition, CopyStatus, GRACE_TIME};
 
-use client::ClusterClient;
+use client::{ClusterClient, NamedPartition};
 use common::quota::Throttle;
 use common::seam;
 use common::types::{LeaderEpoch, Uuid};
@@ -20,8 +20,14 @@ use futures_util::future::{BoxFuture, FutureExt};
 use host::LocalBroker;
 use metadata::change::MirrorDefinition;
 use metadata::controller::{ItemResult, MirrorEdit};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+
+/// For each broker of the source. Each takes one of its fetch sessions, and holds a response of up to 16 MiB.
+const MAX_FETCHERS: usize = 4;
+const MEMORY_PER_FETCHER: usize = 512 << 20;
 
 /// The mirror for which fetchers work.
 pub trait FetchingMirror: Send + Sync {
@@ -55,12 +61,49 @@ impl MirrorFetchers {
         MirrorFetchers { mirror, local, throttle: Throttle::default(), outdated: Notify::new() }
     }
 
-    /// Fetches the assigned partitions from one broker of the source, on a thread of its own.
+    /// Fetches the assigned partitions from one broker of the source, on threads of their own.
     pub fn run(
         self: Arc<Self>,
         broker: i32,
         assigned: watch::Receiver<Vec<SourceRoute>>,
     ) -> BoxFuture<'static, ()> {
-        seam::run_dedicated("mirror", fetcher::run(self, broker, assigned)).boxed()
+        self.deal_out(broker, assigned).boxed()
+    }
+
+    /// A partition stays with its fetcher, and a new one joins the fetcher that has the fewest. A fetcher starts with
+    /// its first partition.
+    async fn deal_out(self: Arc<Self>, broker: i32, mut assigned: watch::Receiver<Vec<SourceRoute>>) {
+        let count = seam::transfer_threads()
+            .min(config::available_memory() / MEMORY_PER_FETCHER)
+            .clamp(1, MAX_FETCHERS);
+        let (mut owners, mut senders, mut tasks) = (BTreeMap::new(), vec![], JoinSet::new());
+        loop {
+            let mut dealt = vec![vec![]; count];
+            let mut routes = assigned.borrow_and_update().clone();
+            routes.sort_by_key(|route| !owners.contains_key(&route.partition.place));
+            let earlier: BTreeMap<NamedPartition, usize> = std::mem::take(&mut owners);
+            for route in routes {
+                let emptiest = || (0..count).min_by_key(|nth| dealt[*nth].len()).unwrap_or(0);
+                let nth = earlier.get(&route.partition.place).copied().unwrap_or_else(emptiest);
+                owners.insert(route.partition.place.clone(), nth);
+                dealt[nth].push(route);
+            }
+            for (nth, routes) in dealt.into_iter().enumerate() {
+                if nth == senders.len() && !routes.is_empty() {
+                    let (sender, receiver) = watch::channel(vec![]);
+                    tasks.spawn(seam::run_dedicated(
+                        "mirror",
+                        fetcher::run(self.clone(), broker, count as u64, receiver),
+                    ));
+                    senders.push(sender);
+                }
+                if let Some(sender) = senders.get(nth) {
+                    sender.send_replace(routes);
+                }
+            }
+            if assigned.changed().await.is_err() {
+                return;
+            }
+        }
     }
 }

@@ -297,12 +297,10 @@ impl Fetch {
         Interest { appended: is_follower, committed, other: is_follower, once: false }
     }
 
-    /// Whether the follower may continue with a stream: once for each session. A stream sends no high watermark by
-    /// itself, for which consumers that read from followers would wait.
-    fn offers_stream(&self, cx: &Context) -> bool {
+    /// Whether the follower may continue with a stream: once for each session.
+    fn offers_stream(&self) -> bool {
         matches!(self.mode, SessionMode::Full(_))
             && matches!(self.reader, Reader::Follower { is_broker: true, .. })
-            && !cx.node.config.fetch.redirects_to_nearest_replica()
     }
 
     fn respond(&self, cx: &Context, mut results: ReadResults) -> ResponseFrame {
@@ -323,7 +321,7 @@ impl Fetch {
             }
         };
         topics.extend(self.invalid_topics.iter().map(unknown_topic));
-        let offers_stream = self.offers_stream(cx);
+        let offers_stream = self.offers_stream();
         let mut reply = FetchReply { session_id, topics, endpoints, offers_stream, ..FetchReply::default() };
         if self.quota.is_some() {
             reply.throttle_time_ms = pause(cx, self.quota.as_ref(), reply.record_bytes());

@@ -160,6 +160,9 @@ pub struct FetchSessionCache {
     /// Partitions in all sessions.
     partitions: Arc<AtomicUsize>,
     inner: Mutex<HashMap<i32, Arc<Mutex<FetchSession>>>>,
+    /// The sessions with their last use at the time of one search, the oldest last. All others were used since. Its
+    /// lock also lets only one request at a time create a session.
+    eviction_order: Mutex<Vec<(Mono, i32)>>,
 }
 
 impl SessionMode {
@@ -183,6 +186,7 @@ impl FetchSessionCache {
             max_partitions: MAX_PARTITIONS,
             partitions: Arc::default(),
             inner: Mutex::default(),
+            eviction_order: Mutex::default(),
         }
     }
 
@@ -235,31 +239,30 @@ impl FetchSessionCache {
     /// `None` if the cache is full.
     fn create(&self, request: &SessionRequest, id: i32, now: Mono) -> Option<Arc<Mutex<FetchSession>>> {
         request.follower.into_iter().for_each(|follower| self.end_abandoned(follower, now));
-        let mut sessions = self.inner.lock();
-        let count = request.partitions.len();
-        if count == 0 || sessions.contains_key(&id) || !self.evict_for(&mut sessions, count, now) {
+        let (mut order, count) = (self.eviction_order.lock(), request.partitions.len());
+        if count == 0 || !self.evict_for(&mut order, count, now) || self.inner.lock().contains_key(&id) {
             return None;
         }
         let session = FetchSession::new(id, request, self.partitions.clone(), now);
         let session = Arc::new(Mutex::new(session));
-        sessions.insert(id, session.clone());
+        self.inner.lock().insert(id, session.clone());
         Some(session)
     }
 
     /// Evicts unused sessions, oldest first, until a session with `partitions` fits. False if it does not.
-    fn evict_for(
-        &self,
-        sessions: &mut HashMap<i32, Arc<Mutex<FetchSession>>>,
-        partitions: usize,
-        now: Mono,
-    ) -> bool {
-        while sessions.len() >= self.slots || self.free_partitions() < partitions {
-            let oldest = sessions.iter().map(|(id, session)| (session.lock().last_used, *id)).min();
-            match oldest {
-                Some((last_used, id)) if now.since(last_used) >= MIN_EVICTION_AGE => {
-                    sessions.remove(&id).iter().for_each(|session| session.lock().end());
-                }
-                _ => return false,
+    fn evict_for(&self, order: &mut Vec<(Mono, i32)>, partitions: usize, now: Mono) -> bool {
+        while self.count() >= self.slots || self.free_partitions() < partitions {
+            if order.is_empty() {
+                let all = Vec::from_iter(self.inner.lock().iter().map(|(id, it)| (*id, it.clone())));
+                order.extend(all.into_iter().map(|(id, session)| (session.lock().last_used, id)));
+                order.sort_unstable_by(|a, b| b.cmp(a));
+            }
+            let Some((last_used, id)) = order.pop_if(|(used, _)| now.since(*used) >= MIN_EVICTION_AGE) else {
+                return false;
+            };
+            let found = self.inner.lock().get(&id).cloned();
+            if found.is_some_and(|session| session.lock().last_used == last_used) {
+                self.end(id);
             }
         }
         true
@@ -508,6 +511,15 @@ mod tests {
         assert!(!open(&sessions, 2, at(119)));
         assert!(open(&sessions, 3, at(120)));
         assert!(sessions.resolve(&request(1, 1, &[]), || 9, at(120)).is_err());
+    }
+
+    #[test]
+    fn a_session_that_was_used_after_a_refusal_is_not_evicted() {
+        let sessions = FetchSessionCache::new(2);
+        assert!(open(&sessions, 1, at(0)) && open(&sessions, 2, at(5)) && !open(&sessions, 3, at(10)));
+        assert!(sessions.resolve(&request(1, 1, &[]), || 9, at(20)).is_ok());
+        assert!(!open(&sessions, 3, at(124)) && open(&sessions, 3, at(125)) && !open(&sessions, 4, at(139)));
+        assert!(sessions.resolve(&request(1, 2, &[]), || 9, at(139)).is_ok());
     }
 
     #[test]

@@ -32,7 +32,9 @@ pub fn serve_stream(node: Arc<BrokerContext>, client: Arc<ClientInfo>, frame: &R
         return Outgoing::Close(MALFORMED);
     };
     let id = frame.header.correlation_id;
-    let Some(stream) = LeaderStream::start(&start, &node.replicas, &node.isr, node.clock.mono()) else {
+    let (serves_consumers, now) = (node.config.fetch.redirects_to_nearest_replica(), node.clock.mono());
+    let Some(stream) = LeaderStream::start_for(&start, serves_consumers, &node.replicas, &node.isr, now)
+    else {
         return Outgoing::Now(FrameEncoder::default().end(id).into());
     };
     node.follower_sessions.end(start.session_id);

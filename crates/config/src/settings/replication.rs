@@ -8,7 +8,7 @@ settings! {
     /// Fetching from leaders, and the time until a slow follower leaves the ISR.
     pub struct ReplicationSettings {
         /// The number of replica fetchers per source broker and pair of log directories. A local log directory has up
-        /// to four threads for each.
+        /// to four threads for each, or as many as the machine has cores.
         fetchers: usize = int("num.replica.fetchers").default("1").at_least(1),
         /// How long a follower can lag behind the leader before it is removed from the in-sync replicas (ISR).
         /// Unless this is set explicitly, a follower that is receiving records can lag for up to 30 s.

@@ -19,7 +19,7 @@ settings! {
         uses_instance_credentials: bool = flag("drave.remote.storage.instance.credentials.enable").default("false"),
         /// The memory for transfers: half for uploads, and half for downloads and their cache.
         /// The default shrinks to a quarter of the available memory.
-        buffer_bytes: usize = long("drave.remote.storage.buffer.bytes").default("134217728").at_least(MIN_REMOTE_BUFFER_BYTES as i64),
+        buffer_bytes: usize = long("drave.remote.storage.buffer.bytes").default("536870912").at_least(MIN_REMOTE_BUFFER_BYTES as i64),
         /// How long a deleted segment remains in the object store.
         delete_delay: Duration = long("drave.remote.storage.delete.delay.ms").default("3600000").at_least(0),
         /// The rate at which each broker may upload records to the object store.

@@ -19,10 +19,10 @@ mod transfer;
 use super::backoff::Backoff;
 use super::fetchers::FetcherContext;
 use super::leader_connection::{LeaderConnection, LeaderConnections, ProgressReporter};
-use super::session::{FollowerFetchSession, SessionHeader};
 use crate::partition::backlog_meter::BacklogMeter;
 use crate::partition::changes::{ChangeNotifier, Interest, Subscription};
 use crate::partition::replica::{FetchPosition, FetchedAt, Replica};
+use common::fetch_session::{ClientFetchSession, SessionHeader};
 use common::seam;
 use common::types::{BrokerId, ErrorCode, FetchOrder, LeaderEpoch, PartitionTurn, TopicPartition};
 use log_update::truncations::RunningTruncation;
@@ -50,6 +50,8 @@ const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 const BALANCER_FETCH_BYTES: i32 = 128 << 10;
 /// Changes never wake a fetcher: it takes the dirty partitions before each request.
 const INTEREST: Interest = Interest { appended: false, committed: false, other: true, once: false };
+
+type FollowerFetchSession = ClientFetchSession<ReplicaFetchTarget>;
 
 pub(super) enum FetcherCommand {
     Follow { replica: Arc<Replica>, epoch: LeaderEpoch },
@@ -518,7 +520,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
         FetchProgress::new(self.me, self.broker_epoch, &partitions)
     }
 
-    fn request(&self, session: SessionHeader) -> ReplicaFetchRequest {
+    fn request(&self, session: SessionHeader<ReplicaFetchTarget>) -> ReplicaFetchRequest {
         ReplicaFetchRequest {
             replica: self.me.0,
             broker_epoch: self.broker_epoch.0,

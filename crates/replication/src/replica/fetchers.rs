@@ -6,18 +6,17 @@ use super::leader_reachability::LeaderReachability;
 use crate::partition::reconcile::{Role, RoleChange};
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
-use common::seam::{Clock, TaskThreads};
+use common::seam::{Clock, TaskThreads, transfer_threads};
 use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
 use config::ReplicationSettings;
 use metadata::image::ReplicaPlacement;
 use std::collections::{HashMap, HashSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// For each local log directory and each of `num.replica.fetchers`. In a cluster of three brokers with one disk each,
-/// every fetcher has a thread of its own.
-const DEDICATED_THREADS: usize = 2;
+/// every fetcher has a thread of its own, even on a small machine.
+const MIN_DEDICATED_THREADS: usize = 2;
 
 /// Shared by all fetchers.
 pub struct FetcherContext<L> {
@@ -93,23 +92,26 @@ impl<L: LeaderConnections> Fetchers<L> {
         self.fetchers.retain(|key, fetcher| key.leader != leader || !fetcher.partitions.is_empty());
     }
 
+    /// A partition stays with its fetcher. A new one joins the fetcher of its leader that has the fewest.
     fn fetcher_of(&self, leader: &ReplicaPlacement, replica: &Replica) -> FetcherKey {
-        let mut hasher = DefaultHasher::new();
-        replica.id().hash(&mut hasher);
-        FetcherKey {
+        let key = |index| FetcherKey {
             leader: leader.broker,
             leader_dir: leader.directory,
             own_dir: replica.dir().id(),
-            index: hasher.finish() as usize % self.context.settings.fetchers,
+            index,
             is_for_balancer: replica.is_balancer_copy() && !replica.is_in_sync(),
-        }
+        };
+        let kept =
+            self.assigned.get(&replica.id()).filter(|it| it.leader == leader.broker).map(|it| it.index);
+        let load = |index: &usize| self.fetchers.get(&key(*index)).map_or(0, |it| it.partitions.len());
+        key(kept.or_else(|| (0..self.context.settings.fetchers).min_by_key(load)).unwrap_or(0))
     }
 
     /// Sends a command to a fetcher, and starts it if necessary.
     fn send(&mut self, key: FetcherKey, command: FetcherCommand) {
         let fetcher = self.fetchers.entry(key).or_insert_with(|| {
             let (commands, received) = mpsc::unbounded_channel();
-            let limit = DEDICATED_THREADS * self.context.settings.fetchers;
+            let limit = (MIN_DEDICATED_THREADS * self.context.settings.fetchers).max(transfer_threads());
             let threads =
                 self.threads.entry(key.own_dir).or_insert_with(|| TaskThreads::new("fetcher", limit));
             threads.spawn(Fetcher::new(self.context.clone(), key.leader, received).run());

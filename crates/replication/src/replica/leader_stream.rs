@@ -52,6 +52,7 @@ pub struct LeaderStream {
     notifier: Arc<ChangeNotifier>,
     /// A frame is sent at least this often, so that the follower answers.
     max_wait: Duration,
+    interest: Interest,
     sender: Mutex<FrameSender>,
 }
 
@@ -63,7 +64,20 @@ impl LeaderStream {
         isr: &IsrProposals,
         now: Mono,
     ) -> Option<Arc<LeaderStream>> {
-        let stream = Arc::new_cyclic(|stream| LeaderStream::new(start, stream.clone()));
+        LeaderStream::start_for(start, false, table, isr, now)
+    }
+
+    /// The same. A follower that `serves_consumers` is sent each high watermark at once (KIP-392).
+    #[doc(hidden)]
+    pub fn start_for(
+        start: &StreamStart,
+        serves_consumers: bool,
+        table: &PartitionTable,
+        isr: &IsrProposals,
+        now: Mono,
+    ) -> Option<Arc<LeaderStream>> {
+        let interest = Interest { committed: serves_consumers, ..INTEREST };
+        let stream = Arc::new_cyclic(|stream| LeaderStream::new(start, interest, stream.clone()));
         stream.contact.last_fetch.note(now);
         for wanted in &start.partitions {
             let replica = table.get(wanted.at).ok();
@@ -83,7 +97,7 @@ impl LeaderStream {
         Some(stream)
     }
 
-    fn new(start: &StreamStart, this: Weak<LeaderStream>) -> LeaderStream {
+    fn new(start: &StreamStart, interest: Interest, this: Weak<LeaderStream>) -> LeaderStream {
         let notifier = Arc::new(ChangeNotifier::with_inline_reader(this));
         let follower =
             FollowerProcess { id: BrokerId(start.replica), broker_epoch: BrokerEpoch(start.broker_epoch) };
@@ -95,6 +109,7 @@ impl LeaderStream {
             contact: contact.clone(),
             notifier,
             max_wait: millis(start.max_wait_ms.max(1)),
+            interest,
             sender: Mutex::new(FrameSender::new(partitions, Flow::new(contact, max_bytes))),
         }
     }
@@ -127,7 +142,8 @@ impl LeaderStream {
         let seen = step.accepted.filter(|_| !read.is_throttled)?;
         replica.set_follower_stream(self.follower.id, &self.contact);
         let partitions = &mut self.sender.lock().partitions;
-        let subscription = replica.published().subscribe(&seen, INTEREST, &self.notifier, partitions.len());
+        let subscription =
+            replica.published().subscribe(&seen, self.interest, &self.notifier, partitions.len());
         partitions.push(StreamedPartition::new(replica.clone(), wanted, &seen, subscription));
         Some(())
     }

@@ -16,7 +16,6 @@ mod isr_log;
 mod leader_connection;
 mod leader_reachability;
 mod leader_stream;
-mod session;
 #[cfg(test)]
 mod tests;
 

@@ -59,6 +59,34 @@ impl ScannedSegment {
     }
 }
 
+/// Joins the writes of adjacent batches, because a system call costs more than a small batch.
+struct JoinedWrite<'a> {
+    file: &'a dyn File,
+    at: u64,
+    bytes: Vec<u8>,
+}
+
+impl JoinedWrite<'_> {
+    const BYTES: usize = 256 << 10;
+
+    fn add(&mut self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        if at != self.at + self.bytes.len() as u64 || self.bytes.len() + bytes.len() > Self::BYTES {
+            self.flush()?;
+            self.at = at;
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if !self.bytes.is_empty() {
+            self.file.write_at(&[IoSlice::new(&self.bytes)], self.at)?;
+            self.bytes.clear();
+        }
+        Ok(())
+    }
+}
+
 /// Verifies `segment`, records its damage, and rebuilds its offset and time indexes in memory. Its length excludes a
 /// torn end. The file is not truncated. The batches before `from` are verified when they are first read.
 pub fn rebuild(
@@ -80,14 +108,14 @@ pub fn rebuild(
         (scanned.end_offset, scanned.bytes_since_index) = (point.end_offset(), point.bytes_since_index());
         inspection.seek(Cursor::new(segment.len(), Some(scanned.end_offset)));
     }
-    let start = inspection.position();
+    let (start, mut rewrite) = (inspection.position(), JoinedWrite { file: &*file, at: 0, bytes: vec![] });
     while scanned.torn.is_none()
         && let Some(found) = inspection.advance()?
     {
         match found {
             Found::Batch { at, batch } => {
                 if batch.header.next_offset() > durability.recovery_point {
-                    file.write_at(&[IoSlice::new(&batch.bytes)], at)?;
+                    rewrite.add(at, &batch.bytes)?;
                 }
                 scanned.add(segment, &ScannedBatch { at, header: batch.header }, config);
             }
@@ -102,6 +130,7 @@ pub fn rebuild(
             }
         }
     }
+    rewrite.flush()?;
     if !segment.needs_repair() {
         segment.health.lock().trust(start..expected.len);
     }

@@ -1,21 +1,22 @@
-//! The follower's side of a fetch session (KIP-227): requests contain only partitions whose position has changed.
+//! The fetcher's side of a fetch session (KIP-227): requests contain only partitions whose position has changed.
 
-use common::types::TopicPartition;
+use crate::types::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
-use transport::wire::replica_fetch::ReplicaFetchTarget;
 
 /// Session epoch of a full request that asks for a session.
 const INITIAL_EPOCH: i32 = 0;
 
-#[derive(Debug, Default)]
-pub(super) struct FollowerFetchSession {
+/// `T` is the position and the limits of a partition.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ClientFetchSession<T> {
     id: i32,
     epoch: i32,
     /// The leader has no room for a session.
     is_refused: bool,
-    /// The leader has offered a stream, until the session ends.
+    /// The leader has offered its follower a stream, until the session ends.
     has_stream_offer: bool,
-    targets: BTreeMap<TopicPartition, ReplicaFetchTarget>,
+    targets: BTreeMap<TopicPartition, T>,
     /// Added or moved since the last request.
     changed: BTreeSet<TopicPartition>,
     /// Removed since the last request.
@@ -24,16 +25,24 @@ pub(super) struct FollowerFetchSession {
 
 /// The session's part of a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SessionHeader {
+#[doc(hidden)]
+pub struct SessionHeader<T> {
     pub id: i32,
     pub epoch: i32,
-    pub changed: Vec<(TopicPartition, ReplicaFetchTarget)>,
+    pub changed: Vec<(TopicPartition, T)>,
     pub forgotten: Vec<TopicPartition>,
 }
 
-impl FollowerFetchSession {
+impl<T> Default for ClientFetchSession<T> {
+    fn default() -> Self {
+        let (id, epoch, is_refused, has_stream_offer, targets, changed, forgotten) = Default::default();
+        ClientFetchSession { id, epoch, is_refused, has_stream_offer, targets, changed, forgotten }
+    }
+}
+
+impl<T: Copy + PartialEq> ClientFetchSession<T> {
     /// Adds a partition, or moves its fetch position.
-    pub fn add(&mut self, id: TopicPartition, target: ReplicaFetchTarget) {
+    pub fn add(&mut self, id: TopicPartition, target: T) {
         if self.targets.insert(id, target) != Some(target) {
             self.changed.insert(id);
         }
@@ -58,11 +67,11 @@ impl FollowerFetchSession {
     }
 
     /// The partitions in their order, with the positions of the next request.
-    pub fn targets(&self) -> impl Iterator<Item = (&TopicPartition, &ReplicaFetchTarget)> {
+    pub fn targets(&self) -> impl Iterator<Item = (&TopicPartition, &T)> {
         self.targets.iter()
     }
 
-    pub fn target(&self, id: &TopicPartition) -> Option<&ReplicaFetchTarget> {
+    pub fn target(&self, id: &TopicPartition) -> Option<&T> {
         self.targets.get(id)
     }
 
@@ -76,12 +85,12 @@ impl FollowerFetchSession {
     }
 
     /// Returns the changes since the last request.
-    pub fn next_header(&mut self) -> SessionHeader {
+    pub fn next_header(&mut self) -> SessionHeader<T> {
         let changed = std::mem::take(&mut self.changed);
         let forgotten = std::mem::take(&mut self.forgotten);
-        let FollowerFetchSession { id, epoch, ref targets, .. } = *self;
+        let ClientFetchSession { id, epoch, ref targets, .. } = *self;
         let is_full = epoch == INITIAL_EPOCH;
-        let copy = |(id, target): (&TopicPartition, &ReplicaFetchTarget)| (*id, *target);
+        let copy = |(id, target): (&TopicPartition, &T)| (*id, *target);
         let changed = if is_full {
             targets.iter().map(copy).collect()
         } else {
@@ -112,22 +121,21 @@ impl FollowerFetchSession {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::{Offset, Uuid};
+    use crate::types::{Offset, Uuid};
 
     fn at(partition: i32) -> TopicPartition {
         TopicPartition { topic: Uuid::from_u128(7), partition }
     }
 
-    fn target(offset: Offset) -> ReplicaFetchTarget {
-        ReplicaFetchTarget { leader_epoch: 1, offset, last_epoch: 1, log_start: 0, max_bytes: 9, copy: None }
-    }
-
     /// The next request for exactly these partitions: session id, epoch, changed and forgotten partitions.
-    fn next(session: &mut FollowerFetchSession, offsets: &[(i32, Offset)]) -> (i32, i32, Vec<i32>, Vec<i32>) {
+    fn next(
+        session: &mut ClientFetchSession<Offset>,
+        offsets: &[(i32, Offset)],
+    ) -> (i32, i32, Vec<i32>, Vec<i32>) {
         let targets: Vec<TopicPartition> = session.targets.keys().copied().collect();
         let is_removed = |id: &TopicPartition| !offsets.iter().any(|(partition, _)| at(*partition) == *id);
         targets.into_iter().filter(is_removed).for_each(|id| session.remove(id));
-        offsets.iter().for_each(|(partition, offset)| session.add(at(*partition), target(*offset)));
+        offsets.iter().for_each(|(partition, offset)| session.add(at(*partition), *offset));
         let next = session.next_header();
         let changed = next.changed.iter().map(|(at, _)| at.partition).collect();
         (next.id, next.epoch, changed, next.forgotten.iter().map(|at| at.partition).collect())
@@ -135,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_request_contains_only_changes() {
-        let mut session = FollowerFetchSession::default();
+        let mut session = ClientFetchSession::default();
         assert_eq!(next(&mut session, &[(0, 5), (1, 5)]), (0, 0, vec![0, 1], vec![]));
         session.response_received(9, false);
         assert_eq!(next(&mut session, &[(0, 5), (1, 6), (2, 0)]), (9, 1, vec![1, 2], vec![]));
@@ -151,7 +159,7 @@ mod tests {
 
     #[test]
     fn without_a_session_each_request_is_full() {
-        let mut session = FollowerFetchSession::default();
+        let mut session = ClientFetchSession::default();
         next(&mut session, &[(0, 5)]);
         assert!(session.is_new());
         session.response_received(0, false);
@@ -161,12 +169,12 @@ mod tests {
 
     #[test]
     fn a_partition_that_is_removed_and_added_is_a_change() {
-        let mut session = FollowerFetchSession::default();
+        let mut session = ClientFetchSession::default();
         next(&mut session, &[(0, 5)]);
         session.response_received(9, false);
         session.remove(at(0));
-        session.add(at(0), target(5));
-        session.add(at(1), target(5));
+        session.add(at(0), 5);
+        session.add(at(1), 5);
         session.remove(at(1));
         assert_eq!(next(&mut session, &[(0, 5)]), (9, 1, vec![0], vec![1]));
         session.remove(at(0));
