@@ -38,14 +38,15 @@ pub(super) async fn busiest(
     cx: &Context<Node>,
     ClientCount { count, omits_nodes }: ClientCount,
 ) -> CallResult<Encoded> {
-    let mut clients = cx.peer.neighbours();
-    clients.retain(|client| !(omits_nodes && client.traffic.is_of_node() && cx.node.is_peer(client)));
+    let clients = cx.peer.neighbours();
     let before: Vec<TrafficTotals> = clients.iter().map(|client| client.traffic.totals()).collect();
     sleep(WINDOW).await;
     let growth = |(client, before): (&Arc<ClientInfo>, TrafficTotals)| {
         (client.traffic.totals().since(before), client.clone())
     };
     let mut busy: Vec<_> = clients.iter().zip(before).map(growth).collect();
+    // After the window: a node's connection is recognised only by its first request.
+    busy.retain(|(_, client)| !(omits_nodes && client.traffic.is_of_node() && cx.node.is_peer(client)));
     busy.shared_sort_by_key(|(growth, _)| Reverse((growth.received + growth.sent, growth.requests)));
     busy.truncate(usize::try_from(count).unwrap_or(0).min(MAX_LISTED));
     Ok(Encoded(busy.iter().map(|(growth, client)| line(client, *growth)).collect::<String>().into()))

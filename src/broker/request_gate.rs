@@ -132,11 +132,11 @@ impl RequestHandler for RequestGate {
 
     fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing> {
         Box::pin(async move {
-            if BROKER_KEYS.contains(&frame.header.api_key) {
-                return self.serve_broker(peer, frame).await;
-            }
             if PEER_KEYS.contains(&frame.header.api_key) {
                 peer.traffic.mark_as_node();
+                if BROKER_KEYS.contains(&frame.header.api_key) {
+                    return self.serve_broker(peer, frame).await;
+                }
                 return if self.controller.is_peer(&peer) && peer.permits_requests() {
                     self.peers.serve(peer, frame)
                 } else {

@@ -102,7 +102,8 @@ fn release(broker: &BrokerRegistration) -> Option<&'static str> {
         7 => "0.5",
         8 => "0.6",
         9 => "0.7",
-        10.. => "later than 0.7",
+        10 => "0.8",
+        11.. => "later than 0.8",
     })
 }
 

@@ -138,7 +138,7 @@ impl SavedGroup {
              waiting one"
         );
         let letters =
-            format!("drave group redrive cannot return the earlier dead letters of group {name}: {copy}");
+            format!("`drave group redrive` cannot return the earlier dead letters of group {name}: {copy}");
         let redriven =
             format!("the redriven jobs of group {name} ({}) were not restored: {copy}", self.redriven);
         let all = [(self.is_cut, cut), (self.has_dead_letters, letters), (self.redriven > 0, redriven)];
