@@ -18,6 +18,7 @@ const WRITE_DELAY: Duration = Duration::from_millis(500);
 const MAX_FIRST_DELIVERIES: usize = 22_000;
 
 /// The records that one request has leased in an ordered group.
+#[derive(Clone)]
 pub struct Handout {
     /// Tells apart the holders with the same hash. `None` under a later leader, which knows only the hash.
     pub holder: Option<u64>,

@@ -101,13 +101,22 @@ impl SharePartition {
     }
 
     /// The leases are written. If that has outlasted them, they begin again.
-    pub(crate) fn handed_out(&mut self, holder: NamedHolder<'_>, duration: Duration, now: Mono) {
-        let found = self.leases.handouts.get_mut(&MemberNumber::of_lease(holder.0).stored());
-        if found.map(|it| std::mem::replace(&mut it.stage, HandoutStage::Delivered))
-            == Some(HandoutStage::Overdue)
-        {
-            self.repeat(holder, duration, now);
+    pub(crate) fn handed_out(&mut self, (name, _): NamedHolder<'_>, duration: Duration, now: Mono) {
+        let number = MemberNumber::of_lease(name).stored();
+        let Some(handout) = self.leases.handouts.get_mut(&number) else { return };
+        if std::mem::replace(&mut handout.stage, HandoutStage::Delivered) == HandoutStage::Overdue {
+            let handout = handout.clone();
+            self.renew(number, handout, duration, now);
         }
+    }
+
+    /// Starts the leases again, and keeps the handout, which a change of its leases would end.
+    fn renew(&mut self, number: u32, handout: Handout, duration: Duration, now: Mono) {
+        for range in &handout.records {
+            self.update(range.offsets, |old| Delivery { until: now.plus(duration), ..old }.deferred());
+            self.leases.changed(range.offsets, now);
+        }
+        self.leases.handouts.insert(number, handout);
     }
 
     /// Lets an expired lease go on if its holder still waits for it. Returns whether it does.
@@ -149,13 +158,9 @@ impl SharePartition {
         if now.since(at) >= REPEAT_TIME {
             return None;
         }
-        for range in &records {
-            self.update(range.offsets, |old| Delivery { until: now.plus(duration), ..old }.deferred());
-            self.leases.changed(range.offsets, now);
-        }
         let handout =
             Handout { holder: Some(id), at, records: records.clone(), stage: HandoutStage::Delivered };
-        self.leases.handouts.insert(number, handout);
+        self.renew(number, handout, duration, now);
         Some(records)
     }
 
