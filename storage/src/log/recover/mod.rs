@@ -562,8 +562,13 @@ impl Load<'_> {
         let is_base =
             |offset: &Offset| self.segments.binary_search_by_key(offset, |s| s.base_offset()).is_ok();
         let strays = kept.extract_if(.., |offset| Some(*offset) != newest && !is_base(offset));
+        let has_lost_batches = unusable.last() > Some(&self.log_end_offset);
         for stray in strays.chain(unusable) {
             if_exists(self.dir.remove_file(&file_name(stray, SNAPSHOT)))?;
+        }
+        if has_lost_batches {
+            // A power failure must not bring such a snapshot back after other batches have reached its offset.
+            self.dir.sync()?;
         }
         Ok(kept)
     }

@@ -118,6 +118,25 @@ fn the_segment_after_a_truncation_has_its_snapshot() {
     assert_eq!(open(&disk, LogCheckpoint { recovery_point: 5, ..CRASHED }).producers().first_open(), None);
 }
 
+/// The log could otherwise grow to that offset again, and take the lost batches for its own.
+#[test]
+fn the_snapshot_of_lost_batches_does_not_return_after_a_second_power_failure() {
+    let file = |name| Path::new(DIR).join(format!("00000000000000000003.{name}"));
+    for seed in 0..20 {
+        let disk = FaultDisk::new(seed);
+        let mut log = open(&disk, CLEAN);
+        put(&mut log, &[1, 2, 3, 4], 1);
+        sync(&mut log);
+        let lost = Path::new(DIR).join("00000000000000000006.snapshot");
+        disk.rename(&file("snapshot"), &lost).unwrap();
+        disk.remove(&file("log")).unwrap();
+        disk.sync_dir(Path::new(DIR)).unwrap();
+        assert_eq!(open(&disk, CRASHED).log_end_offset(), 3);
+        disk.crash();
+        assert!(disk.remove(&lost).is_err(), "seed {seed}");
+    }
+}
+
 #[test]
 fn the_cleaner_end_outlasts_a_crash_and_every_truncation_that_leaves_records() {
     let disk = FaultDisk::new(1);
