@@ -129,7 +129,7 @@ mod tests {
             [map, remote_storage(&read, memory).unwrap().buffer_bytes].map(|bytes| bytes >> 20)
         };
         let mut layers = Layers::default();
-        assert_eq!([128, 256, 2560].map(|mib| buffers(&layers, mib)), [[16, 48], [32, 64], [128, 128]]);
+        assert_eq!([128, 256, 2560].map(|mib| buffers(&layers, mib)), [[16, 48], [32, 64], [128, 512]]);
         for key in ["log.cleaner.dedupe.buffer.size", "drave.remote.storage.buffer.bytes"] {
             layers.fixed.insert(key.into(), "134217728".into());
         }

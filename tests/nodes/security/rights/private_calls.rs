@@ -34,6 +34,7 @@ fn calls() -> Vec<(i32, Bytes, &'static [&'static str])> {
         (BACKUP, json(r#""find_broker""#), ADMINISTRATORS),
         (BACKUP, json(r#"{"start":"create"}"#), ADMINISTRATORS),
         (BACKUP_STEP, json(r#"{"upload":[]}"#), BROKERS),
+        (BACKUP_INSTANT, json(r#"{"action":{"hold":1},"partitions":[]}"#), BROKERS),
         (BALANCER, json("null"), READERS),
         (BALANCER, json(r#""pause""#), ADMINISTRATORS),
         (BROKER_LOAD, json("null"), BROKERS),
