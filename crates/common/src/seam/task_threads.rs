@@ -34,10 +34,17 @@ impl TaskThreads {
     }
 
     pub fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        let task = task.boxed();
         if self.dedicated.get() < self.limit {
-            return spawn_dedicated(self.name, self.dedicated.counting(task));
+            spawn_dedicated(self.name, self.dedicated.counting(task.boxed()));
+        } else {
+            self.spawn_shared(task);
         }
+    }
+
+    /// Spawns a task that leaves the dedicated threads to others.
+    #[doc(hidden)]
+    pub fn spawn_shared(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        let task = task.boxed();
         if self.shared.len() < self.limit {
             let (sender, mut tasks) = mpsc::unbounded_channel();
             spawn_dedicated(self.name, async move {

@@ -59,7 +59,7 @@ impl SessionChanges {
         let last = self.replicas.len() - 1;
         let removed = self.replicas.swap_remove(number).and_then(|removed| removed.replica);
         if let Some((replica, follower)) = removed.zip(self.follower) {
-            replica.set_follower_active(follower.id);
+            replica.end_idle_time(follower.id, &self.last_fetch);
         }
         self.to_read.remove(&last);
         self.to_read.remove(&number);
@@ -277,6 +277,19 @@ mod tests {
             Some(vec![(BrokerId(1), BrokerEpoch(1))]),
             "it has not fetched the appended record"
         );
+    }
+
+    #[test]
+    fn a_session_that_forgets_a_partition_late_does_not_disturb_its_next_session() {
+        let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
+        let at = |ms| NOW.mono.plus(Duration::from_millis(ms));
+        scene.read(0, at(0));
+        let mut previous = std::mem::replace(&mut scene.changes, SessionChanges::new(Some(FOLLOWER), 1));
+        scene.read(0, at(1));
+        previous.remove(0);
+        scene.changes.record_fetch(at(1000));
+        append(&scene.replica, "a").unwrap();
+        assert_eq!(scene.replica.isr_tick(at(1100), LagLimits::both(Duration::from_millis(100))), None);
     }
 
     #[test]

@@ -417,6 +417,10 @@ impl State {
         idle.map(|follower| follower.set_idle(last_fetch.clone())).is_some()
     }
 
+    pub(super) fn is_follower_idle_in(&self, from: BrokerId, last_fetch: &Arc<LastFetch>) -> bool {
+        self.followers.get(&from).is_some_and(|follower| follower.is_idle_in(last_fetch))
+    }
+
     /// The follower has to fetch this partition again.
     pub fn set_follower_active(&mut self, from: BrokerId) {
         let log_end = self.extent.log_end;

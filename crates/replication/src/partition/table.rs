@@ -97,7 +97,7 @@ pub struct PartitionTable {
     checkpoints: Mutex<HashMap<Uuid, Arc<Mutex<CachedCheckpoints>>>>,
     /// The directories whose checkpoints log maintenance must write even if no open log changes.
     pub(super) dirs_with_removals: Mutex<HashSet<Uuid>>,
-    throttles: Throttles,
+    throttles: Arc<Throttles>,
     traffic: TopicTraffic,
     dirty: Arc<DirtyByTask>,
     moves: Moves,
@@ -123,7 +123,7 @@ impl Default for PartitionTable {
             truncated: TruncatedRecords::default(),
             strays: StrayDirectories::default(),
             recopies: RecopyRequests::default(),
-            throttles: Throttles::default(),
+            throttles: Arc::default(),
             traffic: TopicTraffic::default(),
             dirty: Arc::default(),
             moves: Moves::default(),
@@ -152,6 +152,10 @@ impl PartitionTable {
     /// The replication throttles of this broker, as leader and as follower.
     pub fn throttles(&self) -> &Throttles {
         &self.throttles
+    }
+
+    pub(crate) fn shared_throttles(&self) -> Arc<Throttles> {
+        self.throttles.clone()
     }
 
     /// The traffic of each topic on this broker.

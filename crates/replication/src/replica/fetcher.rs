@@ -12,12 +12,13 @@
 
 mod disk_turns;
 mod durability;
+mod handover;
 mod log_update;
 mod stream;
 mod transfer;
 
 use super::backoff::Backoff;
-use super::fetchers::FetcherContext;
+use super::fetchers::{FetcherContext, FetcherSlot};
 use super::leader_connection::{LeaderConnection, LeaderConnections, ProgressReporter};
 use crate::partition::backlog_meter::BacklogMeter;
 use crate::partition::changes::{ChangeNotifier, Interest, Subscription};
@@ -25,6 +26,7 @@ use crate::partition::replica::{FetchPosition, FetchedAt, Replica};
 use common::fetch_session::{ClientFetchSession, SessionHeader};
 use common::seam;
 use common::types::{BrokerId, ErrorCode, FetchOrder, LeaderEpoch, PartitionTurn, TopicPartition};
+use handover::Handover;
 use log_update::truncations::RunningTruncation;
 use peer::FetchProgress;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -61,6 +63,7 @@ pub(super) enum FetcherCommand {
 pub(super) struct Fetcher<L: LeaderConnections> {
     context: Arc<FetcherContext<L>>,
     leader: BrokerId,
+    handover: Handover<L>,
     commands: mpsc::UnboundedReceiver<FetcherCommand>,
     /// Commands received during a fetch or a pause.
     deferred: Vec<FetcherCommand>,
@@ -117,6 +120,7 @@ impl<L: LeaderConnections> Fetcher<L> {
     pub fn new(
         context: Arc<FetcherContext<L>>,
         leader: BrokerId,
+        slot: FetcherSlot<L>,
         commands: mpsc::UnboundedReceiver<FetcherCommand>,
     ) -> Fetcher<L> {
         let session = FollowerFetchSession::default();
@@ -125,6 +129,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             reporter: context.leaders.progress_reporter(leader),
             context,
             leader,
+            handover: Handover::new(slot),
             commands,
             deferred: vec![],
             partitions: BTreeMap::new(),
@@ -153,6 +158,7 @@ impl<L: LeaderConnections> Fetcher<L> {
     pub async fn run(mut self) {
         while self.receive_commands().await {
             self.update_session().await;
+            self.hand_over_if_due();
             if self.session.is_empty() || self.backoff.until().is_some() {
                 self.pause().await;
                 continue;
@@ -230,7 +236,19 @@ impl<L: LeaderConnections> Fetcher<L> {
         self.remove_number(id);
         self.partitions.remove(&id);
         self.to_check.remove(&id);
+        self.handover.remove(id);
         self.session.remove(id);
+    }
+
+    fn hand_over_if_due(&mut self) {
+        let ready = |id: &TopicPartition| {
+            // The other fetcher would wait for the lock that a truncation holds.
+            let followed = self.partitions.get(id).filter(|_| !self.truncations.contains_key(id))?;
+            Some((followed.replica.clone(), followed.epoch))
+        };
+        for id in self.handover.run_if_due(ready, || !self.commands.is_empty()) {
+            self.unfollow(id);
+        }
     }
 
     fn remove_number(&mut self, id: TopicPartition) {
@@ -274,6 +292,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         let mut waits_for_disk = !self.truncations.is_empty();
         for id in to_check {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
+            self.handover.check(&followed.replica);
             let delay = if followed.replica.is_balancer_copy() { automatic } else { manual };
             // Replicas in the ISR are never throttled (KIP-73).
             let is_throttled = !delay.is_zero() && followed.can_be_throttled();
@@ -395,11 +414,8 @@ impl<L: LeaderConnections> Fetcher<L> {
         partition: ReplicaFetchPartition,
     ) {
         let Some(followed) = self.partitions.get_mut(&id) else { return };
-        if followed.replica.is_throttled_follower() {
-            let throttle = &self.context.table.throttles().follower;
-            throttle.take(partition.records.len(), self.context.clock.mono());
-        }
         let (high_watermark, bytes) = (partition.high_watermark, partition.records.len());
+        self.context.charge_throttle(&followed.replica, bytes);
         if bytes > 0 {
             self.order.served(&mut followed.turn);
         }
@@ -475,6 +491,13 @@ impl FollowedPartition {
 }
 
 impl<L: LeaderConnections> FetcherContext<L> {
+    /// The records of a replica in the ISR count too, although it never waits for the throttle (KIP-73).
+    fn charge_throttle(&self, replica: &Replica, bytes: usize) {
+        if replica.is_throttled_follower() {
+            self.table.throttles().follower.take(bytes, self.clock.mono());
+        }
+    }
+
     /// The next fetch position. `None` if the partition is in backoff, or enters it because it cannot be fetched.
     fn target(&self, followed: &mut FollowedPartition) -> Option<ReplicaFetchTarget> {
         if followed.backoff.until().is_some() {

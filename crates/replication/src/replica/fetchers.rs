@@ -1,4 +1,7 @@
 //! Assigns each partition that follows a leader to a fetcher.
+//!
+//! A stream carries only partitions that are in the ISR. The others have a catch-up fetcher, with a connection of its
+//! own. A fetcher hands a partition over between two requests, so that no request of it is in flight afterwards.
 
 use super::fetcher::{Fetcher, FetcherCommand};
 use super::leader_connection::LeaderConnections;
@@ -7,11 +10,12 @@ use crate::partition::reconcile::{Role, RoleChange};
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
 use common::seam::{Clock, TaskThreads, transfer_threads};
-use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use config::ReplicationSettings;
 use metadata::image::ReplicaPlacement;
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use storage::sync::Mutex;
 use tokio::sync::mpsc;
 
 /// For each local log directory and each of `num.replica.fetchers`. In a cluster of three brokers with one disk each,
@@ -33,7 +37,10 @@ pub struct FetcherContext<L> {
 }
 
 /// The fetchers of this broker. They stop when it is dropped.
-pub struct Fetchers<L> {
+pub struct Fetchers<L>(Arc<Mutex<Assignments<L>>>);
+
+struct Assignments<L> {
+    this: Weak<Mutex<Assignments<L>>>,
     context: Arc<FetcherContext<L>>,
     fetchers: HashMap<FetcherKey, RunningFetcher>,
     assigned: HashMap<TopicPartition, FetcherKey>,
@@ -55,24 +62,70 @@ struct FetcherKey {
     /// Below `num.replica.fetchers`.
     index: usize,
     /// A replica that catches up would end the stream of the others, and delay their records.
-    is_for_balancer: bool,
+    is_catch_up: bool,
+}
+
+/// The place of one fetcher among the others.
+pub(super) struct FetcherSlot<L> {
+    key: FetcherKey,
+    assignments: Weak<Mutex<Assignments<L>>>,
+}
+
+impl<L: LeaderConnections> FetcherSlot<L> {
+    pub fn is_catch_up(&self) -> bool {
+        self.key.is_catch_up
+    }
+
+    /// Moves partitions from this fetcher to its counterpart. Returns false, and moves none, if the fetcher
+    /// `has_commands`: they may have replaced the roles of these partitions.
+    pub fn hand_over(
+        &self,
+        partitions: Vec<(Arc<Replica>, LeaderEpoch)>,
+        has_commands: impl FnOnce() -> bool,
+    ) -> bool {
+        let Some(assignments) = self.assignments.upgrade() else { return false };
+        // Commands are sent under this lock.
+        let mut assignments = assignments.lock();
+        if has_commands() {
+            return false;
+        }
+        let to = FetcherKey { is_catch_up: !self.key.is_catch_up, ..self.key };
+        for (replica, epoch) in partitions {
+            assignments.fetchers.get_mut(&self.key).map(|from| from.partitions.remove(&replica.id()));
+            assignments.assigned.insert(replica.id(), to);
+            assignments.send(to, FetcherCommand::Follow { replica, epoch });
+        }
+        true
+    }
 }
 
 impl<L: LeaderConnections> Fetchers<L> {
     pub fn new(context: FetcherContext<L>) -> Fetchers<L> {
-        let (fetchers, assigned, threads) = Default::default();
-        Fetchers { context: Arc::new(context), fetchers, assigned, threads }
+        let (context, (fetchers, assigned, threads)) = (Arc::new(context), Default::default());
+        let assignments =
+            |this: &Weak<_>| Assignments { this: this.clone(), context, fetchers, assigned, threads };
+        Fetchers(Arc::new_cyclic(|this| Mutex::new(assignments(this))))
     }
 
     /// Assigns the partition to the fetcher of its new leader, if it follows one. Role changes must arrive in order.
     pub fn role_changed(&mut self, change: &RoleChange) {
         let RoleChange { id, epoch, role, .. } = change;
-        let next = match role {
-            Role::Follows { replica, leader: Some(leader) } => {
-                Some((replica.clone(), self.fetcher_of(leader, replica)))
-            }
+        let followed = match role {
+            Role::Follows { replica, leader: Some(leader) } => Some((replica, leader)),
             _ => None,
         };
+        self.0.lock().assign(id, *epoch, followed);
+    }
+}
+
+impl<L: LeaderConnections> Assignments<L> {
+    fn assign(
+        &mut self,
+        id: &TopicPartition,
+        epoch: LeaderEpoch,
+        followed: Option<(&Arc<Replica>, &ReplicaPlacement)>,
+    ) {
+        let next = followed.map(|(replica, leader)| (replica.clone(), self.fetcher_of(leader, replica)));
         let previous = self.assigned.remove(id);
         if let Some(key) = previous.filter(|key| next.as_ref().is_none_or(|(_, next)| next != key)) {
             self.send(key, FetcherCommand::Unfollow(*id));
@@ -82,7 +135,7 @@ impl<L: LeaderConnections> Fetchers<L> {
             if !self.fetchers.contains_key(&key) {
                 self.stop_unused(key.leader);
             }
-            self.send(key, FetcherCommand::Follow { replica, epoch: *epoch });
+            self.send(key, FetcherCommand::Follow { replica, epoch });
         }
     }
 
@@ -94,17 +147,20 @@ impl<L: LeaderConnections> Fetchers<L> {
 
     /// A partition stays with its fetcher. A new one joins the fetcher of its leader that has the fewest.
     fn fetcher_of(&self, leader: &ReplicaPlacement, replica: &Replica) -> FetcherKey {
+        let kept = self.assigned.get(&replica.id()).filter(|it| it.leader == leader.broker);
+        let is_far_behind = replica.is_balancer_copy() || kept.is_some_and(|it| it.is_catch_up);
         let key = |index| FetcherKey {
             leader: leader.broker,
             leader_dir: leader.directory,
             own_dir: replica.dir().id(),
             index,
-            is_for_balancer: replica.is_balancer_copy() && !replica.is_in_sync(),
+            is_catch_up: is_far_behind && !replica.is_in_sync(),
         };
-        let kept =
-            self.assigned.get(&replica.id()).filter(|it| it.leader == leader.broker).map(|it| it.index);
         let load = |index: &usize| self.fetchers.get(&key(*index)).map_or(0, |it| it.partitions.len());
-        key(kept.or_else(|| (0..self.context.settings.fetchers).min_by_key(load)).unwrap_or(0))
+        key(kept
+            .map(|it| it.index)
+            .or_else(|| (0..self.context.settings.fetchers).min_by_key(load))
+            .unwrap_or(0))
     }
 
     /// Sends a command to a fetcher, and starts it if necessary.
@@ -114,7 +170,13 @@ impl<L: LeaderConnections> Fetchers<L> {
             let limit = (MIN_DEDICATED_THREADS * self.context.settings.fetchers).max(transfer_threads());
             let threads =
                 self.threads.entry(key.own_dir).or_insert_with(|| TaskThreads::new("fetcher", limit));
-            threads.spawn(Fetcher::new(self.context.clone(), key.leader, received).run());
+            let slot = FetcherSlot { key, assignments: self.this.clone() };
+            let task = Fetcher::new(self.context.clone(), key.leader, slot, received).run();
+            if key.is_catch_up {
+                threads.spawn_shared(task)
+            } else {
+                threads.spawn(task)
+            }
             RunningFetcher { commands, partitions: HashSet::new() }
         });
         match &command {

@@ -7,8 +7,8 @@
 //!              compare   open the window ── append ── frame   high watermark
 //!              the logs
 //! ```
-//! Fetch is for everything else: partitions outside the ISR, logs that diverge, throttled replicas, data that is not in
-//! the page cache. The stream ends with the first such case, and the follower fetches all its partitions again.
+//! Fetch is for everything else: partitions outside the ISR, logs that diverge, data that is not in the page cache.
+//! The stream ends with the first such case, and the follower fetches all its partitions again.
 //!
 //! The task of the connection sends a frame after an acknowledgement, a notification or a timeout. The task of a
 //! producer sends its own records if the follower is waiting for them ([`InlineReader`]). Both do so under one lock.
@@ -77,7 +77,7 @@ impl LeaderStream {
         now: Mono,
     ) -> Option<Arc<LeaderStream>> {
         let interest = Interest { committed: serves_consumers, ..INTEREST };
-        let stream = Arc::new_cyclic(|stream| LeaderStream::new(start, interest, stream.clone()));
+        let stream = Arc::new_cyclic(|stream| LeaderStream::new(start, interest, table, stream.clone()));
         stream.contact.last_fetch.note(now);
         for wanted in &start.partitions {
             let replica = table.get(wanted.at).ok();
@@ -97,13 +97,19 @@ impl LeaderStream {
         Some(stream)
     }
 
-    fn new(start: &StreamStart, interest: Interest, this: Weak<LeaderStream>) -> LeaderStream {
+    fn new(
+        start: &StreamStart,
+        interest: Interest,
+        table: &PartitionTable,
+        this: Weak<LeaderStream>,
+    ) -> LeaderStream {
         let notifier = Arc::new(ChangeNotifier::with_inline_reader(this));
         let follower =
             FollowerProcess { id: BrokerId(start.replica), broker_epoch: BrokerEpoch(start.broker_epoch) };
         let (contact, max_bytes) = (Arc::<StreamContact>::default(), start.max_bytes.max(0) as usize);
+        let (last_fetch, throttles) = (contact.last_fetch.clone(), table.shared_throttles());
         let partitions =
-            StreamedPartitions::new(follower, contact.last_fetch.clone(), max_bytes, notifier.clone());
+            StreamedPartitions::new(follower, last_fetch, max_bytes, notifier.clone(), throttles);
         LeaderStream {
             follower,
             contact: contact.clone(),
@@ -134,12 +140,12 @@ impl LeaderStream {
             log_start: target.log_start,
             max_bytes: 0,
             at_least_one: false,
-            is_throttled: replica.is_throttled_leader(),
+            is_throttled: false,
             copy: None,
         };
         let step = replica.begin_stream(&read, now);
         step.isr_change.into_iter().for_each(|change| isr.propose(replica.clone(), change));
-        let seen = step.accepted.filter(|_| !read.is_throttled)?;
+        let seen = step.accepted?;
         replica.set_follower_stream(self.follower.id, &self.contact);
         let partitions = &mut self.sender.lock().partitions;
         let subscription =

@@ -1,6 +1,7 @@
 //! Fetchers and ISR changes on three brokers. A function call replaces the network.
 
 mod connections;
+mod handover;
 mod isr_changes;
 mod logs;
 mod stream;

@@ -107,6 +107,14 @@ impl Replica {
         self.inner.lock().state.set_follower_active(follower);
     }
 
+    /// The same, unless another session or stream of the follower has taken over from that of `last_fetch`.
+    pub(crate) fn end_idle_time(&self, follower: BrokerId, last_fetch: &Arc<LastFetch>) {
+        let state = &mut self.inner.lock().state;
+        if state.is_follower_idle_in(follower, last_fetch) {
+            state.set_follower_active(follower);
+        }
+    }
+
     /// Applies the controller's decision on a change. Returns the next change to propose, after a backoff.
     pub fn isr_answered(
         &self,

@@ -144,6 +144,10 @@ impl FollowerState {
         self.idle = Some(last_fetch);
     }
 
+    pub(super) fn is_idle_in(&self, last_fetch: &Arc<LastFetch>) -> bool {
+        self.idle.as_ref().is_some_and(|idle| Arc::ptr_eq(idle, last_fetch))
+    }
+
     /// Call this before records are appended at `log_end`, or when the follower has to fetch this partition again.
     pub fn set_active(&mut self, log_end: Offset) {
         if let Some(last) = self.idle.take().map(|last_fetch| last_fetch.at()) {

@@ -1,8 +1,8 @@
 //! Receives records as a stream, while they are all that the fetcher has to handle. [`LeaderStream`] is the other side.
 //!
-//! A partition that starts or stops to follow, an error, a throttle, a saturated disk or the end of the login ends the
-//! stream. The connection closes then, because further frames may be on their way, and all partitions are fetched
-//! again.
+//! A partition that starts or stops to follow, leaves the ISR, or has an error ends the stream, and so does a saturated
+//! disk or the end of the login. The connection closes then, because further frames may be on their way, and all
+//! partitions are fetched again.
 //!
 //! [`LeaderStream`]: crate::replica::LeaderStream
 
@@ -51,15 +51,12 @@ struct ReceivedPartition {
 impl<L: LeaderConnections> Fetcher<L> {
     /// Whether to ask the leader for a stream, which it has offered.
     pub(super) fn can_stream(&self) -> bool {
-        let is_throttled = |id: &TopicPartition| {
-            self.partitions.get(id).is_none_or(|known| known.replica.is_throttled_follower())
-        };
         self.session.has_stream_offer()
             && self.next_stream.is_none_or(|next| next <= Instant::now())
             && self.to_check.is_empty()
+            && self.handover.has_only_replicas_in_sync()
             // The leader of a stream does not wait for more bytes.
             && self.context.settings.fetch_min_bytes <= 1
-            && !self.session.targets().any(|(id, _)| is_throttled(id))
     }
 
     /// Receives a stream until it ends. Does nothing but return if the leader refuses it.
@@ -201,9 +198,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         let now = self.context.clock.now();
         for &StreamPart { number, log_end, high_watermark, log_start, ref records } in parts {
             let ReceivedPartition { replica, epoch, .. } = partitions.get(number as usize)?;
-            if replica.is_throttled_follower() {
-                return None;
-            }
+            self.context.charge_throttle(replica, records.len());
             let fetched_at = FetchedAt { epoch: *epoch, offset: log_end };
             let offsets = LeaderOffsets { high_watermark, log_start };
             if let Err(code) = replica.append_fetched(fetched_at, records, offsets, now) {

@@ -5,6 +5,7 @@ use crate::partition::replica::{LeaderOffsets, Replica};
 use crate::partition::session_changes::FollowerProcess;
 use crate::partition::state::LastFetch;
 use common::metrics::TopicCount;
+use common::quota::Throttles;
 use common::types::{
     BrokerId, ErrorCode, FetchOrder, LeaderEpoch, Mono, Offset, PartitionEpoch, PartitionTurn,
 };
@@ -26,6 +27,7 @@ pub(super) struct StreamedPartitions {
     /// Limit for the records of a frame.
     max_bytes: usize,
     notifier: Arc<ChangeNotifier>,
+    throttles: Arc<Throttles>,
     /// By their numbers.
     all: Vec<StreamedPartition>,
     /// Numbers of the partitions that may have something to send.
@@ -64,12 +66,14 @@ impl StreamedPartitions {
         last_fetch: Arc<LastFetch>,
         max_bytes: usize,
         notifier: Arc<ChangeNotifier>,
+        throttles: Arc<Throttles>,
     ) -> StreamedPartitions {
         StreamedPartitions {
             follower,
             last_fetch,
             max_bytes,
             notifier,
+            throttles,
             all: vec![],
             changed: vec![],
             order: FetchOrder::default(),
@@ -132,6 +136,10 @@ impl StreamedPartitions {
             let next = partition.next_records(&offsets, frame, limit.min(self.max_bytes))?;
             let has_records = next.is_some();
             partition.add_part(frame, number, &offsets, next);
+            // A follower in the ISR never waits for the throttle, but its records count (KIP-73).
+            if has_records && partition.replica.is_throttled_leader() {
+                self.throttles.leader.take(frame.record_bytes() - used, self.last_fetch.at());
+            }
             if used > 0 && frame.record_bytes() > bytes {
                 reserve = reserve.saturating_sub(frame.record_bytes() - used);
             }
@@ -188,7 +196,7 @@ impl StreamedPartition {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
         }
-        if self.replica.is_throttled_leader() { Err(ErrorCode::ThrottlingQuotaExceeded) } else { Ok(offsets) }
+        Ok(offsets)
     }
 
     /// `None` if there are no records, or none that fit. The first batch of a frame always fits.

@@ -372,10 +372,10 @@ async fn a_follower_outside_the_isr_fetches() {
     append();
     let _fetchers = leader.follow(&mut follower);
     reaches(&follower, 1).await;
-    until(|| leader.starts.load(Ordering::Relaxed) > 0).await;
-    assert!(!leader.has_streamed.load(Ordering::Relaxed));
     append();
     reaches(&follower, 2).await;
+    assert_eq!(leader.starts.load(Ordering::Relaxed), 0);
+    assert!(start(&leader, 0, NOW.mono).is_none());
 }
 
 #[tokio::test]
@@ -490,19 +490,24 @@ async fn a_change_of_the_isr_ends_the_stream_of_a_follower_outside() {
 }
 
 #[tokio::test]
-async fn a_throttle_ends_the_stream() {
+async fn streamed_records_count_towards_both_throttles_without_waiting_for_them() {
     let mut image = (*truth(1, 0, &[1, 2]).image(0)).clone();
-    let mut life = broker(1, &[]);
+    let keys = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+    image.apply_all(&keys.map(|key| set(key, "*"))).unwrap();
+    let [mut life, mut follower] = [1, 2].map(|id| broker(id, &[]));
     life.reconciler.reconcile(Arc::new(image.clone()), NOW);
+    follower.reconciler.reconcile(Arc::new(image), NOW);
     let (leader, _inbox) = StreamingLeader::new(&life);
-    let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    assert!(stream.next_frame().await.is_some(), "an empty frame, because nothing was appended in time");
-    image.apply_all(&[set("leader.replication.throttled.replicas", "*")]).unwrap();
-    image.applied.index += 1;
-    life.reconciler.reconcile(Arc::new(image), NOW);
-    leader.leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
-    assert_eq!(stream.next_frame().await, None);
-    assert!(start(&leader, 0, NOW.mono).is_none());
+    let _fetchers = leader.follow(&mut follower);
+    until(|| leader.has_streamed.load(Ordering::Relaxed)).await;
+    let (clock, fetches) = (leader.leader.clock, leader.fetches.load(Ordering::Relaxed));
+    let throttles = [&life.table.throttles().leader, &follower.table.throttles().follower];
+    throttles.iter().for_each(|throttle| throttle.set_rate(1, clock.mono()));
+    for _ in 0..3 {
+        leader.append_and_commit().await;
+    }
+    assert!(throttles.iter().all(|throttle| throttle.is_exhausted(clock.mono())));
+    assert_eq!(leader.fetches.load(Ordering::Relaxed), fetches);
 }
 
 #[tokio::test(start_paused = true)]
