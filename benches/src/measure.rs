@@ -1,6 +1,8 @@
 //! CPU time and memory of processes, as accounted by the kernel.
 
 use anyhow::{Context, Result};
+use std::collections::HashMap;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// CPU time of a process, with all its threads, including those that have ended. It has a resolution of
@@ -20,6 +22,20 @@ pub fn cpu(pid: u32) -> Result<Duration> {
 /// Total CPU time of several processes.
 pub fn cpu_of(pids: &[u32]) -> Result<Duration> {
     pids.iter().map(|pid| cpu(*pid)).sum()
+}
+
+/// CPU time of each thread with this name, by its directory in `/proc`.
+pub fn cpu_of_threads(pid: u32, name: &str) -> Result<HashMap<PathBuf, Duration>> {
+    let tasks =
+        std::fs::read_dir(format!("/proc/{pid}/task")).with_context(|| format!("process {pid} has ended"))?;
+    let time_of = |task: PathBuf| {
+        // A thread can end at any time.
+        let read = |file| std::fs::read_to_string(task.join(file)).ok();
+        read("comm").filter(|own| own.trim_end() == name)?;
+        let nanos = read("schedstat")?.split(' ').next()?.parse().ok()?;
+        Some((task, Duration::from_nanos(nanos)))
+    };
+    Ok(tasks.flatten().filter_map(|task| time_of(task.path())).collect())
 }
 
 /// CPU time of this process.

@@ -27,16 +27,23 @@ pub struct Build {
     pub name: String,
     pub program: PathBuf,
     port: u16,
+    /// The threads that serve requests. `None`: one for each core.
+    workers: Option<usize>,
 }
 
 impl Build {
     pub fn measured(program: PathBuf) -> Build {
-        Build { name: DRAVE.into(), program, port: PORT }
+        Build { name: DRAVE.into(), program, port: PORT, workers: None }
     }
 
     /// A build to compare with. Its path is its name.
     pub fn earlier(program: PathBuf, number: u16) -> Build {
-        Build { name: program.display().to_string(), program, port: EARLIER_PORT + number * EARLIER_DISTANCE }
+        let (name, port) = (program.display().to_string(), EARLIER_PORT + number * EARLIER_DISTANCE);
+        Build { name, program, port, workers: None }
+    }
+
+    pub fn with_workers(&self, workers: usize) -> Build {
+        Build { workers: Some(workers), ..self.clone() }
     }
 
     pub(super) fn start(&self, dir: &Path, setup: &Setup) -> Result<(Vec<String>, Vec<Process>)> {
@@ -85,7 +92,9 @@ impl Build {
 
     pub(super) fn spawn(&self, dir: &Path, node: usize) -> Result<Process> {
         let log = dir.join(format!("node{node}/log"));
-        Process::start(Command::new(&self.program).arg(properties_of(dir, node)).args(DELETE_AT_ONCE), &log)
+        let mut command = Command::new(&self.program);
+        command.envs(self.workers.map(|workers| ("TOKIO_WORKER_THREADS", workers.to_string())));
+        Process::start(command.arg(properties_of(dir, node)).args(DELETE_AT_ONCE), &log)
     }
 }
 

@@ -24,6 +24,7 @@ mod spread;
 mod sqs;
 mod start;
 mod test_broker;
+mod threads;
 mod three_nodes;
 mod tiered;
 mod tls;
@@ -124,7 +125,7 @@ impl Work {
                 Some("there is no kcat")
             }
             Run::Alone(_) if self.row == tiered::ROW && programs.minio.is_none() => Some("there is no minio"),
-            Run::Alone(_) if self.row == mirror::ROW && programs.kafka.is_none() => {
+            Run::Alone(_) if self.id.starts_with("mirror") && programs.kafka.is_none() => {
                 Some("there is no Apache Kafka")
             }
             Run::Shared(_) if self.row == zones::ROW => Zones::lacks(),
@@ -358,6 +359,7 @@ pub const BEDS: &[Bed] = &[
     Bed { kafka: false, ..Bed::alone("Transactions during backups", &[transactions::BESIDE_BACKUPS]) },
     Bed { kafka: false, ..Bed::alone("Balancing", planner::WORKS) },
     Bed { kafka: false, ..Bed::alone("Mirrors", mirror::WORKS) },
+    Bed { kafka: false, ..Bed::alone("The busiest thread of a transfer", threads::WORKS) },
     Bed { kafka: false, ..Bed::alone("Schema registry", schemas::WORKS) },
     Bed { kafka: false, ..Bed::alone("SQS", sqs::WORKS) },
 ];

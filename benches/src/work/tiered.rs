@@ -83,7 +83,12 @@ fn with_minio(programs: &Programs, kind: &Kind, work: impl FnOnce() -> Result<Fo
     work()
 }
 
-fn start(programs: &Programs, nodes: usize, endpoint: &str, settings: &[(&str, &str)]) -> Result<System> {
+pub(super) fn start(
+    programs: &Programs,
+    nodes: usize,
+    endpoint: &str,
+    settings: &[(&str, &str)],
+) -> Result<System> {
     let options = Minio::options(endpoint);
     let store = [("drave.remote.storage.url", "s3://records"), ("drave.remote.storage.options", &options)];
     repair::start(
@@ -119,12 +124,12 @@ fn fill(system: &System, bytes: usize, configs: &[(&str, &str)]) -> Result<(Stri
     Ok((leader, batch))
 }
 
-fn enable(leader: &str, local_bytes: usize) -> Result<()> {
-    topics::configure(leader, TOPIC, "local.retention.bytes", &local_bytes.to_string())?;
-    topics::configure(leader, TOPIC, "remote.storage.enable", "true")
+pub(super) fn enable(leader: &str, topic: &str, local_bytes: usize) -> Result<()> {
+    topics::configure(leader, topic, "local.retention.bytes", &local_bytes.to_string())?;
+    topics::configure(leader, topic, "remote.storage.enable", "true")
 }
 
-fn await_remote(leader: &str, topic: &str) -> Result<()> {
+pub(super) fn await_remote(leader: &str, topic: &str) -> Result<()> {
     let end = topics::end(leader, topic)?;
     until("the records leave the disk", || Ok(topics::local_start(leader, topic)? == end))
 }
@@ -144,7 +149,7 @@ fn read(programs: &Programs, scale: &Scale) -> Result<Found> {
         Ok((gb * 1e3 / begun.elapsed().as_secs_f64(), (cpu_of(&system.pids())? - cpu).as_secs_f64() / gb))
     };
     let ((_, local), memory) = (fetch(1).and_then(|_warm_up| fetch(PASSES))?, system.resident()?);
-    enable(&leader, 0).and_then(|()| await_remote(&leader, TOPIC))?;
+    enable(&leader, TOPIC, 0).and_then(|()| await_remote(&leader, TOPIC))?;
     let (_, before) = plain_gets(Minio::ADDRESS).and_then(|_warm_up| plain_gets(Minio::ADDRESS))?;
     let ((rate, cold), added) = (fetch(PASSES)?, system.resident()? - memory);
     let plain = before.midpoint(plain_gets(Minio::ADDRESS)?.1);
@@ -162,7 +167,7 @@ fn delayed_read(programs: &Programs, scale: &Scale) -> Result<Found> {
     let system = start(programs, 1, &proxy.address, &[])?;
     let (leader, batch) = fill(&system, scale.bytes, &[])?;
     let (id, earlier_writes) = (system.topic_id(TOPIC)?, proxy.writes.load(Ordering::Relaxed));
-    enable(&leader, 0).and_then(|()| await_remote(&leader, TOPIC))?;
+    enable(&leader, TOPIC, 0).and_then(|()| await_remote(&leader, TOPIC))?;
     let writes = proxy.writes.load(Ordering::Relaxed) - earlier_writes;
     let (before, _) = plain_gets(&proxy.address).and_then(|_warm_up| plain_gets(&proxy.address))?;
     let (bytes, begun) = (scale.bytes / batch.len() * batch.len(), Instant::now());
@@ -209,7 +214,7 @@ fn upload(programs: &Programs, scale: &Scale) -> Result<Found> {
         })
     };
     let (own, own_rate) = beside(&|| {
-        enable(&leader, 0)?;
+        enable(&leader, TOPIC, 0)?;
         // Polling would load the broker during the measurement.
         std::thread::sleep(scale.duration * 3 / 2);
         await_remote(&leader, TOPIC)
@@ -277,7 +282,7 @@ fn replace(programs: &Programs, scale: &Scale) -> Result<Found> {
     let mut system = start(programs, 3, Minio::ADDRESS, &[])?;
     fill(&system, bytes, &[("internal.segment.bytes", &(bytes / 400).to_string())])?;
     let (untiered, leader) = replace_node(&mut system)?;
-    enable(&leader, bytes / 20)?;
+    enable(&leader, TOPIC, bytes / 20)?;
     let end = topics::end(&leader, TOPIC)? as f64;
     until("the records leave the disk", || Ok(topics::local_start(&leader, TOPIC)? as f64 > 0.947 * end))?;
     let (tiered, _) = replace_node(&mut system)?;
