@@ -58,7 +58,8 @@ pub struct MirrorFetchers {
 
 impl MirrorFetchers {
     pub fn new(mirror: Arc<dyn FetchingMirror>, local: LocalBroker) -> MirrorFetchers {
-        MirrorFetchers { mirror, local, throttle: Throttle::default(), outdated: Notify::new() }
+        let throttle = Throttle::default().with_unlimited_debt();
+        MirrorFetchers { mirror, local, throttle, outdated: Notify::new() }
     }
 
     /// Fetches the assigned partitions from one broker of the source, on threads of their own.

@@ -24,7 +24,7 @@ pub struct BucketLimits {
 /// Units that may be taken at a rate, such as bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct TokenBucket {
-    limits: BucketLimits,
+    pub(super) limits: BucketLimits,
     /// Units per second. `None` for no limit.
     rate: Option<f64>,
     /// In seconds.

@@ -43,6 +43,13 @@ impl Throttle {
         Throttle(Mutex::new(TokenBucket::new(SMOOTH_LIMITS, None, Mono::default())))
     }
 
+    /// For traffic of which every part waits: no debt is forgiven, however many transfers run at once.
+    #[doc(hidden)]
+    pub fn with_unlimited_debt(self) -> Throttle {
+        self.0.lock().limits.max_debt = f64::INFINITY;
+        self
+    }
+
     /// Bytes per second. `None` for no limit.
     pub fn rate(&self) -> Option<f64> {
         self.0.lock().rate()
@@ -66,5 +73,21 @@ impl Throttle {
     /// The time until throttled replicas may continue. At most `longest`, as the rate may change meanwhile.
     pub fn wait(&self, now: Mono, longest: Duration) -> Duration {
         self.0.lock().wait(now).map_or(longest, |wait| wait.min(longest))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parallel_transfers_pay_for_all_their_bytes() {
+        for (throttle, seconds) in
+            [(Throttle::default(), 10), (Throttle::default().with_unlimited_debt(), 39)]
+        {
+            throttle.set_rate(100, Mono::FIRST);
+            (0..4).for_each(|_| throttle.take(1_000, Mono::FIRST));
+            assert_eq!(throttle.wait(Mono::FIRST, Duration::MAX).as_secs(), seconds);
+        }
     }
 }

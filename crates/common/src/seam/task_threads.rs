@@ -1,8 +1,9 @@
 //! A bounded number of threads for any number of tasks that may wait for the same disk.
 
-use super::dedicated::{share_this_thread, spawn_dedicated};
+use super::dedicated::{parent_runtime, share_this_thread, spawn_dedicated};
 use futures_util::future::{BoxFuture, FutureExt};
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 /// The first `limit` tasks each have a thread of their own. Further ones share up to `limit` more threads, and end when
@@ -34,17 +35,13 @@ impl TaskThreads {
     }
 
     pub fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        if self.dedicated.get() < self.limit {
-            spawn_dedicated(self.name, self.dedicated.counting(task.boxed()));
-        } else {
-            self.spawn_shared(task);
-        }
-    }
-
-    /// Spawns a task that leaves the dedicated threads to others.
-    #[doc(hidden)]
-    pub fn spawn_shared(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        // The new thread must not end with that of the caller.
+        let parent = parent_runtime();
+        let _entered = parent.as_ref().map(Handle::enter);
         let task = task.boxed();
+        if self.dedicated.get() < self.limit {
+            return spawn_dedicated(self.name, self.dedicated.counting(task));
+        }
         if self.shared.len() < self.limit {
             let (sender, mut tasks) = mpsc::unbounded_channel();
             spawn_dedicated(self.name, async move {
@@ -67,6 +64,19 @@ mod tests {
     use super::*;
     use crate::seam::dedicated::has_own_thread;
     use std::collections::HashSet;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_task_outlives_the_dedicated_thread_that_has_spawned_it() {
+        let (ask, mut asked) = mpsc::unbounded_channel::<()>();
+        let (report, mut reports) = mpsc::unbounded_channel();
+        let task = async move {
+            asked.recv().await;
+            report.send(has_own_thread()).unwrap();
+        };
+        crate::seam::run_dedicated("first", async { TaskThreads::new("second", 1).spawn(task) }).await;
+        ask.send(()).unwrap();
+        assert_eq!(reports.recv().await, Some(true));
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn ten_times_the_tasks_take_no_more_threads() {

@@ -44,8 +44,9 @@ struct Assignments<L> {
     context: Arc<FetcherContext<L>>,
     fetchers: HashMap<FetcherKey, RunningFetcher>,
     assigned: HashMap<TopicPartition, FetcherKey>,
-    /// By local log directory: a fetcher waits for that disk on its thread, but never for a peer.
-    threads: HashMap<Uuid, TaskThreads>,
+    /// By local log directory: a fetcher waits for that disk on its thread, but never for a peer. Catch-up fetchers
+    /// have their own, so that they take none from the streams.
+    threads: HashMap<(Uuid, bool), TaskThreads>,
 }
 
 struct RunningFetcher {
@@ -91,7 +92,7 @@ impl<L: LeaderConnections> FetcherSlot<L> {
         }
         let to = FetcherKey { is_catch_up: !self.key.is_catch_up, ..self.key };
         for (replica, epoch) in partitions {
-            assignments.fetchers.get_mut(&self.key).map(|from| from.partitions.remove(&replica.id()));
+            assignments.remove_from(self.key, replica.id());
             assignments.assigned.insert(replica.id(), to);
             assignments.send(to, FetcherCommand::Follow { replica, epoch });
         }
@@ -129,6 +130,7 @@ impl<L: LeaderConnections> Assignments<L> {
         let previous = self.assigned.remove(id);
         if let Some(key) = previous.filter(|key| next.as_ref().is_none_or(|(_, next)| next != key)) {
             self.send(key, FetcherCommand::Unfollow(*id));
+            self.remove_from(key, *id);
         }
         if let Some((replica, key)) = next {
             self.assigned.insert(*id, key);
@@ -139,8 +141,17 @@ impl<L: LeaderConnections> Assignments<L> {
         }
     }
 
-    /// A fetcher without partitions is kept for the return of its leader. If the leader needs a new one, a disk may
-    /// have been replaced.
+    /// A catch-up fetcher ends with its last partition, and frees its thread.
+    fn remove_from(&mut self, key: FetcherKey, id: TopicPartition) {
+        let Some(fetcher) = self.fetchers.get_mut(&key) else { return };
+        fetcher.partitions.remove(&id);
+        if key.is_catch_up && fetcher.partitions.is_empty() {
+            self.fetchers.remove(&key);
+        }
+    }
+
+    /// Any other fetcher without partitions is kept for the return of its leader. If the leader needs a new one, a disk
+    /// may have been replaced.
     fn stop_unused(&mut self, leader: BrokerId) {
         self.fetchers.retain(|key, fetcher| key.leader != leader || !fetcher.partitions.is_empty());
     }
@@ -168,21 +179,17 @@ impl<L: LeaderConnections> Assignments<L> {
         let fetcher = self.fetchers.entry(key).or_insert_with(|| {
             let (commands, received) = mpsc::unbounded_channel();
             let limit = (MIN_DEDICATED_THREADS * self.context.settings.fetchers).max(transfer_threads());
-            let threads =
-                self.threads.entry(key.own_dir).or_insert_with(|| TaskThreads::new("fetcher", limit));
+            let threads = self
+                .threads
+                .entry((key.own_dir, key.is_catch_up))
+                .or_insert_with(|| TaskThreads::new("fetcher", limit));
             let slot = FetcherSlot { key, assignments: self.this.clone() };
-            let task = Fetcher::new(self.context.clone(), key.leader, slot, received).run();
-            if key.is_catch_up {
-                threads.spawn_shared(task)
-            } else {
-                threads.spawn(task)
-            }
+            threads.spawn(Fetcher::new(self.context.clone(), key.leader, slot, received).run());
             RunningFetcher { commands, partitions: HashSet::new() }
         });
-        match &command {
-            FetcherCommand::Follow { replica, .. } => fetcher.partitions.insert(replica.id()),
-            FetcherCommand::Unfollow(id) => fetcher.partitions.remove(id),
-        };
+        if let FetcherCommand::Follow { replica, .. } = &command {
+            fetcher.partitions.insert(replica.id());
+        }
         // Cannot fail: a fetcher runs as long as its sender exists.
         let _ = fetcher.commands.send(command);
     }

@@ -89,6 +89,11 @@ async fn a_partition_has_another_connection_while_it_is_outside_the_isr() {
     assert_eq!(scene.after(3, 1, 0, &[1]).await, [[0], [1]]);
     assert_eq!(scene.after(1, 1, 1, &[1]).await, [[0], [1]], "a new epoch of the same leader");
     assert_eq!(scene.after(3, 1, 1, &[1, 2]).await, [[0, 1]]);
+    assert_eq!(
+        tokio::runtime::Handle::current().metrics().num_alive_tasks(),
+        1,
+        "the second fetcher has ended"
+    );
 }
 
 #[tokio::test(start_paused = true)]
