@@ -171,7 +171,7 @@ impl Delivery {
 }
 
 /// The answers for several deliveries at once.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeliverySummary {
     /// The first end of a lock or back-off, `Mono::MAX` if there is none.
     pub wait_end: Mono,

@@ -6,14 +6,16 @@
 use crate::budget::{OrderBudget, Reservation};
 use crate::delivery::Delivery;
 use crate::offsets::OffsetRange;
+use crate::paged_map::{PagedMap, PagedSet};
 use crate::ranges::{MAX_RANGES, RANGE_BYTES, RangeTree};
 use common::types::{Mono, Offset};
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map};
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
-/// The typical memory for one record, in B-trees and a hash table that are half full.
+/// The typical memory for one record, in B-trees and a hash table that are half full. A record that is far from all
+/// others takes twice as much.
 const RECORD_BYTES: usize = 96;
 /// The records that a partition may index even if others have used up the budget.
 const GUARANTEED_RECORDS: usize = 100;
@@ -86,15 +88,15 @@ pub struct KeyIndex {
     pub scanned: Offset,
     /// The time of the next scan after a failed one. `Mono::MIN`: at once.
     pub retry_at: Mono,
-    records: BTreeMap<Offset, IndexedRecord>,
+    records: PagedMap<IndexedRecord>,
     queues: HashMap<HashedKey, KeyQueue, BuildHasherDefault<KeyHasher>>,
     /// The records behind a head.
     blocked: BTreeSet<(HashedKey, Offset)>,
     /// The number of locked records in all queues.
     locked: usize,
     /// The heads that can be acquired: for their first attempt, and for a later one.
-    untried: BTreeSet<Offset>,
-    retries: BTreeSet<Offset>,
+    untried: PagedSet,
+    retries: PagedSet,
     memory: Reservation,
 }
 
@@ -104,12 +106,12 @@ impl KeyIndex {
             lookahead,
             scanned: start,
             retry_at: Mono::MIN,
-            records: BTreeMap::new(),
+            records: PagedMap::default(),
             queues: HashMap::default(),
             blocked: BTreeSet::new(),
             locked: 0,
-            untried: BTreeSet::new(),
-            retries: BTreeSet::new(),
+            untried: PagedSet::default(),
+            retries: PagedSet::default(),
             memory: Reservation::new(budget),
         }
     }
@@ -129,7 +131,11 @@ impl KeyIndex {
 
     /// Whether no scanned record is incomplete. No bound stops the scanner then.
     pub fn is_drained(&self) -> bool {
-        self.records.range(..self.scanned).next().is_none()
+        !self.has_record_below(self.scanned)
+    }
+
+    fn has_record_below(&self, end: Offset) -> bool {
+        self.records.first().is_some_and(|first| first < end)
     }
 
     /// The records that the next scan may add. A scan overshoots the lookahead by a sixteenth, so that a full index
@@ -150,10 +156,11 @@ impl KeyIndex {
         (self.records.len() + self.memory.room() / RECORD_BYTES).max(GUARANTEED_RECORDS)
     }
 
-    /// The ranges that an unordered group could not have count towards the budget too.
-    fn reserve_memory(&mut self, ranges: &RangeTree) {
+    /// Call this after a series of insertions. The ranges that an unordered group could not have count towards the
+    /// budget too.
+    pub fn reserve_memory(&mut self, ranges: &RangeTree) {
         let of_ranges = ranges.count().saturating_sub(MAX_RANGES) * RANGE_BYTES;
-        self.memory.resize(self.records.len() * RECORD_BYTES + of_ranges);
+        self.memory.resize(self.records.len().max(2 * self.records.pages()) * RECORD_BYTES + of_ranges);
     }
 
     pub fn usage(&self) -> LookAheadUsage {
@@ -171,10 +178,9 @@ impl KeyIndex {
 
     /// The records that may be acquired, in ascending order.
     pub fn heads_from(&self, first: Offset, with_retries: bool) -> impl Iterator<Item = Offset> {
-        let end = self.deliverable_end().max(first);
-        let mut untried = self.untried.range(first..end).copied().peekable();
-        let mut retries =
-            self.retries.range(first..if with_retries { end } else { first }).copied().peekable();
+        let among = OffsetRange { first, last: self.deliverable_end().saturating_sub(1) };
+        let mut untried = self.untried.offsets(among).peekable();
+        let mut retries = self.retries.offsets(among).take_while(move |_| with_retries).peekable();
         std::iter::from_fn(move || {
             let next_untried = untried.peek().copied().unwrap_or(Offset::MAX);
             retries.next_if(|retry| *retry < next_untried).or_else(|| untried.next())
@@ -182,15 +188,15 @@ impl KeyIndex {
     }
 
     pub fn has_untried(&self) -> bool {
-        self.untried.first().is_some_and(|head| *head < self.deliverable_end())
+        self.untried.first().is_some_and(|head| head < self.deliverable_end())
     }
 
     pub fn has_retries(&self) -> bool {
-        self.retries.first().is_some_and(|head| *head < self.deliverable_end())
+        self.retries.first().is_some_and(|head| head < self.deliverable_end())
     }
 
     pub fn are_heads(&self, offsets: OffsetRange) -> bool {
-        let count = |heads: &BTreeSet<Offset>| heads.range(offsets.first..=offsets.last).count() as i64;
+        let count = |heads: &PagedSet| heads.offsets(offsets).count() as i64;
         offsets.last < self.deliverable_end()
             && count(&self.untried) + count(&self.retries) == offsets.count()
     }
@@ -201,7 +207,7 @@ impl KeyIndex {
         if barriers.locked > 0 {
             return Offset::MIN;
         }
-        let is_due = self.records.range(..barriers.head).next().is_none() && self.locked == 0;
+        let is_due = !self.has_record_below(barriers.head) && self.locked == 0;
         self.scanned.min(barriers.head + Offset::from(is_due))
     }
 
@@ -209,21 +215,17 @@ impl KeyIndex {
     pub fn longest_queue(&self) -> Option<(Offset, usize)> {
         let has_barrier = self.queues.contains_key(&HashedKey::UNREADABLE);
         if has_barrier || self.blocked.is_empty() {
-            let (oldest, _) = self.records.first_key_value()?;
-            return Some((*oldest, if has_barrier { self.records.len() - 1 } else { 0 }));
+            return Some((self.records.first()?, if has_barrier { self.records.len() - 1 } else { 0 }));
         }
         let queues = self.queues.values().map(|queue| (queue.head, queue.behind as usize));
         queues.max_by_key(|(head, behind)| (*behind, -head))
     }
 
-    pub fn insert(&mut self, offset: Offset, key: HashedKey, ranges: &RangeTree) {
-        let delivery = ranges.get(offset).delivery;
+    pub fn insert(&mut self, offset: Offset, key: HashedKey, delivery: Delivery) {
         let record = IndexedRecord { key, is_locked: key != HashedKey::NULL && delivery.member.is_some() };
-        match self.records.entry(offset) {
-            btree_map::Entry::Vacant(entry) if delivery != Delivery::FINISHED => entry.insert(record),
-            _ => return,
-        };
-        self.reserve_memory(ranges);
+        if delivery == Delivery::FINISHED || !self.records.insert(offset, record) {
+            return;
+        }
         if key == HashedKey::NULL {
             return self.set_available(offset, Some(delivery));
         }
@@ -254,11 +256,11 @@ impl KeyIndex {
         }
         let (mut next, mut unindexed) = (offsets.first, None);
         while next <= offsets.last {
-            let found = self.records.range_mut(next..).next().filter(|(offset, _)| **offset <= offsets.last);
-            if found.as_ref().is_none_or(|(offset, _)| **offset > next) {
+            let found = self.records.next_mut(next).filter(|(offset, _)| *offset <= offsets.last);
+            if found.as_ref().is_none_or(|(offset, _)| *offset > next) {
                 unindexed.get_or_insert(next);
             }
-            let Some((&offset, record)) = found else { break };
+            let Some((offset, record)) = found else { break };
             if to == Delivery::FINISHED {
                 self.remove(offset, ranges);
             } else {
@@ -274,27 +276,28 @@ impl KeyIndex {
         {
             self.rewind(first, ranges);
         }
+        self.reserve_memory(ranges);
     }
 
     pub fn start_moved(&mut self, ranges: &RangeTree) {
-        while let Some((&offset, _)) = self.records.range(..ranges.start()).next() {
+        while let Some(offset) = self.records.first().filter(|first| *first < ranges.start()) {
             self.remove(offset, ranges);
         }
+        self.reserve_memory(ranges);
         self.scanned = self.scanned.max(ranges.start());
     }
 
     /// Scans again from a redriven record, whose key is unknown. Locked records stay, and keep blocking their keys.
     fn rewind(&mut self, first: Offset, ranges: &RangeTree) {
         self.scanned = first;
-        let unlocked = self.records.range(first..).rev().filter(|(_, record)| !record.is_locked);
-        for offset in Vec::from_iter(unlocked.map(|(offset, _)| *offset)) {
+        let unlocked = self.records.iter_from(first).filter(|(_, record)| !record.is_locked);
+        for offset in Vec::from_iter(unlocked.map(|(offset, _)| offset)).into_iter().rev() {
             self.remove(offset, ranges);
         }
     }
 
     fn remove(&mut self, offset: Offset, ranges: &RangeTree) {
-        let Some(IndexedRecord { key, is_locked }) = self.records.remove(&offset) else { return };
-        self.reserve_memory(ranges);
+        let Some(IndexedRecord { key, is_locked }) = self.records.remove(offset) else { return };
         if !is_locked {
             self.set_available(offset, None);
         }
@@ -328,7 +331,8 @@ impl KeyIndex {
         queue.locked = queue.locked + u32::from(is_locked) - u32::from(earlier.is_locked);
         self.locked = self.locked + usize::from(is_locked) - usize::from(earlier.is_locked);
         let KeyQueue { head, locked, .. } = *queue;
-        self.set_available(head, (locked == 0).then(|| ranges.get(head).delivery));
+        let of_head = || if head == offset { delivery } else { ranges.get(head).delivery };
+        self.set_available(head, (locked == 0).then(of_head));
     }
 
     /// `delivery` is `None` if the record waits for another one, or leaves the index.
@@ -339,10 +343,10 @@ impl KeyIndex {
     }
 }
 
-fn include<T: Ord>(set: &mut BTreeSet<T>, item: T, is_included: bool) {
+fn include(set: &mut PagedSet, offset: Offset, is_included: bool) {
     if is_included {
-        set.insert(item);
-    } else {
-        set.remove(&item);
+        set.insert(offset, ());
+    } else if set.len() > 0 {
+        set.remove(offset);
     }
 }

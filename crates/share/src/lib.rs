@@ -25,6 +25,7 @@ mod leases;
 mod limits;
 mod lock_holders;
 mod offsets;
+mod paged_map;
 mod partition;
 mod ranges;
 mod silent_members;

@@ -233,39 +233,58 @@ impl Node {
 
     /// Returns the right part if the node was split.
     fn put(&mut self, leaf: Leaf) -> Option<Node> {
-        let right = match &mut self.entries {
+        let (right, change) = match &mut self.entries {
             Entries::Leaves(leaves) => {
-                let at = position(leaves, leaf.first);
+                let (at, new) = (position(leaves, leaf.first), leaf.summary());
                 if leaves[at].first == leaf.first {
-                    leaves[at] = leaf;
-                    None
+                    (None, (mem::replace(&mut leaves[at], leaf).summary(), new))
                 } else {
-                    insert(leaves, at + 1, leaf).map(Entries::Leaves)
+                    (insert(leaves, at + 1, leaf).map(Entries::Leaves), (DeliverySummary::NONE, new))
                 }
             }
             Entries::Nodes(nodes) => {
                 let at = position(nodes, leaf.first);
-                let split = nodes[at].put(leaf);
-                split.and_then(|right| insert(nodes, at + 1, right)).map(Entries::Nodes)
+                let (old, split) = (nodes[at].summary, nodes[at].put(leaf));
+                let new = split.iter().fold(nodes[at].summary, |new, right| new.and(right.summary));
+                (split.and_then(|right| insert(nodes, at + 1, right)).map(Entries::Nodes), (old, new))
             }
         };
-        self.summarize();
+        if right.is_some() {
+            self.summarize();
+        } else {
+            self.entry_changed(change.0, change.1);
+        }
         right.map(Node::new)
     }
 
+    /// Visits the other entries only if the summary may have lost something.
+    fn entry_changed(&mut self, old: DeliverySummary, new: DeliverySummary) {
+        if old == DeliverySummary::NONE {
+            self.summary = self.summary.and(new);
+        } else if old != new {
+            self.summarize();
+        }
+    }
+
     fn remove(&mut self, first: Offset) {
-        match &mut self.entries {
+        let (old, new) = match &mut self.entries {
             Entries::Leaves(leaves) => {
-                let at = position(leaves, first);
-                leaves.remove(at);
+                (leaves.remove(position(leaves, first)).summary(), DeliverySummary::NONE)
             }
             Entries::Nodes(nodes) => {
                 let at = position(nodes, first);
+                let old = nodes[at].summary;
                 nodes[at].remove(first);
+                let new = nodes[at].summary;
                 join(nodes, at);
+                (old, new)
             }
+        };
+        if first == self.first {
+            self.summarize();
+        } else {
+            self.entry_changed(old, new);
         }
-        self.summarize();
     }
 
     fn append(&mut self, right: Node) {
@@ -285,7 +304,8 @@ fn summarized<E: Entry>(entries: &[E]) -> (Offset, DeliverySummary) {
 
 /// The entry that contains `offset`.
 fn position<E: Entry>(entries: &[E], offset: Offset) -> usize {
-    entries.partition_point(|entry| entry.first() <= offset).saturating_sub(1)
+    // For so few entries, independent comparisons take less time than a binary search.
+    entries.iter().filter(|entry| entry.first() <= offset).count().saturating_sub(1)
 }
 
 /// The last offset of an entry. `last` is that of all entries.

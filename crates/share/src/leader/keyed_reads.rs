@@ -18,6 +18,8 @@ const INDEX_BYTES: usize = 192 << 20;
 const CACHE_BYTES: usize = 64 << 20;
 /// The bytes of one read of the log.
 pub const READ_BYTES: usize = 1 << 20;
+/// A scan for the next deliveries reads the batches of so many offsets, which then stay in the CPU's cache.
+const CACHED_SCAN: Offset = 2_000;
 /// The bytes after which a ShareFetch decodes no further batch.
 const MAX_DECODED_BYTES: usize = 32 << 20;
 /// Heads that are at most so many offsets apart share a read.
@@ -112,7 +114,8 @@ pub fn read_keys(
     hasher: &RandomState,
     mut cache: Option<&mut BatchCache>,
 ) -> Result<Option<(OffsetRange, Bytes, ScannedKeys)>, ErrorCode> {
-    let (bytes, found) = read(log, wanted)?;
+    let last = if cache.is_some() { wanted.last.min(wanted.first + CACHED_SCAN) } else { wanted.last };
+    let (bytes, found) = read(log, &BatchSelection { last, ..*wanted })?;
     let (Some((first, _)), Some((last, _))) = (found.first(), found.last()) else { return Ok(None) };
     // Compaction may have removed more than the wanted offsets.
     let covered = OffsetRange { first: wanted.first, last: last.last.min(wanted.last).max(first.first - 1) };
@@ -212,7 +215,7 @@ impl HeadBatches {
 }
 
 /// The ranges of consecutive heads.
-fn runs(heads: &[Offset]) -> impl Iterator<Item = OffsetRange> {
+pub fn runs(heads: &[Offset]) -> impl Iterator<Item = OffsetRange> {
     heads.chunk_by(|a, b| a + 1 == *b).map(|run| OffsetRange { first: run[0], last: run[run.len() - 1] })
 }
 

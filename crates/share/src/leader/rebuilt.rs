@@ -54,8 +54,15 @@ impl IndexedRecords {
     /// The numbers of the records at these offsets, in a batch that begins at `base`.
     fn among(&self, base: Offset, offsets: OffsetRange) -> Range<usize> {
         let offset = |(delta, _): &(u32, u32)| base + Offset::from(*delta);
-        let first = self.positions.partition_point(|record| offset(record) < offsets.first);
-        first..self.positions.partition_point(|record| offset(record) <= offsets.last)
+        let count_below = |end: Offset| {
+            // Without holes, the number of a record is its offset delta.
+            let guess = end.saturating_sub(base).clamp(0, self.positions.len() as Offset) as usize;
+            let (below, rest) = self.positions.split_at(guess);
+            let is_right = below.last().is_none_or(|it| offset(it) < end)
+                && rest.first().is_none_or(|it| offset(it) >= end);
+            if is_right { guess } else { self.positions.partition_point(|record| offset(record) < end) }
+        };
+        count_below(offsets.first)..count_below(offsets.last.saturating_add(1))
     }
 
     fn bytes(&self, numbers: Range<usize>) -> &[u8] {
@@ -160,12 +167,17 @@ impl BatchCache {
 
     /// Whether these records are cached, and so few that the thread of a request may copy them.
     pub fn is_quick(&self, wanted: impl Iterator<Item = OffsetRange>) -> bool {
-        let size = |offsets: OffsetRange| {
-            let batch = self.get(offsets.first).filter(|batch| offsets.last <= batch.offsets().last)?;
-            let records = batch.records.as_ref()?;
-            Some(records.bytes(records.among(batch.offsets().first, offsets)).len())
-        };
-        wanted.map(size).sum::<Option<usize>>().is_some_and(|size| size <= QUICK_BYTES)
+        let mut size = 0;
+        for offsets in wanted {
+            let mut rest = Some(offsets);
+            while let Some(offsets) = rest {
+                let Some(batch) = self.get(offsets.first) else { return false };
+                let Some(records) = &batch.records else { return false };
+                size += records.bytes(records.among(batch.offsets().first, offsets)).len();
+                rest = offsets.starting_at(batch.offsets().last + 1);
+            }
+        }
+        size <= QUICK_BYTES
     }
 
     /// The batches of a read, reduced to the `wanted` records, which are in ascending order. `None` if the log cannot

@@ -62,18 +62,37 @@ impl SharePartition {
         let is_scanned = |next: &Offset| (offsets.first..=offsets.last).contains(next);
         let Some(first) = self.skip_complete().filter(is_scanned) else { return };
         let offsets = OffsetRange { last: offsets.last.min(self.next_lost(first + 1) - 1), ..offsets };
-        let (mut next, end) = (first, offsets.last + 1);
+        let (mut next, end, mut range) = (first, offsets.last + 1, self.ranges.get(first));
         for &(offset, key) in keys.iter().filter(|(offset, _)| (first..=offsets.last).contains(offset)) {
             self.archive_gap(next, offset);
-            self.order.iter_mut().for_each(|index| index.insert(offset, key, &self.ranges));
-            // The dead letters of a key keep its order too.
-            let head = self.order.as_ref().and_then(|index| index.head_of(key)).filter(|head| *head < offset);
-            let may_expire = head.is_none_or(|head| self.ranges.get(head).delivery.has_ended());
-            self.withhold(OffsetRange::single(offset), skipped, if may_expire { expired } else { &[] });
+            // This loop changes no record ahead of it.
+            if offset > range.offsets.last {
+                range = self.ranges.get(offset);
+            }
+            self.order.iter_mut().for_each(|index| index.insert(offset, key, range.delivery));
+            if !skipped.is_empty() || !expired.is_empty() {
+                self.withhold_scanned(offset, key, skipped, expired);
+            }
             next = offset + 1;
         }
         self.archive_gap(next, end);
-        self.order.iter_mut().for_each(|index| index.scanned = end);
+        if let Some(index) = &mut self.order {
+            index.scanned = end;
+            index.reserve_memory(&self.ranges);
+        }
+    }
+
+    /// The dead letters of a key keep its order too.
+    fn withhold_scanned(
+        &mut self,
+        offset: Offset,
+        key: HashedKey,
+        skipped: &[OffsetRange],
+        expired: &[OffsetRange],
+    ) {
+        let head = self.order.as_ref().and_then(|index| index.head_of(key)).filter(|head| *head < offset);
+        let may_expire = head.is_none_or(|head| self.ranges.get(head).delivery.has_ended());
+        self.withhold(OffsetRange::single(offset), skipped, if may_expire { expired } else { &[] });
     }
 
     /// The keys cannot be read at the moment. Later records wait, as they may have the same ones.

@@ -2,7 +2,7 @@
 
 use super::read::{MAX_COPIES, PartitionReading};
 use super::{DeliveredBatches, DeliveredRecords, FetchOutcome, FetchRoom, LedPartition};
-use crate::leader::keyed_reads::{READ_BYTES, ScannedKeys, read_heads, read_keys};
+use crate::leader::keyed_reads::{READ_BYTES, ScannedKeys, read_heads, read_keys, runs};
 use crate::leader::session::ShareSession;
 use crate::leader::withheld::WithheldRecords;
 use crate::{Acquisition, OffsetRange, SharePartition};
@@ -135,7 +135,7 @@ impl LedPartition {
     ) -> Result<FetchOutcome, ErrorCode> {
         let (log, wanted, checks) = (self.log.clone(), reading.wanted, reading.checks.clone());
         let cache = self.take_cache();
-        let is_quick = cache.is_quick(heads.iter().copied().map(OffsetRange::single));
+        let is_quick = cache.is_quick(runs(&heads));
         let found = self.with_cache(cache, is_quick, move |cache| {
             read_heads(&*log, &wanted, &heads, cache).map(|found| {
                 let bytes = Bytes::from(found.bytes);

@@ -109,6 +109,14 @@ fn a_batch_is_read_once_for_all_its_parts_unless_compaction_rewrites_it() {
 }
 
 #[test]
+fn a_run_of_records_is_quick_only_if_all_its_batches_are_cached() {
+    let mut cache = BatchCache::new(&OrderBudget::new(usize::MAX));
+    [0, 4, 12].into_iter().for_each(|first| cache.insert(DecodedBatch::new(&stored(first))));
+    let is_quick = |last| cache.is_quick([OffsetRange { first: 2, last }].into_iter());
+    assert_eq!([3, 7, 8, 13].map(is_quick), [true, true, false, false]);
+}
+
+#[test]
 fn a_cache_keeps_its_highest_batches_within_the_budget() {
     let decoded = |first| DecodedBatch::new(&stored(first));
     let budget = OrderBudget::new(2 * decoded(0).size());
