@@ -243,21 +243,30 @@ pub fn configure_resource(at: &str, kind: i8, resource: &str, key: &str, value: 
     )
 }
 
+/// Begins to move the first partition of a topic to these nodes.
+pub fn reassign(at: &str, topic: &str, nodes: &[i32]) -> Result<()> {
+    const REASSIGN: i16 = 0;
+    let partition =
+        ReassignablePartition::default().with_replicas(Some(nodes.iter().copied().map(BrokerId).collect()));
+    let moved = ReassignableTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![moved]);
+    let answer = Wire::connect(at)?.ask(REASSIGN, &request)?;
+    accepted(answer.error_code, "a reassignment")?;
+    let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.try_for_each(|partition| accepted(partition.error_code, "a reassignment"))
+}
+
 /// Makes the node after `leader` lead the only partition of a topic, which has a replica on each of the `nodes`.
 /// Returns its address once it leads.
 pub fn move_leader(nodes: &[String], topic: &str, leader: &str) -> Result<String> {
-    const REASSIGN: i16 = 0;
     const ELECT: i16 = 1;
     let next = nodes.iter().position(|node| node == leader).context("the leader is unknown")? + 1;
-    let replicas = (next..next + nodes.len()).map(|nth| BrokerId((nth % nodes.len()) as i32 + 1));
-    let partition = ReassignablePartition::default().with_replicas(Some(replicas.collect()));
-    let moved = ReassignableTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-    let reassign = AlterPartitionReassignmentsRequest::default().with_topics(vec![moved]);
+    let replicas = Vec::from_iter((next..next + nodes.len()).map(|nth| (nth % nodes.len()) as i32 + 1));
     let elected = TopicPartitions::default().with_topic(name(topic)).with_partitions(vec![0]);
     let elect = ElectLeadersRequest::default().with_topic_partitions(Some(vec![elected]));
     let successor = nodes[next % nodes.len()].clone();
     let (mut wire, deadline) = (Wire::connect(&successor)?, Instant::now() + TIMEOUT);
-    accepted(wire.ask(REASSIGN, &reassign)?.error_code, "a reassignment")?;
+    reassign(&successor, topic, &replicas)?;
     while leader_of(&mut wire, topic, 0)?.as_ref() != Some(&successor) {
         ensure!(Instant::now() < deadline, "{successor} is not elected after {TIMEOUT:?}");
         accepted(wire.ask(ELECT, &elect)?.error_code, "an election")?;

@@ -128,7 +128,7 @@ impl Work {
             Run::Alone(_) if self.id.starts_with("mirror") && programs.kafka.is_none() => {
                 Some("there is no Apache Kafka")
             }
-            Run::Shared(_) if self.row == zones::ROW => Zones::lacks(),
+            _ if self.row == zones::ROW => Zones::lacks(),
             Run::Alone(_) if self.row == saturated::WORK.row => Volume::lacks(),
             Run::Confined(_) if Confined::to(1 << 30).is_err() => {
                 Some("it takes root, to make a control group")
@@ -343,6 +343,7 @@ pub const BEDS: &[Bed] = &[
         works: zones::WORKS,
         ..Bed::ONE_NODE
     },
+    Bed { kafka: false, ..Bed::alone("Three zones with follower fetching", zones::WITH_FOLLOWER_FETCHING) },
     Bed::alone("Saturated disks", &[saturated::WORK]),
     Bed::alone("Sustained write throughput", &[produce::SUSTAINED]),
     Bed::alone("Cold reads", cold::WORKS),

@@ -67,7 +67,7 @@ fn measure(pid: u32, name: &str, transfer: impl FnOnce() -> Result<usize>) -> Re
     Ok(found.with(SHARE, 100.0 * busiest / total).with("ceiling MB/s", 1e3 * gb / busiest))
 }
 
-/// Returns the bytes that each partition has got.
+/// Produces to one partition, and returns the bytes.
 fn fill(topic: &str, partition: usize, leader: &str, scale: &Scale) -> Result<usize> {
     let batch = batch::of(16 << 10);
     let (partition, requests) = (partition as i32, scale.bytes / 2 / PARTITIONS / batch.len());
@@ -84,9 +84,17 @@ fn backlog(system: &System, scale: &Scale) -> Result<(Vec<String>, usize)> {
     Ok((names, bytes))
 }
 
+fn await_nodes(build: &Build, system: &System) -> Result<()> {
+    let mut ready = Command::new(&build.program);
+    ready.args(["ready", "--wait", "1m", "--bootstrap", system.address(), "--nodes"]);
+    said_by(ready.arg(system.nodes().to_string()), Stdio::null()).map(drop)
+}
+
 fn follow(programs: &Programs, build: &Build, scale: &Scale) -> Result<Found> {
     let setup = Setup { nodes: 5, has_sasl_ssl: true, ..Setup::default() };
     let system = System::start(&Kind::Drave(build.clone()), programs, &setup)?;
+    // A node that is still starting would lead no partition.
+    await_nodes(build, &system)?;
     let leaders = topics::create(system.address(), "all", PARTITIONS as i32 / 4 * 5, 5, &[])?;
     let followed = leaders.iter().enumerate().filter(|(_, leader)| *leader != system.address());
     let transfer = || followed.map(|(partition, leader)| fill("all", partition, leader, scale)).sum();
@@ -112,7 +120,7 @@ fn copy(programs: &Programs, build: &Build, scale: &Scale) -> Result<Found> {
     let to = System::start(&Kind::Drave(build.clone()), programs, &setup)?;
     let ((names, bytes), login) = (backlog(&source, scale)?, source.dir().join("client.properties"));
     std::fs::write(&login, sasl::java_settings(source.dir()).join("\n"))?;
-    to.create("ready", 1, &[])?;
+    await_nodes(build, &to)?;
     let mut create = Command::new(&build.program);
     create.args(["mirror", "create", "m", "--yes", "--bootstrap", to.address(), "--from-bootstrap"]);
     create.arg(source.sasl_ssl_address()).arg("--from-config").arg(login);

@@ -1,11 +1,13 @@
 //! Replication between distant nodes. The client is beside the leader of all partitions.
 
 use super::{Goal, Run, Scale, Work, absolute, costs, settle};
+use crate::load::closed::{self, Produce};
 use crate::load::open::{self, Rate};
-use crate::load::{batch, closed, topics};
+use crate::load::wire::Wire;
+use crate::load::{batch, topics};
 use crate::measure::spent;
 use crate::record::Found;
-use crate::system::{System, Tuning, Zones};
+use crate::system::{Kind, Programs, Setup, System, Tuning, Zones};
 use anyhow::Result;
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
@@ -72,6 +74,73 @@ pub const WORKS: &[Work] = &[
         run: Run::Shared(|system, scale, round| produce(system, scale, round, 256, 8, Pace::Pipelined)),
     },
 ];
+
+/// The load of `zones-16k`, in clusters with `RackAwareReplicaSelector`.
+pub const WITH_FOLLOWER_FETCHING: &[Work] = &[
+    Work {
+        id: "zones-follower-fetching",
+        row: ROW,
+        title: "20 ms round trip, 16 KiB batches, with follower fetching",
+        columns: COLUMNS,
+        goals: &[absolute("p50 round trips", 1.2), NO_FAILURES],
+        run: Run::Alone(|programs, kind, scale| with_follower_fetching(programs, kind, scale, |_| Ok(()))),
+    },
+    Work {
+        id: "zones-beside-move",
+        row: ROW,
+        title: "the same while another partition of the leader is copied at 1 MB/s",
+        columns: COLUMNS,
+        goals: &[absolute("p50 round trips", 1.2), NO_FAILURES],
+        run: Run::Alone(|programs, kind, scale| with_follower_fetching(programs, kind, scale, begin_move)),
+    },
+];
+
+fn with_follower_fetching(
+    programs: &Programs,
+    kind: &Kind,
+    scale: &Scale,
+    prepare: fn(&System) -> Result<()>,
+) -> Result<Found> {
+    let _zones = Zones::enter(&programs.scratch)?;
+    let selector = ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
+    let overrides = vec![(selector.0.into(), selector.1.into())];
+    let system =
+        System::start(kind, programs, &Setup { nodes: 3, has_zones: true, overrides, ..Setup::default() })?;
+    prepare(&system)?;
+    produce(&system, scale, 0, 16, 1, Pace::Pipelined)
+}
+
+/// Adds two throttled replicas to a partition of 64 MiB, and waits until they have copied for three seconds.
+fn begin_move(system: &System) -> Result<()> {
+    const BROKER: i8 = 4;
+    let (topic, batch, sides) = ("moved", batch::of(16 << 10), ["leader", "follower"]);
+    let leader = &topics::create_led_by(system.address(), topic, &[1], &[("min.insync.replicas", "1")])?[0];
+    topics::reassign(leader, topic, &[1])?;
+    topics::await_leaders(
+        &mut Wire::connect(leader)?,
+        topic,
+        1,
+        1,
+        Instant::now() + Duration::from_secs(60),
+    )?;
+    closed::produce(
+        leader,
+        &Produce { topic, partition: 0, acks: 1, batch: &batch, requests: 4096, depth: DEPTH },
+    )?;
+    for side in sides {
+        topics::configure(leader, topic, &format!("{side}.replication.throttled.replicas"), "*")?;
+        topics::configure_resource(
+            leader,
+            BROKER,
+            "",
+            &format!("{side}.replication.throttled.rate"),
+            "1000000",
+        )?;
+    }
+    topics::reassign(leader, topic, &[1, 2, 3])?;
+    std::thread::sleep(Duration::from_secs(3));
+    Ok(())
+}
 
 #[derive(Clone, Copy)]
 enum Pace {
