@@ -14,6 +14,8 @@ pub mod disk;
 pub mod epochs;
 pub mod files;
 pub mod index;
+#[doc(hidden)]
+pub mod kafka_releases;
 pub mod kafka_uuid;
 pub mod log;
 mod newtype;

@@ -5,7 +5,8 @@ use crate::{ClientError, ClusterClient, ConfigOwner, sqs_dead_letter_name};
 use common::btree::{IntoBTree, btree_set};
 use common::types::ErrorCode;
 use config::{
-    DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, has_share_settings, schedule_target,
+    DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, TopicSetting, has_share_settings,
+    schedule_target,
 };
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use std::collections::{BTreeMap, BTreeSet};
@@ -138,8 +139,7 @@ impl QueueInventory {
     }
 
     pub fn is_protected(&self, topic: &str) -> bool {
-        let flag = self.topics.get(topic).and_then(|own| own.get("drave.deletion.protection"));
-        flag.is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
+        TopicSetting::DELETION_PROTECTION.is_on(self.topics.get(topic).map(|own| &**own))
     }
 
     fn other_use_of_group(&self, queue: &str, group: &str) -> Option<String> {

@@ -4,19 +4,19 @@ use crate::{ClientError, ClusterClient, ConfigOwner, Destination, PlannedResourc
 use common::problems::{abridged, shell_word};
 use common::types::{ErrorCode, counted};
 use config::{
-    DEAD_LETTER_TOPIC, FIFO, MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_FILTER, SHARE_LOCK, SHARE_ORDER,
-    SHARE_RETRY, TopicPolicy, is_fifo,
+    DEAD_LETTER_TOPIC, FIFO, GroupSetting, MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_FILTER,
+    SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy, TopicSetting, is_fifo,
 };
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use std::time::Duration;
 use tokio::time::timeout;
 
-const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
-const BACKOFF: &str = "drave.share.backoff.ms";
-const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
-const BREAKER: &str = "drave.share.breaker.ms";
-const ISOLATION: &str = "share.isolation.level";
-const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+const TAKES_LETTERS: &str = TopicSetting::DEAD_LETTER_GROUP_ENABLE.name;
+const BACKOFF: &str = GroupSetting::SHARE_BACKOFF_MS.name;
+const MAX_BACKOFF: &str = GroupSetting::SHARE_BACKOFF_MAX_MS.name;
+const BREAKER: &str = GroupSetting::SHARE_BREAKER_MS.name;
+const ISOLATION: &str = GroupSetting::SHARE_ISOLATION_LEVEL.name;
+const MAX_MESSAGE_BYTES: &str = TopicSetting::MAX_MESSAGE_BYTES.name;
 /// 14 days, which is AWS's longest retention period.
 const SQS_DEAD_LETTER_MS: &str = "1209600000";
 /// Bytes for the headers that a dead letter adds to its record.
@@ -299,8 +299,8 @@ fn plan_queue(queue: &mut PlannedResource, options: &QueueSpec) {
         None => group.clone(),
     };
     queue.set(QUEUE_GROUPS, groups);
-    queue.set_option("drave.queue.max.records", options.max_records);
-    queue.set_option("drave.queue.max.bytes", options.max_bytes);
+    queue.set_option(TopicSetting::QUEUE_MAX_RECORDS.name, options.max_records);
+    queue.set_option(TopicSetting::QUEUE_MAX_BYTES.name, options.max_bytes);
     if let Some(bytes) = options.max_message_bytes {
         queue.set(MAX_MESSAGE_BYTES, bytes.to_string());
     }
@@ -309,8 +309,8 @@ fn plan_queue(queue: &mut PlannedResource, options: &QueueSpec) {
 
 fn plan_group(group: &mut PlannedResource, options: &QueueSpec, dead_letter_topic: &str, level: i16) {
     group.set(DEAD_LETTER_TOPIC, dead_letter_topic.to_owned());
-    group.set_default("errors.deadletterqueue.copy.record.enable", "true");
-    group.set_default("share.auto.offset.reset", "earliest");
+    group.set_default(GroupSetting::DEAD_LETTER_COPY_RECORD_ENABLE.name, "true");
+    group.set_default(GroupSetting::SHARE_AUTO_OFFSET_RESET.name, "earliest");
     group.set_default(BACKOFF, "1000");
     if options.retry_for.is_some() {
         // The attempts outlast an outage, so no retry has to wait for another job.
@@ -324,9 +324,9 @@ fn plan_group(group: &mut PlannedResource, options: &QueueSpec, dead_letter_topi
     let is_tuned = [BACKOFF, MAX_BACKOFF, BREAKER].iter().any(|key| group.own(key).is_some());
     group.set_option(MAX_BACKOFF, (!is_tuned).then_some(60_000));
     if level >= RECORD_LIMIT_SINCE {
-        group.set_default("drave.share.record.limit.enable", "true");
+        group.set_default(GroupSetting::SHARE_RECORD_LIMIT_ENABLE.name, "true");
     }
-    group.set_option("drave.share.ttl.ms", options.ttl.map(|ttl| ttl.as_millis()));
+    group.set_option(GroupSetting::SHARE_TTL_MS.name, options.ttl.map(|ttl| ttl.as_millis()));
     group.set_option(SHARE_ORDER, options.order.as_ref());
 }
 
@@ -350,8 +350,8 @@ fn plan_dead_letters(topic: &mut PlannedResource, queue: &PlannedResource) {
     topic.set(TAKES_LETTERS, "true".into());
     // SQS deletes the messages that expire, and its users may never look at this topic.
     let expires = !topic.exists && topic.name.starts_with(&sqs_dead_letter_name(""));
-    topic.set_default("retention.ms", if expires { SQS_DEAD_LETTER_MS } else { "-1" });
-    topic.set_default("retention.bytes", "-1");
+    topic.set_default(TopicSetting::RETENTION_MS.name, if expires { SQS_DEAD_LETTER_MS } else { "-1" });
+    topic.set_default(TopicSetting::RETENTION_BYTES.name, "-1");
     if let Some(bytes) = max_message_bytes(queue) {
         topic.set_default(MAX_MESSAGE_BYTES, &bytes.saturating_add(HEADER_ROOM).to_string());
     }

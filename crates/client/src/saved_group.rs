@@ -9,12 +9,12 @@ use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use common::btree::{IntoBTree, btree_set};
 use common::problems::shell_word;
 use common::types::{ErrorCode, Offset, PortableProgress, RangeValues, Uuid};
-use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS};
+use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, TopicSetting};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::slice::from_ref;
 
-const SAVED_GROUP: &str = "drave.queue.saved.group";
+const SAVED_GROUP: &str = TopicSetting::QUEUE_SAVED_GROUP.name;
 /// The longest value of a setting.
 const MAX_BYTES: usize = i16::MAX as usize;
 

@@ -10,12 +10,12 @@ use super::read::ConfigReader;
 use super::security::{NameChanges, SecurityConfig};
 use super::settings::*;
 use super::{HostPort, Listener, rules};
-use crate::BrokerId;
+use crate::{BrokerId, TopicSetting};
 
 /// The directory of the metadata log, in `metadata.log.dir`.
 pub const METADATA_DIR: &str = "drave-metadata";
 pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
-pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub const MIN_INSYNC_REPLICAS: &str = TopicSetting::MIN_INSYNC_REPLICAS.name;
 
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,11 +142,6 @@ impl BrokerConfig {
     /// Whether a setting has an explicit value, even if that equals the default.
     pub fn is_set(&self, name: &'static str) -> bool {
         self.layers.is_set(name)
-    }
-
-    /// Whether this node supports feature levels that are not complete yet.
-    pub fn unstable_features(&self) -> bool {
-        ConfigReader::of(&self.layers).flag("unstable.feature.versions.enable")
     }
 
     /// The log directories that receive no new replicas (KIP-1066). `dynamic` overrides the static value.

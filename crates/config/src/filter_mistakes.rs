@@ -5,9 +5,10 @@
 //! stored ones keep their literal meaning.
 
 use super::check::split_list;
+use crate::GroupSetting;
 
 /// The group key with the filter.
-pub const SHARE_FILTER: &str = "drave.share.filter";
+pub const SHARE_FILTER: &str = GroupSetting::SHARE_FILTER.name;
 
 const COMPARISONS: [char; 5] = ['=', '!', '<', '>', '~'];
 const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];

@@ -1,5 +1,7 @@
 //! The definition of one key, and the functions that build the table.
 
+use crate::MirrorRule;
+
 /// The kind of resource that a key belongs to. A name may exist in several scopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
@@ -95,6 +97,10 @@ pub struct Key {
     pub doc: &'static str,
     /// Set only if the name does not end with the unit. See `keys::unit`.
     pub(super) unit: Option<SettingUnit>,
+    /// For topics and groups: the first level of `drave.version` at which every node knows the key.
+    pub(super) since: i16,
+    /// Only keys of topics have one.
+    pub(super) mirror: Option<MirrorRule>,
 }
 
 impl Key {
@@ -112,6 +118,8 @@ impl Key {
             internal: false,
             doc: "",
             unit: None,
+            since: 1,
+            mirror: None,
         }
     }
 
@@ -177,9 +185,15 @@ impl Key {
     pub(super) const fn doc(self, doc: &'static str) -> Key {
         Key { doc, ..self }
     }
+    pub(super) const fn since(self, since: i16) -> Key {
+        Key { since, ..self }
+    }
+    pub(super) const fn mirrored(self, rule: MirrorRule) -> Key {
+        Key { mirror: Some(rule), ..self }
+    }
     /// The description from a doc comment, which begins with a blank.
     pub(super) const fn described(self, doc: &'static str) -> Key {
-        Key { doc: doc.split_at(1).1, ..self }
+        Key { doc: doc.trim_ascii_start(), ..self }
     }
 }
 

@@ -70,6 +70,8 @@ pub use pattern::{configured_pattern, whole_match, without_quotes};
 pub use priorities::TopicPriorities;
 pub use read::QuorumVoter;
 pub use redrive_policy::{MAX_RECEIVES, RedrivePolicy};
+#[expect(deprecated, reason = "a released path")]
+pub use released::group_duration;
 pub use secret_mistakes::{BACKUP_KEY, SecretMistake};
 pub use security::{Secret, SecurityConfig};
 pub use settings::{
@@ -79,8 +81,10 @@ pub use settings::{
     OffsetSettings, RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings,
     RetryPolicy, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, STREAMS_ASSIGNOR, SchemaRegistrySettings,
     ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings,
-    StreamsMemberSettings, Temporality, TieringConfig, TopicConfig, group_duration, has_share_settings,
+    StreamsMemberSettings, Temporality, TieringConfig, TopicConfig, has_share_settings,
 };
+#[doc(hidden)]
+pub use settings::{GroupSetting, MirrorRule, TopicSetting, TypedKey};
 pub use share_filter::ShareFilter;
 pub use sources::kerberos_file;
 pub use sqs_security::SqsSecurity;

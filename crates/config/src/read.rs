@@ -22,23 +22,23 @@ pub struct QuorumVoter {
     pub address: HostPort,
 }
 
-/// Reads the settings of a broker or, with its own values, those of a topic. Every key read here has a type in the
-/// table, and numbers and flags have a default. Each value was checked against its type, so other cases are
+/// Reads the settings of a broker or, with its own values, those of a topic or group. Every key read here has a type
+/// in the table, and numbers and flags have a default. Each value was checked against its type, so other cases are
 /// `unreachable`. A test reads every key.
 pub(super) struct ConfigReader<'a> {
     pub layers: &'a Layers,
-    /// The topic's own values.
-    pub topic: Option<&'a Overrides>,
+    /// The own values of a topic or group.
+    pub own: Option<(Scope, &'a Overrides)>,
 }
 
 impl ConfigReader<'_> {
     pub fn of(layers: &Layers) -> ConfigReader<'_> {
-        ConfigReader { layers, topic: None }
+        ConfigReader { layers, own: None }
     }
 
     fn value(&self, name: &'static str) -> Option<Value> {
-        match self.topic {
-            Some(overrides) => effective(self.layers, keys::find(Scope::Topic, name)?, overrides),
+        match self.own {
+            Some((scope, overrides)) => effective(self.layers, keys::find(scope, name)?, overrides),
             None => self.layers.own_value(name),
         }
     }

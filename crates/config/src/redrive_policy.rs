@@ -1,9 +1,9 @@
 //! The group settings behind SQS's attribute `RedrivePolicy`.
 
-use crate::{DEAD_LETTER_TOPIC, Overrides};
+use crate::{GroupSetting, Overrides};
 
 /// The group key for `maxReceiveCount`. A group with it has a redrive policy.
-pub const MAX_RECEIVES: &str = "drave.sqs.max.receive.count";
+pub const MAX_RECEIVES: &str = GroupSetting::SQS_MAX_RECEIVE_COUNT.name;
 
 /// A group's limit of deliveries, and the queue that takes its dead letters. As a dead-letter topic, that queue needs
 /// neither the prefix of such topics nor `errors.deadletterqueue.group.enable`.
@@ -17,13 +17,12 @@ impl RedrivePolicy {
     /// The policy of a group with its own values `group`.
     pub fn of(group: &Overrides) -> Option<RedrivePolicy> {
         let max_receives = max_receives(group)?;
-        let queue = Some(group.get(DEAD_LETTER_TOPIC)?.trim()).filter(|queue| !queue.is_empty())?;
-        Some(RedrivePolicy { queue: queue.to_owned(), max_receives })
+        Some(RedrivePolicy { queue: GroupSetting::DEAD_LETTER_TOPIC_NAME.own(group)??, max_receives })
     }
 }
 
 pub(crate) fn max_receives(group: &Overrides) -> Option<i16> {
-    group.get(MAX_RECEIVES)?.trim().parse().ok()
+    GroupSetting::SQS_MAX_RECEIVE_COUNT.own(group)??.try_into().ok()
 }
 
 #[cfg(test)]

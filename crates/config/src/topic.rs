@@ -2,22 +2,23 @@
 
 use super::BrokerConfig;
 use super::check::InvalidSetting;
+use super::key::Scope;
 use super::layers::{Layers, Overrides};
 use super::read::ConfigReader;
-use super::settings::{SettingType, TopicConfig};
+use super::settings::{SettingType, TopicConfig, TopicSetting};
 use crate::BrokerId;
 use std::collections::BTreeSet;
 
 /// The key with the target of a schedule topic.
-pub const SCHEDULE_TARGET: &str = "drave.schedule.target";
-pub const QUEUE_GROUPS: &str = "drave.queue.groups";
-pub const FIFO: &str = "drave.fifo.enable";
+pub const SCHEDULE_TARGET: &str = TopicSetting::SCHEDULE_TARGET.name;
+pub const QUEUE_GROUPS: &str = TopicSetting::QUEUE_GROUPS.name;
+pub const FIFO: &str = TopicSetting::FIFO_ENABLE.name;
 /// The key for the scope of deduplication ids, and its value for ids that apply to each record key.
-pub const FIFO_SCOPE: (&str, &str) = ("drave.fifo.deduplication.scope", "messageGroup");
-pub const REMOTE_STORAGE: &str = "remote.storage.enable";
+pub const FIFO_SCOPE: (&str, &str) = (TopicSetting::FIFO_DEDUPLICATION_SCOPE.name, "messageGroup");
+pub const REMOTE_STORAGE: &str = TopicSetting::REMOTE_STORAGE_ENABLE.name;
 pub const BACKUP_ALL_TOPICS: &str = "drave.backup.all.topics.enable";
 pub const BACKUP_RETENTION: &str = "drave.backup.retention.ms";
-pub const CLEANUP_POLICY: &str = "cleanup.policy";
+pub const CLEANUP_POLICY: &str = TopicSetting::CLEANUP_POLICY.name;
 
 /// The target of a topic with its own values `own`, if it is a schedule topic.
 pub fn schedule_target(own: &Overrides) -> Option<&str> {
@@ -26,7 +27,7 @@ pub fn schedule_target(own: &Overrides) -> Option<&str> {
 
 /// Whether a schedule topic with its own values `own` withholds due records.
 pub fn is_schedule_paused(own: &Overrides) -> bool {
-    is_true(own, "drave.schedule.paused")
+    TopicSetting::SCHEDULE_PAUSED.is_on(own)
 }
 
 /// Whether a topic with its own values `own` keeps records until some groups have finished them.
@@ -36,37 +37,33 @@ pub fn is_queue(own: &Overrides) -> bool {
 
 /// Whether a topic with its own values `own` is a FIFO queue.
 pub fn is_fifo(own: &Overrides) -> bool {
-    is_true(own, FIFO)
+    TopicSetting::FIFO_ENABLE.is_on(own)
 }
 
 /// Whether a topic with its own values `own` uses tiered storage.
 pub fn is_tiered(own: &Overrides) -> bool {
-    is_true(own, REMOTE_STORAGE)
+    TopicSetting::REMOTE_STORAGE_ENABLE.is_on(own)
 }
 
 /// Like [`is_tiered`], but false while uploads are suspended.
 pub fn is_uploaded(own: &Overrides) -> bool {
-    is_tiered(own) && !is_true(own, "remote.log.copy.disable")
+    is_tiered(own) && !TopicSetting::REMOTE_LOG_COPY_DISABLE.is_on(own)
 }
 
 /// Like [`is_tiered`], but also true after tiering was disabled.
 pub fn may_have_remote_segments(own: &Overrides) -> bool {
-    is_tiered(own) || is_true(own, "remote.log.delete.on.disable")
+    is_tiered(own) || TopicSetting::REMOTE_LOG_DELETE_ON_DISABLE.is_on(own)
 }
 
 /// Whether a topic with its own values `own` keeps its records out of backups.
 pub fn has_opted_out_of_backups(own: &Overrides) -> bool {
-    own.get("drave.backup.enable").is_some_and(|flag| flag.trim().eq_ignore_ascii_case("false"))
+    TopicSetting::BACKUP_ENABLE.own(own) == Some(false)
 }
 
 /// Whether backups contain the records of a topic with its own values `own`. Unless they cover `all_topics`, they
 /// contain only tiered ones.
 pub fn is_backed_up(own: &Overrides, all_topics: bool) -> bool {
     (all_topics || is_tiered(own)) && !has_opted_out_of_backups(own)
-}
-
-pub(super) fn is_true(own: &Overrides, key: &str) -> bool {
-    own.get(key).is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
 }
 
 impl TopicConfig {
@@ -77,7 +74,7 @@ impl TopicConfig {
 
     /// Like [`TopicConfig::resolve`], for broker settings that need not form a valid configuration of this node.
     pub fn inherit(layers: &Layers, overrides: &Overrides) -> TopicConfig {
-        let read = ConfigReader { layers, topic: Some(overrides) };
+        let read = ConfigReader { layers, own: Some((Scope::Topic, overrides)) };
         TopicConfig::read(&read).unwrap_or_else(|why| unreachable!("values of topics were checked: {why}"))
     }
 }

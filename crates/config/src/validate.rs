@@ -5,7 +5,7 @@ use super::describe::effective;
 use super::key::{Scope, UpdateMode, ValueType};
 use super::layers::Overrides;
 use super::{BrokerConfig, keys, unenforced};
-use crate::whole_match;
+use crate::{GroupSetting, TopicSetting, whole_match};
 use std::collections::HashSet;
 
 macro_rules! bounds {
@@ -32,9 +32,9 @@ pub(super) const GROUP_BOUNDS: &[(&str, &str, &str)] = &[
     bounds!("streams", "assignment.interval.ms"),
     bounds!("streams", "heartbeat.interval.ms"),
     bounds!("streams", "session.timeout.ms"),
-    ("streams.num.standby.replicas", "", "group.streams.max.standby.replicas"),
-    ("streams.num.warmup.replicas", "", "group.streams.max.warmup.replicas"),
-    ("streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms", ""),
+    (GroupSetting::STREAMS_NUM_STANDBY_REPLICAS.name, "", "group.streams.max.standby.replicas"),
+    (GroupSetting::STREAMS_NUM_WARMUP_REPLICAS.name, "", "group.streams.max.warmup.replicas"),
+    (GroupSetting::STREAMS_TASK_OFFSET_INTERVAL_MS.name, "group.streams.min.task.offset.interval.ms", ""),
 ];
 
 /// The properties of clients that a metrics subscription can match.
@@ -110,9 +110,13 @@ pub fn validate_all(
 ) -> Result<(), InvalidSetting> {
     overrides.iter().try_for_each(|(name, value)| validate(scope, name, value))?;
     match scope {
-        Scope::Topic => {
-            ordered(Scope::Topic, "min.compaction.lag.ms", "max.compaction.lag.ms", overrides, broker)
-        }
+        Scope::Topic => ordered(
+            Scope::Topic,
+            TopicSetting::MIN_COMPACTION_LAG_MS.name,
+            TopicSetting::MAX_COMPACTION_LAG_MS.name,
+            overrides,
+            broker,
+        ),
         Scope::Group => validate_group(overrides, broker),
         Scope::ClientMetrics => validate_match(overrides),
         Scope::Broker => Ok(()),
@@ -126,9 +130,9 @@ fn validate_group(overrides: &Overrides, broker: &BrokerConfig) -> Result<(), In
         }
     }
     for (heartbeat, session) in [
-        ("consumer.heartbeat.interval.ms", "consumer.session.timeout.ms"),
-        ("share.heartbeat.interval.ms", "share.session.timeout.ms"),
-        ("streams.heartbeat.interval.ms", "streams.session.timeout.ms"),
+        (GroupSetting::CONSUMER_HEARTBEAT_INTERVAL_MS.name, GroupSetting::CONSUMER_SESSION_TIMEOUT_MS.name),
+        (GroupSetting::SHARE_HEARTBEAT_INTERVAL_MS.name, GroupSetting::SHARE_SESSION_TIMEOUT_MS.name),
+        (GroupSetting::STREAMS_HEARTBEAT_INTERVAL_MS.name, GroupSetting::STREAMS_SESSION_TIMEOUT_MS.name),
     ] {
         let value = |name| effective(&broker.layers, keys::find(Scope::Group, name)?, overrides);
         if let (Some(Value::Number(interval)), Some(Value::Number(timeout))) =

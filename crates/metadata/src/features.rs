@@ -12,8 +12,9 @@ use super::MetadataImage;
 use super::change::{DRAVE_VERSION, PartitionImage, SupportedFeature};
 use common::types::BrokerId;
 use config::BrokerConfig;
+use storage::kafka_releases::{self, FIRST, INITIAL, NEWEST};
 
-pub const METADATA_VERSION: &str = "metadata.version";
+pub const METADATA_VERSION: &str = kafka_releases::METADATA_VERSION;
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 pub const GROUP_VERSION: &str = "group.version";
 pub const SHARE_VERSION: &str = "share.version";
@@ -26,79 +27,14 @@ pub const BUILT_IN: [&str; 2] = [KRAFT_VERSION, "eligible.leader.replicas.versio
 /// The only level of those features.
 pub const BUILT_IN_LEVEL: i16 = 1;
 
-struct Feature {
-    name: &'static str,
-    min: i16,
-    /// The highest level whose meaning is complete. A new cluster gets it.
-    max: i16,
-    /// The highest level with `unstable.feature.versions.enable`. Other builds may give another meaning to a level
-    /// above `max`, so that clusters with data that matters must not have it.
-    unstable: i16,
-}
-
-/// The features whose levels the metadata log stores.
-const FEATURES: &[Feature] = &[
-    // 7 is 3.3-IV3, 29 is 4.2-IV1, 30 is 4.3-IV0. Kafka has not frozen 31 to 33, which announce dead letters, ACLs for
-    // ranges and UnregisterController. Here these depend on `drave.version` alone.
-    Feature { name: METADATA_VERSION, min: 7, max: 30, unstable: 33 },
-    // 2 allows ACLs and SCRAM users, 3 quotas and delegation tokens, 4 to 6 the settings in `SETTINGS_SINCE`, 5 the
-    // restore of deleted topics and requests of other nodes for the users of their consoles, 6 format 4,
-    // 7 format 5, 8 format 6, 9 format 7, and 10 a minimum ISR without first copies.
-    Feature { name: DRAVE_VERSION, min: 1, max: 10, unstable: 10 },
-    // 1 enables transactions, 2 gives each of them its own producer epoch (KIP-890).
-    Feature { name: TRANSACTION_VERSION, min: 0, max: 2, unstable: 2 },
-    // 1 enables the consumer protocol (KIP-848).
-    Feature { name: GROUP_VERSION, min: 0, max: 1, unstable: 1 },
-    // 1 enables share groups (KIP-932). 2 comes with `metadata.version` 31, and announces dead letters.
-    Feature { name: SHARE_VERSION, min: 0, max: 1, unstable: 2 },
-    // 1 enables streams groups (KIP-1071).
-    Feature { name: STREAMS_VERSION, min: 0, max: 1, unstable: 1 },
-];
-
-/// The levels of 0.1.0. Its controllers cannot report them.
-const FIRST_RELEASE: &[Feature] = &[
-    Feature { name: METADATA_VERSION, min: 7, max: 29, unstable: 29 },
-    Feature { name: DRAVE_VERSION, min: 1, max: 1, unstable: 1 },
-];
-
-/// The levels of `metadata.version` with which the levels of `drave.version` come, from level 2 on.
+/// The levels of `metadata.version` with which the levels of `drave.version` come, from level 2 on. The constants below
+/// and the rows of settings say what each level adds.
 const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30, 30, 30, 30, 30];
 
 /// First level of `drave.version` with ACLs and SCRAM users.
 const ACCESS_SINCE: i16 = 2;
 /// First level of `drave.version` with quotas and delegation tokens.
 const QUOTAS_SINCE: i16 = 3;
-/// Settings of topics and groups that not every release knows: the beginning of their keys, their subject, and the
-/// first level of `drave.version` with them.
-const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
-    ("errors.deadletterqueue.", "Dead-letter topics", 4),
-    ("remote.copy.lag.", "Delayed uploads", FORMAT_5_SINCE),
-    ("streams.acceptable.recovery.lag", KAFKA_4_4, FORMAT_5_SINCE),
-    ("streams.assignor.name", KAFKA_4_4, FORMAT_5_SINCE),
-    ("streams.num.warmup.replicas", KAFKA_4_4, FORMAT_5_SINCE),
-    ("streams.rack.aware.assignment.tags", KAFKA_4_4, FORMAT_5_SINCE),
-    ("streams.task.offset.interval.ms", KAFKA_4_4, FORMAT_5_SINCE),
-    ("confluent.", "The settings for schema validation", FORMAT_4_SINCE),
-    ("drave.backup.all.", "Backups of untiered topics", FORMAT_6_SINCE),
-    ("drave.backup.enable", "The settings that exclude topics from backups", FORMAT_6_SINCE),
-    ("drave.balancer.", "The settings of the balancer", FORMAT_4_SINCE),
-    ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
-    ("drave.fifo.", "FIFO queues", FORMAT_7_SINCE),
-    ("drave.queue.recipients.", "Messages for one group of a queue", RELEASE_0_8_SINCE),
-    ("drave.queue.saved.", "Saved groups of deleted queues", RELEASE_0_8_SINCE),
-    ("drave.schedule.max.", "Schedule topic limits", FORMAT_4_SINCE),
-    ("drave.schedule.paused", "Paused schedule topics", FORMAT_4_SINCE),
-    ("drave.share.lock.", "Long locks for share groups", FORMAT_6_SINCE),
-    ("drave.share.retry.", "Retry durations for share groups", FORMAT_6_SINCE),
-    ("drave.sqs.max.", "Redrive policies and size limits of SQS queues", FORMAT_7_SINCE),
-    ("drave.sqs.move.", "Message move tasks", FORMAT_7_SINCE),
-    ("drave.sqs.tags", "Tags of SQS queues", FORMAT_7_SINCE),
-    ("drave.sqs.", "The settings of SQS queues", FORMAT_6_SINCE),
-    ("drave.share.order", "Ordered share groups", FORMAT_5_SINCE),
-    ("drave.share.record.limit.", "Record limits for share groups", FORMAT_5_SINCE),
-    ("drave.", "Settings that begin with 'drave.'", QUEUES_SINCE),
-];
-const KAFKA_4_4: &str = "The group settings of Kafka 4.4";
 /// First level of `drave.version` with schedule topics, and with back-off, expiry and redrive in share groups.
 const QUEUES_SINCE: i16 = 5;
 /// First level of `drave.version` with deleted topics that can be restored.
@@ -211,6 +147,18 @@ pub fn has_portable_progress(image: &MetadataImage) -> bool {
     image.drave_version() >= RELEASE_0_8_SINCE
 }
 
+/// Whether every coordinator knows the instance ids of a streams group.
+#[doc(hidden)]
+pub fn has_static_streams_members(image: &MetadataImage) -> bool {
+    image.drave_version() >= RELEASE_0_8_SINCE
+}
+
+/// The error message for a cluster without [`has_static_streams_members`].
+#[doc(hidden)]
+pub fn static_streams_members_need() -> String {
+    needs("Static members of streams groups", RELEASE_0_8_SINCE)
+}
+
 /// The replicas that the minimum ISR of a partition leaves out, because they are still being copied for the first time.
 #[doc(hidden)]
 pub fn uncounted_replicas(image: &MetadataImage, partition: &PartitionImage) -> Vec<BrokerId> {
@@ -269,8 +217,8 @@ pub fn quotas_need(subject: &str) -> String {
 
 /// The error message for a setting of a topic or group that there can be nodes without. `None` if all nodes know it.
 pub fn setting_needs(image: &MetadataImage, key: &str) -> Option<String> {
-    let (_, subject, since) = SETTINGS_SINCE.iter().find(|(start, ..)| key.starts_with(start))?;
-    (image.drave_version() < *since).then(|| needs(subject, *since))
+    let since = config::keys::level(key);
+    (since > 1 && image.drave_version() < since).then(|| needs(&format!("Settings such as {key}"), since))
 }
 
 fn needs(subject: &str, level: i16) -> String {
@@ -285,23 +233,40 @@ pub fn access_control_since() -> i16 {
     DRAVE_VERSIONS_SINCE[ACCESS_SINCE as usize - 2]
 }
 
-/// The levels that this node supports.
-pub fn supported(config: &BrokerConfig) -> Vec<SupportedFeature> {
-    ranges(FEATURES, config.unstable_features())
+/// The levels that this node supports. No setting changes them.
+pub fn supported(_config: &BrokerConfig) -> Vec<SupportedFeature> {
+    ranges(stored_levels(NEWEST))
 }
 
-/// The levels that a node of 0.1.0 supports.
+/// The levels of a new cluster. Higher ones enable nothing.
+#[doc(hidden)]
+pub fn initial_levels() -> Vec<(&'static str, i16)> {
+    stored_levels(INITIAL)
+}
+
+/// The levels that a node of 0.1.0 supports. Its controllers cannot report them.
 pub fn release_0_1() -> Vec<SupportedFeature> {
-    ranges(FIRST_RELEASE, false)
+    ranges(vec![(METADATA_VERSION, 29), (DRAVE_VERSION, 1)])
 }
 
-/// Omits features whose only level is 0: this node supports them no more than a release that does not know them.
-fn ranges(features: &[Feature], with_unstable: bool) -> Vec<SupportedFeature> {
-    let range = |feature: &Feature| {
-        let max = if with_unstable { feature.unstable } else { feature.max };
-        SupportedFeature { name: feature.name.into(), min: feature.min, max }
+/// The levels that the metadata log has for a release of Kafka.
+fn stored_levels(release: i16) -> Vec<(&'static str, i16)> {
+    let mut levels =
+        Vec::from_iter(kafka_releases::levels(release).filter(|(name, _)| !BUILT_IN.contains(name)));
+    levels.insert(1, (DRAVE_VERSION, drave_version_with(release)));
+    levels
+}
+
+fn ranges(highest: Vec<(&str, i16)>) -> Vec<SupportedFeature> {
+    let min = |name| match name {
+        METADATA_VERSION => FIRST,
+        DRAVE_VERSION => 1,
+        _ => 0,
     };
-    features.iter().map(range).filter(|feature| feature.max > 0).collect()
+    highest
+        .into_iter()
+        .map(|(name, max)| SupportedFeature { name: name.into(), min: min(name), max })
+        .collect()
 }
 
 /// The highest level of each feature.

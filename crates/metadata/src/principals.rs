@@ -8,7 +8,7 @@ use crate::features::has_format_4;
 use crate::image::MetadataImage;
 use crate::merge::{MergeStep, merge};
 use common::btree::IntoBTree;
-use config::{Overrides, SCHEDULE_TARGET};
+use config::{GroupSetting, Overrides, SCHEDULE_TARGET};
 use serde::{Deserialize, Serialize};
 
 /// The principal that last set the schedule target or a dead-letter setting.
@@ -18,10 +18,10 @@ const TARGET_PRINCIPAL: &str = "drave.principal";
 const TTL_PRINCIPAL: &str = "drave.principal.ttl";
 const PRINCIPAL_KEYS: [&str; 2] = [TARGET_PRINCIPAL, TTL_PRINCIPAL];
 
-pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub const DEAD_LETTER_TOPIC: &str = GroupSetting::DEAD_LETTER_TOPIC_NAME.name;
 const TARGET_KEYS: [&str; 3] =
-    [SCHEDULE_TARGET, DEAD_LETTER_TOPIC, "errors.deadletterqueue.copy.record.enable"];
-pub const TTL: &str = "drave.share.ttl.ms";
+    [SCHEDULE_TARGET, DEAD_LETTER_TOPIC, GroupSetting::DEAD_LETTER_COPY_RECORD_ENABLE.name];
+pub const TTL: &str = GroupSetting::SHARE_TTL_MS.name;
 /// The stored form of a principal that a mirror could not learn. Without a type, it is no client's principal.
 const UNKNOWN: &str = "- unknown";
 

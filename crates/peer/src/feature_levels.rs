@@ -5,9 +5,7 @@ use super::quorum_admin::QuorumAdmin;
 use common::types::{BrokerId, ErrorCode};
 use metadata::change::{DRAVE_VERSION, SupportedFeature};
 use metadata::controller::{ApiError, FeatureUpdate, ItemResult, UpdateDirection, UpdateFeatures};
-use metadata::features::{
-    self, GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
-};
+use metadata::features::{self, METADATA_VERSION};
 use metadata::{Metadata, MetadataImage};
 use raft::Quorum;
 use std::time::Duration;
@@ -42,17 +40,17 @@ impl QuorumAdmin {
     }
 }
 
-/// Logs the command that raises the feature levels, once all nodes support higher ones. Only the active controller
-/// does, and only once.
+/// Logs the command that raises the feature levels to those of a new cluster, once all nodes support them. Only the
+/// active controller does, and only once.
 pub async fn report_higher_levels(admin: QuorumAdmin, metadata: Metadata) {
-    let newest =
-        [METADATA_VERSION, TRANSACTION_VERSION, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, DRAVE_VERSION]
-            .map(|name| (name, features::range(admin.supported_features(), name).1));
+    // `metadata.version` comes first.
+    let mut newest = features::initial_levels();
+    newest.sort_by_key(|(name, _)| *name == DRAVE_VERSION);
     let higher = |image: &MetadataImage| {
         let is_behind = |(name, level): &(&str, i16)| image.feature_level(name) < *level;
         // Raising `metadata.version` raises `drave.version` too.
         let is_implied = |name: &str| name == DRAVE_VERSION && is_behind(&newest[0]);
-        newest.into_iter().filter(|level| is_behind(level) && !is_implied(level.0)).collect::<Vec<_>>()
+        newest.iter().copied().filter(|level| is_behind(level) && !is_implied(level.0)).collect::<Vec<_>>()
     };
     let is_formed = |image: &MetadataImage| image.feature_level(METADATA_VERSION) > 0;
     let mut images = metadata.watch();

@@ -11,14 +11,14 @@ use crate::redrive;
 use crate::request::{SqsRequest, names, pairs};
 use client::{ClientError, ClusterClient, ConfigOwner, PlannedResource};
 use common::btree::btree_map;
-use config::{MAX_RECEIVES, RedrivePolicy};
+use config::{GroupSetting, MAX_RECEIVES, RedrivePolicy, TopicSetting};
 use metadata::change::Operation;
 use metadata::image::TopicImage;
 use serde_json::{Value, json};
 use std::ops::RangeInclusive;
 use transport::wire::leases::{LeaseAction, LeaseRequest, MAX_DURATION_MS, MAX_WAIT_MS};
 
-const TTL: &str = "drave.share.ttl.ms";
+const TTL: &str = GroupSetting::SHARE_TTL_MS.name;
 const SIZE: &str = "MaximumMessageSize";
 /// Each numeric attribute with its group setting, its values, and the setting's value for an attribute of 1.
 const SETTINGS: [(&str, &str, RangeInclusive<u32>, usize); 5] = [
@@ -167,7 +167,7 @@ pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
         if !of_topic.is_empty() {
             cluster.set_configs(ConfigOwner::Topic, queue.topic_name(), &of_topic, &[]).await?;
         }
-        let (mut values, mut reset) = (wanted.settings(queue.number(MAX_SIZE)), vec![]);
+        let (mut values, mut reset) = (wanted.settings(queue.setting(GroupSetting::SQS_MAX_MESSAGE_BYTES)), vec![]);
         if wanted.redrive == Some(None) && queue.redrive_policy().is_some() {
             values.push(redrive::own_dead_letter_topic(cluster, queue.topic_name()).await?);
             reset.push(MAX_RECEIVES.to_owned());
@@ -200,7 +200,7 @@ pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
     if stored().filter(needs_group).any(is_wanted) {
         call.require_on_group(Operation::DescribeConfigs, &queue.group)?;
         // Without a TTL, a queue has no retention period.
-        let present = SETTINGS.iter().filter(|(_, key, ..)| *key != TTL || !queue.setting(TTL).is_zero());
+        let present = SETTINGS.iter().filter(|(_, key, ..)| *key != TTL || queue.number(TTL) > 0);
         values.extend(present.map(|(name, key, _, unit)| (*name, (queue.number(key) / unit).to_string())));
         values.extend(queue.redrive_policy().map(|policy| (REDRIVE_POLICY, redrive::text(&policy))));
     }
@@ -213,7 +213,7 @@ pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
         values.insert(DELAYED, count(call, &queue, LeaseAction::CountScheduled).await?.0.to_string());
     }
     if is_wanted(SIZE) {
-        let limit = queue.number(MAX_SIZE);
+        let limit = queue.setting(GroupSetting::SQS_MAX_MESSAGE_BYTES);
         let room =
             call.administer(async move |cluster| max_size_in(cluster, queue.topic_name()).await).await?;
         values.insert(SIZE, room.min(limit).to_string());
@@ -230,7 +230,8 @@ async fn max_size_in(cluster: &mut ClusterClient, topic: &str) -> SqsResult<usiz
 /// `max.message.bytes` of a topic.
 pub async fn max_batch_bytes(cluster: &mut ClusterClient, topic: &str) -> Result<usize, SqsError> {
     let settings = PlannedResource::read(cluster, ConfigOwner::Topic, topic).await?.effective;
-    let bytes = settings.get("max.message.bytes").and_then(|bytes| bytes.trim().parse().ok());
+    let bytes =
+        settings.get(TopicSetting::MAX_MESSAGE_BYTES.name).and_then(|bytes| bytes.trim().parse().ok());
     bytes.ok_or_else(|| SqsCode::QueueDoesNotExist.because(format!("queue {topic} was deleted")))
 }
 

@@ -7,7 +7,7 @@ use crate::queue::{SqsQueue, missing, share_groups};
 use crate::request::is_plain_name;
 use client::{ClusterClient, ConfigOwner, QueueRemoval};
 use common::types::Uuid;
-use config::{ListChange, QUEUE_GROUPS};
+use config::{ListChange, QUEUE_GROUPS, TopicSetting};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::features::has_queue_fan_out;
@@ -122,7 +122,7 @@ pub async fn delete(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
         let inventory = crate::manage::inventory_without_claims(&image, &queue);
         let removal = QueueRemoval::prepare(cluster, &inventory, topic, group).await?;
         // The group's own messages stay in the topic.
-        let checks = [("drave.queue.recipients.enable".to_owned(), "true".to_owned())];
+        let checks = [(TopicSetting::QUEUE_RECIPIENTS_ENABLE.name.to_owned(), "true".to_owned())];
         cluster.set_configs(ConfigOwner::Topic, topic, &checks, &[]).await?;
         let unlisting = (QUEUE_GROUPS, ListChange::Subtract);
         cluster.change_list(ConfigOwner::Topic, topic, unlisting, std::slice::from_ref(group)).await?;

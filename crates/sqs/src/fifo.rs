@@ -13,7 +13,7 @@ use crate::send::batch_of;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use common::types::Offset;
-use config::{ORDER_BY_KEY, SHARE_ORDER};
+use config::{GroupSetting, ORDER_BY_KEY, SHARE_ORDER, TopicSetting};
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use std::borrow::Cow;
 use transport::wire::deduplication::StoredMessage;
@@ -32,12 +32,12 @@ impl FifoRules {
         if !queue.is_fifo() {
             return Ok(None);
         }
-        if !queue.setting(DELAY).is_zero() {
+        if !queue.setting(GroupSetting::SQS_DELAY_MS).is_zero() {
             return Err(SqsCode::UnsupportedOperation
                 .because(format!("a FIFO queue cannot delay its messages: reset {DELAY} of its group")));
         }
         Ok(Some(FifoRules {
-            hashes_bodies: attributes::has(&queue.topic_settings, attributes::CONTENT_BASED),
+            hashes_bodies: TopicSetting::FIFO_CONTENT_DEDUPLICATION_ENABLE.is_on(&*queue.topic_settings),
         }))
     }
 

@@ -16,7 +16,7 @@ use client::{
 use common::btree::{IntoBTree, btree_set};
 use common::sorting::SharedSort;
 use common::types::ErrorCode;
-use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET};
+use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET, TopicSetting};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::features::has_portable_progress;
@@ -142,8 +142,8 @@ async fn try_create(
         }
         // DeleteQueue removes the group last, and thus also that of a queue which CreateQueue has just made anew.
         let size = spec.max_message_bytes.map(|bytes| bytes.to_string());
-        let has_lost_group =
-            !plan.group.has_own_settings() && plan.queue.own("max.message.bytes") == size.as_deref();
+        let has_lost_group = !plan.group.has_own_settings()
+            && plan.queue.own(TopicSetting::MAX_MESSAGE_BYTES.name) == size.as_deref();
         if !(lists_group && has_lost_group) {
             return taken(&format!("queue {name} exists, and has no share group"));
         }
@@ -156,7 +156,11 @@ async fn try_create(
         return taken(&format!("group {name} has another purpose, and the queue would change its settings"));
     }
     for (key, value) in settings {
-        let resource = if key.starts_with("drave.fifo.") { &mut plan.queue } else { &mut plan.group };
+        let resource = if config::keys::find(config::Scope::Topic, key).is_some() {
+            &mut plan.queue
+        } else {
+            &mut plan.group
+        };
         resource.set(key, value.clone());
     }
     plan.group.check(cluster).await?;
@@ -183,7 +187,7 @@ pub async fn schedule_of(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Arc<
     call.administer(async move |cluster| {
         let bytes = max_batch_bytes(cluster, &target.name).await?;
         let settings =
-            [(SCHEDULE_TARGET.into(), target.name.clone()), ("max.message.bytes".into(), bytes.to_string())];
+            [(SCHEDULE_TARGET.into(), target.name.clone()), (TopicSetting::MAX_MESSAGE_BYTES.name.into(), bytes.to_string())];
         // A reassignment adds replicas for a while.
         let replicas = target.partitions().map(|partition| partition.replicas.len() as i16).min();
         let topic = topics::creatable(&name, Some(target.partition_count()), replicas, &settings);

@@ -16,6 +16,7 @@ use crate::request::{SqsRequest, required, within};
 use client::ConfigOwner;
 use common::seam::Clock;
 use common::types::{BrokerId, Uuid};
+use config::GroupSetting;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::{AlterConfigs, ConfigOperation, KeyChange, ResourceChanges};
@@ -27,8 +28,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use transport::wire::leases::LeaseAction;
 
-const TASKS: &str = "drave.sqs.move.tasks";
-const CANCELLED: &str = "drave.sqs.move.cancelled";
+const TASKS: &str = GroupSetting::SQS_MOVE_TASKS.name;
+const CANCELLED: &str = GroupSetting::SQS_MOVE_CANCELLED.name;
 /// AWS's limits for the listed tasks, and for the messages per second.
 const MAX_TASKS: u32 = 10;
 const MAX_RATE: u32 = 500;

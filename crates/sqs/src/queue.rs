@@ -1,19 +1,21 @@
 //! A queue in the metadata: its topic, its share group and its schedule topic.
 
 use crate::error::{SqsCode, SqsError, SqsResult};
-use config::{Overrides, QUEUE_GROUPS, RedrivePolicy, group_duration, has_share_settings, schedule_target};
+use config::{
+    GroupSetting, Overrides, QUEUE_GROUPS, RedrivePolicy, Scope, TypedKey, has_share_settings,
+    schedule_target,
+};
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, TopicImage};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// URLs and ARNs need one. That of a request is ignored.
 pub const ACCOUNT: &str = "123456789012";
-pub const DELAY: &str = "drave.sqs.delay.ms";
-pub const MAX_SIZE: &str = "drave.sqs.max.message.bytes";
+pub const DELAY: &str = GroupSetting::SQS_DELAY_MS.name;
+pub const MAX_SIZE: &str = GroupSetting::SQS_MAX_MESSAGE_BYTES.name;
 pub const FOR_SENDING: [&str; 2] = [DELAY, MAX_SIZE];
-pub const VISIBILITY_TIMEOUT: &str = "drave.sqs.visibility.timeout.ms";
-pub const WAIT: &str = "drave.sqs.wait.ms";
+pub const VISIBILITY_TIMEOUT: &str = GroupSetting::SQS_VISIBILITY_TIMEOUT_MS.name;
+pub const WAIT: &str = GroupSetting::SQS_WAIT_MS.name;
 
 /// A broker, and partitions of a topic that it leads.
 pub type LeaderPartitions = (i32, Vec<i32>);
@@ -125,14 +127,21 @@ impl SqsQueue {
         config::is_fifo(&self.topic_settings)
     }
 
-    pub fn setting(&self, key: &str) -> Duration {
-        let first = self.first.as_ref().filter(|_| FOR_SENDING.contains(&key));
-        group_duration(Some(first.map_or(&self.group_settings, |it| &it.settings)), key).unwrap_or_default()
+    pub fn setting<T>(&self, key: TypedKey<T>) -> T {
+        key.of(self.settings_with(key.name))
     }
 
-    /// A setting that is no time.
+    /// A numeric setting in its own unit, or 0 if it has no limit.
     pub fn number(&self, key: &str) -> usize {
-        self.setting(key).as_millis() as usize
+        let key = config::keys::find(Scope::Group, key);
+        let value = key
+            .and_then(|key| self.settings_with(key.name).get(key.name).map(|own| own.trim()).or(key.default));
+        value.and_then(|value| value.parse().ok()).unwrap_or(0)
+    }
+
+    fn settings_with(&self, key: &str) -> &Overrides {
+        let first = self.first.as_ref().filter(|_| FOR_SENDING.contains(&key));
+        first.map_or(&self.group_settings, |it| &it.settings)
     }
 
     /// The group's own value, or else an empty text.

@@ -7,7 +7,7 @@ use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::fifo;
 use crate::message::WantedAttributes;
 use crate::metrics::WaitingPoll;
-use crate::queue::{SqsQueue, VISIBILITY_TIMEOUT, WAIT, by_leader};
+use crate::queue::{SqsQueue, by_leader};
 use crate::receipt;
 use crate::request::{SqsRequest, within};
 use crate::watch::QueueWatch;
@@ -16,7 +16,7 @@ use client::ClientError;
 use common::btree::btree_map;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid, Wall};
-use config::{ORDER_BY_KEY, SHARE_ORDER};
+use config::{GroupSetting, ORDER_BY_KEY, SHARE_ORDER};
 use md5::{Digest, Md5};
 use metadata::MetadataImage;
 use metadata::features::has_format_7;
@@ -69,9 +69,14 @@ pub async fn receive(
             seconds.map_or_else(|| queue.setting(key), |seconds| Duration::from_secs(seconds.into())),
         )
     };
-    let duration =
-        time("VisibilityTimeout", request.visibility_timeout, MAX_DURATION_MS, VISIBILITY_TIMEOUT)?;
-    let deadline = call.begun + time("WaitTimeSeconds", request.wait_time_seconds, MAX_WAIT_MS, WAIT)?;
+    let duration = time(
+        "VisibilityTimeout",
+        request.visibility_timeout,
+        MAX_DURATION_MS,
+        GroupSetting::SQS_VISIBILITY_TIMEOUT_MS,
+    )?;
+    let deadline = call.begun
+        + time("WaitTimeSeconds", request.wait_time_seconds, MAX_WAIT_MS, GroupSetting::SQS_WAIT_MS)?;
     let max_records = within("MaxNumberOfMessages", request.max_number_of_messages, 1..=MAX_RECORDS as u32)?;
     let mut wanted = WantedAttributes::of(request)?;
     wanted.is_fifo = queue.is_fifo();

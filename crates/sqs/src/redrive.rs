@@ -5,7 +5,7 @@ use crate::error::{SqsCode, SqsResult};
 use crate::queue::{SqsQueue, arn_of, name_in, share_groups};
 use client::{ClusterClient, QueuePlan, sqs_dead_letter_name};
 use common::btree::btree_set;
-use config::{DEAD_LETTER_TOPIC, MAX_RECEIVES, Overrides, RedrivePolicy};
+use config::{DEAD_LETTER_TOPIC, GroupSetting, MAX_RECEIVES, Overrides, RedrivePolicy};
 use metadata::change::Operation;
 use serde_json::{Map, Value, json};
 
@@ -47,7 +47,7 @@ pub fn settings(policy: &RedrivePolicy) -> [(&'static str, String); 3] {
     [
         (DEAD_LETTER_TOPIC, policy.queue.clone()),
         (MAX_RECEIVES, policy.max_receives.to_string()),
-        ("errors.deadletterqueue.copy.record.enable", "true".into()),
+        (GroupSetting::DEAD_LETTER_COPY_RECORD_ENABLE.name, "true".into()),
     ]
 }
 

@@ -9,13 +9,13 @@ use crate::queue::SqsQueue;
 use crate::request::{SqsRequest, names, pairs};
 use client::ConfigOwner;
 use common::btree::IntoBTree;
-use config::ListChange;
+use config::{GroupSetting, ListChange};
 use metadata::change::Operation;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde_json::json;
 use std::collections::BTreeMap;
 
-pub const TAGS: &str = "drave.sqs.tags";
+pub const TAGS: &str = GroupSetting::SQS_TAGS.name;
 /// AWS's limits. The lengths are in characters.
 const MAX_TAGS: usize = 50;
 const MAX_KEY: usize = 128;

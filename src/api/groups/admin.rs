@@ -26,6 +26,9 @@ const DESCRIBE_NOT_FOUND_SINCE: i16 = 6;
 /// The state of an unknown group. Versions without GROUP_ID_NOT_FOUND have only this.
 const DEAD: &str = "Dead";
 
+/// The description of a classic group, and the type of the group with its name.
+type Described = (DescribeReply, Option<&'static str>);
+
 impl Api for DescribeGroupsRequest {
     async fn handle(self, cx: Context) -> Handled<DescribeGroupsResponse> {
         let has_operations = self.include_authorized_operations;
@@ -39,13 +42,13 @@ impl Api for DescribeGroupsRequest {
 fn describe_response(
     cx: &Context,
     has_operations: bool,
-    mut replies: Vec<(String, DescribeReply)>,
+    mut replies: Vec<(String, Described)>,
     denied: Vec<String>,
 ) -> DescribeGroupsResponse {
     let image = cx.image();
-    replies.extend(denied.into_iter().map(|name| (name, Err(ErrorCode::GroupAuthorizationFailed))));
+    replies.extend(denied.into_iter().map(|name| (name, (Err(ErrorCode::GroupAuthorizationFailed), None))));
     let groups = replies.into_iter().map(|(name, reply)| {
-        let has_operations = has_operations && reply != Err(ErrorCode::GroupAuthorizationFailed);
+        let has_operations = has_operations && reply.0 != Err(ErrorCode::GroupAuthorizationFailed);
         let operations = cx.authorized_operations(&image, has_operations, Resource::Group(&name));
         group_response(cx.version(), name, reply, operations)
     });
@@ -57,16 +60,16 @@ pub(super) fn names(groups: Vec<GroupId>) -> Vec<String> {
     first_of_each(groups, GroupId::clone).iter().map(|group| group.to_string()).collect()
 }
 
-async fn describe_all(groups: Arc<GroupCoordinator>, names: Vec<String>) -> Vec<(String, DescribeReply)> {
+async fn describe_all(groups: Arc<GroupCoordinator>, names: Vec<String>) -> Vec<(String, Described)> {
     let describe = async |group: String| {
-        let found = groups.query(&group, |machine| machine.describe(&group)).await;
-        (group, found.flatten())
+        let found = groups.query(&group, |machine| (machine.describe(&group), machine.kind_of(&group))).await;
+        (group, found.unwrap_or_else(|code| (Err(code), None)))
     };
     in_order(names.into_iter().map(describe)).await
 }
 
-fn group_response(version: i16, name: String, reply: DescribeReply, operations: i32) -> DescribedGroup {
-    let message = format!("unknown group {name}");
+fn group_response(version: i16, name: String, (reply, kind): Described, operations: i32) -> DescribedGroup {
+    let message = super::not_found(&name, "classic", kind);
     let group = DescribedGroup::default().with_group_id(GroupId(text(name)));
     let group = if version >= DESCRIBE_OPERATIONS_SINCE {
         group.with_authorized_operations(operations)
@@ -82,7 +85,7 @@ fn group_response(version: i16, name: String, reply: DescribeReply, operations: 
         Err(ErrorCode::GroupIdNotFound) if version >= DESCRIBE_NOT_FOUND_SINCE => group
             .with_group_state(text(DEAD))
             .with_error_code(ErrorCode::GroupIdNotFound.code())
-            .with_error_message(Some(text(message))),
+            .with_error_message(message),
         Err(ErrorCode::GroupIdNotFound) => group.with_group_state(text(DEAD)),
         Err(error) => group.with_error_code(error.code()),
     }

@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat (KIP-848).
 
-use super::{authorize, call, client_host, client_id, find_coordinator, limit_explainer, string, text};
+use super::{authorize, call, client_host, client_id, explained, find_coordinator, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
@@ -37,14 +37,14 @@ impl Api for ConsumerGroupHeartbeatRequest {
         let heartbeat = command(&cx, self).await?;
         find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
-        let explain = limit_explainer(&cx, &heartbeat.group);
-        let respond = |reply| {
+        let group = heartbeat.group.clone();
+        let respond = move |(reply, reason): (_, Option<_>)| {
             let mut response = response(member, reply);
-            explain(response.error_code, &mut response.error_message);
+            response.error_message = reason.or(response.error_message);
             response
         };
         let client = cx.clone();
-        let run = |groups| execute(groups, client, heartbeat);
+        let run = |groups| explained(&cx, group, "consumer", execute(groups, client, heartbeat));
         Ok(call(&cx, right, run, respond).await)
     }
 

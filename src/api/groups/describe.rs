@@ -1,7 +1,7 @@
 //! The common part of ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe.
 
 use super::admin::names;
-use super::{call, in_order, text};
+use super::{call, in_order, not_found, text};
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
 use crate::api::{ApiReply, Handled};
@@ -64,33 +64,33 @@ pub(super) async fn describe<D: Description, T: Send + 'static>(
 struct Found<D> {
     name: String,
     group: Result<D, ErrorCode>,
-    /// A group of any type has this name.
-    exists: bool,
+    /// The type of the group with this name, if there is one.
+    kind: Option<&'static str>,
 }
 
 async fn find_all<D: Description>(groups: Arc<GroupCoordinator>, names: Vec<String>) -> Vec<Found<D>> {
     let find = async |name: String| {
         if name.is_empty() {
-            return Found { name, group: Err(ErrorCode::InvalidGroupId), exists: false };
+            return Found { name, group: Err(ErrorCode::InvalidGroupId), kind: None };
         }
-        let found = groups.query(&name, |machine| (D::find(machine, &name), machine.has_group(&name))).await;
-        let (group, exists) = found.unwrap_or_else(|code| (Err(code), false));
-        Found { name, group, exists }
+        let found = groups.query(&name, |machine| (D::find(machine, &name), machine.kind_of(&name))).await;
+        let (group, kind) = found.unwrap_or_else(|code| (Err(code), None));
+        Found { name, group, kind }
     };
     in_order(names.into_iter().map(find)).await
 }
 
 fn permitted<D: Description>(cx: &Context, has_operations: bool, found: Vec<Found<D>>) -> Vec<D::Group> {
     let image = cx.image();
-    let described = found.into_iter().map(|Found { name, group, exists }| match group {
+    let described = found.into_iter().map(|Found { name, group, kind }| match group {
         Ok(group) if !group.is_visible(cx, &image) => failed::<D>(name, ErrorCode::TopicAuthorizationFailed),
         Ok(group) => {
             let operations = cx.authorized_operations(&image, has_operations, Resource::Group(&name));
             group.into_group(&image, GroupId(text(name)), operations)
         }
-        Err(code @ ErrorCode::GroupIdNotFound) if !exists => {
-            let message = text(format!("Group {name} was not found."));
-            D::failed(GroupId(text(name)), code.code(), Some(message))
+        Err(code @ ErrorCode::GroupIdNotFound) => {
+            let message = not_found(&name, D::KIND, kind);
+            D::failed(GroupId(text(name)), code.code(), message)
         }
         Err(code) => failed::<D>(name, code),
     });
@@ -101,7 +101,6 @@ fn failed<D: Description>(name: String, code: ErrorCode) -> D::Group {
     let kind = D::KIND;
     let message = match code {
         ErrorCode::UnsupportedVersion => Some(format!("The {kind} group protocol is disabled.")),
-        ErrorCode::GroupIdNotFound => Some(format!("Group {name} is not a {kind} group.")),
         ErrorCode::TopicAuthorizationFailed => {
             Some("The client is not authorized to describe some of the group's topics.".to_owned())
         }

@@ -56,18 +56,40 @@ where
     ApiReply::of(async move { response(reply.await) }).await
 }
 
-/// GROUP_MAX_SIZE_REACHED stands for two limits. Call this before a heartbeat runs; the result takes the error code and
-/// message of its response, and names the memory limit if that was the cause.
-fn limit_explainer(cx: &Context, group: &str) -> impl FnOnce(i16, &mut Option<StrBytes>) + use<> {
-    let (groups, group, since) = (cx.node.services.groups.clone(), group.to_owned(), cx.now().mono);
-    move |code, message| {
-        if code == ErrorCode::GroupMaxSizeReached.code() && groups.has_reached_memory_limit(&group, since) {
-            *message = Some(text(
-                "The group has reached its coordinator's memory limit for group members. Raise \
+/// Runs a heartbeat for a group of this `kind`. Also returns the reason for a refusal whose error code stands for
+/// several. The right to send heartbeats includes that to describe the group.
+fn explained<T, F: Future<Output = Result<T, ErrorCode>>>(
+    cx: &Context,
+    group: String,
+    kind: &'static str,
+    heartbeat: F,
+) -> impl Future<Output = (Result<T, ErrorCode>, Option<StrBytes>)> + use<T, F> {
+    let (groups, since) = (cx.node.services.groups.clone(), cx.now().mono);
+    async move {
+        let reply = heartbeat.await;
+        let reason = match reply.as_ref().err().copied() {
+            Some(ErrorCode::GroupMaxSizeReached) if groups.has_reached_memory_limit(&group, since) => {
+                Some(text(
+                    "The group has reached its coordinator's memory limit for group members. Raise \
                  drave.group.member.memory.bytes on the brokers.",
-            ));
-        }
+                ))
+            }
+            Some(ErrorCode::GroupIdNotFound) => {
+                let found = groups.query(&group, |machine| machine.kind_of(&group)).await;
+                found.ok().and_then(|found| not_found(&group, kind, found))
+            }
+            _ => None,
+        };
+        (reply, reason)
     }
+}
+
+/// The message of GROUP_ID_NOT_FOUND for a request that wanted a group of this `kind`, and `found` another or none.
+fn not_found(group: &str, kind: &str, found: Option<&str>) -> Option<StrBytes> {
+    super::reply::message(match found {
+        Some(found) if found != kind => format!("Group {group} is not a {kind} group, but a {found} group."),
+        _ => format!("Group {group} was not found."),
+    })
 }
 
 /// Checks the right to one group.

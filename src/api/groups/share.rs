@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat (KIP-932).
 
-use super::{authorize, call, client_host, client_id, find_coordinator, limit_explainer, string, text};
+use super::{authorize, call, client_host, client_id, explained, find_coordinator, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
@@ -30,13 +30,14 @@ impl Api for ShareGroupHeartbeatRequest {
         let heartbeat = command(&cx, self);
         find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
-        let explain = limit_explainer(&cx, &heartbeat.group);
-        let respond = |reply| {
+        let group = heartbeat.group.clone();
+        let respond = move |(reply, reason): (_, Option<_>)| {
             let mut response = response(member, reply);
-            explain(response.error_code, &mut response.error_message);
+            response.error_message = reason.or(response.error_message);
             response
         };
-        Ok(call(&cx, right, |groups| execute(groups, heartbeat), respond).await)
+        Ok(call(&cx, right, |groups| explained(&cx, group, "share", execute(groups, heartbeat)), respond)
+            .await)
     }
 
     fn refuse(code: ErrorCode) -> ShareGroupHeartbeatResponse {

@@ -107,9 +107,12 @@ pub(super) fn waiting_restores(image: &MetadataImage) -> Vec<Problem> {
 
 /// The levels of other features are a choice, and do not follow the release.
 pub(super) fn low_levels(node: &ControllerContext) -> Vec<Problem> {
-    let (image, supported) = (node.metadata.image(), node.quorum.supported_features());
-    let is_low = |name| (1..features::range(supported, name).1).contains(&image.feature_level(name));
-    Vec::from_iter(["drave.version", "metadata.version"].into_iter().any(is_low).then(|| {
+    let image = node.metadata.image();
+    let is_low = |(name, initial)| {
+        ["drave.version", "metadata.version"].contains(&name)
+            && (1..initial).contains(&image.feature_level(name))
+    };
+    Vec::from_iter(features::initial_levels().into_iter().any(is_low).then(|| {
         Problem::new(
             "the feature levels are lower than this release supports",
             "some features and corrections are disabled, and you can still roll back",

@@ -4,6 +4,7 @@ use crate::api::BrokerContext;
 use common::btree::IntoBTree;
 use common::problems::{Problem, abridged, id_list};
 use common::types::BrokerId;
+use config::TopicSetting;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::{ConfigResource, TopicImage};
 use metadata::{MetadataImage, features};
@@ -11,7 +12,7 @@ use replication::partition::data_loss::DataLoss;
 use replication::partition::replica::LogFault;
 use std::collections::BTreeMap;
 
-const LOSS_ACKNOWLEDGED: &str = "drave.data.loss.acknowledged.at";
+const LOSS_ACKNOWLEDGED: &str = TopicSetting::DATA_LOSS_ACKNOWLEDGED_AT.name;
 
 fn move_command(topic: &str, partition: i32, to: &[BrokerId]) -> String {
     format!("`drave partition move {topic} {partition} --to {}`", id_list(to))
@@ -28,8 +29,8 @@ pub(super) fn data_loss(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
     let problem = |DataLoss { partition, offsets, time }| {
         let topic = &image.topics.by_id(partition.topic)?.name;
-        let acknowledged = image.configs.get(&ConfigResource::topic(topic), LOSS_ACKNOWLEDGED);
-        if acknowledged.and_then(|at| at.trim().parse().ok()) >= Some(time.unix_ms()) {
+        let own = image.configs.of(&ConfigResource::topic(topic)).map(|own| &**own);
+        if TopicSetting::DATA_LOSS_ACKNOWLEDGED_AT.own(own) >= Some(time.unix_ms()) {
             return None;
         }
         // The current time also covers the other partitions and replicas, which truncated at other times.

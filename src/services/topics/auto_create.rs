@@ -1,7 +1,7 @@
 //! Creates topics on their first use, and defines the internal ones.
 
 use common::types::ErrorCode;
-use config::{BrokerConfig, REMOTE_STORAGE};
+use config::{BrokerConfig, REMOTE_STORAGE, TopicSetting};
 use host::LocalBroker;
 use metadata::MetadataImage;
 use metadata::controller::{
@@ -88,7 +88,7 @@ pub async fn for_broker(broker: &LocalBroker, name: &str) {
 
 /// Creates a topic that a share group names for its dead letters.
 pub async fn for_dead_letters(broker: &LocalBroker, name: &str) {
-    let configs = vec![("errors.deadletterqueue.group.enable".to_owned(), Some("true".to_owned()))];
+    let configs = vec![(TopicSetting::DEAD_LETTER_GROUP_ENABLE.name.to_owned(), Some("true".to_owned()))];
     let topic = NewTopic { configs, ..topic_with_defaults(&broker.config, name) };
     submit(broker, vec![topic], |topic| tracing::info!("dead-letter topic {topic} created")).await;
 }
@@ -100,14 +100,17 @@ pub fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewTopic {
     let replication_factor = config.offsets.topic_replication_factor.with_brokers(brokers);
     let mut configs =
         state_configs(replication_factor, (replication_factor - 1).clamp(1, 2).into(), SEGMENT_BYTES);
-    let fixed =
-        [("cleanup.policy", "compact"), ("drave.deletion.protection", "true"), ("flush.messages", "1")];
+    let fixed = [
+        (TopicSetting::CLEANUP_POLICY.name, "compact"),
+        (TopicSetting::DELETION_PROTECTION.name, "true"),
+        (TopicSetting::FLUSH_MESSAGES.name, "1"),
+    ];
     let tiered = [
         (REMOTE_STORAGE, "true"),
-        ("retention.ms", "-1"),
-        ("retention.bytes", "-1"),
-        ("local.retention.ms", "-2"),
-        ("local.retention.bytes", "-2"),
+        (TopicSetting::RETENTION_MS.name, "-1"),
+        (TopicSetting::RETENTION_BYTES.name, "-1"),
+        (TopicSetting::LOCAL_RETENTION_MS.name, "-2"),
+        (TopicSetting::LOCAL_RETENTION_BYTES.name, "-2"),
     ];
     let needs_tiering = config.remote_storage.url.is_some() && !broker.backs_up_all_topics(image);
     let all = fixed.into_iter().chain(tiered.into_iter().filter(|_| needs_tiering));
@@ -215,8 +218,8 @@ fn offsets_topic(config: &BrokerConfig, brokers: usize) -> NewTopic {
         replication_factor: settings.topic_replication_factor.with_brokers(brokers),
         assignments: vec![],
         configs: vec![
-            set("compression.type", "producer".into()),
-            set("segment.bytes", settings.topic_segment_bytes.to_string()),
+            set(TopicSetting::COMPRESSION_TYPE.name, "producer".into()),
+            set(TopicSetting::SEGMENT_BYTES.name, settings.topic_segment_bytes.to_string()),
         ],
     }
 }
@@ -250,10 +253,10 @@ fn share_state_topic(config: &BrokerConfig, brokers: usize) -> NewTopic {
 fn state_configs(replication_factor: i16, min_isr: i32, segment_bytes: i32) -> Vec<(String, Option<String>)> {
     let set = |key: &str, value: String| (key.to_owned(), Some(value));
     vec![
-        set("compression.type", "uncompressed".into()),
-        set("min.insync.replicas", min_isr.min(replication_factor.into()).to_string()),
-        set("segment.bytes", segment_bytes.to_string()),
-        set("unclean.leader.election.enable", "false".into()),
+        set(TopicSetting::COMPRESSION_TYPE.name, "uncompressed".into()),
+        set(TopicSetting::MIN_INSYNC_REPLICAS.name, min_isr.min(replication_factor.into()).to_string()),
+        set(TopicSetting::SEGMENT_BYTES.name, segment_bytes.to_string()),
+        set(TopicSetting::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false".into()),
     ]
 }
 

@@ -13,6 +13,7 @@ use crate::services::Services;
 use common::btree::btree_set;
 use common::concurrent::try_join_all;
 use common::types::{BrokerId, ErrorCode, Offset, ProducerIdAndEpoch, TopicPartition};
+use config::TopicSetting;
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
 use metadata::MetadataImage;
@@ -87,10 +88,10 @@ pub fn is_durable(services: &Services, partitions: &BTreeSet<NamedPartition>) ->
 
 /// Whether the topic has `flush.messages=1`. Resolving all its settings would take too long for each request.
 fn syncs_appends(services: &Services, image: &MetadataImage, topic: &str) -> bool {
-    let own = image.configs.get(&ConfigResource::topic(topic), "flush.messages");
-    let set =
-        own.or_else(|| image.configs.get(&ConfigResource::all_brokers(), "log.flush.interval.messages"));
-    set.and_then(|value| value.trim().parse().ok()).unwrap_or(services.static_flush_messages) == 1
+    let own =
+        TopicSetting::FLUSH_MESSAGES.own(image.configs.of(&ConfigResource::topic(topic)).map(|own| &**own));
+    let of_brokers = || image.configs.get(&ConfigResource::all_brokers(), "log.flush.interval.messages");
+    own.or_else(|| of_brokers()?.trim().parse().ok()).unwrap_or(services.static_flush_messages) == 1
 }
 
 /// Syncs a partition of `__transaction_state`.

@@ -18,6 +18,7 @@ use super::DirsError;
 use crate::batch::{BatchBuilder, batches, records};
 use crate::compress::Compression;
 use crate::disk::{Disk, Open, replace_file};
+use crate::kafka_releases::{self, INITIAL, NEWEST};
 use crate::varint::{bytes_of, put_unsigned, unsigned};
 
 /// The metadata log of an Apache Kafka node.
@@ -40,15 +41,14 @@ const CHECKPOINT_MAX_BYTES: u64 = 1 << 20;
 
 const USER_SCRAM_CREDENTIAL: usize = 11;
 const FEATURE_LEVEL: usize = 12;
-/// The feature levels of a new cluster in Kafka 4.3. Later levels may stand for unsupported metadata or guarantees.
-const FEATURE_LEVELS: [(&str, i16); 6] = [
-    ("metadata.version", 30),
-    ("eligible.leader.replicas.version", 1),
-    ("group.version", 1),
-    ("share.version", 1),
-    ("streams.version", 1),
-    ("transaction.version", 2),
-];
+
+/// The levels in `bootstrap.checkpoint` of a release, in Kafka's order. `kraft.version` has a control record instead.
+fn feature_levels(release: i16) -> Vec<(&'static str, i16)> {
+    let mut levels =
+        Vec::from_iter(kafka_releases::levels(release).filter(|(name, _)| *name != "kraft.version"));
+    levels[1..].sort_unstable();
+    levels
+}
 
 /// A user of `--add-scram`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub struct FormattedUser {
 /// A record in a checkpoint.
 enum FormattedRecord {
     User(FormattedUser),
-    /// A level of one of the [`FEATURE_LEVELS`].
+    /// A level of a known release. Later levels may stand for unsupported metadata or guarantees.
     Level(String, i16),
     /// Describes metadata that cannot be migrated.
     Unsupported(String),
@@ -92,7 +92,7 @@ pub fn protect_formatted_users(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 /// Writes `bootstrap.checkpoint` for a new cluster with these users.
 pub fn write_bootstrap(disk: &dyn Disk, dir: &Path, users: &[FormattedUser]) -> Result<(), DirsError> {
     let mut batch = BatchBuilder::new(Compression::NONE);
-    for (name, level) in FEATURE_LEVELS {
+    for (name, level) in feature_levels(INITIAL) {
         let mut record = record_header(FEATURE_LEVEL);
         put_bytes(&mut record, name.as_bytes());
         record.extend(level.to_be_bytes());
@@ -141,8 +141,8 @@ pub(super) fn check(disk: &dyn Disk, dir: &Path) -> Result<(), DirsError> {
     }
     if let Some(lower) = lower_levels(&levels) {
         tracing::warn!(
-            "ignoring the feature levels with which {} was formatted: {lower}; a new cluster starts with the \
-             highest levels, which `drave feature list` shows",
+            "ignoring the feature levels with which {} was formatted: {lower}; a new cluster starts with \
+             higher levels, which `drave feature list` shows",
             dir.display()
         );
     }
@@ -154,7 +154,7 @@ pub(super) fn check(disk: &dyn Disk, dir: &Path) -> Result<(), DirsError> {
 fn lower_levels(formatted: &[(String, i16)]) -> Option<String> {
     let level_of =
         |name: &str| formatted.iter().find(|(found, _)| found == name).map_or(0, |(_, level)| *level);
-    let lower = FEATURE_LEVELS.iter().filter(|(name, highest)| level_of(name) < *highest);
+    let lower = feature_levels(INITIAL).into_iter().filter(|(name, initial)| level_of(name) < *initial);
     let lower = Vec::from_iter(lower.map(|(name, _)| format!("{name}={}", level_of(name))));
     (!formatted.is_empty() && !lower.is_empty()).then(|| lower.join(", "))
 }
@@ -218,7 +218,8 @@ fn metadata_record(mut record: &[u8]) -> Option<FormattedRecord> {
         FEATURE_LEVEL => {
             let name = string(&mut record)?;
             let level = i16::from_be_bytes(*record.first_chunk()?);
-            let known = FEATURE_LEVELS.iter().any(|(known, max_level)| name == *known && level <= *max_level);
+            let known =
+                feature_levels(NEWEST).iter().any(|(known, highest)| name == *known && level <= *highest);
             if known {
                 FormattedRecord::Level(name, level)
             } else {
@@ -266,7 +267,8 @@ mod tests {
 
     #[test]
     fn lower_and_absent_levels_are_named() {
-        let mut formatted = FEATURE_LEVELS.map(|(name, level)| (name.to_owned(), level)).to_vec();
+        let mut formatted =
+            Vec::from_iter(feature_levels(INITIAL).into_iter().map(|(name, level)| (name.to_owned(), level)));
         assert_eq!((lower_levels(&formatted), lower_levels(&[])), (None, None));
         formatted.retain(|(name, _)| name != "share.version" && name != "transaction.version");
         formatted.push(("transaction.version".into(), 1));

@@ -190,7 +190,8 @@ impl LogWriter {
             if next > high_watermark.min(limit) || is_empty_last {
                 break;
             }
-            if next > self.log_start_offset.max(damaged_end) && !too_much && !self.is_expired(nth, now)? {
+            let is_needed = next > self.log_start_offset.max(damaged_end) && !too_much;
+            if is_needed && !self.is_expired(nth, now)? && !self.is_expired_copy(segment, now)? {
                 break;
             }
             if !self.is_anchored(next) {
@@ -241,6 +242,19 @@ impl LogWriter {
             }
         }
         Ok(false)
+    }
+
+    /// Whether the local copy of an uploaded segment has outlived local retention although its timestamps are in the
+    /// future. It would keep all later segments on disk. The age of its file counts instead (KAFKA-20609).
+    fn is_expired_copy(&self, segment: &Segment, now: Now) -> Result<bool, ScanError> {
+        if !self.config.is_tiered || self.config.retention_ms.is_none() || segment.traits().is_suspect {
+            return Ok(false);
+        }
+        let is_ahead = match segment.retention_time() {
+            Err(error) if error.is_damage() => false,
+            time => time? > Some(now.wall.unix_ms()),
+        };
+        Ok(is_ahead && self.config.has_expired(segment.modified()?.unix_ms(), now.wall))
     }
 
     /// Returns the files that were removed at least `file.delete.delay.ms` ago.

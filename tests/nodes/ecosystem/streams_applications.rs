@@ -96,13 +96,13 @@ pub fn committed_counts(user: &User) -> BTreeMap<String, Vec<usize>> {
 }
 
 /// Writes a record for each number, with the keys in turn.
-pub(super) fn write_words(user: &User, numbers: Range<usize>) {
+pub fn write_words(user: &User, numbers: Range<usize>) {
     let lines: String = numbers.map(|number| format!("key-{}:word\n", number % KEYS)).collect();
     user.run("drave", &["produce", "words", "--separator", ":"], &lines).ok();
 }
 
 /// Asserts that the counts of each key rise one by one to its share of the `written` records.
-pub(super) fn check_counts(counts: &BTreeMap<String, Vec<usize>>, written: usize) {
+pub fn check_counts(counts: &BTreeMap<String, Vec<usize>>, written: usize) {
     for key in 0..KEYS {
         let expected = (0..written).filter(|number| number % KEYS == key).count();
         let found = &counts[&format!("key-{key}")];

@@ -33,12 +33,14 @@ pub struct Story {
     wire: Wire,
     /// The epoch of the member.
     pub epoch: i32,
+    /// Set for a static member.
+    pub instance: Option<&'static str>,
 }
 
 impl Story {
     /// `address` is that of the coordinator.
     pub fn at(address: &str) -> Story {
-        Story { wire: Wire::connect(address), epoch: 0 }
+        Story { wire: Wire::connect(address), epoch: 0, instance: None }
     }
 
     /// Checks the result of each request.
@@ -64,6 +66,7 @@ impl Story {
         let request = StreamsGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text(GROUP)))
             .with_member_id(text("a"))
+            .with_instance_id(self.instance.map(text))
             .with_member_epoch(epoch)
             .with_rebalance_timeout_ms(if joins { 60_000 } else { -1 })
             .with_topology(topology)
@@ -166,7 +169,7 @@ fn joined(parts: BTreeSet<String>, separator: &str) -> String {
 }
 
 /// Splits the lines of a topic into words, and counts these.
-fn topology(source: &str) -> Topology {
+pub fn topology(source: &str) -> Topology {
     let name = |name: &str| TopicName(text(name));
     let compacted = KeyValue::default().with_key(text("cleanup.policy")).with_value(text("compact"));
     let counts = TopicInfo::default().with_name(name("counter-counts")).with_topic_configs(vec![compacted]);
@@ -234,6 +237,26 @@ fn a_group_survives_a_crash_of_the_broker() {
     assert_eq!((unchanged.error_code, unchanged.member_epoch), (0, story.epoch));
     assert_eq!(unchanged.active_tasks, None);
     story.tell(&STORY[3..]);
+}
+
+#[test]
+fn a_request_for_another_type_of_group_says_which_type_it_is() {
+    let broker = Broker::start(&[]);
+    let mut story = begin(&broker.address());
+    story.tell(&STORY[..1]);
+    let groups = || vec![GroupId(text(GROUP)), GroupId(text("other"))];
+    let classic = story.wire.call(6, &DescribeGroupsRequest::default().with_groups(groups())).groups;
+    let messages =
+        Vec::from_iter(classic.iter().map(|group| (group.error_code, group.error_message.as_deref())));
+    let expected =
+        ["Group counter is not a classic group, but a streams group.", "Group other was not found."];
+    assert_eq!(messages, expected.map(|message| (69, Some(message))));
+    let join = ShareGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(text(GROUP)))
+        .with_member_id(text("b"))
+        .with_subscribed_topic_names(Some(vec![TopicName(text("lines"))]));
+    let refused = story.wire.call(1, &join).error_message;
+    assert_eq!(refused.as_deref(), Some("Group counter is not a share group, but a streams group."));
 }
 
 #[test]

@@ -213,14 +213,66 @@ fn a_controller_is_unregistered_only_once_it_is_a_stopped_observer() {
 }
 
 #[test]
-fn the_levels_of_kafka_4_4_are_unstable() {
+#[ignore = "slow"]
+fn a_stopped_voter_is_removed_and_unregistered_with_one_command() {
+    let mut cluster = Cluster::start(3, &[]);
+    let user = User::of(&cluster.node(1).address());
+    let id = until(&mut cluster, 1, "the voters", |quorum| directory(&quorum.voters, 3));
+    cluster.node(3).terminate();
+    let id = storage::kafka_uuid::encode(id);
+    let remove =
+        ["--bootstrap-server", &user.address, "remove-controller", "-i", "3", "-d", &id, "--unregister"];
+    let tried = user.run("kafka-metadata-quorum", &[&remove[..], &["--dry-run"]].concat(), "").ok();
+    assert!(tried.ends_with("DRY RUN of unregistering KRaft controller 3\n"), "{tried}");
+    let removed = user.run("kafka-metadata-quorum", &remove, "").ok();
+    assert!(removed.ends_with("Unregistered KRaft controller 3\n"), "{removed}");
+    let unregister = ["unregister-controller", "--bootstrap-server", &user.address, "--id", "3"];
+    assert!(user.run("kafka-cluster", &unregister, "").failed().contains("is not registered"));
+}
+
+#[test]
+fn a_new_cluster_has_the_levels_of_kafka_4_3_until_they_are_raised() {
     let (_broker, user) = node(&[("unstable.feature.versions.enable", "true")]);
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name(text("t"))
-        .with_client_software_version(text("1"));
-    let levels = Wire::connect(&user.address).call(4, &request).finalized_features;
-    let level = |name| levels.iter().find(|feature| feature.name.as_str() == name).unwrap().max_version_level;
-    assert_eq!(["metadata.version", "share.version"].map(level), [33, 2]);
+    for (release, metadata, share) in [("4.3", 30, 1), ("4.4", 33, 2)] {
+        let upgrade = ["--bootstrap-server", &user.address, "upgrade", "--release-version", release];
+        user.run("kafka-features", &upgrade, "").ok();
+        user.await_text(
+            "feature list",
+            &format!("metadata.version\t{metadata}\t7\t33\nshare.version\t{share}\t0\t2\n"),
+        );
+        assert!(!user.drave("status").ok().contains("feature levels"));
+    }
+}
+
+#[test]
+fn the_cluster_tool_lists_the_api_versions() {
+    let (_broker, user) = node(&[]);
+    let earlier = user.run("kafka-broker-api-versions", &["--bootstrap-server", &user.address], "").ok();
+    assert!(earlier.contains("Produce(0)"));
+    assert_eq!(user.run("kafka-cluster", &["api-versions", "-b", &user.address], "").ok(), earlier);
+}
+
+#[test]
+fn a_share_group_is_reset_to_the_offsets_in_a_file() {
+    let (_broker, user) = node(&[]);
+    user.drave("topic create jobs -p 2").ok();
+    user.run("drave", &["produce", "jobs", "--partition", "1"], "a\nb\nc\n").ok();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "jobs,1,2\n").unwrap();
+    let tool = |args: &[&str]| {
+        user.run(
+            "kafka-share-groups",
+            &[&["--bootstrap-server", &user.address, "--group", "workers"], args].concat(),
+            "",
+        )
+    };
+    tool(&["--reset-offsets", "--to-earliest", "--execute"]).failed();
+    tool(&["--reset-offsets", "--from-file", file.path().to_str().unwrap(), "--execute"]).ok();
+    let described = tool(&["--describe"]).ok();
+    assert!(
+        described.lines().any(|row| row.split_whitespace().eq(["workers", "jobs", "1", "2", "1"])),
+        "{described}"
+    );
 }
 
 #[test]

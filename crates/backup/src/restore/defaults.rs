@@ -5,7 +5,8 @@ use crate::contents::{ClusterBackup, OFFSETS_RETENTION};
 use common::btree::IntoBTree;
 use common::mirror::TopicSettingRule;
 use config::{
-    BrokerConfig, CLEANUP_POLICY, Layers, Overrides, Scope, TopicConfig, TopicPolicy, Value, is_tiered, keys,
+    BrokerConfig, CLEANUP_POLICY, GroupSetting, Layers, Overrides, Scope, TopicConfig, TopicPolicy,
+    TopicSetting, Value, is_tiered, keys,
 };
 use host::configs;
 use metadata::MetadataImage;
@@ -13,8 +14,8 @@ use metadata::image::{ConfigResource, ResourceKind};
 use std::collections::BTreeMap;
 
 /// It must not be below `min.compaction.lag.ms`.
-const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
-const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
+const MAX_COMPACTION_LAG: &str = TopicSetting::MAX_COMPACTION_LAG_MS.name;
+const DELIVERY_LIMIT: &str = GroupSetting::SHARE_DELIVERY_COUNT_LIMIT.name;
 const MAX_DELIVERY_LIMIT: &str = "group.share.max.delivery.count.limit";
 
 pub(super) struct RestoreDefaults {
@@ -107,8 +108,8 @@ impl RestoreDefaults {
         let topic = self.resolve(&values);
         let retention = TopicPolicy::of(&topic).retention;
         for (key, deletes) in [
-            ("retention.ms", retention.ms.is_some()),
-            ("retention.bytes", retention.bytes.is_some()),
+            (TopicSetting::RETENTION_MS.name, retention.ms.is_some()),
+            (TopicSetting::RETENTION_BYTES.name, retention.bytes.is_some()),
             (CLEANUP_POLICY, topic.cleanup.compact),
         ] {
             let inherited =

@@ -19,8 +19,8 @@ use common::concurrent::try_join_all;
 use common::seam::Clock;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{
-    Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TopicPolicy, has_opted_out_of_backups, is_schedule_paused,
-    is_tiered, schedule_target,
+    Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TopicPolicy, TopicSetting, has_opted_out_of_backups,
+    is_schedule_paused, is_tiered, schedule_target,
 };
 use metadata::change::{TopicLoad, TopicOrigin};
 use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
@@ -318,7 +318,7 @@ impl Restore<'_> {
         let mut configs = principals::without_principals(&saved.configs);
         // The original may still be delivering the same records.
         if self.options.topic.is_some() && schedule_target(&configs).is_some() {
-            configs.insert("drave.schedule.paused".into(), "true".into());
+            configs.insert(TopicSetting::SCHEDULE_PAUSED.name.into(), "true".into());
         }
         if self.cx.services.tiering.store().is_none() {
             configs.retain(|key, _| key != REMOTE_STORAGE && !key.starts_with("remote.log."));

@@ -37,17 +37,21 @@ impl ToolOptions for VersionsOptions {
     const FAILURE: &'static str = "";
 
     async fn run(self) -> Result<(), CommandError> {
-        let mut cluster = self.connection.connect().await?;
-        let mut out = stdout();
-        for broker in cluster.brokers.values().cloned().collect::<Vec<_>>() {
-            let versions = cluster.api_versions(broker.id).await?;
-            let address = broker.address;
-            let rack = broker.rack.unwrap_or_else(|| "null".into());
-            writeln!(out, "{address} (id: {} rack: {rack} isFenced: false) -> (", broker.id)?;
-            writeln!(out, "\t{}\n)", lines(&versions).join(",\n\t"))?;
-        }
-        Ok(())
+        print_api_versions(self.connection).await
     }
+}
+
+pub(super) async fn print_api_versions(connection: ConnectionOptions) -> Result<(), CommandError> {
+    let mut cluster = connection.connect().await?;
+    let mut out = stdout();
+    for broker in cluster.brokers.values().cloned().collect::<Vec<_>>() {
+        let versions = cluster.api_versions(broker.id).await?;
+        let address = broker.address;
+        let rack = broker.rack.unwrap_or_else(|| "null".into());
+        writeln!(out, "{address} (id: {} rack: {rack} isFenced: false) -> (", broker.id)?;
+        writeln!(out, "\t{}\n)", lines(&versions).join(",\n\t"))?;
+    }
+    Ok(())
 }
 
 /// A line for each API that this program or the broker knows.

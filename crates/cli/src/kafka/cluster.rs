@@ -1,5 +1,6 @@
 //! `kafka-cluster.sh`
 
+use super::broker_api_versions::print_api_versions;
 use super::{ConnectionOptions, ToolOptions};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
@@ -20,6 +21,8 @@ pub struct ClusterOptions {
 enum ClusterAction {
     /// Prints the cluster id
     ClusterId(ConnectionOptions),
+    /// Lists the API versions that each broker supports
+    ApiVersions(ConnectionOptions),
     /// Removes a decommissioned broker from the cluster metadata
     Unregister {
         #[command(flatten)]
@@ -60,6 +63,7 @@ impl ToolOptions for ClusterOptions {
                 let cluster = connection.connect().await?;
                 Ok(writeln!(stdout(), "Cluster ID: {}", cluster.cluster_id)?)
             }
+            ClusterAction::ApiVersions(connection) => print_api_versions(connection).await,
             ClusterAction::Unregister { connection, id } => {
                 connection.connect().await?.unregister(id).await?;
                 Ok(writeln!(stdout(), "Broker {id} is no longer registered.")?)

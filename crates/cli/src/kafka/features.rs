@@ -9,8 +9,7 @@ use client::{ClusterClient, ClusterFeatures, Destination, LevelChange, WantedLev
 use common::sorting::SharedSort;
 use std::io::Write;
 use std::path::PathBuf;
-
-const METADATA_VERSION: &str = "metadata.version";
+use storage::kafka_releases::METADATA_VERSION;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-features.sh", about = "Shows and changes feature levels")]
@@ -56,7 +55,7 @@ enum FeaturesAction {
     },
     /// Shows which feature levels belong to a Kafka release
     VersionMapping {
-        #[arg(long, default_value_t = Release::NEWEST)]
+        #[arg(long, default_value_t = Release::INITIAL)]
         release_version: Release,
     },
     /// Shows which other levels a feature level requires

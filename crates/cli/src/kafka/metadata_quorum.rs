@@ -6,7 +6,7 @@ use crate::terminal::output::stdout;
 use clap::{ArgGroup, Parser, Subcommand};
 use client::{ClusterClient, ControllerListener, DescribedQuorum, QuorumMember};
 use common::seam::Clock;
-use common::types::Uuid;
+use common::types::{ErrorCode, Uuid};
 use config::{Args, BrokerConfig};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -57,6 +57,9 @@ enum QuorumAction {
         controller_id: i32,
         #[arg(short = 'd', long, value_parser = directory_id)]
         controller_directory_id: Uuid,
+        /// Also removes the controller from the quorum's observers. It must have stopped
+        #[arg(long)]
+        unregister: bool,
         /// Only prints the changes
         #[arg(long)]
         dry_run: bool,
@@ -90,19 +93,57 @@ impl ToolOptions for QuorumOptions {
                 })?;
                 add_controller(&mut cluster, &config, dry_run).await
             }
-            QuorumAction::RemoveController { controller_id, controller_directory_id, dry_run } => {
-                if !dry_run {
-                    cluster.remove_voter(controller_id, controller_directory_id).await?;
+            QuorumAction::RemoveController {
+                controller_id,
+                controller_directory_id,
+                unregister,
+                dry_run,
+            } => {
+                remove_controller(&mut cluster, controller_id, controller_directory_id, dry_run).await?;
+                if unregister {
+                    unregister_controller(&mut cluster, controller_id, dry_run).await
+                } else {
+                    Ok(())
                 }
-                let done = if dry_run { "DRY RUN of removing" } else { "Removed" };
-                let directory = kafka_uuid::encode(controller_directory_id);
-                Ok(writeln!(
-                    stdout(),
-                    "{done} KRaft controller {controller_id} with directory id {directory}"
-                )?)
             }
         }
     }
+}
+
+async fn remove_controller(
+    cluster: &mut ClusterClient,
+    id: i32,
+    directory: Uuid,
+    dry_run: bool,
+) -> Result<(), CommandError> {
+    if !dry_run {
+        cluster.remove_voter(id, directory).await?;
+    }
+    let done = if dry_run { "DRY RUN of removing" } else { "Removed" };
+    Ok(writeln!(
+        stdout(),
+        "{done} KRaft controller {id} with directory id {}",
+        kafka_uuid::encode(directory)
+    )?)
+}
+
+async fn unregister_controller(
+    cluster: &mut ClusterClient,
+    id: i32,
+    dry_run: bool,
+) -> Result<(), CommandError> {
+    if !dry_run
+        && let Err(error) = cluster.unregister_controller(id).await
+        && error.code() != Some(ErrorCode::ControllerIdNotRegistered)
+    {
+        return Err(CommandError::Refused(format!(
+            "Controller {id} is no longer a voter, but is still registered: {}. To finish, run kafka-cluster.sh \
+             unregister-controller --id {id}",
+            error.reason()
+        )));
+    }
+    let done = if dry_run { "DRY RUN of unregistering" } else { "Unregistered" };
+    Ok(writeln!(stdout(), "{done} KRaft controller {id}")?)
 }
 
 /// Gives a vote to the controller with this configuration. Its metadata directory must be on this machine.

@@ -12,6 +12,7 @@ use client::{ClusterClient, ConfigOwner, NamedPartition, OngoingMove};
 use common::btree::IntoBTree;
 use common::sorting::SharedSort;
 use common::types::ErrorCode;
+use config::TopicSetting;
 use placement::PlanScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -24,7 +25,7 @@ const REPLICATION_RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const LOG_DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const THROTTLED_REPLICAS: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+    [TopicSetting::LEADER_THROTTLED_REPLICAS.name, TopicSetting::FOLLOWER_THROTTLED_REPLICAS.name];
 
 #[derive(Clone, Debug, Parser)]
 #[command(

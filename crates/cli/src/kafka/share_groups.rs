@@ -1,7 +1,7 @@
 //! `kafka-share-groups.sh`
 
 use super::columns::{Columns, or_none, partition_list};
-use super::consumer_groups::{NAME_WIDTH, delete, list_by_state, milliseconds, table};
+use super::consumer_groups::{NAME_WIDTH, delete, list_by_state, milliseconds, offsets_from_file, table};
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
 use crate::operations::groups::SeekTarget;
 use crate::operations::partitions::{PartitionChoice, leaders};
@@ -15,6 +15,7 @@ use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::path::PathBuf;
 
 const STATES: &[&str] = &["Dead", "Empty", "Stable"];
 
@@ -39,7 +40,7 @@ pub struct ShareGroupsOptions {
     #[arg(long, group = "action")]
     delete: bool,
     /// Resets the start offsets of a share group with no active members
-    #[arg(long, group = "action", requires = "position", requires = "extent")]
+    #[arg(long, group = "action", requires = "position")]
     reset_offsets: bool,
     /// Deletes the offsets of a share group for whole topics
     #[arg(long, group = "action", requires = "topic")]
@@ -55,14 +56,17 @@ pub struct ShareGroupsOptions {
     /// All partitions that the group consumes
     #[arg(long, group = "extent")]
     all_topics: bool,
-    #[arg(long, group = "position")]
+    #[arg(long, group = "position", requires = "extent")]
     to_earliest: bool,
-    #[arg(long, group = "position")]
+    #[arg(long, group = "position", requires = "extent")]
     to_latest: bool,
     /// Resets to the first record at or after this time, such as 2026-01-31T12:00:00.000. Defaults to UTC if no zone
     /// offset is given
-    #[arg(long, group = "position", value_name = "datetime", value_parser = milliseconds)]
+    #[arg(long, group = "position", requires = "extent", value_name = "datetime", value_parser = milliseconds)]
     to_datetime: Option<i64>,
+    /// Resets to the offsets in a CSV file with the lines topic,partition,offset
+    #[arg(long, group = "position", value_name = "path")]
+    from_file: Option<PathBuf>,
     /// Applies the offset reset
     #[arg(long)]
     execute: bool,
@@ -182,6 +186,21 @@ impl ShareGroupsOptions {
         if cluster.share_group(group).await?.is_some_and(|group| !group.members.is_empty()) {
             return Err(CommandError::Usage(format!("Share group '{group}' is not empty.")));
         }
+        let offsets = match &self.from_file {
+            Some(path) => offsets_from_file(cluster, path, group, true).await?,
+            None => self.offsets_at_position(cluster, group).await?,
+        };
+        if self.execute {
+            cluster.set_shared_offsets(group, &offsets).await?;
+        }
+        Ok(writeln!(stdout(), "\n{}", table(&[(group.to_owned(), offsets)], NAME_WIDTH))?)
+    }
+
+    async fn offsets_at_position(
+        &self,
+        cluster: &mut ClusterClient,
+        group: &str,
+    ) -> Result<BTreeMap<NamedPartition, i64>, CommandError> {
         let chosen = if self.all_topics {
             cluster.shared_offsets(group).await?.keys().map(PartitionChoice::single).collect()
         } else {
@@ -200,10 +219,7 @@ impl ShareGroupsOptions {
         if let Some(warning) = SeekTarget::To(position).overshoot(&BTreeMap::new(), &offsets) {
             warn(&warning);
         }
-        if self.execute {
-            cluster.set_shared_offsets(group, &offsets).await?;
-        }
-        Ok(writeln!(stdout(), "\n{}", table(&[(group.to_owned(), offsets)], NAME_WIDTH))?)
+        Ok(offsets)
     }
 }
 

@@ -48,7 +48,7 @@ enum StorageAction {
     Format(FormatOptions),
     /// Shows which feature levels belong to a Kafka release
     VersionMapping {
-        #[arg(short, long, default_value_t = Release::NEWEST)]
+        #[arg(short, long, default_value_t = Release::INITIAL)]
         release_version: Release,
     },
     /// Shows which other levels a feature level requires

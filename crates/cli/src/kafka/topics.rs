@@ -9,6 +9,7 @@ use clap::Parser;
 use client::{ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig, ItemOutcomes};
 use common::btree::IntoBTree;
 use common::types::Uuid;
+use config::TopicSetting;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use std::collections::BTreeMap;
@@ -248,7 +249,7 @@ impl TopicsOptions {
 
 /// The value of `min.insync.replicas`, whose default is 1.
 fn min_isr(configs: &[DescribedConfig]) -> usize {
-    let config = configs.iter().find(|config| config.name == "min.insync.replicas");
+    let config = configs.iter().find(|config| config.name == TopicSetting::MIN_INSYNC_REPLICAS.name);
     config.and_then(|config| config.value.as_deref()?.parse().ok()).unwrap_or(1)
 }
 

@@ -27,6 +27,7 @@ use common::problems::{
 use common::seam::Clock;
 use common::sorting::SharedSort;
 use common::types::{BrokerId, Wall, counted};
+use config::TopicSetting;
 use futures_util::future::join_all;
 use nodes::{NodeReport, absent_nodes, check_node};
 use std::collections::BTreeSet;
@@ -323,7 +324,7 @@ fn out_of_sync(
 }
 
 fn min_insync(configs: &[DescribedConfig]) -> usize {
-    let found = configs.iter().find(|config| config.name == "min.insync.replicas");
+    let found = configs.iter().find(|config| config.name == TopicSetting::MIN_INSYNC_REPLICAS.name);
     found.and_then(|config| config.value.as_ref()?.parse().ok()).unwrap_or(1)
 }
 

@@ -4,14 +4,14 @@ use super::topic_settings::DescribedSettings;
 use client::{ClientError, ClusterClient};
 use common::btree::IntoBTree;
 use common::seam::Clock;
-use config::{TopicFeature, TopicPolicy};
+use config::{TopicFeature, TopicPolicy, TopicSetting};
 use std::collections::BTreeMap;
 use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared};
 use storage::compress::{Codec, Compression};
 
-pub const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
-pub const AFTER_MAX: &str = "message.timestamp.after.max.ms";
-pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+pub const BEFORE_MAX: &str = TopicSetting::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name;
+pub const AFTER_MAX: &str = TopicSetting::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name;
+pub const TIMESTAMP_TYPE: &str = TopicSetting::MESSAGE_TIMESTAMP_TYPE.name;
 
 /// The effective settings of a topic. Empty if the user may not describe them.
 #[derive(Clone, Debug, Default)]
@@ -68,8 +68,8 @@ impl TopicLimits {
     /// The value of a limit, if it is in effect.
     pub fn limit(&self, key: &str) -> Option<i64> {
         let limit = match key {
-            "retention.ms" => self.policy.retention.ms?,
-            "retention.bytes" => self.policy.retention.bytes?,
+            _ if key == TopicSetting::RETENTION_MS.name => self.policy.retention.ms?,
+            _ if key == TopicSetting::RETENTION_BYTES.name => self.policy.retention.bytes?,
             BEFORE_MAX | AFTER_MAX if self.has(TIMESTAMP_TYPE, "LogAppendTime") => return None,
             _ => self.values.get(key)?.trim().parse().ok()?,
         };
@@ -77,7 +77,7 @@ impl TopicLimits {
     }
 
     pub fn max_batch_bytes(&self) -> Option<usize> {
-        self.limit("max.message.bytes").map(|limit| limit as usize)
+        self.limit(TopicSetting::MAX_MESSAGE_BYTES.name).map(|limit| limit as usize)
     }
 
     /// The settings that conflict with these records, and the values that they need.
@@ -86,9 +86,9 @@ impl TopicLimits {
         let (oldest, newest) = records.times.unwrap_or((now, now));
         let largest = records.largest_batch as i64;
         let demands = [
-            ("retention.ms", now - oldest, -1),
-            ("retention.bytes", records.partition_bytes as i64, -1),
-            ("max.message.bytes", largest, largest),
+            (TopicSetting::RETENTION_MS.name, now - oldest, -1),
+            (TopicSetting::RETENTION_BYTES.name, records.partition_bytes as i64, -1),
+            (TopicSetting::MAX_MESSAGE_BYTES.name, largest, largest),
             (BEFORE_MAX, now - oldest, i64::MAX),
             (AFTER_MAX, newest - now, i64::MAX),
         ];

@@ -3,6 +3,7 @@
 use client::{ClientError, ClusterClient, ConfigOwner};
 use common::btree::IntoBTree;
 use common::types::ErrorCode;
+use config::TopicSetting;
 use std::collections::BTreeMap;
 
 pub struct DescribedSettings(pub BTreeMap<String, String>);
@@ -28,7 +29,7 @@ impl DescribedSettings {
     }
 
     pub fn max_message_bytes(&self) -> Option<i32> {
-        self.get("max.message.bytes")?.parse().ok()
+        self.get(TopicSetting::MAX_MESSAGE_BYTES.name)?.parse().ok()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The client settings that a mirror accepts, and the topic settings that it copies.
 
 use config::security::KerberosKeys;
-use config::{ClientConfig, Overrides, Scope, validate};
+use config::{ClientConfig, MirrorRule, Overrides, Scope, keys, validate};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -71,37 +71,15 @@ impl fmt::Debug for MirrorSource {
 }
 
 impl TopicSettingRule {
-    pub const ESSENTIAL: &[&str] = &[
-        "cleanup.policy",
-        "delete.retention.ms",
-        "max.message.bytes",
-        "message.timestamp.type",
-        "min.compaction.lag.ms",
-        "retention.bytes",
-        "retention.ms",
-    ];
-    const LOCAL_PREFIXES: &[&str] = &[
-        "drave.balancer.",
-        "drave.data.loss.",
-        "drave.deletion.protection",
-        "drave.queue.saved.",
-        "follower.replication.throttled.",
-        "leader.replication.throttled.",
-        "local.retention.",
-        "min.insync.replicas",
-        "remote.",
-        "unclean.leader.election.enable",
-    ];
+    pub const ESSENTIAL: &[&str] = keys::ESSENTIAL;
 
     pub fn of(key: &str, value: &str) -> TopicSettingRule {
-        if Self::LOCAL_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
-            TopicSettingRule::Local
-        } else if validate(Scope::Topic, key, value).is_err() {
-            TopicSettingRule::Unsupported
-        } else if Self::ESSENTIAL.contains(&key) {
-            TopicSettingRule::Essential
-        } else {
-            TopicSettingRule::Copied
+        match keys::mirror_rule(key) {
+            Some(MirrorRule::Local) => TopicSettingRule::Local,
+            _ if validate(Scope::Topic, key, value).is_err() => TopicSettingRule::Unsupported,
+            Some(MirrorRule::Essential) => TopicSettingRule::Essential,
+            Some(MirrorRule::Copied) => TopicSettingRule::Copied,
+            None => TopicSettingRule::Unsupported,
         }
     }
 }

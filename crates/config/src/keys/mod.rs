@@ -5,12 +5,10 @@
 //! test lists the defaults that differ on purpose, such as those of `log.dir` and `listeners`.
 
 mod client_metrics;
-mod group;
 mod log;
 mod node;
 mod noted;
 mod security;
-mod topic;
 mod unenforced;
 
 use std::collections::HashMap;
@@ -18,7 +16,7 @@ use std::sync::OnceLock;
 
 use super::key::{Key, Scope, SettingUnit};
 use super::security::Mechanism;
-use super::settings::{BROKER_KEYS, TOPIC_KEYS};
+use super::settings::{BROKER_KEYS, GROUP_KEYS, MirrorRule, TOPIC_KEYS};
 
 pub use self::is_unenforced as is_protective;
 
@@ -31,8 +29,8 @@ pub fn of(scope: Scope) -> impl Iterator<Item = &'static Key> {
         Scope::Broker => {
             &[&[node::KEYS], BROKER_KEYS, &[security::KEYS, log::KEYS, unenforced::KEYS, noted::KEYS]]
         }
-        Scope::Topic => &[TOPIC_KEYS, &[topic::KEYS]],
-        Scope::Group => &[&[group::KEYS]],
+        Scope::Topic => &[TOPIC_KEYS],
+        Scope::Group => &[GROUP_KEYS],
         Scope::ClientMetrics => &[&[client_metrics::KEYS]],
     };
     parts.iter().copied().flatten().copied().flatten()
@@ -47,6 +45,54 @@ pub fn find(scope: Scope, name: &str) -> Option<&'static Key> {
     });
     index.get(&(scope, name)).copied()
 }
+
+/// The key `name` if it is known. Otherwise the keys that begin with most of its words, if any begin with its first.
+pub(crate) fn relatives(scopes: &[Scope], name: &str) -> Vec<&'static Key> {
+    if let Some(key) = scopes.iter().find_map(|scope| find(*scope, name)) {
+        return vec![key];
+    }
+    let beginning_with = |(end, _)| {
+        let all = scopes.iter().flat_map(|scope| of(*scope));
+        Vec::from_iter(all.filter(|key| key.name.starts_with(&name[..=end])))
+    };
+    name.rmatch_indices('.').map(beginning_with).find(|keys| !keys.is_empty()).unwrap_or_default()
+}
+
+/// The first level of `drave.version` with a setting of topics or groups. An unknown one has that of its oldest
+/// relative.
+#[doc(hidden)]
+pub fn level(name: &str) -> i16 {
+    relatives(&[Scope::Topic, Scope::Group], name).iter().map(|key| key.since).min().unwrap_or(1)
+}
+
+/// The rule of a topic setting. An unknown one has none, unless all its relatives are local.
+#[doc(hidden)]
+pub fn mirror_rule(name: &str) -> Option<MirrorRule> {
+    let keys = relatives(&[Scope::Topic], name);
+    let are_local = keys.iter().all(|key| key.mirror == Some(MirrorRule::Local));
+    keys.first().filter(|key| key.name == name || are_local)?.mirror
+}
+
+/// The topic keys with [`MirrorRule::Essential`].
+#[doc(hidden)]
+pub const ESSENTIAL: &[&str] = {
+    const FOUND: ([&str; 16], usize) = {
+        let (mut names, mut count, mut part) = ([""; 16], 0, 0);
+        while part < TOPIC_KEYS.len() {
+            let mut rest = TOPIC_KEYS[part];
+            while let [key, others @ ..] = rest {
+                if matches!(key.mirror, Some(MirrorRule::Essential)) {
+                    names[count] = key.name;
+                    count += 1;
+                }
+                rest = others;
+            }
+            part += 1;
+        }
+        (names, count)
+    };
+    FOUND.0.split_at(FOUND.1).0
+};
 
 /// The key of a broker setting, which may have the prefix of a listener.
 pub fn broker_key(name: &str) -> Option<&'static Key> {

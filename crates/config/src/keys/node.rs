@@ -88,8 +88,4 @@ pub(super) const KEYS: &[Key] = &[
         .between(-131_072, 22)
         .cluster_wide()
         .doc("The level for broker-side zstd compression."),
-    flag("unstable.feature.versions.enable")
-        .default("false")
-        .internal()
-        .doc("Whether the node supports feature levels that are still in development."),
 ];

@@ -160,4 +160,5 @@ pub(super) const KEYS: &[Key] = &[
     flag("transaction.two.phase.commit.enable").default("false"),
     long("unclean.leader.election.interval.ms").default("300000").at_least(1).internal(),
     flag("unstable.api.versions.enable").default("false").internal(),
+    flag("unstable.feature.versions.enable").default("false").internal(),
 ];

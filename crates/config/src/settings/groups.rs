@@ -1,6 +1,6 @@
 //! Settings of groups and their offsets.
 
-use super::{SettingType, settings};
+use super::{GroupSetting, SettingType, TypedKey, settings};
 use crate::key::{Key, int, list, long, short, text};
 use crate::read::ConfigReader;
 use crate::{InvalidSetting, Overrides, ReplicationFactor};
@@ -109,20 +109,20 @@ impl ConsumerGroupSettings {
     /// The session timeout of a group with these settings.
     pub fn session_timeout(&self, group: Option<&Overrides>) -> Duration {
         let limits = self.min_session_timeout_ms..=self.max_session_timeout_ms;
-        group_time(group, "consumer.session.timeout.ms", self.session_timeout_ms, limits)
+        group_time(group, GroupSetting::CONSUMER_SESSION_TIMEOUT_MS, self.session_timeout_ms, limits)
     }
 
     /// The time between two heartbeats of a member, in a group with these settings.
     pub fn heartbeat_interval(&self, group: Option<&Overrides>) -> Duration {
         let limits = self.min_heartbeat_interval_ms..=self.max_heartbeat_interval_ms;
-        group_time(group, "consumer.heartbeat.interval.ms", self.heartbeat_interval_ms, limits)
+        group_time(group, GroupSetting::CONSUMER_HEARTBEAT_INTERVAL_MS, self.heartbeat_interval_ms, limits)
     }
 }
 
 /// A time that a group may set for itself, in milliseconds. A value that was set under other limits is adapted.
 pub(super) fn group_time(
     group: Option<&Overrides>,
-    key: &str,
+    key: TypedKey<i32>,
     default_ms: i32,
     limits_ms: RangeInclusive<i32>,
 ) -> Duration {
@@ -132,12 +132,11 @@ pub(super) fn group_time(
 /// Like [`group_time`], for a number without a unit.
 pub(super) fn group_number(
     group: Option<&Overrides>,
-    key: &str,
+    key: TypedKey<i32>,
     default: i32,
     limits: RangeInclusive<i32>,
 ) -> i32 {
-    let own = group.and_then(|values| values.get(key)?.trim().parse().ok());
-    own.unwrap_or(default).min(*limits.end()).max(*limits.start())
+    key.own(group).unwrap_or(default).min(*limits.end()).max(*limits.start())
 }
 
 /// A dynamic value for all brokers, else the static `default`.

@@ -7,20 +7,23 @@
 //!     /// The largest number of members in a group.
 //!     max_size: usize = int("group.max.size").default("2147483647").at_least(1),
 //! ```
-//! `keys` has the keys that are read in another way, or have no effect.
+//! `keys` has the brokers' keys that are read in another way, or have no effect. Topics and groups have `rows`.
 
 mod balancer;
 mod connections;
 mod console;
 mod controllers;
+mod group_rows;
 mod groups;
 mod logs;
 mod monitoring;
 mod replication;
+mod rows;
 mod schema_registry;
 mod share;
 mod streams;
 mod tiering;
+mod topic_rows;
 mod topics;
 mod transactions;
 
@@ -28,21 +31,23 @@ pub use balancer::BalancerSettings;
 pub use connections::{FetchSettings, ReplicaSelector, SocketSettings};
 pub use console::{AddressRanges, RemoteConsoleSettings};
 pub use controllers::ControllerSettings;
+pub use group_rows::GroupSetting;
 pub use groups::{
     ClassicGroupSettings, ConsumerGroupSettings, GroupCoordinatorSettings, GroupMigration, OffsetSettings,
 };
 pub use logs::{CleanerSettings, LogMaintenanceSettings, ScrubSettings};
 pub use monitoring::{ConsoleAccess, MonitoringSettings, TelemetrySettings, Temporality};
 pub use replication::{ReplicationSettings, ThrottledRates};
+pub use rows::{MirrorRule, TypedKey};
 pub use schema_registry::SchemaRegistrySettings;
 pub use share::{
     DEAD_LETTER_TOPIC, DeadLetterTopicSettings, GroupDeadLetters, ORDER_BY_KEY, RetryPolicy, SHARE_LOCK,
-    SHARE_ORDER, SHARE_RETRY, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, group_duration,
-    has_share_settings,
+    SHARE_ORDER, SHARE_RETRY, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, has_share_settings,
 };
 pub use streams::{STREAMS_ASSIGNOR, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings};
-pub use tiering::{RemoteStorageSettings, TieringConfig};
-pub use topics::{CompactionConfig, CompressionConfig, TopicConfig, TopicManagement};
+pub use tiering::RemoteStorageSettings;
+pub use topic_rows::{CompactionConfig, CompressionConfig, TieringConfig, TopicConfig, TopicSetting};
+pub use topics::TopicManagement;
 pub use transactions::TransactionSettings;
 
 use super::check::InvalidSetting;
@@ -79,8 +84,17 @@ pub(super) const BROKER_KEYS: &[&[Key]] = &[
 ];
 
 /// The rows of all topics' settings.
-pub(super) const TOPIC_KEYS: &[&[Key]] =
-    &[TopicConfig::KEYS, CompactionConfig::KEYS, CompressionConfig::KEYS, TieringConfig::KEYS];
+pub(super) const TOPIC_KEYS: &[&[Key]] = &[
+    TopicSetting::GENERAL_KEYS,
+    TopicSetting::COMPACTION_KEYS,
+    TopicSetting::COMPRESSION_KEYS,
+    TopicSetting::TIERING_KEYS,
+    TopicSetting::OTHER_KEYS,
+];
+
+/// The rows of all groups' settings.
+pub(super) const GROUP_KEYS: &[&[Key]] =
+    &[GroupSetting::CONSUMER_KEYS, GroupSetting::SHARE_KEYS, GroupSetting::STREAMS_KEYS];
 
 /// A type that a setting can have in the configuration. The value was checked against the rule of its key.
 pub(super) trait SettingType: Sized {
@@ -163,10 +177,10 @@ impl SettingType for Duration {
     }
 }
 
-/// `None` for a negative value, which means no limit.
+/// `None` for a negative value, which means no limit, and for none.
 impl SettingType for Option<Duration> {
     fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<Option<Duration>, InvalidSetting> {
-        let is_limited = read.long(name) >= 0;
+        let is_limited = read.optional_long(name).is_some_and(|time| time >= 0);
         is_limited.then(|| Duration::read(read, name)).transpose()
     }
 }

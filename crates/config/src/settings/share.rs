@@ -1,22 +1,25 @@
 //! Settings of share groups (KIP-932).
 
 use super::groups::{cluster_number, group_number, group_time};
-use super::settings;
-use crate::check::check;
+use super::{GroupSetting, SettingType, settings};
+use crate::check::InvalidSetting;
 use crate::key::{Key, Scope, flag, int, short, text};
+use crate::read::ConfigReader;
 use crate::redrive_policy::{MAX_RECEIVES, max_receives};
 use crate::{AutoOffsetReset, Overrides, ReplicationFactor, ShareFilter, TopicPriorities, keys};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The group key that names the dead-letter topic.
-pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub const DEAD_LETTER_TOPIC: &str = GroupSetting::DEAD_LETTER_TOPIC_NAME.name;
 /// The group key for the order of deliveries, and its value for order by key.
-pub const SHARE_ORDER: &str = "drave.share.order";
+pub const SHARE_ORDER: &str = GroupSetting::SHARE_ORDER.name;
 pub const ORDER_BY_KEY: &str = "key";
 /// Group keys that the brokers' limits do not apply to, each with the key of Kafka that takes precedence over it.
-pub const SHARE_LOCK: (&str, &str) = ("drave.share.lock.duration.ms", "share.record.lock.duration.ms");
-pub const SHARE_RETRY: (&str, &str) = ("drave.share.retry.ms", "share.delivery.count.limit");
+pub const SHARE_LOCK: (&str, &str) =
+    (GroupSetting::SHARE_LOCK_DURATION_MS.name, GroupSetting::SHARE_RECORD_LOCK_DURATION_MS.name);
+pub const SHARE_RETRY: (&str, &str) =
+    (GroupSetting::SHARE_RETRY_MS.name, GroupSetting::SHARE_DELIVERY_COUNT_LIMIT.name);
 /// For `drave.share.retry.ms` without a backoff.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 /// A delivery count has 15 bits.
@@ -191,14 +194,14 @@ impl RetryPolicy {
 
     /// The policy of a group with its own values `group`, whose `share.delivery.count.limit` allows `attempts`.
     pub fn of(group: Option<&Overrides>, attempts: i16) -> RetryPolicy {
-        let backoff = group_duration(group, "drave.share.backoff.ms").unwrap_or_default();
-        let max_backoff = group_duration(group, "drave.share.backoff.max.ms").unwrap_or_default();
+        let backoff = GroupSetting::SHARE_BACKOFF_MS.of(group);
+        let max_backoff = GroupSetting::SHARE_BACKOFF_MAX_MS.of(group);
         if !applies(group, SHARE_RETRY) {
             let attempts = group.and_then(max_receives).unwrap_or(attempts);
             return RetryPolicy { attempts, backoff, max_backoff };
         }
         let backoff = if backoff.is_zero() { FIRST_BACKOFF } else { backoff };
-        let Some(duration) = group_duration(group, SHARE_RETRY.0) else {
+        let Some(duration) = GroupSetting::SHARE_RETRY_MS.of(group) else {
             return RetryPolicy { attempts: RetryPolicy::UNLIMITED, backoff, max_backoff };
         };
         let shortest = Duration::from_millis((duration / MAX_EQUAL_BACKOFFS).as_millis() as u64 + 1);
@@ -233,9 +236,8 @@ pub struct GroupDeadLetters {
 impl GroupDeadLetters {
     /// `None` if a group with its own values `group` has no dead-letter topic.
     pub fn of(group: Option<&Overrides>) -> Option<GroupDeadLetters> {
-        let topic = Some(text_of(group, DEAD_LETTER_TOPIC)).filter(|topic| !topic.is_empty())?;
-        let key = "errors.deadletterqueue.copy.record.enable";
-        let copies_records = group?.contains_key(key).then(|| text_of(group, key) == "true");
+        let topic = GroupSetting::DEAD_LETTER_TOPIC_NAME.own(group)??;
+        let copies_records = GroupSetting::DEAD_LETTER_COPY_RECORD_ENABLE.own(group);
         Some(GroupDeadLetters { topic, copies_records })
     }
 }
@@ -251,7 +253,7 @@ impl ShareGroupDefaults {
         let default =
             cluster_number(all_brokers, "group.share.assignment.interval.ms", self.assignment_interval_ms);
         let limits = self.min_assignment_interval_ms..=self.max_assignment_interval_ms;
-        group_time(group, "share.assignment.interval.ms", default, limits)
+        group_time(group, GroupSetting::SHARE_ASSIGNMENT_INTERVAL_MS, default, limits)
     }
 
     /// The settings of a group with its own values `group`. Values that were set under other limits are adapted.
@@ -259,13 +261,13 @@ impl ShareGroupDefaults {
         let number = |key, default, least, most| group_number(group, key, default, least..=most);
         let time = |key, default, least, most| group_time(group, key, default, least..=most);
         let delivery_count_limit = number(
-            "share.delivery.count.limit",
+            GroupSetting::SHARE_DELIVERY_COUNT_LIMIT,
             self.delivery_count_limit,
             self.min_delivery_count_limit,
             self.max_delivery_count_limit,
         );
         let record_lock_limit = number(
-            "share.partition.max.record.locks",
+            GroupSetting::SHARE_PARTITION_MAX_RECORD_LOCKS,
             self.record_lock_limit,
             self.min_record_lock_limit,
             self.max_record_lock_limit,
@@ -273,63 +275,72 @@ impl ShareGroupDefaults {
         // The limits of both keys are far below the largest values of these types.
         let retries = RetryPolicy::of(group, delivery_count_limit as i16);
         let limited_lock = time(
-            "share.record.lock.duration.ms",
+            GroupSetting::SHARE_RECORD_LOCK_DURATION_MS,
             self.record_lock_duration_ms,
             self.min_record_lock_duration_ms,
             self.max_record_lock_duration_ms,
         );
         ShareGroupSettings {
             session_timeout: time(
-                "share.session.timeout.ms",
+                GroupSetting::SHARE_SESSION_TIMEOUT_MS,
                 self.session_timeout_ms,
                 self.min_session_timeout_ms,
                 self.max_session_timeout_ms,
             ),
             heartbeat_interval: time(
-                "share.heartbeat.interval.ms",
+                GroupSetting::SHARE_HEARTBEAT_INTERVAL_MS,
                 self.heartbeat_interval_ms,
                 self.min_heartbeat_interval_ms,
                 self.max_heartbeat_interval_ms,
             ),
-            record_lock_duration: group_duration(group, SHARE_LOCK.0)
+            record_lock_duration: GroupSetting::SHARE_LOCK_DURATION_MS
+                .of(group)
                 .filter(|_| applies(group, SHARE_LOCK))
                 .unwrap_or(limited_lock),
             delivery_count_limit: retries.attempts,
-            retry_duration: group_duration(group, SHARE_RETRY.0).filter(|_| applies(group, SHARE_RETRY)),
+            retry_duration: GroupSetting::SHARE_RETRY_MS.of(group).filter(|_| applies(group, SHARE_RETRY)),
             backoff: retries.backoff,
             max_backoff: retries.max_backoff,
-            breaker_pause: group_duration(group, "drave.share.breaker.ms").unwrap_or_default(),
-            priorities: priorities(group),
-            filter: filter(group),
-            time_to_live: group_duration(group, "drave.share.ttl.ms"),
+            breaker_pause: GroupSetting::SHARE_BREAKER_MS.of(group),
+            priorities: GroupSetting::SHARE_PRIORITY.own(group).flatten(),
+            filter: GroupSetting::SHARE_FILTER.own(group).flatten(),
+            time_to_live: GroupSetting::SHARE_TTL_MS.of(group),
             record_lock_limit: record_lock_limit as usize,
-            auto_offset_reset: auto_offset_reset(group),
-            reads_committed: text_of(group, "share.isolation.level") == "read_committed",
-            can_renew_locks: text_of(group, "share.renew.acknowledge.enable") == "true",
-            has_dead_letter_topic: !text_of(group, DEAD_LETTER_TOPIC).is_empty(),
+            auto_offset_reset: GroupSetting::SHARE_AUTO_OFFSET_RESET.of(group),
+            reads_committed: GroupSetting::SHARE_ISOLATION_LEVEL
+                .own(group)
+                .flatten()
+                .is_some_and(|it| it == "read_committed"),
+            can_renew_locks: GroupSetting::SHARE_RENEW_ACKNOWLEDGE_ENABLE.of(group),
+            has_dead_letter_topic: GroupSetting::DEAD_LETTER_TOPIC_NAME.own(group).flatten().is_some(),
             order_lookahead: order_lookahead(group),
-            limits_records: text_of(group, "drave.share.record.limit.enable") == "true",
+            limits_records: GroupSetting::SHARE_RECORD_LIMIT_ENABLE.of(group),
         }
     }
 }
 
 fn order_lookahead(group: Option<&Overrides>) -> Option<usize> {
-    let is_ordered = text_of(group, SHARE_ORDER) == ORDER_BY_KEY;
-    is_ordered.then(|| text_of(group, "drave.share.order.lookahead").parse().ok()).flatten()
+    let is_ordered =
+        GroupSetting::SHARE_ORDER.own(group).flatten().is_some_and(|order| order == ORDER_BY_KEY);
+    is_ordered.then(|| GroupSetting::SHARE_ORDER_LOOKAHEAD.of(group))
 }
 
-fn auto_offset_reset(group: Option<&Overrides>) -> AutoOffsetReset {
-    AutoOffsetReset::parse(&text_of(group, "share.auto.offset.reset")).unwrap_or(AutoOffsetReset::Latest)
+impl SettingType for AutoOffsetReset {
+    fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<Self, InvalidSetting> {
+        Ok(AutoOffsetReset::parse(&read.text(name)).unwrap_or(AutoOffsetReset::Latest))
+    }
 }
 
-fn priorities(group: Option<&Overrides>) -> Option<Arc<TopicPriorities>> {
-    let priorities = TopicPriorities::parse(&text_of(group, "drave.share.priority"));
-    priorities.filter(|priorities| !priorities.is_empty()).map(Arc::new)
+impl SettingType for Option<Arc<TopicPriorities>> {
+    fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<Self, InvalidSetting> {
+        Ok(TopicPriorities::parse(&read.text(name)).filter(|priorities| !priorities.is_empty()).map(Arc::new))
+    }
 }
 
-fn filter(group: Option<&Overrides>) -> Option<Arc<ShareFilter>> {
-    let filter = ShareFilter::parse(&text_of(group, "drave.share.filter"));
-    filter.filter(|filter| !filter.is_empty()).map(Arc::new)
+impl SettingType for Option<Arc<ShareFilter>> {
+    fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<Self, InvalidSetting> {
+        Ok(ShareFilter::parse(&read.text(name)).filter(|filter| !filter.is_empty()).map(Arc::new))
+    }
 }
 
 /// Whether the group sets [`SHARE_LOCK`] or [`SHARE_RETRY`], and no key that takes precedence.
@@ -341,22 +352,8 @@ fn applies(group: Option<&Overrides>, (name, preceding): (&str, &str)) -> bool {
 
 /// Whether a group's own values show it to be a share group. `drave.queue.groups` does not state the type of a group.
 pub fn has_share_settings(own: &Overrides) -> bool {
-    const PREFIXES: [&str; 4] = ["share.", "drave.share.", "drave.sqs.", "errors.deadletterqueue."];
-    own.keys().any(|key| PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
-}
-
-/// A time that brokers have no limits for. `None` for -1.
-pub fn group_duration(group: Option<&Overrides>, name: &str) -> Option<Duration> {
-    text_of(group, name).parse().ok().map(Duration::from_millis)
-}
-
-/// The group's own value of a key, else the default in the table.
-fn text_of(group: Option<&Overrides>, name: &str) -> String {
-    let value = keys::find(Scope::Group, name).and_then(|key| {
-        let own = group.and_then(|values| check(key, values.get(name)?).ok());
-        own.or_else(|| check(key, key.default?).ok())
-    });
-    value.map(|value| value.to_string()).unwrap_or_default()
+    let is_of_share_groups = |key: &&Key| GroupSetting::SHARE_KEYS.iter().any(|it| it.name == key.name);
+    own.keys().any(|name| keys::relatives(&[Scope::Group], name).iter().any(is_of_share_groups))
 }
 
 #[cfg(test)]

@@ -1,9 +1,8 @@
 //! Settings of streams groups (KIP-1071).
 
 use super::groups::{cluster_number, group_number, group_time};
-use super::settings;
+use super::{GroupSetting, settings};
 use crate::Overrides;
-use crate::check::split_list;
 use crate::key::{Key, int, list, long};
 use std::time::Duration;
 
@@ -79,18 +78,17 @@ pub struct StreamsMemberSettings {
 impl StreamsGroupDefaults {
     /// For the members of a group with its own values `group`.
     pub fn for_members(&self, group: Option<&Overrides>) -> StreamsMemberSettings {
-        let own = |key: &str| group.and_then(|values| values.get(key));
-        let lag = own("streams.acceptable.recovery.lag").and_then(|lag| lag.trim().parse().ok());
-        let tags = own("streams.rack.aware.assignment.tags");
+        let lag = GroupSetting::STREAMS_ACCEPTABLE_RECOVERY_LAG.own(group);
+        let tags = GroupSetting::STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.own(group);
         StreamsMemberSettings {
             acceptable_recovery_lag: lag.unwrap_or(self.acceptable_recovery_lag),
             task_offset_interval_ms: group_number(
                 group,
-                "streams.task.offset.interval.ms",
+                GroupSetting::STREAMS_TASK_OFFSET_INTERVAL_MS,
                 self.task_offset_interval_ms,
                 self.min_task_offset_interval_ms..=i32::MAX,
             ),
-            required_tags: tags.map_or_else(|| self.required_tags.clone(), |tags| split_list(tags)),
+            required_tags: tags.unwrap_or_else(|| self.required_tags.clone()),
         }
     }
 
@@ -101,32 +99,32 @@ impl StreamsGroupDefaults {
             cluster_number(all_brokers, "group.streams.assignment.interval.ms", self.assignment_interval_ms);
         StreamsGroupSettings {
             session_timeout: time(
-                "streams.session.timeout.ms",
+                GroupSetting::STREAMS_SESSION_TIMEOUT_MS,
                 self.session_timeout_ms,
                 self.min_session_timeout_ms,
                 self.max_session_timeout_ms,
             ),
             heartbeat_interval: time(
-                "streams.heartbeat.interval.ms",
+                GroupSetting::STREAMS_HEARTBEAT_INTERVAL_MS,
                 self.heartbeat_interval_ms,
                 self.min_heartbeat_interval_ms,
                 self.max_heartbeat_interval_ms,
             ),
             assignment_interval: time(
-                "streams.assignment.interval.ms",
+                GroupSetting::STREAMS_ASSIGNMENT_INTERVAL_MS,
                 assignment_interval_ms,
                 self.min_assignment_interval_ms,
                 self.max_assignment_interval_ms,
             ),
             initial_rebalance_delay: time(
-                "streams.initial.rebalance.delay.ms",
+                GroupSetting::STREAMS_INITIAL_REBALANCE_DELAY_MS,
                 self.initial_rebalance_delay_ms,
                 0,
                 i32::MAX,
             ),
             standby_replicas: group_number(
                 group,
-                "streams.num.standby.replicas",
+                GroupSetting::STREAMS_NUM_STANDBY_REPLICAS,
                 self.standby_replicas,
                 0..=self.max_standby_replicas,
             ),

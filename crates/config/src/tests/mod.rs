@@ -3,6 +3,7 @@
 mod load;
 mod page;
 mod resolve;
+mod rows;
 mod secrets;
 mod table;
 mod topic_policy;

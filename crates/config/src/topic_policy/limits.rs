@@ -1,6 +1,6 @@
 //! Contradictions among the settings of one feature.
 
-use crate::{TieringConfig, TopicConfig};
+use crate::{TieringConfig, TopicConfig, TopicSetting};
 
 /// Values with which a topic would take no records, or not delete them as requested.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,8 +42,8 @@ fn of_queue(topic: &TopicConfig) -> Vec<LimitConflict> {
 fn of_tiering(topic: &TopicConfig) -> Vec<LimitConflict> {
     let mut conflicts = vec![];
     for (key, local, total) in [
-        ("retention.ms", topic.tiering.local_retention_ms, topic.retention_ms),
-        ("retention.bytes", topic.tiering.local_retention_bytes, topic.retention_bytes),
+        (TopicSetting::RETENTION_MS.name, topic.tiering.local_retention_ms, topic.retention_ms),
+        (TopicSetting::RETENTION_BYTES.name, topic.tiering.local_retention_bytes, topic.retention_bytes),
     ] {
         if !topic.tiering.is_enabled || local == TieringConfig::LIKE_TOTAL || local == total {
             continue;

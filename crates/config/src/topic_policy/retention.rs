@@ -1,8 +1,7 @@
 //! The retention and the cleanup policy that apply to a topic, whatever its settings request.
 
 use super::{TopicFeature, TopicPolicy};
-use crate::topic::is_true;
-use crate::{Overrides, TieringConfig, TopicConfig, Value, is_queue, schedule_target};
+use crate::{Overrides, TieringConfig, TopicConfig, TopicSetting, Value, is_queue, schedule_target};
 
 /// The segments of a queue with `drave.queue.max.bytes`.
 const SEGMENTS_OF_QUEUE: i64 = 8;
@@ -35,7 +34,8 @@ impl TopicPolicy {
 
     /// A remark for people, if this topic ignores the setting `key`.
     pub fn why_ignored(&self, key: &str) -> Option<&'static str> {
-        let is_ignored = self.deletes_finished_records() && matches!(key, "retention.ms" | "retention.bytes");
+        let is_ignored = self.deletes_finished_records()
+            && [TopicSetting::RETENTION_MS.name, TopicSetting::RETENTION_BYTES.name].contains(&key);
         is_ignored
             .then_some("Not in effect, because this topic keeps records until they are settled or delivered.")
     }
@@ -80,7 +80,7 @@ impl TopicConfig {
 /// Whether a default of compaction applies to a topic with its own values `own`. The default can change at any time and
 /// on any broker, so it must never remove records that are still needed.
 pub fn inherits_compaction(own: &Overrides) -> bool {
-    !needs_deletion(own) && !is_true(own, "errors.deadletterqueue.group.enable")
+    !needs_deletion(own) && !TopicSetting::DEAD_LETTER_GROUP_ENABLE.is_on(own)
 }
 
 fn needs_deletion(own: &Overrides) -> bool {

@@ -12,6 +12,7 @@ use super::offsets::GroupOffsets;
 use super::records::{GroupEvent, GroupMetadata};
 use super::share::ShareWorkQueue;
 use super::step::GroupStep;
+use super::streams::reported::StateReports;
 use super::timers::MemberTimers;
 use crate::connection_order::NewestConnection;
 use crate::machine::{BatchKind, CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput, Ticket};
@@ -47,6 +48,8 @@ pub struct GroupMachine {
     /// Joins that wait until an empty group of the consumer protocol has been removed, each with the id for a new
     /// member.
     pub(super) deferred: VecDeque<(JoinGroup, String, Ticket<JoinReply>)>,
+    /// The report of the first member of a streams group, until the group's first record is applied.
+    pub(super) first_report: Option<(String, StateReports)>,
     /// The time of the next check of each group. An entry may be early or stale, but is never later than the group's
     /// deadline.
     timers: BTreeSet<(Mono, String)>,
@@ -75,6 +78,7 @@ impl GroupMachine {
             share_work: ShareWorkQueue::default(),
             conversions: BTreeSet::new(),
             deferred: VecDeque::new(),
+            first_report: None,
             timers: BTreeSet::new(),
         }
     }
@@ -260,6 +264,12 @@ impl GroupMachine {
 
     pub fn has_group(&self, group: &str) -> bool {
         self.groups.contains_key(group)
+    }
+
+    /// The type of a group in ListGroups. `None` if it does not exist.
+    #[doc(hidden)]
+    pub fn kind_of(&self, group: &str) -> Option<&'static str> {
+        self.group(group).map(|found| found.kind())
     }
 
     /// ConsumerGroupDescribe.

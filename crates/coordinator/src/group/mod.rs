@@ -18,6 +18,7 @@ pub mod groups;
 pub mod hash;
 pub mod history;
 pub mod machine;
+mod membership;
 mod memory;
 mod mirrored;
 mod offsets;

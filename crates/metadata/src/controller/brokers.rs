@@ -102,7 +102,7 @@ impl Command for FormCluster {
             return Ok((Vec::new(), id.clone()));
         }
         let formed = Change::ClusterFormed(ClusterFormed { cluster_id: self.cluster_id.clone() });
-        let levels = features::highest(features::supported(&inputs.policy.config));
+        let levels = features::initial_levels();
         let features = levels.iter().map(|(name, level)| Change::feature_level(name, *level));
         let min_insync = default_min_insync(inputs.policy);
         let users = self.users.iter().cloned().map(Change::ScramUserSet);

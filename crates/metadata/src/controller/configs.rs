@@ -8,6 +8,7 @@ use super::{
     ApiError, Command, Decision, Inputs, ItemResult, Policy, dead_letters, isr_policy, setting_levels,
 };
 use crate::change::{Change, ConfigRemoved, ConfigSet};
+use crate::features;
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use crate::principals::{ConfigRequester, with_principals, without_principals};
 use common::sorting::SharedSort;
@@ -290,7 +291,9 @@ fn check_balancer(
         Some(key) if !resource.name.is_empty() => Err(invalid_request(format!(
             "{key} cannot be set for a single broker: set it as the cluster-wide default."
         ))),
-        _ => setting_levels::check(image, present, &balancing),
+        _ => setting_levels::check_with(present, &balancing, |_| {
+            (!features::has_format_4(image)).then(|| features::format_4_needs("The settings of the balancer"))
+        }),
     }
 }
 

@@ -2,17 +2,20 @@
 
 use super::{ApiError, ItemResult};
 use common::types::ErrorCode;
-use config::{OFFSETS_TOPIC, Overrides, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use config::{OFFSETS_TOPIC, Overrides, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, TopicSetting};
 
 /// Topic settings with the only values that keep the state.
 type NeededSettings = &'static [(&'static str, &'static str)];
 
 /// For topics in which the last record of each key is the state.
-const COMPACTED: NeededSettings = &[("cleanup.policy", "compact")];
+const COMPACTED: NeededSettings = &[(TopicSetting::CLEANUP_POLICY.name, "compact")];
 /// For a topic in which later records of a key add to the earlier ones. The coordinator deletes records that are
 /// outdated.
-const COMPLETE: NeededSettings =
-    &[("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+const COMPLETE: NeededSettings = &[
+    (TopicSetting::CLEANUP_POLICY.name, "delete"),
+    (TopicSetting::RETENTION_BYTES.name, "-1"),
+    (TopicSetting::RETENTION_MS.name, "-1"),
+];
 
 struct Requirements {
     /// The loss if records of the topic were deleted or not found.

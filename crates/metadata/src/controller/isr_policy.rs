@@ -7,9 +7,9 @@ use crate::change::{BalancerState, Change, ConfigSet};
 use crate::features::{allows_release_0_7, has_format_5};
 use crate::image::{Brokers, ConfigResource, PartitionImage};
 use common::types::{TopicPartition, Uuid};
-use config::{MIN_INSYNC_REPLICAS, Overrides, TopicConfig};
+use config::{MIN_INSYNC_REPLICAS, Overrides, TopicConfig, TopicSetting};
 
-const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+const UNCLEAN_ELECTION: &str = TopicSetting::UNCLEAN_LEADER_ELECTION_ENABLE.name;
 
 /// The keys that affect elections and the minimum ISR.
 pub(super) const KEYS: &[&str] = &[MIN_INSYNC_REPLICAS, UNCLEAN_ELECTION];

@@ -6,14 +6,12 @@ use crate::principals::copy_target;
 use common::btree::IntoBTree;
 use config::{
     GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, RedrivePolicy, ShareGroupDefaults,
-    ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, is_queue,
+    ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, TopicSetting,
+    is_queue,
 };
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The setting of a topic that must not be deleted or emptied.
-const PROTECTION: &str = "drave.deletion.protection";
 
 /// Values by resource and key. Resources without values are absent.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -92,11 +90,11 @@ impl ConfigsImage {
 
     /// Whether the topic has deletion protection.
     pub fn is_protected(&self, topic: &str) -> bool {
-        self.is_set(topic, PROTECTION)
+        self.is_set(topic, TopicSetting::DELETION_PROTECTION)
     }
 
     pub fn is_excluded_from_balancing(&self, topic: &str) -> bool {
-        self.is_set(topic, "drave.balancer.exclude")
+        self.is_set(topic, TopicSetting::BALANCER_EXCLUDE)
     }
 
     pub fn excluded_from_balancing(&self) -> impl Iterator<Item = &String> {
@@ -119,9 +117,8 @@ impl ConfigsImage {
         (found == target && writer.kind == kind).then_some(writer.name.as_str())
     }
 
-    fn is_set(&self, topic: &str, flag: &str) -> bool {
-        self.get(&ConfigResource::topic(topic), flag)
-            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    fn is_set(&self, topic: &str, flag: config::TypedKey<bool>) -> bool {
+        flag.is_on(self.of(&ConfigResource::topic(topic)).map(|own| &**own))
     }
 
     /// Every resource that has values.

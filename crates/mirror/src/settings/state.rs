@@ -11,7 +11,7 @@ use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorOptions, TopicSettingRule};
 use common::problems::abridged;
-use config::{Overrides, SHARE_FILTER, is_schedule_paused};
+use config::{Overrides, SHARE_FILTER, TopicSetting, is_schedule_paused};
 use host::configs::{effective, overrides};
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, ResourceKind};
@@ -19,7 +19,7 @@ use metadata::principals::{self, TTL, copy_target, is_principal_key, only_princi
 use mirror_fetcher::SourceError;
 use std::collections::{BTreeMap, BTreeSet};
 
-const SCHEDULE_PAUSED: &str = "drave.schedule.paused";
+const SCHEDULE_PAUSED: &str = TopicSetting::SCHEDULE_PAUSED.name;
 
 #[derive(Default)]
 pub(crate) struct SettingsState {
@@ -362,7 +362,7 @@ fn effect_of(key: &str, source: Option<&String>, local: Option<&String>) -> Diff
     let compacts = |policy| items(policy).any(|item| item == "compact");
     let limit = |ttl: Option<&String>| ttl.and_then(|ms| ms.trim().parse::<u64>().ok()).unwrap_or(u64::MAX);
     match key {
-        "cleanup.policy" if compacts(local) && !compacts(source) => LosesRecords,
+        config::CLEANUP_POLICY if compacts(local) && !compacts(source) => LosesRecords,
         SHARE_FILTER if items(local).next().is_some() => SkipsRecords,
         TTL if limit(local) < limit(source) => SkipsRecords,
         _ => ChangesBehaviour,

@@ -1,17 +1,17 @@
 //! The attributes that only FIFO queues have. They are settings of the queue's topic.
 
 use crate::error::{SqsCode, SqsResult};
-use config::{FIFO, FIFO_SCOPE, Overrides};
+use config::{FIFO, FIFO_SCOPE, Overrides, TopicSetting};
 
 /// The name, the setting, its default, and its only other value.
 type FifoAttribute = (&'static str, &'static str, &'static str, &'static str);
 
-pub const CONTENT_BASED: FifoAttribute =
-    ("ContentBasedDeduplication", "drave.fifo.content.deduplication.enable", "false", "true");
+const CONTENT_BASED: FifoAttribute =
+    ("ContentBasedDeduplication", TopicSetting::FIFO_CONTENT_DEDUPLICATION_ENABLE.name, "false", "true");
 const SCOPE: FifoAttribute = ("DeduplicationScope", FIFO_SCOPE.0, "queue", FIFO_SCOPE.1);
 const IS_FIFO: FifoAttribute = ("FifoQueue", FIFO, "false", "true");
 const THROUGHPUT: FifoAttribute =
-    ("FifoThroughputLimit", "drave.fifo.throughput.limit", "perQueue", "perMessageGroupId");
+    ("FifoThroughputLimit", TopicSetting::FIFO_THROUGHPUT_LIMIT.name, "perQueue", "perMessageGroupId");
 const ALL: [FifoAttribute; 4] = [CONTENT_BASED, SCOPE, IS_FIFO, THROUGHPUT];
 
 /// The FIFO attributes of a request, each with whether it differs from its default.

@@ -8,7 +8,8 @@ use crate::api::{Api, ApiReply, Handled};
 use common::types::ErrorCode;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::streams::command::*;
-use coordinator::group::streams::tasks::{TaskRole, TaskSet, by_subtopology};
+use coordinator::group::streams::reported::TaskOffsets;
+use coordinator::group::streams::tasks::{TaskId, TaskRole, TaskSet, by_subtopology};
 use coordinator::group::streams::topology::{self as model, StreamsTopology};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
@@ -127,7 +128,7 @@ fn pairs<'a>(pairs: impl Iterator<Item = (&'a String, &'a String)>) -> Vec<KeyVa
 }
 
 fn member(described: StreamsMemberDescription) -> Member {
-    let StreamsMemberDescription { id, member, epoch, assigned, target } = described;
+    let StreamsMemberDescription { id, member, epoch, assigned, target, reported } = described;
     let endpoint = member.endpoint.as_ref();
     Member::default()
         .with_member_id(text(id))
@@ -142,8 +143,18 @@ fn member(described: StreamsMemberDescription) -> Member {
             endpoint.map(|at| Endpoint::default().with_host(text(at.host.clone())).with_port(at.port)),
         )
         .with_client_tags(pairs(member.tags.iter()))
+        .with_task_offsets(offsets(&reported.offsets))
+        .with_task_end_offsets(offsets(&reported.end_offsets))
         .with_assignment(assignment(&assigned))
         .with_target_assignment(assignment(&target))
+}
+
+fn offsets(tasks: &TaskOffsets) -> Vec<TaskOffset> {
+    let of = |(id, offset): (&TaskId, &i64)| {
+        let task = TaskOffset::default().with_subtopology_id(text(&*id.subtopology));
+        task.with_partition(id.partition).with_offset(*offset)
+    };
+    tasks.iter().map(of).collect()
 }
 
 fn assignment(tasks: &TaskSet) -> Assignment {

@@ -4,7 +4,7 @@ mod describe;
 mod internal_topics;
 mod topology;
 
-use super::{authorize, call, client_host, client_id, find_coordinator, limit_explainer, string, text};
+use super::{authorize, call, client_host, client_id, explained, find_coordinator, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::reply::message;
@@ -12,17 +12,19 @@ use crate::api::{Api, ApiReply, Handled};
 use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use config::StreamsMemberSettings;
-use coordinator::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
+use coordinator::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH, PAUSE_EPOCH};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::streams::STREAMS;
 use coordinator::group::streams::command::*;
 use coordinator::group::streams::records::UserEndpoint;
-use coordinator::group::streams::tasks::{Task, TaskRole, TaskSet, by_subtopology};
+use coordinator::group::streams::reported::TaskOffsets;
+use coordinator::group::streams::tasks::{Task, TaskId, TaskRole, TaskSet, by_subtopology};
 use metadata::change::Operation;
 use metadata::features;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use transport::messages::streams_group_heartbeat_request::TaskOffset;
 use transport::messages::streams_group_heartbeat_response::*;
 use transport::messages::{StreamsGroupHeartbeatRequest, TopicName};
 
@@ -45,16 +47,16 @@ impl Api for StreamsGroupHeartbeatRequest {
         };
         find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
-        let explain = limit_explainer(&cx, &heartbeat.group);
-        let settings = (cx.version() >= MEMBER_SETTINGS_SINCE && heartbeat.epoch != LEAVE_EPOCH)
+        let group = heartbeat.group.clone();
+        let settings = (cx.version() >= MEMBER_SETTINGS_SINCE && heartbeat.epoch > LEAVE_EPOCH)
             .then(|| cx.image().configs.streams_members(&heartbeat.group, &cx.node.config.streams_groups));
-        let respond = |reply| {
+        let respond = move |(reply, reason): (_, Option<_>)| {
             let mut response = response(member, reply, settings);
-            explain(response.error_code, &mut response.error_message);
+            response.error_message = reason.or(response.error_message);
             response
         };
         let client = cx.clone();
-        let run = |groups| execute(groups, client, heartbeat);
+        let run = |groups| explained(&cx, group, STREAMS, execute(groups, client, heartbeat));
         Ok(call(&cx, right, run, respond).await)
     }
 
@@ -88,7 +90,8 @@ fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), &'static str> {
     let joins = request.member_epoch == JOIN_EPOCH;
     let owned = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let tasks = owned.into_iter().flatten().flatten().map(|tasks| 1 + tasks.partitions.len());
-    if tasks.sum::<usize>() > TASKS_MAX {
+    let offsets = [&request.task_offsets, &request.task_end_offsets].into_iter().flatten().map(Vec::len);
+    if tasks.chain(offsets).sum::<usize>() > TASKS_MAX {
         Err("The request contains more than a million tasks.")
     } else if request.member_id.is_empty() {
         Err("MemberId must not be empty.")
@@ -96,10 +99,12 @@ fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), &'static str> {
         Err("GroupId must not be empty.")
     } else if request.rack_id.as_ref().is_some_and(|rack| rack.is_empty()) {
         Err("RackId must not be empty.")
-    } else if request.instance_id.is_some() {
-        Err("Streams groups do not support static members.")
-    } else if request.member_epoch < LEAVE_EPOCH {
-        Err("MemberEpoch must be at least -1.")
+    } else if request.instance_id.as_ref().is_some_and(|instance| instance.is_empty()) {
+        Err("InstanceId must not be empty.")
+    } else if request.member_epoch == PAUSE_EPOCH && request.instance_id.is_none() {
+        Err("InstanceId is required with MemberEpoch -2.")
+    } else if request.member_epoch < PAUSE_EPOCH {
+        Err("MemberEpoch must be at least -2.")
     } else if joins && request.rebalance_timeout_ms == -1 {
         Err("RebalanceTimeoutMs is required to join a group.")
     } else if joins && request.topology.is_none() {
@@ -117,11 +122,15 @@ fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), &'static str> {
 
 fn command(cx: &Context, request: &StreamsGroupHeartbeatRequest) -> Result<StreamsHeartbeat, Refused> {
     check(request).map_err(|why| (ErrorCode::InvalidRequest, why.to_owned()))?;
+    if request.instance_id.is_some() && !features::has_static_streams_members(&cx.image()) {
+        return Err((ErrorCode::InvalidRequest, features::static_streams_members_need()));
+    }
     let endpoint = request.user_endpoint.as_ref();
     let tags = request.client_tags.as_ref();
     Ok(StreamsHeartbeat {
         group: request.group_id.to_string(),
         member: string(&request.member_id),
+        instance: request.instance_id.as_ref().map(string),
         epoch: request.member_epoch,
         endpoint_epoch: request.endpoint_information_epoch,
         rack: request.rack_id.as_ref().map(string),
@@ -133,8 +142,16 @@ fn command(cx: &Context, request: &StreamsGroupHeartbeatRequest) -> Result<Strea
         process: request.process_id.as_ref().map(string),
         endpoint: endpoint.map(|at| UserEndpoint { host: string(&at.host), port: at.port }),
         tags: tags.map(|tags| tags.iter().map(|tag| (string(&tag.key), string(&tag.value))).into_btree()),
+        task_offsets: request.task_offsets.as_deref().map(task_offsets),
+        task_end_offsets: request.task_end_offsets.as_deref().map(task_offsets),
         shuts_down: request.shutdown_application,
     })
+}
+
+fn task_offsets(offsets: &[TaskOffset]) -> TaskOffsets {
+    let id =
+        |it: &TaskOffset| TaskId { subtopology: it.subtopology_id.as_str().into(), partition: it.partition };
+    Arc::new(offsets.iter().map(|it| (id(it), it.offset)).collect())
 }
 
 /// The tasks that the client runs. `None` if they have not changed.
@@ -243,6 +260,8 @@ fn explanation(code: ErrorCode) -> Option<&'static str> {
         }
         ErrorCode::GroupIdNotFound => "The group does not exist, or is not a streams group.",
         ErrorCode::FencedMemberEpoch => "The member must release its tasks and rejoin the group.",
+        ErrorCode::UnreleasedInstanceId => "Another process is using the group instance id.",
+        ErrorCode::FencedInstanceId => "Another process has taken over the group instance id.",
         ErrorCode::GroupMaxSizeReached => "The group has reached group.streams.max.size.",
         ErrorCode::InvalidRequest => {
             "The topology or the tasks differ from the group's. Delete the group to change its topology."

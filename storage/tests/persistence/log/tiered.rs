@@ -152,3 +152,19 @@ fn remote_records_return_to_the_disk_without_a_gap() {
     };
     with_power_failures(3, download, |found| matches!(found, [0, ..=3, 6]));
 }
+
+#[test]
+fn future_timestamps_keep_records_but_no_uploaded_copy() {
+    for (is_tiered, kept_from) in [(true, 2), (false, 0)] {
+        let fixture =
+            Fixture::new(LogConfig { is_tiered, segment_bytes: 100, retention_ms: Some(60_000), ..small() });
+        let mut log = fixture.open(CRASHED);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+        (0..4).for_each(|_| _ = append(&mut log, batch(1, 10, now + 3_600_000), 0));
+        sync(&mut log);
+        log.retain_uploaded(at(now + 10_000), 4, 2).unwrap();
+        assert_eq!(offsets(&log), [0, 0, 4], "the files are too new");
+        log.retain_uploaded(at(now + 600_000), 4, 2).unwrap();
+        assert_eq!(offsets(&log), [0, kept_from, 4]);
+    }
+}

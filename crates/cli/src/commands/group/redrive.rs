@@ -20,13 +20,13 @@ use client::{
 use common::btree::btree_set;
 use common::problems::shell_word;
 use common::types::{ErrorCode, Uuid, counted};
-use config::{MAX_RECEIVES, QUEUE_GROUPS};
+use config::{GroupSetting, MAX_RECEIVES, QUEUE_GROUPS};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const TTL: &str = "drave.share.ttl.ms";
+const TTL: &str = GroupSetting::SHARE_TTL_MS.name;
 /// Records in one request. The group can have only so many returned ones at a time.
 const RECORDS_AT_ONCE: usize = 1_000;
 /// Between two attempts while the group has too many returned records.

@@ -4,15 +4,16 @@ use super::partition_files::PartitionFiles;
 use crate::operations::topic_limits::{RecordExtent, TopicLimits};
 use client::{ClientError, ClusterClient, ConfigOwner};
 use common::btree::IntoBTree;
+use config::TopicSetting;
 use std::collections::BTreeMap;
 
 /// A new topic keeps everything until its owner decides otherwise, whatever the defaults of the cluster.
 pub const KEEP_EVERYTHING: [(&str, &str); 4] = [
-    ("cleanup.policy", "delete"),
-    ("retention.ms", "-1"),
-    ("retention.bytes", "-1"),
+    (TopicSetting::CLEANUP_POLICY.name, "delete"),
+    (TopicSetting::RETENTION_MS.name, "-1"),
+    (TopicSetting::RETENTION_BYTES.name, "-1"),
     // Otherwise, the records could get the time of the import.
-    ("message.timestamp.type", "CreateTime"),
+    (TopicSetting::MESSAGE_TIMESTAMP_TYPE.name, "CreateTime"),
 ];
 
 /// The settings of topics by name.

@@ -10,7 +10,7 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination, OffsetAt, PlannedResource, QueueInventory};
 use common::types::counted;
-use config::{ORDER_BY_KEY, SHARE_ORDER, is_fifo};
+use config::{GroupSetting, ORDER_BY_KEY, SHARE_ORDER, is_fifo};
 
 /// The level of `drave.version` from which SQS clients reach each group of a queue.
 const FAN_OUT_SINCE: i16 = 10;
@@ -166,7 +166,7 @@ async fn group_row(
     row.details.push(counted(state.members + state.sqs_workers, "worker") + &through_sqs);
     // A user who may describe a group need not be allowed to read its settings.
     if let Ok(settings) = PlannedResource::read(&mut cluster.optional(), ConfigOwner::Group, group).await {
-        let ttl = settings.own("drave.share.ttl.ms").and_then(|ms| ms.parse().ok());
+        let ttl = settings.own(GroupSetting::SHARE_TTL_MS.name).and_then(|ms| ms.parse().ok());
         row.details.push(QueueRetries::of(&settings, true).brief());
         row.details.extend(ttl.map(|ms| format!("TTL {}", duration_text(ms))));
         row.details

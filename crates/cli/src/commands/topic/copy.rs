@@ -23,7 +23,7 @@ use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, NamedPartition, partition_of};
 use common::timing::max_encoded_size;
 use common::types::counted;
-use config::QUEUE_GROUPS;
+use config::{QUEUE_GROUPS, TopicSetting};
 use settings::{SourceSettings, TargetCheck};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -140,7 +140,7 @@ impl CopyArgs {
         self.search.filter.warn_of_misses();
         outcome?;
         let needed = writer.limits.needed(&writer.extent);
-        if needed.contains_key("retention.ms") {
+        if needed.contains_key(TopicSetting::RETENTION_MS.name) {
             warn(&format!(
                 "retention will delete the oldest copied records; to keep them: {}",
                 set_command(&self.to, &needed)

@@ -7,7 +7,7 @@ mod offsets;
 
 pub(super) use list::list_by_state;
 pub(super) use offsets::{
-    NAME_WIDTH, ResetOptions, delete as delete_offsets, milliseconds, print_resets, table,
+    NAME_WIDTH, ResetOptions, delete as delete_offsets, milliseconds, offsets_from_file, print_resets, table,
 };
 
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};

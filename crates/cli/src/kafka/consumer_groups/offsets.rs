@@ -15,7 +15,7 @@ use client::{ClusterClient, NamedPartition};
 use common::types::{ErrorCode, decode_text};
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The least width of the names of groups and topics, except in the tool for streams groups.
@@ -107,23 +107,7 @@ impl ResetOptions {
             group => group?,
         };
         if let Some(path) = &self.from_file {
-            let invalid = |why: &dyn ToString| {
-                CommandError::Refused(format!("{}: {}", path.display(), why.to_string()))
-            };
-            let bytes = std::fs::read(path).map_err(|error| invalid(&error))?;
-            let text = decode_text(&bytes).map_err(|why| invalid(&why))?;
-            let wanted = csv::read(&text, name, is_only).map_err(|why| invalid(&why))?;
-            if wanted.is_empty() {
-                return Err(CommandError::Refused(format!("No reset plan for group {name} found")));
-            }
-            let named: Vec<_> = wanted.keys().map(PartitionChoice::single).collect();
-            let partitions = leaders(cluster, &named).await?;
-            let offset = |place: &NamedPartition, end| wanted.get(place).copied().unwrap_or(end);
-            let offsets = Position::clamp(cluster, &partitions, offset).await?;
-            if let Some(warning) = beyond_end(&offsets, |place| wanted.get(place).copied()) {
-                warn(&warning);
-            }
-            return Ok(Some(offsets));
+            return offsets_from_file(cluster, path, name, is_only).await.map(Some);
         }
         if chosen.is_empty() && group.state.is_empty() {
             writeln!(stdout(), "\nError: Group '{name}' does not exist.")?;
@@ -141,6 +125,31 @@ impl ResetOptions {
         }
         Ok(Some(offsets))
     }
+}
+
+/// The offsets that the file of `--from-file` has for the group `name`, within the bounds of their partitions.
+pub async fn offsets_from_file(
+    cluster: &mut ClusterClient,
+    path: &Path,
+    name: &str,
+    is_only: bool,
+) -> Result<BTreeMap<NamedPartition, i64>, CommandError> {
+    let invalid =
+        |why: &dyn ToString| CommandError::Refused(format!("{}: {}", path.display(), why.to_string()));
+    let bytes = std::fs::read(path).map_err(|error| invalid(&error))?;
+    let text = decode_text(&bytes).map_err(|why| invalid(&why))?;
+    let wanted = csv::read(&text, name, is_only).map_err(|why| invalid(&why))?;
+    if wanted.is_empty() {
+        return Err(CommandError::Refused(format!("No reset plan for group {name} found")));
+    }
+    let named: Vec<_> = wanted.keys().map(PartitionChoice::single).collect();
+    let partitions = leaders(cluster, &named).await?;
+    let offset = |place: &NamedPartition, end| wanted.get(place).copied().unwrap_or(end);
+    let offsets = Position::clamp(cluster, &partitions, offset).await?;
+    if let Some(warning) = beyond_end(&offsets, |place| wanted.get(place).copied()) {
+        warn(&warning);
+    }
+    Ok(offsets)
 }
 
 /// `is_csv` chooses the format of `--from-file`.

@@ -9,6 +9,7 @@ use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, PartitionMove};
 use common::btree::btree_set;
 use common::types::ErrorCode;
+use config::TopicSetting;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -115,7 +116,9 @@ async fn damage_if_known(
 
 pub async fn min_insync(cluster: &mut ClusterClient, topic: &str) -> Result<usize, ClientError> {
     let settings = DescribedSettings::of(cluster, topic).await?;
-    Ok(settings.and_then(|settings| settings.get("min.insync.replicas")?.parse().ok()).unwrap_or(1))
+    Ok(settings
+        .and_then(|settings| settings.get(TopicSetting::MIN_INSYNC_REPLICAS.name)?.parse().ok())
+        .unwrap_or(1))
 }
 
 fn describe_losses(planned: &PartitionMove, present: &[i32], min_insync: usize) -> Vec<String> {

@@ -5,14 +5,16 @@ use crate::operations::groups::given_up::DEAD_LETTER_TOPIC;
 use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use client::{ClusterClient, ConfigOwner, Destination};
-use config::{MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, keys};
+use config::{
+    GroupSetting, MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, keys,
+};
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const BACKOFF: &str = "drave.share.backoff.ms";
-const MAX_BACKOFF: &str = "drave.share.backoff.max.ms";
-const PRIORITY: &str = "drave.share.priority";
+const BACKOFF: &str = GroupSetting::SHARE_BACKOFF_MS.name;
+const MAX_BACKOFF: &str = GroupSetting::SHARE_BACKOFF_MAX_MS.name;
+const PRIORITY: &str = GroupSetting::SHARE_PRIORITY.name;
 /// Listing groups needs every broker, but a change has to work while one hangs.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -11,21 +11,21 @@ use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::{ErrorCode, counted};
 use config::{
-    CLEANUP_POLICY, Overrides, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, SHARE_FILTER, TopicFeature,
-    TopicPolicy, inherits_compaction, schedule_target,
+    CLEANUP_POLICY, GroupSetting, Overrides, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, SHARE_FILTER,
+    TopicFeature, TopicPolicy, TopicSetting, inherits_compaction, schedule_target,
 };
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-const RETENTION_MS: &str = "retention.ms";
-const RETENTION_BYTES: &str = "retention.bytes";
-const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+const RETENTION_MS: &str = TopicSetting::RETENTION_MS.name;
+const RETENTION_BYTES: &str = TopicSetting::RETENTION_BYTES.name;
+const TAKES_DEAD_LETTERS: &str = TopicSetting::DEAD_LETTER_GROUP_ENABLE.name;
 const TOPIC_KEYS: [&str; 6] =
     [REMOTE_STORAGE, RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY, QUEUE_GROUPS, SCHEDULE_TARGET];
 /// With these settings, a share group finishes records without delivering them.
-const GROUP_KEYS: [&str; 2] = [SHARE_FILTER, "drave.share.ttl.ms"];
+const GROUP_KEYS: [&str; 2] = [SHARE_FILTER, GroupSetting::SHARE_TTL_MS.name];
 /// Kafka lists no synonym for this default.
 const DEFAULT_RETENTION_MS: &str = "604800000";
 /// Lowering the retention has to work while a broker hangs.

@@ -9,6 +9,7 @@ use super::draft::GroupDraft;
 use super::records::*;
 use crate::group::classic::{GroupMember, as_millis};
 use crate::group::command::{Heartbeat, JoinGroup, JoinedGroup, SyncGroup, SyncedMember};
+use crate::group::membership::MemberRules;
 use crate::group::subscription::{self, CONSUMER, ConsumerSubscription, NamedPartitions};
 use bytes::Bytes;
 use common::btree::IntoBTree;
@@ -45,10 +46,10 @@ impl GroupDraft<'_> {
 
     /// Like `admit`, but a static member needs no permission to take the place of its previous process.
     fn admit_classic(&mut self, join: &JoinGroup, id: &str, max_size: usize) -> Result<(), ErrorCode> {
-        match self.holder(id, join.instance.as_ref()) {
+        match self.group.holder(id, join.instance.as_ref()) {
             Some(holder) if holder == id => Ok(()),
             Some(holder) if join.member.is_empty() => {
-                self.replace(&holder, id);
+                self.change_members(self.group.replacement(&holder, id));
                 Ok(())
             }
             Some(_) => Err(ErrorCode::FencedInstanceId),
@@ -79,7 +80,7 @@ impl ConsumerProtocolGroup {
         generation: i32,
     ) -> Result<(Arc<ConsumerMember>, Arc<CurrentAssignment>), ErrorCode> {
         if let Some(instance) = instance {
-            let holder = self.instances.get(instance).ok_or(ErrorCode::UnknownMemberId)?;
+            let holder = self.roster.member_of_instance(instance).ok_or(ErrorCode::UnknownMemberId)?;
             if holder != id {
                 return Err(ErrorCode::FencedInstanceId);
             }
@@ -127,7 +128,7 @@ impl ConsumerProtocolGroup {
 
     /// Whether all partitions for which the member waits are free.
     fn gets_partitions(&self, id: &str, current: &CurrentAssignment) -> bool {
-        let target = self.target.get(id).into_iter().flat_map(|target| target.iter());
+        let target = self.roster.target.get(id).into_iter().flat_map(|target| target.iter());
         target.filter(|at| !current.assigned.contains_key(at)).all(|at| !self.owners.contains_key(at))
     }
 }

@@ -6,6 +6,7 @@ use super::draft::GroupDraft;
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::*;
 use crate::group::machine::{GroupMachine, GroupOutput};
+use crate::group::membership::MemberRules;
 use crate::group::records::{GroupEvent, GroupMetadata};
 use crate::group::subscription::CONSUMER;
 use crate::group::timers::{MemberTimer, MemberTimerKind};
@@ -144,7 +145,7 @@ impl GroupMachine {
         let mut leaving = Vec::new();
         let mut results = Vec::with_capacity(leave.members.len());
         for LeavingMember { member, instance, .. } in leave.members {
-            let error = match draft.holder(&member, instance.as_ref()) {
+            let error = match draft.group.holder(&member, instance.as_ref()) {
                 None => Some(ErrorCode::UnknownMemberId),
                 // Administrators name only the instance id.
                 Some(holder) if holder != member && !member.is_empty() => Some(ErrorCode::FencedInstanceId),

@@ -11,6 +11,7 @@ use super::draft::GroupDraft;
 use super::records::*;
 use crate::group::any::Group;
 use crate::group::classic::{ClassicGroup, ReturningMember};
+use crate::group::membership::MemberRules;
 use crate::group::subscription::{self, ConsumerSubscription};
 use common::btree::IntoBTree;
 use metadata::MetadataImage;

@@ -1,11 +1,10 @@
 //! ConsumerGroupDescribe.
 
-use common::btree::IntoBTree;
-
 use super::ConsumerProtocolGroup;
 use super::assignor::{Assignor, preferred};
 use crate::group::any::Group;
 use crate::group::command::{ConsumerGroupDescription, ConsumerMemberDescription};
+use crate::group::membership::MemberRules;
 
 impl ConsumerProtocolGroup {
     pub fn describe(&self, assignors: &[Assignor]) -> ConsumerGroupDescription {
@@ -19,15 +18,12 @@ impl ConsumerProtocolGroup {
     }
 
     fn describe_member(&self, id: &str) -> ConsumerMemberDescription {
-        let current = self.current(id);
-        // A partition that is not revoked yet is still read.
-        let assigned = current.assigned.keys().chain(current.revoking.keys());
         ConsumerMemberDescription {
             id: id.to_owned(),
             member: self.members[id].clone(),
-            epoch: current.epoch,
-            assigned: assigned.copied().into_btree(),
-            target: self.target.get(id).map(|target| (**target).clone()).unwrap_or_default(),
+            epoch: self.current(id).epoch,
+            assigned: self.held(id),
+            target: (*self.target(id)).clone(),
         }
     }
 }

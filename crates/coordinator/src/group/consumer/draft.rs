@@ -1,9 +1,10 @@
 //! A copy of a group on which one step works.
 
+use super::ConsumerProtocolGroup;
 use super::assignor::{Assignor, assign};
 use super::reconcile::Reconciliation;
 use super::records::*;
-use super::{ConsumerProtocolGroup, PAUSE_EPOCH};
+use crate::group::membership::{MemberChange, MemberRules};
 use common::btree::IntoBTree;
 use common::types::{ErrorCode, Now, TopicPartition, Uuid};
 use metadata::MetadataImage;
@@ -33,6 +34,10 @@ impl<'a> GroupDraft<'a> {
     pub fn change(&mut self, change: ConsumerGroupChange) {
         self.group.apply(&change);
         self.changes.push(change);
+    }
+
+    pub fn change_members(&mut self, changes: Vec<MemberChange<ConsumerMember>>) {
+        changes.into_iter().for_each(|change| self.change(change.into()));
     }
 
     /// Adds or updates a member. `resolved` has the topics that match its regular expression, if it brings one. Returns
@@ -65,35 +70,10 @@ impl<'a> GroupDraft<'a> {
     pub fn remove(&mut self, ids: &[String]) {
         for id in ids {
             let regex = self.group.members.get(id).map(|member| member.regex.clone());
-            self.change(ConsumerGroupChange::Current(id.clone(), None));
-            self.change(ConsumerGroupChange::Target(id.clone(), None));
-            self.change(ConsumerGroupChange::Member(id.clone(), None));
+            self.change_members(self.group.removal(id));
             self.drop_unused_regex(&regex.unwrap_or_default());
         }
         self.start_epoch(!ids.is_empty());
-    }
-
-    /// Gives the partitions of a static member to its next process, which has the id `new`.
-    pub fn replace(&mut self, old: &str, new: &str) {
-        let member = self.group.members.get(old).cloned().unwrap_or_default();
-        let target = self.group.target.get(old).cloned().unwrap_or_default();
-        let current = self.group.current(old);
-        self.change(ConsumerGroupChange::Current(old.to_owned(), None));
-        self.change(ConsumerGroupChange::Target(old.to_owned(), None));
-        self.change(ConsumerGroupChange::Member(old.to_owned(), None));
-        self.change(ConsumerGroupChange::Member(new.to_owned(), Some((*member).clone())));
-        self.change(ConsumerGroupChange::Target(new.to_owned(), Some((*target).clone())));
-        let assigned = current.assigned.clone();
-        let current = CurrentAssignment { assigned, ..CurrentAssignment::default() };
-        self.change(ConsumerGroupChange::Current(new.to_owned(), Some(current)));
-    }
-
-    /// Frees the partitions that a static member was revoking. It keeps the others.
-    pub fn pause(&mut self, id: &str) {
-        let current = self.group.current(id);
-        let current =
-            CurrentAssignment { epoch: PAUSE_EPOCH, revoking: PartitionEpochs::new(), ..(*current).clone() };
-        self.change(ConsumerGroupChange::Current(id.to_owned(), Some(current)));
     }
 
     /// Starts the next group epoch if the members, the subscribed topics or the assignor have changed.
@@ -117,7 +97,7 @@ impl<'a> GroupDraft<'a> {
         }
         self.group.assigned_at = Some(self.now.mono);
         for (id, target) in assign(&self.group, self.image, self.assignors) {
-            if self.group.target.get(&id).is_none_or(|previous| **previous != target) {
+            if self.group.roster.target.get(&id).is_none_or(|previous| **previous != target) {
                 self.change(ConsumerGroupChange::Target(id, Some(target)));
             }
         }
@@ -137,7 +117,7 @@ impl<'a> GroupDraft<'a> {
             return Ok(());
         }
         let topics = self.group.topics_of(id, self.image);
-        let target = self.group.target.get(id).cloned().unwrap_or_default();
+        let target = self.group.target(id);
         let is_subscribed = |at: &TopicPartition| topics.contains(&at.topic);
         let owns =
             |at: &TopicPartition| current.assigned.contains_key(at) || current.revoking.contains_key(at);

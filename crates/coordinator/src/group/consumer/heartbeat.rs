@@ -4,6 +4,7 @@ use super::draft::GroupDraft;
 use super::records::*;
 use super::{Assignor, ConsumerProtocolGroup, JOIN_EPOCH, PAUSE_EPOCH};
 use crate::group::command::{ConsumerHeartbeat, SessionRenewal};
+use crate::group::membership::{HeartbeatMember, MemberRules};
 use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use metadata::MetadataImage;
@@ -17,7 +18,7 @@ impl GroupDraft<'_> {
     ) -> Result<Option<PartitionSet>, ErrorCode> {
         let id = &heartbeat.member;
         let before = self.group.current(id);
-        self.admit(heartbeat, max_size)?;
+        self.change_members(self.group.admit(heartbeat.sender(), heartbeat.owned.as_ref(), max_size)?);
         let has_changed = self.update(heartbeat);
         self.start_epoch(has_changed);
         self.assign();
@@ -40,53 +41,16 @@ impl GroupDraft<'_> {
         self.subscribe(&heartbeat.member, heartbeat.updated(member), heartbeat.resolved.clone())
     }
 
-    /// Checks whether the sender is a member or may become one.
-    fn admit(&mut self, heartbeat: &ConsumerHeartbeat, max_size: usize) -> Result<(), ErrorCode> {
-        let id = &heartbeat.member;
-        let joins = heartbeat.epoch == JOIN_EPOCH;
-        match self.holder(id, heartbeat.instance.as_ref()) {
-            Some(holder) if holder == *id => {
-                self.group.current(id).check_epoch(heartbeat.epoch, heartbeat.owned.as_ref())
-            }
-            Some(_) if !joins => Err(ErrorCode::FencedInstanceId),
-            Some(holder) => {
-                // Clients of the classic protocol do not say that they pause.
-                let uses_classic = self.group.members[&holder].classic.is_some();
-                if !uses_classic && self.group.current(&holder).epoch != PAUSE_EPOCH {
-                    return Err(ErrorCode::UnreleasedInstanceId);
-                }
-                self.replace(&holder, id);
-                Ok(())
-            }
-            None if !joins => Err(ErrorCode::UnknownMemberId),
-            None if self.group.members.size() >= max_size => Err(ErrorCode::GroupMaxSizeReached),
-            None => Ok(()),
-        }
-    }
-
-    /// The member with the sender's instance id or, without one, its member id.
-    pub(super) fn holder(&self, id: &str, instance: Option<&String>) -> Option<String> {
-        match instance {
-            Some(instance) => self.group.instances.get(instance).cloned(),
-            None => self.group.members.contains_key(id).then(|| id.to_owned()),
-        }
-    }
-
     /// The last heartbeat of a member.
     pub fn leave(&mut self, heartbeat: &ConsumerHeartbeat) -> Result<(), ErrorCode> {
         let id = &heartbeat.member;
-        match self.holder(id, heartbeat.instance.as_ref()) {
-            None => Err(ErrorCode::UnknownMemberId),
-            Some(holder) if holder != *id => Err(ErrorCode::FencedInstanceId),
-            Some(_) if heartbeat.epoch == PAUSE_EPOCH => {
-                self.pause(id);
-                Ok(())
-            }
-            Some(_) => {
-                self.remove(std::slice::from_ref(id));
-                Ok(())
-            }
+        self.group.check_leave(heartbeat.sender())?;
+        if heartbeat.epoch == PAUSE_EPOCH {
+            self.change(ConsumerGroupChange::Current(id.clone(), Some(self.group.paused(id))));
+        } else {
+            self.remove(std::slice::from_ref(id));
         }
+        Ok(())
     }
 }
 
@@ -100,7 +64,8 @@ impl ConsumerProtocolGroup {
         assignors: &[Assignor],
     ) -> bool {
         let hash = self.subscribed.known_hash(image).map(|hash| self.epoch_hash(hash, assignors));
-        let is_holder = |instance| self.instances.get(instance).is_some_and(|id| id == renewal.member);
+        let is_holder =
+            |instance| self.roster.member_of_instance(instance).is_some_and(|id| id == renewal.member);
         renewal.epoch == self.epoch.epoch
             && self.has_all_reconciled()
             && self.classic_members == 0
@@ -111,6 +76,10 @@ impl ConsumerProtocolGroup {
 }
 
 impl ConsumerHeartbeat {
+    fn sender(&self) -> HeartbeatMember<'_> {
+        HeartbeatMember { member: &self.member, instance: self.instance.as_ref(), epoch: self.epoch }
+    }
+
     /// Whether the request has all fields, as after an error of the client.
     fn is_full(&self) -> bool {
         let has_subscription = self.topics.is_some() || self.regex.is_some();

@@ -6,8 +6,9 @@ use super::{ConsumerProtocolGroup, JOIN_EPOCH, LEAVE_EPOCH, PAUSE_EPOCH};
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::*;
 use crate::group::machine::{GroupMachine, GroupOutput};
+use crate::group::membership::MemberRules;
 use crate::group::records::{GroupEvent, STRING_MAX_BYTES};
-use crate::group::timers::{MemberTimer, MemberTimerKind, heartbeat_interval};
+use crate::group::timers::{MemberTimer, heartbeat_interval};
 use crate::machine::{Reply, StepOutput, Ticket};
 use common::types::{ErrorCode, Mono, Now, millis};
 use metadata::MetadataImage;
@@ -156,12 +157,10 @@ impl GroupMachine {
         image: &MetadataImage,
         now: Now,
     ) -> i32 {
-        let (Some(member), current) = (draft.members.get(id), draft.current(id)) else { return 0 };
-        let session = now.mono.plus(self.session_timeout(group, member, image));
-        let must_revoke = current.state == ReconciliationState::Revoking && member.classic.is_none();
-        let revocation = must_revoke.then(|| now.mono.plus(millis(member.rebalance_timeout_ms)));
-        self.member_timers.renew(group, id, current.epoch, session, revocation);
-        current.epoch
+        let Some(member) = draft.members.get(id) else { return 0 };
+        let session = self.session_timeout(group, member, image);
+        draft.renew_timers(&mut self.member_timers, group, id, session, now.mono);
+        draft.current(id).epoch
     }
 
     /// Members of the classic protocol choose their own session timeout.
@@ -290,8 +289,7 @@ impl GroupMachine {
             Some(AnyGroup::Streams(_)) => return self.run_streams_timer(&timer, now),
             _ => {}
         }
-        let found = self.consumer(group).filter(|found| found.members.contains_key(member)).cloned();
-        let Some(found) = found.filter(|found| is_late(found, member, kind)) else {
+        let Some(found) = self.consumer(group).filter(|found| found.is_late(member, kind)).cloned() else {
             self.member_timers.cancel(&timer);
             return StepOutput::default();
         };
@@ -302,17 +300,6 @@ impl GroupMachine {
         draft.remove(&[member.to_owned()]);
         let reason = || format!("{member} timed out");
         StepOutput { events: self.finished(group, draft, now, reason), ..StepOutput::default() }
-    }
-}
-
-fn is_late(found: &ConsumerProtocolGroup, member: &str, kind: &MemberTimerKind) -> bool {
-    match kind {
-        MemberTimerKind::Revocation(epoch) => {
-            let current = found.current(member);
-            current.epoch == *epoch && current.state == ReconciliationState::Revoking
-        }
-        MemberTimerKind::FirstAssignment => false,
-        MemberTimerKind::Session | MemberTimerKind::Join | MemberTimerKind::Sync => true,
     }
 }
 

@@ -23,6 +23,7 @@ pub mod records;
 use super::any::{Group, MemberEpochs};
 use super::classic::MEMBER_OVERHEAD_BYTES;
 use super::command::CommitOffsets;
+use super::membership::{ByMember, MemberChange, MemberRecord, MemberRules, Roster, put};
 use super::records::GroupEvent;
 use super::subscribed::{NameCounts, SubscribedTopics, count};
 use super::subscription;
@@ -52,14 +53,11 @@ pub struct ConsumerProtocolGroup {
     /// The group epoch for which the target assignment was computed.
     pub target_epoch: i32,
     pub members: RedBlackTreeMapSync<String, Arc<ConsumerMember>>,
-    target: RedBlackTreeMapSync<String, Arc<PartitionSet>>,
-    current: RedBlackTreeMapSync<String, Arc<CurrentAssignment>>,
+    roster: Roster<TopicPartition>,
     regexes: RedBlackTreeMapSync<String, Arc<ResolvedRegex>>,
     /// The number of members that may read each partition: it is assigned, or not revoked yet. Above 1 only while a
     /// compacted log is loaded, or if several members of a converted classic group have claimed the partition.
     owners: RedBlackTreeMapSync<TopicPartition, usize>,
-    /// Member id by instance id.
-    instances: RedBlackTreeMapSync<String, String>,
     /// The topics that members or regular expressions name.
     subscribed: SubscribedTopics,
     /// The number of members with each regular expression.
@@ -68,7 +66,7 @@ pub struct ConsumerProtocolGroup {
     assignor_votes: NameCounts,
     /// How many members are classic consumers.
     classic_members: usize,
-    /// The number of entries in `current` that have not reached `target_epoch`.
+    /// The number of current assignments that have not reached `target_epoch`.
     unreconciled: usize,
     memory: usize,
     /// When the last target assignment was computed. Lost with the coordinator.
@@ -101,12 +99,11 @@ impl Group for ConsumerProtocolGroup {
 
     /// Also in ConsumerGroupDescribe.
     fn state(&self) -> &'static str {
-        let is_reconciled = |id: &String| self.current(id).has_reached(self.target_epoch);
         if self.is_empty() {
             "Empty"
         } else if self.epoch.epoch > self.target_epoch {
             "Assigning"
-        } else if self.has_all_reconciled() || self.members.keys().all(is_reconciled) {
+        } else if self.has_all_reconciled() || self.have_all_reached(self.target_epoch) {
             "Stable"
         } else {
             "Reconciling"
@@ -126,44 +123,62 @@ impl Group for ConsumerProtocolGroup {
     }
 
     fn tombstones(&self, group: &str) -> Vec<GroupEvent> {
-        let current = self.current.keys().map(|id| ConsumerGroupChange::Current(id.clone(), None));
-        let target = self.target.keys().map(|id| ConsumerGroupChange::Target(id.clone(), None));
-        let members = self.members.keys().map(|id| ConsumerGroupChange::Member(id.clone(), None));
         let regexes = self.regexes.keys().map(|regex| ConsumerGroupChange::Regex(regex.clone(), None));
         let epochs = [ConsumerGroupChange::TargetEpoch(None), ConsumerGroupChange::Epoch(None)];
-        let changes = current.chain(target).chain(members).chain(regexes).chain(epochs);
+        let changes = self.member_tombstones().map(Into::into).chain(regexes).chain(epochs);
         changes.map(|change| GroupEvent::Consumer { group: group.to_owned(), change }).collect()
+    }
+}
+
+impl MemberRecord for ConsumerMember {
+    type Unit = TopicPartition;
+
+    fn instance(&self) -> Option<&String> {
+        self.instance.as_ref()
+    }
+
+    fn rebalance_timeout_ms(&self) -> i32 {
+        self.rebalance_timeout_ms
+    }
+
+    fn is_classic(&self) -> bool {
+        self.classic.is_some()
+    }
+}
+
+impl MemberRules for ConsumerProtocolGroup {
+    type Member = ConsumerMember;
+
+    fn members(&self) -> &ByMember<ConsumerMember> {
+        &self.members
+    }
+
+    fn roster(&self) -> &Roster<TopicPartition> {
+        &self.roster
+    }
+}
+
+impl From<MemberChange<ConsumerMember>> for ConsumerGroupChange {
+    fn from(change: MemberChange<ConsumerMember>) -> ConsumerGroupChange {
+        match change {
+            MemberChange::Member(id, value) => ConsumerGroupChange::Member(id, value),
+            MemberChange::Target(id, value) => ConsumerGroupChange::Target(id, value),
+            MemberChange::Current(id, value) => ConsumerGroupChange::Current(id, value),
+        }
     }
 }
 
 impl MemberEpochs for ConsumerProtocolGroup {
     fn check_committer(&self, commit: &CommitOffsets, is_transactional: bool) -> Result<(), ErrorCode> {
-        if commit.generation < 0 && self.is_empty() {
-            return Ok(());
-        }
-        let member = self.members.get(&commit.member).ok_or(ErrorCode::UnknownMemberId)?;
-        // Earlier versions have generations, not member epochs.
-        if member.classic.is_some() || is_transactional || commit.knows_member_epoch {
-            Ok(())
-        } else {
-            Err(ErrorCode::UnsupportedVersion)
-        }
+        self.check_committing_member(commit, is_transactional)
     }
 
-    /// A late commit is valid for a partition that the member has had since then (KIP-1251).
     fn check_commit(&self, member: &str, epoch: i32, _: &str, at: TopicPartition) -> Result<(), ErrorCode> {
-        if epoch < 0 && self.is_empty() {
-            return Ok(());
-        }
-        let current = self.current(member);
-        let since = current.assigned.get(&at).or_else(|| current.revoking.get(&at));
-        let has_had = || epoch < current.epoch && since.is_some_and(|since| *since <= epoch);
-        if epoch == current.epoch || has_had() { Ok(()) } else { Err(self.wrong_epoch(member)) }
+        self.check_commit_epoch(member, epoch, || Some(at))
     }
 
     fn check_fetch(&self, member: &str, epoch: i32) -> Result<(), ErrorCode> {
-        let is_current = self.members.contains_key(member) && epoch == self.current(member).epoch;
-        if is_current { Ok(()) } else { Err(self.wrong_epoch(member)) }
+        self.check_fetch_epoch(member, epoch)
     }
 }
 
@@ -196,17 +211,7 @@ impl ConsumerProtocolGroup {
     fn has_all_reconciled(&self) -> bool {
         self.target_epoch == self.epoch.epoch
             && self.unreconciled == 0
-            && self.current.size() == self.members.size()
-    }
-
-    /// The error for a member that names another epoch than its own. Clients of the classic protocol know it as a
-    /// generation.
-    fn wrong_epoch(&self, member: &str) -> ErrorCode {
-        match self.members.get(member) {
-            None => ErrorCode::UnknownMemberId,
-            Some(known) if known.classic.is_some() => ErrorCode::IllegalGeneration,
-            Some(_) => ErrorCode::StaleMemberEpoch,
-        }
+            && self.roster.current.size() == self.members.size()
     }
 
     /// The records may come in any order: compaction removes some of them.
@@ -215,14 +220,10 @@ impl ConsumerProtocolGroup {
             ConsumerGroupChange::Epoch(value) => self.epoch = value.unwrap_or_default(),
             ConsumerGroupChange::TargetEpoch(value) => self.set_target_epoch(value.unwrap_or_default()),
             ConsumerGroupChange::Member(id, value) => self.put_member(id, value.as_ref()),
-            ConsumerGroupChange::Target(id, value) => put(&mut self.target, id, value),
+            ConsumerGroupChange::Target(id, value) => put(&mut self.roster.target, id, value),
             ConsumerGroupChange::Current(id, value) => self.put_current(id, value),
             ConsumerGroupChange::Regex(regex, value) => self.put_regex(regex, value),
         }
-    }
-
-    fn current(&self, member: &str) -> Arc<CurrentAssignment> {
-        self.current.get(member).cloned().unwrap_or_default()
     }
 
     fn owner_count(&self, at: &TopicPartition) -> usize {
@@ -231,22 +232,20 @@ impl ConsumerProtocolGroup {
 
     fn set_target_epoch(&mut self, epoch: i32) {
         self.target_epoch = epoch;
-        self.unreconciled = self.current.values().filter(|current| !current.has_reached(epoch)).count();
+        self.unreconciled =
+            self.roster.current.values().filter(|current| !current.has_reached(epoch)).count();
     }
 
     fn put_member(&mut self, id: &str, value: Option<&ConsumerMember>) {
-        if let Some(previous) = self.members.get(id).cloned() {
+        let previous = self.members.get(id).cloned();
+        self.roster.index_instance(id, previous.as_deref(), value);
+        if let Some(previous) = previous {
             self.members.remove_mut(id);
             self.memory -= heap_size(id, &previous);
             self.classic_members -= usize::from(previous.classic.is_some());
             self.subscribed.remove_member(&previous.topics);
             count(&mut self.regex_members, &previous.regex, false);
             count(&mut self.assignor_votes, previous.assignor.as_deref().unwrap_or_default(), false);
-            if let Some(instance) = &previous.instance
-                && self.instances.get(instance).is_some_and(|member| member == id)
-            {
-                self.instances.remove_mut(instance);
-            }
         }
         if let Some(member) = value {
             self.memory += heap_size(id, member);
@@ -254,9 +253,6 @@ impl ConsumerProtocolGroup {
             let topics = self.subscribed.add_member(&member.topics);
             count(&mut self.regex_members, &member.regex, true);
             count(&mut self.assignor_votes, member.assignor.as_deref().unwrap_or_default(), true);
-            if let Some(instance) = &member.instance {
-                self.instances.insert_mut(instance.clone(), id.to_owned());
-            }
             self.members.insert_mut(id.to_owned(), Arc::new(ConsumerMember { topics, ..member.clone() }));
         }
     }
@@ -273,9 +269,9 @@ impl ConsumerProtocolGroup {
             self.owners.insert_mut(*at, self.owner_count(at) + 1);
         }
         let is_behind = |current: &CurrentAssignment| !current.has_reached(self.target_epoch);
-        self.unreconciled -= usize::from(self.current.contains_key(id) && is_behind(&previous));
+        self.unreconciled -= usize::from(self.roster.current.contains_key(id) && is_behind(&previous));
         self.unreconciled += usize::from(value.as_ref().is_some_and(is_behind));
-        put(&mut self.current, id, value);
+        put(&mut self.roster.current, id, value);
     }
 
     fn put_regex(&mut self, regex: &str, value: &Option<ResolvedRegex>) {
@@ -288,13 +284,6 @@ impl ConsumerProtocolGroup {
             self.subscribed.add(&resolved.topics);
         }
         put(&mut self.regexes, regex, value);
-    }
-}
-
-pub(super) fn put<V: Clone>(map: &mut RedBlackTreeMapSync<String, Arc<V>>, key: &str, value: &Option<V>) {
-    match value {
-        Some(value) => map.insert_mut(key.to_owned(), Arc::new(value.clone())),
-        None => _ = map.remove_mut(key),
     }
 }
 

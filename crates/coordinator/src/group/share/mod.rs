@@ -21,9 +21,9 @@ mod work;
 
 use super::any::Group;
 use super::classic::MEMBER_OVERHEAD_BYTES;
-use super::consumer::put;
 use super::consumer::records::GroupEpoch;
 use super::fields::PartitionSet;
+use super::membership::put;
 use super::records::GroupEvent;
 use super::subscribed::SubscribedTopics;
 pub use assignor::SIMPLE;

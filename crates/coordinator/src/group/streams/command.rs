@@ -1,6 +1,7 @@
 //! Requests to streams groups and their replies, independent of the versions of the wire protocol.
 
 use super::records::{StreamsMember, UserEndpoint};
+use super::reported::{ReportedOffsets, TaskOffsets};
 use super::tasks::TaskSet;
 use super::topology::{InternalTopic, StreamsTopology};
 use common::types::ErrorCode;
@@ -13,7 +14,9 @@ use std::time::Duration;
 pub struct StreamsHeartbeat {
     pub group: String,
     pub member: String,
-    /// `JOIN_EPOCH`, `LEAVE_EPOCH`, or the epoch that the member has reached.
+    /// Set for static members (KIP-345).
+    pub instance: Option<String>,
+    /// `JOIN_EPOCH`, `LEAVE_EPOCH`, `PAUSE_EPOCH`, or the epoch that the member has reached.
     pub epoch: i32,
     /// The last endpoints that the client knows. See [`StreamsHeartbeatAccepted::endpoint_epoch`].
     pub endpoint_epoch: i32,
@@ -29,6 +32,8 @@ pub struct StreamsHeartbeat {
     pub process: Option<String>,
     pub endpoint: Option<UserEndpoint>,
     pub tags: Option<BTreeMap<String, String>>,
+    pub task_offsets: Option<TaskOffsets>,
+    pub task_end_offsets: Option<TaskOffsets>,
     /// The whole application has to stop.
     pub shuts_down: bool,
 }
@@ -94,6 +99,7 @@ pub struct StreamsMemberDescription {
     pub epoch: i32,
     pub assigned: TaskSet,
     pub target: TaskSet,
+    pub reported: ReportedOffsets,
 }
 
 pub type StreamsHeartbeatReply = Result<StreamsHeartbeatAccepted, ErrorCode>;

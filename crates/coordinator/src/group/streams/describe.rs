@@ -6,6 +6,7 @@ use super::records::UserEndpoint;
 use super::tasks::{Task, TaskId, TaskRole, TaskSet};
 use crate::group::any::Group;
 use crate::group::consumer::records::FIRST_EPOCH;
+use crate::group::membership::MemberRules;
 use common::btree::IntoBTree;
 use metadata::MetadataImage;
 use metadata::image::TopicImage;
@@ -14,17 +15,13 @@ use std::sync::Arc;
 
 impl StreamsProtocolGroup {
     pub fn describe(&self) -> StreamsGroupDescription {
-        let members = self.members.iter().map(|(id, member)| {
-            let current = self.current(id);
-            // A task that is not revoked yet still runs.
-            let assigned = current.assigned.keys().chain(current.revoking.keys());
-            StreamsMemberDescription {
-                id: id.clone(),
-                member: member.clone(),
-                epoch: current.epoch,
-                assigned: assigned.cloned().into_btree(),
-                target: self.target.get(id).map(|target| (**target).clone()).unwrap_or_default(),
-            }
+        let members = self.members.iter().map(|(id, member)| StreamsMemberDescription {
+            id: id.clone(),
+            member: member.clone(),
+            epoch: self.current(id).epoch,
+            assigned: self.held(id),
+            target: (*self.target(id)).clone(),
+            reported: self.volatile.reports.of(id).cloned().unwrap_or_default(),
         });
         StreamsGroupDescription {
             state: self.state(),

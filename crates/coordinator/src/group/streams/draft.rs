@@ -7,9 +7,10 @@ use super::plan::TopologyPlan;
 use super::records::*;
 use super::tasks::{Task, TaskSet};
 use super::topology::StreamsTopology;
-use crate::group::consumer::JOIN_EPOCH;
 use crate::group::consumer::reconcile::Reconciliation;
-use crate::group::consumer::records::FIRST_EPOCH;
+use crate::group::consumer::records::{FIRST_EPOCH, ReconciliationState};
+use crate::group::consumer::{JOIN_EPOCH, PAUSE_EPOCH};
+use crate::group::membership::{HeartbeatMember, MemberChange, MemberRules};
 use common::btree::IntoBTree;
 use common::types::{ErrorCode, Now};
 use config::StreamsGroupSettings;
@@ -33,6 +34,12 @@ impl StreamsDraft<'_> {
         self.changes.push(change);
     }
 
+    fn change_members(&mut self, changes: Vec<MemberChange<StreamsMember>>) {
+        for change in changes {
+            self.change(change.into());
+        }
+    }
+
     /// A heartbeat of a member that stays. `max_size` limits the members of the group. Returns the tasks if the client
     /// must know them.
     pub fn heartbeat(
@@ -42,15 +49,11 @@ impl StreamsDraft<'_> {
     ) -> Result<Option<TaskSet>, ErrorCode> {
         let id = &heartbeat.member;
         let before = self.group.current(id);
-        if self.group.members.contains_key(id) {
-            before.check_epoch(heartbeat.epoch, heartbeat.owned.as_ref())?;
-        } else if heartbeat.epoch != JOIN_EPOCH {
-            return Err(ErrorCode::UnknownMemberId);
-        } else if self.group.members.size() >= max_size {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
+        self.change_members(self.group.admit(sender(heartbeat), heartbeat.owned.as_ref(), max_size)?);
         self.initialize(heartbeat.topology.as_ref())?;
         let has_changed = self.update(heartbeat);
+        let (offsets, end_offsets) = (heartbeat.task_offsets.as_ref(), heartbeat.task_end_offsets.as_ref());
+        self.group.volatile.reports.update(id, offsets, end_offsets);
         if self.plan().is_invalid {
             return Err(ErrorCode::StreamsInvalidTopology);
         }
@@ -98,13 +101,21 @@ impl StreamsDraft<'_> {
         }
     }
 
-    /// Adds or updates a member. Returns whether it is new, or has moved to another process.
+    /// Adds or updates a member. Returns whether it is new, or differs in a way that an assignor may depend on.
     fn update(&mut self, heartbeat: &StreamsHeartbeat) -> bool {
         let previous = self.group.members.get(&heartbeat.member).cloned();
-        let known = previous.as_deref().cloned().unwrap_or_default();
+        let mut known = previous.as_deref().cloned().unwrap_or_default();
+        // A join is complete: a static member inherits no endpoint from its previous process.
+        if heartbeat.epoch == JOIN_EPOCH {
+            known = StreamsMember {
+                instance: known.instance,
+                process: known.process,
+                ..StreamsMember::default()
+            };
+        }
         let topology = heartbeat.topology.as_ref();
         let member = StreamsMember {
-            instance: known.instance,
+            instance: heartbeat.instance.clone().or(known.instance),
             rack: heartbeat.rack.clone().or(known.rack),
             client_id: heartbeat.client_id.clone(),
             client_host: heartbeat.client_host.clone(),
@@ -117,20 +128,42 @@ impl StreamsDraft<'_> {
         if previous.as_deref() == Some(&member) {
             return false;
         }
-        let has_moved = previous.is_none_or(|previous| previous.process != member.process);
+        let has_moved = previous.is_none_or(|it| {
+            (&it.process, &it.rack, &it.tags, it.topology_epoch)
+                != (&member.process, &member.rack, &member.tags, member.topology_epoch)
+        });
         self.change(StreamsGroupChange::Member(heartbeat.member.clone(), Some(member)));
         has_moved
     }
 
+    /// The last heartbeat of a member.
+    pub fn leave(&mut self, heartbeat: &StreamsHeartbeat) -> Result<(), ErrorCode> {
+        let id = &heartbeat.member;
+        self.group.check_leave(sender(heartbeat))?;
+        if heartbeat.epoch == PAUSE_EPOCH {
+            let mut current = CurrentTasks { state: ReconciliationState::Stable, ..self.group.paused(id) };
+            current.assigned.values_mut().for_each(|since| *since = 0);
+            self.change(StreamsGroupChange::Current(id.clone(), Some(current)));
+            self.end_shutdown();
+        } else {
+            self.remove(id);
+        }
+        Ok(())
+    }
+
     /// Removes a member. The others get its tasks with their next heartbeats.
     pub fn remove(&mut self, id: &str) {
-        self.change(StreamsGroupChange::Current(id.to_owned(), None));
-        self.change(StreamsGroupChange::Target(id.to_owned(), None));
-        self.change(StreamsGroupChange::Member(id.to_owned(), None));
-        if self.group.members.is_empty() {
-            self.group.volatile.stopped_by = None;
-        }
+        self.change_members(self.group.removal(id));
+        self.end_shutdown();
         self.start_epoch(true);
+    }
+
+    /// Once no member runs, a request to stop the application is fulfilled. It must not stop the next start too.
+    fn end_shutdown(&mut self) {
+        let group = &mut self.group;
+        if group.volatile.stopped_by.is_some() && group.members.keys().all(|id| group.is_paused(id)) {
+            group.volatile.stopped_by = None;
+        }
     }
 
     /// The plan for the newest topics.
@@ -179,7 +212,7 @@ impl StreamsDraft<'_> {
         // The first tasks must not wait because there were none before.
         self.group.volatile.assigned_at = plan.is_ready().then_some(self.now.mono);
         for (id, target) in self.targets(&plan) {
-            if self.group.target.get(&id).is_none_or(|previous| **previous != target) {
+            if self.group.roster.target.get(&id).is_none_or(|previous| **previous != target) {
                 self.change(StreamsGroupChange::Target(id, Some(target)));
             }
         }
@@ -191,7 +224,8 @@ impl StreamsDraft<'_> {
         let members = self.group.members.iter();
         let owners = members.map(|(id, member)| TaskOwner {
             process: &member.process,
-            previous: self.group.target.get(id).map(|target| &**target),
+            previous: self.group.roster.target.get(id).map(|target| &**target),
+            offsets: self.group.volatile.reports.of(id).map(|report| &*report.offsets),
         });
         let owners: Vec<TaskOwner<'_>> = owners.collect();
         let standby_replicas = usize::try_from(self.settings.standby_replicas).unwrap_or_default();
@@ -207,7 +241,7 @@ impl StreamsDraft<'_> {
         if current.has_reached(target_epoch) {
             return Ok(());
         }
-        let target = self.group.target.get(id).cloned().unwrap_or_default();
+        let target = self.group.target(id);
         let is_free = |task: &Task| self.group.is_free(task, id);
         let reconciliation = Reconciliation {
             current: &current,
@@ -234,7 +268,7 @@ impl StreamsDraft<'_> {
             detail: format!("The member's topology epoch is {own}, but the group's is {newest}."),
         });
         // The client pauses while it has this status, so members that have a target are spared.
-        let is_new = !self.group.target.contains_key(id);
+        let is_new = !self.group.roster.target.contains_key(id);
         let reason = if self.is_delayed {
             "The initial assignment is delayed to let more members join."
         } else {
@@ -248,5 +282,13 @@ impl StreamsDraft<'_> {
             detail: format!("Member {member} has stopped the application."),
         });
         [stale, delayed, plan.problem.clone(), stopped].into_iter().flatten().collect()
+    }
+}
+
+fn sender(heartbeat: &StreamsHeartbeat) -> HeartbeatMember<'_> {
+    HeartbeatMember {
+        member: &heartbeat.member,
+        instance: heartbeat.instance.as_ref(),
+        epoch: heartbeat.epoch,
     }
 }

@@ -8,12 +8,13 @@ use super::tasks::TaskSet;
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::{JoinGroup, JoinRefused, JoinReply};
 use crate::group::consumer::records::ReconciliationState;
-use crate::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
+use crate::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH, PAUSE_EPOCH};
 use crate::group::machine::{GroupMachine, GroupOutput};
+use crate::group::membership::MemberRules;
 use crate::group::records::{GroupEvent, STRING_MAX_BYTES};
 use crate::group::timers::{MemberTimer, MemberTimerKind, heartbeat_interval};
 use crate::machine::{StepOutput, Ticket};
-use common::types::{ErrorCode, Now, millis};
+use common::types::{ErrorCode, Now};
 use metadata::MetadataImage;
 
 impl GroupMachine {
@@ -52,14 +53,10 @@ impl GroupMachine {
         if heartbeat.shuts_down {
             draft.group.volatile.stopped_by = Some(member.clone());
         }
-        if heartbeat.epoch == LEAVE_EPOCH {
-            if !draft.group.members.contains_key(member) {
-                return Err(ErrorCode::UnknownMemberId);
-            }
-            draft.remove(member);
+        if [LEAVE_EPOCH, PAUSE_EPOCH].contains(&heartbeat.epoch) {
+            draft.leave(heartbeat)?;
             events.extend(self.finish_streams(group, draft));
-            let accepted =
-                StreamsHeartbeatAccepted { epoch: LEAVE_EPOCH, ..StreamsHeartbeatAccepted::default() };
+            let accepted = StreamsHeartbeatAccepted { epoch: heartbeat.epoch, ..Default::default() };
             return Ok((accepted, events));
         }
         let delay = draft.settings.initial_rebalance_delay;
@@ -107,19 +104,27 @@ impl GroupMachine {
         StreamsDraft { group, changes: Vec::new(), image, settings, now, is_delayed }
     }
 
-    /// Renews the session of a member, and limits the time in which it must revoke tasks.
     fn start_streams_timers(&mut self, group: &str, id: &str, draft: &StreamsDraft<'_>, now: Now) {
-        let (Some(member), current) = (draft.group.members.get(id), draft.group.current(id)) else { return };
-        let session = now.mono.plus(draft.settings.session_timeout);
-        let must_revoke = current.state == ReconciliationState::Revoking;
-        let revocation = must_revoke.then(|| now.mono.plus(millis(member.rebalance_timeout_ms)));
-        self.member_timers.renew(group, id, current.epoch, session, revocation);
+        draft.group.renew_timers(
+            &mut self.member_timers,
+            group,
+            id,
+            draft.settings.session_timeout,
+            now.mono,
+        );
     }
 
     /// The events of a draft.
     fn finish_streams(&mut self, group: &str, draft: StreamsDraft<'_>) -> Vec<GroupEvent> {
-        if let Some(AnyGroup::Streams(found)) = self.groups.get_mut(group).map(|entry| &mut entry.group) {
-            found.volatile = draft.group.volatile;
+        let volatile = draft.group.volatile;
+        if self.streams(group).is_none() {
+            self.first_report = Some((group.to_owned(), volatile.reports));
+        } else {
+            self.change_group(group, |found| {
+                if let AnyGroup::Streams(found) = found {
+                    found.volatile = volatile;
+                }
+            });
         }
         let event = |change| GroupEvent::Streams { group: group.to_owned(), change };
         draft.changes.into_iter().map(event).collect()
@@ -133,9 +138,12 @@ impl GroupMachine {
         if let StreamsGroupChange::Member(member, None) = change {
             self.member_timers.cancel_all(group, member);
         }
+        let first_report = self.first_report.take_if(|(name, _)| name == group);
         self.change_group(group, |found| {
             if !matches!(found, AnyGroup::Streams(_)) {
-                *found = AnyGroup::Streams(Box::default());
+                let mut new = Box::<StreamsProtocolGroup>::default();
+                new.volatile.reports = first_report.map(|(_, reports)| reports).unwrap_or_default();
+                *found = AnyGroup::Streams(new);
             }
             if let AnyGroup::Streams(found) = found {
                 found.apply(change);
@@ -162,11 +170,13 @@ impl GroupMachine {
         let group = timer.group();
         let member = timer.member();
         let kind = &timer.kind;
-        let Some(found) = self.streams(group).filter(|found| found.is_late(member, kind)).cloned() else {
+        let assigns = *kind == MemberTimerKind::FirstAssignment;
+        let matters =
+            |found: &&StreamsProtocolGroup| assigns && !found.is_empty() || found.is_late(member, kind);
+        let Some(found) = self.streams(group).filter(matters).cloned() else {
             self.member_timers.cancel(timer);
             return StepOutput::default();
         };
-        let assigns = *kind == MemberTimerKind::FirstAssignment;
         if assigns {
             self.member_timers.cancel(timer);
         } else {
@@ -208,22 +218,6 @@ impl GroupMachine {
     }
 }
 
-impl StreamsProtocolGroup {
-    /// Whether a timer that is due still matters.
-    fn is_late(&self, member: &str, kind: &MemberTimerKind) -> bool {
-        match kind {
-            MemberTimerKind::FirstAssignment => !self.is_empty(),
-            MemberTimerKind::Revocation(epoch) => {
-                let current = self.current(member);
-                current.epoch == *epoch && current.state == ReconciliationState::Revoking
-            }
-            MemberTimerKind::Session | MemberTimerKind::Join | MemberTimerKind::Sync => {
-                self.members.contains_key(member)
-            }
-        }
-    }
-}
-
 /// The timer that ends the wait of an empty group for more members.
 fn first_assignment(group: &str) -> MemberTimer {
     MemberTimer::new(group, "", MemberTimerKind::FirstAssignment)
@@ -260,7 +254,7 @@ impl StreamsHeartbeat {
     /// Checks that every string fits into the records of the log.
     fn check_string_lengths(&self) -> Result<(), ErrorCode> {
         let strings = [&self.group, &self.member, &self.client_id, &self.client_host].into_iter();
-        let others = self.rack.iter().chain(&self.process);
+        let others = self.rack.iter().chain(&self.process).chain(&self.instance);
         let fits = strings.chain(others).all(|text| text.len() <= STRING_MAX_BYTES);
         if fits { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
     }

@@ -6,7 +6,7 @@
 //! Members move towards their target by the rules of the consumer protocol, with tasks instead of partitions. There are
 //! no tasks before all topics of the topology exist. The API layer creates those that belong to the application.
 //!
-//! The log contains all of this, one record for each entry of the maps below.
+//! The log contains all of this, one record for each entry of the maps below. It lacks the state that members report.
 
 mod assignor;
 pub mod command;
@@ -15,23 +15,26 @@ mod draft;
 mod machine;
 mod plan;
 pub mod records;
+#[doc(hidden)]
+pub mod reported;
 pub mod tasks;
 pub mod topology;
 
 use super::any::{Group, MemberEpochs};
 use super::classic::MEMBER_OVERHEAD_BYTES;
 use super::command::CommitOffsets;
-use super::consumer::put;
+use super::membership::{ByMember, MemberChange, MemberRecord, MemberRules, Roster, put};
 use super::records::GroupEvent;
 use super::subscribed::pairs_size;
 use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, TopicPartition, Wall};
 use plan::TopologyPlan;
 use records::*;
+use reported::StateReports;
 use rpds::RedBlackTreeMapSync;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tasks::{Task, TaskRole, TaskSet};
+use tasks::{Task, TaskRole};
 use topology::StreamsTopology;
 
 /// The protocol type and the group type.
@@ -47,8 +50,7 @@ pub struct StreamsProtocolGroup {
     /// The subtopology that reads each topic.
     readers: Arc<BTreeMap<String, Arc<str>>>,
     pub(super) members: RedBlackTreeMapSync<String, Arc<StreamsMember>>,
-    target: RedBlackTreeMapSync<String, Arc<TaskSet>>,
-    current: RedBlackTreeMapSync<String, Arc<CurrentTasks>>,
+    roster: Roster<Task>,
     /// The members that have a task, or have not given it up yet.
     holders: RedBlackTreeMapSync<Task, Arc<BTreeSet<String>>>,
     memory: usize,
@@ -67,6 +69,7 @@ struct VolatileState {
     plan: Option<(u64, Arc<TopologyPlan>)>,
     /// The member that has stopped the application.
     stopped_by: Option<String>,
+    reports: StateReports,
 }
 
 impl Group for StreamsProtocolGroup {
@@ -83,7 +86,7 @@ impl Group for StreamsProtocolGroup {
     }
 
     fn memory(&self) -> usize {
-        self.memory
+        self.memory + self.volatile.reports.memory()
     }
 
     fn member_count(&self) -> usize {
@@ -92,14 +95,13 @@ impl Group for StreamsProtocolGroup {
 
     /// Also in StreamsGroupDescribe.
     fn state(&self) -> &'static str {
-        let is_reconciled = |id: &String| self.current(id).has_reached(self.target_epoch);
         if self.is_empty() {
             "Empty"
         } else if self.epoch.validated_topology.is_none() {
             "NotReady"
         } else if self.epoch.epoch > self.target_epoch {
             "Assigning"
-        } else if !self.members.keys().all(is_reconciled) {
+        } else if !self.have_all_reached(self.target_epoch) {
             "Reconciling"
         } else {
             "Stable"
@@ -119,34 +121,55 @@ impl Group for StreamsProtocolGroup {
     }
 
     fn tombstones(&self, group: &str) -> Vec<GroupEvent> {
-        let current = self.current.keys().map(|id| StreamsGroupChange::Current(id.clone(), None));
-        let target = self.target.keys().map(|id| StreamsGroupChange::Target(id.clone(), None));
-        let members = self.members.keys().map(|id| StreamsGroupChange::Member(id.clone(), None));
         let of_group = [
             StreamsGroupChange::TargetEpoch(None),
             StreamsGroupChange::Topology(None),
             StreamsGroupChange::Epoch(None),
         ];
-        let changes = current.chain(target).chain(members).chain(of_group);
+        let changes = self.member_tombstones().map(Into::into).chain(of_group);
         changes.map(|change| GroupEvent::Streams { group: group.to_owned(), change }).collect()
+    }
+}
+
+impl MemberRecord for StreamsMember {
+    type Unit = Task;
+
+    fn instance(&self) -> Option<&String> {
+        self.instance.as_ref()
+    }
+
+    fn rebalance_timeout_ms(&self) -> i32 {
+        self.rebalance_timeout_ms
+    }
+}
+
+impl MemberRules for StreamsProtocolGroup {
+    type Member = StreamsMember;
+
+    fn members(&self) -> &ByMember<StreamsMember> {
+        &self.members
+    }
+
+    fn roster(&self) -> &Roster<Task> {
+        &self.roster
+    }
+}
+
+impl From<MemberChange<StreamsMember>> for StreamsGroupChange {
+    fn from(change: MemberChange<StreamsMember>) -> StreamsGroupChange {
+        match change {
+            MemberChange::Member(id, value) => StreamsGroupChange::Member(id, value),
+            MemberChange::Target(id, value) => StreamsGroupChange::Target(id, value),
+            MemberChange::Current(id, value) => StreamsGroupChange::Current(id, value),
+        }
     }
 }
 
 impl MemberEpochs for StreamsProtocolGroup {
     fn check_committer(&self, commit: &CommitOffsets, is_transactional: bool) -> Result<(), ErrorCode> {
-        if commit.generation < 0 && self.is_empty() {
-            return Ok(());
-        }
-        if !self.members.contains_key(&commit.member) {
-            Err(ErrorCode::UnknownMemberId)
-        } else if is_transactional || commit.knows_member_epoch {
-            Ok(())
-        } else {
-            Err(ErrorCode::UnsupportedVersion)
-        }
+        self.check_committing_member(commit, is_transactional)
     }
 
-    /// A late commit is valid for the partitions of a task that the member has had since then.
     fn check_commit(
         &self,
         member: &str,
@@ -154,53 +177,27 @@ impl MemberEpochs for StreamsProtocolGroup {
         topic: &str,
         at: TopicPartition,
     ) -> Result<(), ErrorCode> {
-        if epoch < 0 && self.is_empty() {
-            return Ok(());
-        }
-        let current = self.current(member);
-        let since = |task: &Task| current.assigned.get(task).or_else(|| current.revoking.get(task)).copied();
-        let has_had = || {
-            self.readers.get(topic).is_some_and(|subtopology| {
-                let task = Task::new(TaskRole::Active, subtopology, at.partition);
-                since(&task).is_some_and(|since| since <= epoch)
-            })
-        };
-        if epoch == current.epoch || epoch < current.epoch && has_had() {
-            Ok(())
-        } else {
-            Err(self.wrong_epoch(member))
-        }
+        self.check_commit_epoch(member, epoch, || {
+            Some(Task::new(TaskRole::Active, self.readers.get(topic)?, at.partition))
+        })
     }
 
     fn check_fetch(&self, member: &str, epoch: i32) -> Result<(), ErrorCode> {
-        let is_current = self.members.contains_key(member) && epoch == self.current(member).epoch;
-        if is_current { Ok(()) } else { Err(self.wrong_epoch(member)) }
+        self.check_fetch_epoch(member, epoch)
     }
 }
 
 impl StreamsProtocolGroup {
-    fn wrong_epoch(&self, member: &str) -> ErrorCode {
-        if self.members.contains_key(member) {
-            ErrorCode::StaleMemberEpoch
-        } else {
-            ErrorCode::UnknownMemberId
-        }
-    }
-
     /// The records may come in any order: compaction removes some of them.
     fn apply(&mut self, change: &StreamsGroupChange) {
         match change {
             StreamsGroupChange::Epoch(value) => self.epoch = value.unwrap_or_default(),
             StreamsGroupChange::TargetEpoch(value) => self.target_epoch = value.unwrap_or_default(),
             StreamsGroupChange::Member(id, value) => self.put_member(id, value),
-            StreamsGroupChange::Target(id, value) => put(&mut self.target, id, value),
+            StreamsGroupChange::Target(id, value) => put(&mut self.roster.target, id, value),
             StreamsGroupChange::Current(id, value) => self.put_current(id, value),
             StreamsGroupChange::Topology(value) => self.put_topology(value),
         }
-    }
-
-    fn current(&self, member: &str) -> Arc<CurrentTasks> {
-        self.current.get(member).cloned().unwrap_or_default()
     }
 
     fn put_topology(&mut self, value: &Option<StreamsTopology>) {
@@ -223,6 +220,10 @@ impl StreamsProtocolGroup {
         if previous_endpoint != value.as_ref().and_then(|member| member.endpoint.as_ref()) {
             self.endpoints_changed();
         }
+        self.roster.index_instance(id, previous.as_deref(), value.as_ref());
+        if value.is_none() {
+            self.volatile.reports.remove(id);
+        }
         put(&mut self.members, id, value);
     }
 
@@ -238,7 +239,7 @@ impl StreamsProtocolGroup {
         for task in value.iter().flat_map(|value| value.assigned.keys().chain(value.revoking.keys())) {
             self.hold(task, id, true);
         }
-        put(&mut self.current, id, value);
+        put(&mut self.roster.current, id, value);
         if self.members.get(id).is_some_and(|member| member.endpoint.is_some()) {
             self.endpoints_changed();
         }

@@ -64,7 +64,7 @@ pub struct StreamsGroupEpoch {
 /// A member: a thread of a process that runs the application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsMember {
-    /// Set for static members. Kafka supports them from 4.4 on.
+    /// Set for static members (KIP-345).
     pub instance: Option<String>,
     pub rack: Option<String>,
     pub client_id: String,

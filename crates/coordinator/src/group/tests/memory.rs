@@ -64,3 +64,15 @@ fn too_many_unused_member_ids_only_delay_a_join() {
     runner.run("advance 10000");
     assert_eq!(runner.run("join m"), ["m: MemberIdRequired c-10002"]);
 }
+
+#[test]
+fn reported_offsets_count_until_their_member_leaves() {
+    let state = |tasks| Vec::from_iter((0..tasks).map(|partition| format!("0/{partition}@1"))).join(",");
+    let mut runner = runner();
+    assert_eq!(fill(&mut runner, STREAMS, |_| format!("state={}", state(100))), 2);
+    let full = runner.driver.machine.member_memory;
+    runner.run("streams-beat m member=m0 epoch=-1");
+    assert!(runner.driver.machine.member_memory < full - 9_000);
+    runner.run("streams-beat m member=m1 epoch=-1");
+    assert!(runner.driver.machine.member_memory < 2_000);
+}

@@ -3,6 +3,7 @@
 //! `streams-beat a member=a epoch=0 process=p topology=t1+>t8;<t8+!t9` is a heartbeat of a member that joins. `;` is
 //! between subtopologies. Each reads topics, writes repartition topics (`>`), reads them (`<`) and has changelogs
 //! (`!`). `join` copartitions its inputs. Tasks are written as `0/1`, and those on standby as `~0/1`.
+//! `state=0/1@50` reports an offset.
 
 use super::command::{GroupCommand, GroupReply};
 use super::consumer_runner::or_tombstone;
@@ -10,9 +11,11 @@ use super::runner::Args;
 use crate::group::consumer::JOIN_EPOCH;
 use crate::group::streams::command::*;
 use crate::group::streams::records::*;
+use crate::group::streams::reported::TaskOffsets;
 use crate::group::streams::tasks::{Task, TaskRole, TaskSet};
 use crate::group::streams::topology::*;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// `None` if the verb is unknown.
 pub fn command(verb: &str, args: &Args<'_>) -> Option<GroupCommand> {
@@ -43,10 +46,18 @@ fn heartbeat(args: &Args<'_>) -> StreamsHeartbeat {
         owned: (joins || !owned.is_empty())
             .then(|| owned.iter().filter(|task| *task != "-").map(|text| task(text)).collect()),
         process: joins.then(|| args.text("process", "p")),
+        instance: args.optional("instance"),
+        rack: args.optional("rack"),
+        task_offsets: args.optional("state").map(|_| task_offsets(&args.list("state"))),
         endpoint,
         shuts_down: args.optional("shutdown").is_some(),
         ..StreamsHeartbeat::default()
     }
+}
+
+fn task_offsets(items: &[String]) -> TaskOffsets {
+    let pairs = items.iter().filter_map(|item| item.split_once('@'));
+    Arc::new(pairs.map(|(id, offset)| (task(id).id, offset.parse().unwrap())).collect())
 }
 
 pub fn subtopologies(text: &str) -> Vec<Subtopology> {
@@ -132,7 +143,11 @@ pub fn format_reply(reply: &GroupReply) -> Option<String> {
         GroupReply::DescribeStreamsGroup(Ok(found)) => {
             let member = |member: &StreamsMemberDescription| {
                 let (assigned, target) = (format_tasks(&member.assigned), format_tasks(&member.target));
-                format!(" {}@{} {assigned} target {target}", member.id, member.epoch)
+                let offsets = member.reported.offsets.iter();
+                let state = offsets
+                    .map(|(id, offset)| format!(" state {}/{}@{offset}", id.subtopology, id.partition));
+                let state: String = state.collect();
+                format!(" {}@{} {assigned} target {target}{state}", member.id, member.epoch)
             };
             let members: String = found.members.iter().map(member).collect();
             format!("{} epoch={}/{}{members}", found.state, found.target_epoch, found.epoch)

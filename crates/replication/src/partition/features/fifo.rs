@@ -14,7 +14,7 @@ use super::ReplicaView;
 use crate::partition::replica::AppendRejected;
 use bytes::Bytes;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, Uuid};
-use config::{FIFO_SCOPE, TopicConfig};
+use config::{FIFO_SCOPE, TopicConfig, TopicSetting};
 use ids::{Fingerprint, RecentIds};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -201,7 +201,7 @@ impl<'a> ReplicaFifo<'a> {
 fn exceeded_limit(ids: &RecentIds, more: usize, settings: FifoSettings) -> Option<&'static str> {
     match more {
         0 => None,
-        _ if ids.len() + more > settings.max_ids => Some("drave.fifo.max.ids"),
+        _ if ids.len() + more > settings.max_ids => Some(TopicSetting::FIFO_MAX_IDS.name),
         _ => (!ids.fits_budget(more)).then_some("drave.fifo.broker.max.ids"),
     }
 }

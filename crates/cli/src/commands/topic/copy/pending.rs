@@ -12,7 +12,7 @@ use crate::terminal::output::warn;
 use bytes::Bytes;
 use client::{ClusterClient, ConsumedRecord, NamedPartition, OffsetAt};
 use common::types::{ErrorCode, counted};
-use config::SCHEDULE_TARGET;
+use config::{SCHEDULE_TARGET, TopicSetting};
 use schedule::{DueRecord, PendingRecord, SetAsideRecord};
 use storage::batch::TimestampType;
 
@@ -29,7 +29,8 @@ impl CopyArgs {
         self.check_schedule_options()?;
         let CopyArgs { topic, to, .. } = self;
         // Pending records can be older than any retention.
-        let mut configs = vec![("retention.ms", -1), ("retention.bytes", -1)];
+        let mut configs =
+            vec![(TopicSetting::RETENTION_MS.name, -1), (TopicSetting::RETENTION_BYTES.name, -1)];
         if let Some(settings) = DescribedSettings::of(cluster, topic).await? {
             if settings.get(SCHEDULE_TARGET) == Some(to.as_str())
                 && cluster.cluster_id == destination.cluster_id
@@ -40,7 +41,9 @@ impl CopyArgs {
                 )));
             }
             let limit = settings.max_message_bytes();
-            configs.extend(limit.map(|limit| ("max.message.bytes", limit.saturating_add(HEADER_ROOM))));
+            configs.extend(
+                limit.map(|limit| (TopicSetting::MAX_MESSAGE_BYTES.name, limit.saturating_add(HEADER_ROOM))),
+            );
         }
         Ok(configs.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect())
     }

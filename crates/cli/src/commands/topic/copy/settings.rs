@@ -12,6 +12,7 @@ use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, ConsumedReco
 use common::btree::IntoBTree;
 use common::mirror::TopicSettingRule;
 use common::types::ErrorCode;
+use config::TopicSetting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 use storage::batch::HEADER_LEN;
@@ -59,7 +60,10 @@ impl SourceSettings {
             );
         }
         if self.0.is_empty() || limits.policy.deletes_finished_records() {
-            settings.extend([("retention.ms", "-1".into()), ("retention.bytes", "-1".into())]);
+            settings.extend([
+                (TopicSetting::RETENTION_MS.name, "-1".into()),
+                (TopicSetting::RETENTION_BYTES.name, "-1".into()),
+            ]);
         }
         if limits.has(TIMESTAMP_TYPE, "LogAppendTime") {
             settings.insert(TIMESTAMP_TYPE, "CreateTime".into());
@@ -89,7 +93,7 @@ impl SourceSettings {
         let replicas = source.partitions.iter().map(|partition| partition.replicas.len() as i16).min();
         let mut replicas = replicas.filter(|_| is_same_cluster);
         loop {
-            settings.retain(|key, _| replicas.is_some() || *key != "min.insync.replicas");
+            settings.retain(|key, _| replicas.is_some() || *key != TopicSetting::MIN_INSYNC_REPLICAS.name);
             let list: Vec<_> = settings.iter().map(|(key, value)| (key.to_string(), value.clone())).collect();
             let topic = creatable(to, Some(source.partitions.len() as i32), replicas, &list);
             let Err(error) = create(cluster, vec![topic], true).await else { break };
@@ -142,16 +146,22 @@ impl TargetCheck<'_> {
     /// `None` if the target keeps whatever the source keeps.
     pub fn new<'a>(source: &TopicLimits, writer: &'a TopicWriter) -> Option<TargetCheck<'a>> {
         let target = &writer.limits;
-        let mut stricter =
-            vec!["retention.ms", "retention.bytes", "max.message.bytes", BEFORE_MAX, AFTER_MAX];
+        let mut stricter = vec![
+            TopicSetting::RETENTION_MS.name,
+            TopicSetting::RETENTION_BYTES.name,
+            TopicSetting::MAX_MESSAGE_BYTES.name,
+            BEFORE_MAX,
+            AFTER_MAX,
+        ];
         stricter.retain(|key| {
             // Records have aged since the source accepted them, and merged partitions are larger.
-            let is_comparable = *key != BEFORE_MAX && (*key != "retention.bytes" || writer.keeps_partitions);
+            let is_comparable =
+                *key != BEFORE_MAX && (*key != TopicSetting::RETENTION_BYTES.name || writer.keeps_partitions);
             let source = source.limit(key).filter(|_| is_comparable);
             target.limit(key).is_some_and(|limit| source.is_none_or(|source| limit < source))
         });
         if target.is_compacted() && !source.is_compacted() {
-            stricter.push("cleanup.policy");
+            stricter.push(TopicSetting::CLEANUP_POLICY.name);
         }
         // Even a compacted source can have records without a key, from before it became compacted.
         (!stricter.is_empty() || target.is_compacted()).then(|| TargetCheck {
@@ -168,7 +178,10 @@ impl TargetCheck<'_> {
         let mut needed = self.writer.limits.needed(&self.extent);
         needed.retain(|key, _| self.stricter.contains(key));
         if self.conflicts_with_compaction {
-            needed.extend([("cleanup.policy", "delete".into()), ("retention.ms", "-1".into())]);
+            needed.extend([
+                (TopicSetting::CLEANUP_POLICY.name, "delete".into()),
+                (TopicSetting::RETENTION_MS.name, "-1".into()),
+            ]);
         }
         if needed.is_empty() {
             return Ok(());
@@ -201,7 +214,7 @@ impl RecordSink for TargetCheck<'_> {
                 self.extent.largest_batch = self.extent.largest_batch.max(size);
             }
             self.conflicts_with_compaction |= record.key.is_none() && limits.is_compacted();
-            if !self.conflicts_with_compaction && self.stricter.contains(&"cleanup.policy") {
+            if !self.conflicts_with_compaction && self.stricter.contains(&TopicSetting::CLEANUP_POLICY.name) {
                 self.conflicts_with_compaction =
                     record.value.is_none() || !record.key.as_ref().is_some_and(|key| self.is_new_key(key));
             }

@@ -69,7 +69,7 @@ pub(super) fn assign(
     for (id, member) in group.members.iter() {
         let topics = by_subscription.entry((member.topics.identity(), &member.regex));
         let topics = topics.or_insert_with(|| Arc::new(group.topics_of(id, image))).clone();
-        let previous = group.target.get(id).map(|target| &**target);
+        let previous = group.roster.target.get(id).map(|target| &**target);
         subscribers.push(Subscriber { id, instance: member.instance.as_deref(), topics, previous });
     }
     let topics = by_subscription.values().flat_map(|topics| topics.iter());

@@ -2,7 +2,7 @@
 
 use super::{TaskOwner, assign};
 use crate::group::streams::plan::PlannedSubtopology;
-use crate::group::streams::tasks::{TaskRole, TaskSet};
+use crate::group::streams::tasks::{TaskId, TaskRole, TaskSet};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,10 +30,25 @@ fn case() -> impl Strategy<Value = Case> {
 impl Case {
     /// `previous` has the last assignment of the first members.
     fn assign(&self, previous: &[TaskSet]) -> Vec<TaskSet> {
+        self.assign_with(previous, &[])
+    }
+
+    /// `reports` has the offsets of the first members.
+    fn assign_with(&self, previous: &[TaskSet], reports: &[BTreeMap<TaskId, i64>]) -> Vec<TaskSet> {
         let names: Vec<String> = self.processes.iter().map(u8::to_string).collect();
-        let owner = |(at, process): (usize, _)| TaskOwner { process, previous: previous.get(at) };
+        let owner = |(at, process): (usize, _)| TaskOwner {
+            process,
+            previous: previous.get(at),
+            offsets: reports.get(at),
+        };
         let owners: Vec<TaskOwner<'_>> = names.iter().map(String::as_str).enumerate().map(owner).collect();
         assign(&owners, &self.subtopologies, self.standby_replicas)
+    }
+
+    /// One thread for each process, and one subtopology with state.
+    fn simple(processes: u8, tasks: i32) -> Case {
+        let subtopologies = [("0".into(), PlannedSubtopology { tasks, is_stateful: true })].into();
+        Case { processes: (0..processes).collect(), subtopologies, standby_replicas: 0 }
     }
 
     /// Each active task has one owner, and its standby tasks are in other processes.
@@ -96,6 +111,37 @@ proptest! {
         }
     }
 
+    /// The first thread of each process reports its whole directory. Standby tasks have caught up.
+    #[test]
+    fn after_a_restart_each_active_task_has_its_state(mut case in case(), turn in 0..12usize) {
+        let mut stored: BTreeMap<u8, BTreeMap<TaskId, i64>> = BTreeMap::new();
+        for (tasks, process) in case.assign(&[]).iter().zip(&case.processes) {
+            stored.entry(*process).or_default().extend(tasks.iter().map(|task| (task.id.clone(), 100)));
+        }
+        let turn = turn % case.processes.len();
+        case.processes.rotate_left(turn);
+        let mut unreported = stored.clone();
+        let reports = Vec::from_iter(case.processes.iter().map(|it| unreported.remove(it).unwrap_or_default()));
+        let next = case.assign_with(&[], &reports);
+        case.check(&next);
+        for (tasks, process) in next.iter().zip(&case.processes) {
+            prop_assert!(tasks.iter().filter(is_active).all(|task| stored[process].contains_key(&task.id)));
+        }
+    }
+
+    #[test]
+    fn no_report_disturbs_the_balance(
+        mut case in case(),
+        reports in prop::collection::vec(prop::collection::vec((0..6u8, 0..10i32, -3..5i64), 0..20), 0..13),
+    ) {
+        let offset = |(at, partition, offset): (u8, _, _)| (TaskId { subtopology: at.to_string().into(), partition }, offset);
+        let reports = Vec::from_iter(reports.into_iter().map(|report| report.into_iter().map(offset).collect()));
+        let first = case.assign_with(&[], &reports);
+        case.check(&first);
+        case.processes.push(9);
+        case.check(&case.assign_with(&first, &reports));
+    }
+
     #[test]
     fn a_new_member_takes_over_only_its_part(mut case in case()) {
         let previous = case.assign(&[]);
@@ -131,4 +177,36 @@ fn instances_that_start_one_after_the_other_share_each_subtopology() {
             }
         }
     }
+}
+
+fn report(offsets: &[(i32, i64)]) -> BTreeMap<TaskId, i64> {
+    offsets
+        .iter()
+        .map(|&(partition, offset)| (TaskId { subtopology: "0".into(), partition }, offset))
+        .collect()
+}
+
+fn partitions(targets: &[TaskSet]) -> Vec<Vec<i32>> {
+    targets.iter().map(|tasks| tasks.iter().map(|task| task.id.partition).collect()).collect()
+}
+
+#[test]
+fn a_task_goes_to_the_newest_state_unless_it_has_an_owner() {
+    let (case, reports) = (Case::simple(2, 2), [report(&[(0, 5), (1, 9)]), report(&[(0, 9), (1, 5)])]);
+    assert_eq!(partitions(&case.assign_with(&[], &reports)), [[1], [0]]);
+    assert_eq!(partitions(&case.assign_with(&case.assign(&[]), &reports)), [[0], [1]]);
+}
+
+#[test]
+fn a_late_instance_takes_over_the_tasks_whose_state_it_has() {
+    let previous = Case::simple(2, 6).assign(&[]);
+    assert_eq!(partitions(&previous), [[0, 2, 4], [1, 3, 5]]);
+    let reports = [report(&[]), report(&[]), report(&[(0, 7), (3, 7)])];
+    assert_eq!(partitions(&Case::simple(3, 6).assign_with(&previous, &reports)), [[2, 4], [1, 5], [0, 3]]);
+}
+
+#[test]
+fn an_instance_gives_away_first_the_tasks_whose_state_it_lacks() {
+    let (previous, reports) = (Case::simple(1, 4).assign(&[]), [report(&[(2, 7), (3, 7)])]);
+    assert_eq!(partitions(&Case::simple(2, 4).assign_with(&previous, &reports)), [[2, 3], [0, 1]]);
 }
