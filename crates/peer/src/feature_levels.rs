@@ -82,7 +82,7 @@ pub async fn take_snapshot_of_lower_levels(
     supported: Vec<SupportedFeature>,
     metadata: Metadata,
 ) {
-    // A level may have been lowered shortly before this start.
+    // A level below the highest may have been lowered shortly before this start. One snapshot too many does no harm.
     let mut before = features::highest(supported);
     let mut images = metadata.watch();
     loop {

@@ -57,16 +57,17 @@ where
 }
 
 /// Runs a heartbeat for a group of this `kind`. Also returns the reason for a refusal whose error code stands for
-/// several. The right to send heartbeats includes that to describe the group.
+/// several. Only a client that may describe the group learns whether it exists.
 fn explained<T, F: Future<Output = Result<T, ErrorCode>>>(
     cx: &Context,
     group: String,
     kind: &'static str,
     heartbeat: F,
 ) -> impl Future<Output = (Result<T, ErrorCode>, Option<StrBytes>)> + use<T, F> {
-    let (groups, since) = (cx.node.services.groups.clone(), cx.now().mono);
+    let (cx, since) = (cx.clone(), cx.now().mono);
     async move {
         let reply = heartbeat.await;
+        let groups = &cx.node.services.groups;
         let reason = match reply.as_ref().err().copied() {
             Some(ErrorCode::GroupMaxSizeReached) if groups.has_reached_memory_limit(&group, since) => {
                 Some(text(
@@ -74,7 +75,9 @@ fn explained<T, F: Future<Output = Result<T, ErrorCode>>>(
                  drave.group.member.memory.bytes on the brokers.",
                 ))
             }
-            Some(ErrorCode::GroupIdNotFound) => {
+            Some(ErrorCode::GroupIdNotFound)
+                if cx.may(&cx.image(), Operation::Describe, Resource::Group(&group)) =>
+            {
                 let found = groups.query(&group, |machine| machine.kind_of(&group)).await;
                 found.ok().and_then(|found| not_found(&group, kind, found))
             }

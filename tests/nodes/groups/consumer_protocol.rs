@@ -206,7 +206,8 @@ fn a_missing_group_is_told_from_one_of_another_type() {
     let groups = wire.call(1, &ConsumerGroupDescribeRequest::default().with_group_ids(names.into())).groups;
     let errors =
         Vec::from_iter(groups.iter().map(|group| (group.error_code, group.error_message.as_deref())));
-    let messages = ["Group missing was not found.", "Group classic is not a consumer group."];
+    let messages =
+        ["Group missing was not found.", "Group classic is not a consumer group, but a classic group."];
     assert_eq!(errors, messages.map(|message| (69, Some(message))), "GROUP_ID_NOT_FOUND");
 }
 

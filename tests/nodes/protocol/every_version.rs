@@ -316,8 +316,9 @@ fn describe_quorum(wire: &mut Wire, version: i16) {
 fn update_features(wire: &mut Wire, version: i16) {
     use update_features_request::FeatureUpdateKey;
     const FINALISED: i16 = 30;
+    const UNKNOWN: i16 = 34;
     const INVALID_UPDATE_VERSION: i16 = 95;
-    for (level, code) in [(FINALISED, 0), (FINALISED + 1, INVALID_UPDATE_VERSION)] {
+    for (level, code) in [(FINALISED, 0), (UNKNOWN, INVALID_UPDATE_VERSION)] {
         let update =
             FeatureUpdateKey::default().with_feature(text("metadata.version")).with_max_version_level(level);
         let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update; 2]);

@@ -233,6 +233,7 @@ fn a_stopped_voter_is_removed_and_unregistered_with_one_command() {
 #[test]
 fn a_new_cluster_has_the_levels_of_kafka_4_3_until_they_are_raised() {
     let (_broker, user) = node(&[("unstable.feature.versions.enable", "true")]);
+    assert_eq!(user.drave("feature upgrade").ok(), "", "there is nothing to confirm");
     for (release, metadata, share) in [("4.3", 30, 1), ("4.4", 33, 2)] {
         let upgrade = ["--bootstrap-server", &user.address, "upgrade", "--release-version", release];
         user.run("kafka-features", &upgrade, "").ok();

@@ -7,9 +7,11 @@ use crate::terminal::error::CommandError;
 use crate::terminal::screen::{Screen, confirm};
 use clap::{Args, Subcommand};
 use client::{ClusterFeature, Destination, LevelChange, WantedLevel};
+use storage::kafka_releases::{self, INITIAL};
 
 /// This level decides how the controllers keep their voters, so that it has to be named.
 const KRAFT_VERSION: &str = "kraft.version";
+const DRAVE_VERSION: &str = "drave.version";
 /// The first level of `drave.version` with ACLs for CIDR ranges.
 const ACL_RANGES_SINCE: i16 = 7;
 
@@ -27,7 +29,7 @@ enum FeatureAction {
     List,
     /// Raises feature levels after an upgrade. This may prevent a rollback to an earlier release
     Upgrade {
-        /// The target levels. Defaults to the highest supported level of each feature
+        /// The target levels. Defaults to the levels of a new cluster, which enable all features
         #[arg(value_name = "feature=level")]
         levels: Vec<WantedLevel>,
         /// Skips the confirmation prompt
@@ -43,14 +45,13 @@ impl FeatureArgs {
         match self.action {
             FeatureAction::List => Ok(table(found).print(self.cluster.output)?),
             FeatureAction::Upgrade { levels, yes } => {
-                let levels = if levels.is_empty() { highest(&found) } else { levels };
+                let levels = if levels.is_empty() { missing_levels(&found) } else { levels };
                 if levels.is_empty() {
                     return Ok(());
                 }
                 // A node that does not support a level is named before the question.
                 cluster.change_features(&levels, LevelChange::Upgrade, true).await?;
-                let has_ranges =
-                    |name: &str, level: i16| name == "drave.version" && level >= ACL_RANGES_SINCE;
+                let has_ranges = |name: &str, level: i16| name == DRAVE_VERSION && level >= ACL_RANGES_SINCE;
                 if levels.iter().any(|it| has_ranges(&it.name, it.level))
                     && !found.iter().any(|it| has_ranges(&it.name, it.level))
                 {
@@ -65,9 +66,14 @@ impl FeatureArgs {
     }
 }
 
-/// The highest levels of the features that are below them.
-fn highest(features: &[ClusterFeature]) -> Vec<WantedLevel> {
-    let lower =
-        features.iter().filter(|feature| feature.level < feature.max && feature.name != KRAFT_VERSION);
-    lower.map(|feature| WantedLevel { name: feature.name.clone(), level: feature.max }).collect()
+/// The levels that enable all features, for those that are below them. In Drave, the levels of Kafka's later releases
+/// enable nothing, and would make `kafka-features.sh upgrade --release-version 4.3` fail as a downgrade.
+fn missing_levels(features: &[ClusterFeature]) -> Vec<WantedLevel> {
+    let is_drave = features.iter().any(|feature| feature.name == DRAVE_VERSION);
+    let missing = |feature: &ClusterFeature| {
+        let initial = kafka_releases::level(INITIAL, &feature.name).filter(|_| is_drave);
+        let level = initial.map_or(feature.max, |initial| initial.min(feature.max));
+        (feature.level < level).then(|| WantedLevel { name: feature.name.clone(), level })
+    };
+    features.iter().filter(|feature| feature.name != KRAFT_VERSION).filter_map(missing).collect()
 }

@@ -81,10 +81,10 @@ struct FormatOptions {
     /// id@host:port:directory,… for all controllers. This node's entry sets its directory id
     #[arg(short = 'I', long, group = "controllers")]
     initial_controllers: Option<String>,
-    /// Has no effect: a new cluster starts with this release's feature levels
+    /// Has no effect: a new cluster starts with the feature levels of Kafka 4.3
     #[arg(short, long)]
     release_version: Option<String>,
-    /// Has no effect: a new cluster starts with this release's feature levels
+    /// Has no effect: a new cluster starts with the feature levels of Kafka 4.3
     #[arg(short, long)]
     feature: Vec<String>,
 }
@@ -162,7 +162,7 @@ impl FormatOptions {
         let users = self.add_scram.iter().map(|text| user(text)).collect::<Result<Vec<_>, _>>()?;
         let own_directory = self.own_directory(config.node_id.0)?;
         if self.release_version.is_some() || !self.feature.is_empty() {
-            tell("the new cluster starts with this release's feature levels")?;
+            tell("the new cluster starts with the feature levels of Kafka 4.3")?;
         }
         let mut unformatted = vec![];
         for dir in directories(&config) {

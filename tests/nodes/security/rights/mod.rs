@@ -239,6 +239,33 @@ fn the_session_of_a_member_is_renewed_only_after_a_login_with_the_right_to_its_g
 }
 
 #[test]
+fn a_refused_heartbeat_names_the_type_of_a_group_only_to_those_who_may_describe_it() {
+    const DENY: i8 = 2;
+    const GROUP_ID_NOT_FOUND: i16 = 69;
+    let (broker, _ports) = start_broker();
+    let mut admin = Wire::log_in(&broker.address(), ADMIN, ADMIN);
+    admin.create_topic(requests::TOPIC, 1);
+    let [read, describe] = [3, 8].map(|operation| acl(NONE, &(String::new(), 3, operation)));
+    admin.call(
+        3,
+        &CreateAclsRequest::default().with_creations(vec![describe.with_permission_type(DENY), read]),
+    );
+    admin.call(4, &FindCoordinatorRequest::default().with_coordinator_keys(vec![text("stable")]));
+    let join = requests::consumer_group_heartbeat("stable", requests::TOPIC);
+    coordinated(|| admin.call(1, &join), |answer| answer.error_code);
+    let wrong = ShareGroupHeartbeatRequest::default()
+        .with_group_id(join.group_id)
+        .with_member_id(join.member_id)
+        .with_subscribed_topic_names(Some(vec![TopicName(text(requests::TOPIC))]));
+    for (user, is_told) in [(ADMIN, true), (NONE, false)] {
+        let mut wire = Wire::log_in(&broker.address(), user, user);
+        let refused = poll(|| Some(wire.call(1, &wrong)).filter(|it| it.error_code == GROUP_ID_NOT_FOUND));
+        let message = refused.expect("the heartbeat is refused").error_message.unwrap_or_default();
+        assert_eq!(message.contains("but a consumer group"), is_told, "{user}: {message}");
+    }
+}
+
+#[test]
 fn rights_have_the_effects_that_they_have_in_kafka() {
     let (broker, _ports) = start_broker();
     let found = results(&broker.address(), true);

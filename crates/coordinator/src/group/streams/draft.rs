@@ -52,8 +52,7 @@ impl StreamsDraft<'_> {
         self.change_members(self.group.admit(sender(heartbeat), heartbeat.owned.as_ref(), max_size)?);
         self.initialize(heartbeat.topology.as_ref())?;
         let has_changed = self.update(heartbeat);
-        let (offsets, end_offsets) = (heartbeat.task_offsets.as_ref(), heartbeat.task_end_offsets.as_ref());
-        self.group.volatile.reports.update(id, offsets, end_offsets);
+        self.group.volatile.reports.update(heartbeat);
         if self.plan().is_invalid {
             return Err(ErrorCode::StreamsInvalidTopology);
         }
@@ -226,6 +225,7 @@ impl StreamsDraft<'_> {
             process: &member.process,
             previous: self.group.roster.target.get(id).map(|target| &**target),
             offsets: self.group.volatile.reports.of(id).map(|report| &*report.offsets),
+            is_starting: self.group.volatile.reports.of(id).is_some_and(|report| report.is_first),
         });
         let owners: Vec<TaskOwner<'_>> = owners.collect();
         let standby_replicas = usize::try_from(self.settings.standby_replicas).unwrap_or_default();

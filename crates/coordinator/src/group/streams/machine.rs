@@ -4,6 +4,7 @@ use super::StreamsProtocolGroup;
 use super::command::*;
 use super::draft::StreamsDraft;
 use super::records::StreamsGroupChange;
+use super::reported::TaskOffsets;
 use super::tasks::TaskSet;
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::{JoinGroup, JoinRefused, JoinReply};
@@ -62,7 +63,10 @@ impl GroupMachine {
         let delay = draft.settings.initial_rebalance_delay;
         draft.is_delayed |= is_first && !delay.is_zero();
         let tasks = draft.heartbeat(heartbeat, self.config.streams.max_size)?;
-        self.check_memory(&heartbeat.group, before, draft.group.memory(), now.mono)?;
+        if let Err(error) = self.check_memory(group, before, draft.group.memory(), now.mono) {
+            // A refusal stops the application, which can run without its report.
+            return self.accept_streams_heartbeat(&heartbeat.without_report().ok_or(error)?, now);
+        }
         if is_first && draft.is_delayed {
             self.member_timers.set(first_assignment(group), now.mono.plus(delay));
         }
@@ -251,6 +255,17 @@ fn accepted(
 }
 
 impl StreamsHeartbeat {
+    /// The same heartbeat from a member without local state. `None` if it reports no offsets.
+    fn without_report(&self) -> Option<StreamsHeartbeat> {
+        let has_offsets = self.task_offsets.iter().chain(&self.task_end_offsets).any(|it| !it.is_empty());
+        let none = || Some(TaskOffsets::default());
+        has_offsets.then(|| StreamsHeartbeat {
+            task_offsets: none(),
+            task_end_offsets: none(),
+            ..self.clone()
+        })
+    }
+
     /// Checks that every string fits into the records of the log.
     fn check_string_lengths(&self) -> Result<(), ErrorCode> {
         let strings = [&self.group, &self.member, &self.client_id, &self.client_host].into_iter();

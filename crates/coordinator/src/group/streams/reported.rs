@@ -1,7 +1,9 @@
 //! The state that members have on their disks, by which the assignor returns tasks to it. A new coordinator learns it
 //! from their next reports.
 
+use super::command::StreamsHeartbeat;
 use super::tasks::TaskId;
+use crate::group::consumer::JOIN_EPOCH;
 use crate::group::membership::{ByMember, put};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +21,8 @@ pub struct ReportedOffsets {
     pub offsets: TaskOffsets,
     /// The ends of the changelogs, as far as it knows them.
     pub end_offsets: TaskOffsets,
+    /// It came with the member's join.
+    pub is_first: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -37,14 +41,16 @@ impl StateReports {
     }
 
     /// `None` leaves a part of the member's report as it is.
-    pub fn update(&mut self, member: &str, offsets: Option<&TaskOffsets>, end_offsets: Option<&TaskOffsets>) {
+    pub fn update(&mut self, heartbeat: &StreamsHeartbeat) {
+        let StreamsHeartbeat { member, task_offsets: offsets, task_end_offsets: end_offsets, .. } = heartbeat;
         if offsets.is_none() && end_offsets.is_none() {
             return;
         }
         let known = self.remove(member).unwrap_or_default();
         let report = ReportedOffsets {
-            offsets: offsets.unwrap_or(&known.offsets).clone(),
-            end_offsets: end_offsets.unwrap_or(&known.end_offsets).clone(),
+            offsets: offsets.as_ref().unwrap_or(&known.offsets).clone(),
+            end_offsets: end_offsets.as_ref().unwrap_or(&known.end_offsets).clone(),
+            is_first: heartbeat.epoch == JOIN_EPOCH,
         };
         self.memory += report.heap_size();
         put(&mut self.by_member, member, &Some(report));

@@ -65,14 +65,25 @@ fn too_many_unused_member_ids_only_delay_a_join() {
     assert_eq!(runner.run("join m"), ["m: MemberIdRequired c-10002"]);
 }
 
+fn with_state(member: &str, tasks: usize) -> String {
+    let state = Vec::from_iter((0..tasks).map(|partition| format!("0/{partition}@1")));
+    format!("{STREAMS} member={member} state={}", state.join(","))
+}
+
 #[test]
 fn reported_offsets_count_until_their_member_leaves() {
-    let state = |tasks| Vec::from_iter((0..tasks).map(|partition| format!("0/{partition}@1"))).join(",");
     let mut runner = runner();
-    assert_eq!(fill(&mut runner, STREAMS, |_| format!("state={}", state(100))), 2);
-    let full = runner.driver.machine.member_memory;
+    runner.run(&with_state("m0", 100));
+    assert!(runner.driver.machine.member_memory > 9_600);
     runner.run("streams-beat m member=m0 epoch=-1");
-    assert!(runner.driver.machine.member_memory < full - 9_000);
-    runner.run("streams-beat m member=m1 epoch=-1");
     assert!(runner.driver.machine.member_memory < 2_000);
+}
+
+#[test]
+fn a_member_runs_without_a_report_that_exceeds_the_limit() {
+    let mut runner = runner();
+    let outcome = runner.run(&with_state("m0", 1_000)).concat();
+    assert!(!outcome.contains("GroupMaxSizeReached"), "{outcome}");
+    assert!((1..5_000).contains(&runner.driver.machine.member_memory));
+    assert_eq!(runner.driver.machine.refusals.problems(runner.driver.now.mono).len(), 1);
 }

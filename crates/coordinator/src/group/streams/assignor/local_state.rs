@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 pub(super) struct LocalState<'a> {
     /// The highest offset of each task, by process.
     offsets: Vec<BTreeMap<&'a TaskId, i64>>,
+    /// Whether each process has sent only the reports of its joins, which list all its state.
+    is_starting: Vec<bool>,
     /// The offset and the process of each copy of a task's state, the highest offset first.
     holders: HashMap<&'a TaskId, Vec<(i64, usize)>>,
     /// The tasks for which each process has state, first those for which the fewest others have more.
@@ -17,8 +19,9 @@ pub(super) struct LocalState<'a> {
 impl<'a> LocalState<'a> {
     /// `processes` has the process of each owner, as a number below `count`.
     pub fn of(owners: &[TaskOwner<'a>], processes: &[usize], count: usize) -> Self {
-        let mut offsets = vec![BTreeMap::new(); count];
+        let (mut offsets, mut is_starting) = (vec![BTreeMap::new(); count], vec![true; count]);
         for (owner, process) in owners.iter().zip(processes) {
+            is_starting[*process] &= owner.is_starting;
             for (id, offset) in owner.offsets.into_iter().flatten() {
                 let highest = offsets[*process].entry(id).or_insert(*offset);
                 *highest = (*offset).max(*highest);
@@ -34,11 +37,22 @@ impl<'a> LocalState<'a> {
             tasks.sort_by_key(|(id, own)| (holders[id].partition_point(|it| it.0 > *own), Reverse(*own)));
             tasks.into_iter().map(|(id, _)| id).collect()
         };
-        LocalState { wanted: offsets.iter().map(in_order).collect(), offsets, holders }
+        LocalState { wanted: offsets.iter().map(in_order).collect(), offsets, is_starting, holders }
+    }
+
+    pub fn is_reported(&self) -> bool {
+        !self.holders.is_empty()
     }
 
     pub fn offset(&self, id: &TaskId, process: usize) -> Option<i64> {
         self.offsets[process].get(id).copied()
+    }
+
+    /// Whether a process is known to have started without this state, at most one report interval ago. An empty report
+    /// says nothing about that time, because clients do not repeat an unchanged one.
+    pub fn lacks(&self, id: &TaskId, process: usize) -> bool {
+        let offsets = &self.offsets[process];
+        self.is_starting[process] && !offsets.is_empty() && !offsets.contains_key(id)
     }
 
     pub fn holders(&self, id: &TaskId) -> &[(i64, usize)] {

@@ -2,8 +2,8 @@
 //!
 //! An active task goes to its last owner, else to a member with a standby task for it, else to a process that reports
 //! state for it, else to the member with the fewest tasks. Members with too few then take over tasks, so that members
-//! and processes share each subtopology: one of them may do most of the work. A standby task goes to a process that
-//! does not have the task yet.
+//! and processes share each subtopology: one of them may do most of the work. If that separates a task from its state,
+//! members exchange tasks. A standby task goes to a process that does not have the task yet.
 
 mod local_state;
 #[cfg(test)]
@@ -27,6 +27,8 @@ pub struct TaskOwner<'a> {
     pub previous: Option<&'a TaskSet>,
     /// The state that it has reported.
     pub offsets: Option<&'a BTreeMap<TaskId, i64>>,
+    /// It has not reported since its join. Later reports omit the tasks that run.
+    pub is_starting: bool,
 }
 
 /// The target assignment of each member. There are fewer standby tasks than `standby_replicas` if there are too few
@@ -53,6 +55,10 @@ pub fn assign(
     while let Some((from, to, id)) = placement.next_move(owners) {
         placement.remove_active(from, &id);
         placement.add(to, TaskRole::Active, id);
+    }
+    if placement.state.is_reported() {
+        placement.limit(total);
+        placement.exchange(&stateful);
     }
     // A member that cannot keep all its standby tasks keeps some of each subtopology.
     stateful.sort_by_key(|id| id.partition);
@@ -175,22 +181,56 @@ impl<'a> Placement<'a> {
             if moves.is_none() {
                 rest.push(id);
             }
-            for (id, member) in moves.into_iter().flatten() {
-                if let Some(&from) = self.owners.get(&id).filter(|_| role == TaskRole::Active) {
-                    returned[self.processes[from]].remove(&id);
-                    self.remove_active(from, &id);
-                }
-                returned[self.processes[member]].insert(id.clone());
-                self.add(member, role, id);
-            }
+            self.apply(role, moves.unwrap_or_default(), &mut returned);
         }
         rest
     }
 
+    /// Takes each active task that the balance has separated from its state back to it, if other tasks can make room
+    /// by moving to their own state.
+    fn exchange(&mut self, stateful: &[TaskId]) {
+        let mut movable = vec![BTreeSet::new(); self.process_members.len()];
+        for (id, owner) in stateful.iter().filter_map(|id| Some((id, self.owners.get(id)?))) {
+            movable[self.processes[*owner]].insert(id.clone());
+        }
+        for id in stateful {
+            let Some(&owner) = self.owners.get(id) else { continue };
+            if self.holders(id).any(|(_, process)| process == self.processes[owner]) {
+                continue;
+            }
+            movable[self.processes[owner]].remove(id);
+            self.remove_active(owner, id);
+            let moves = self.make_room(id, &movable).unwrap_or_else(|| vec![(id.clone(), owner)]);
+            self.apply(TaskRole::Active, moves, &mut movable);
+        }
+    }
+
+    /// Gives tasks to members, and keeps the `movable` tasks of each process up to date.
+    fn apply(&mut self, role: TaskRole, moves: Vec<(TaskId, usize)>, movable: &mut [BTreeSet<TaskId>]) {
+        for (id, member) in moves {
+            if let Some(&from) = self.owners.get(&id).filter(|_| role == TaskRole::Active) {
+                movable[self.processes[from]].remove(&id);
+                self.remove_active(from, &id);
+            }
+            movable[self.processes[member]].insert(id.clone());
+            self.add(member, role, id);
+        }
+    }
+
+    /// The offset and the process of each copy of a task's state, the best first. A process that had the task is taken
+    /// to be up to date, unless it has just started without that state.
+    fn holders(&self, id: &TaskId) -> impl Iterator<Item = (i64, usize)> {
+        let had =
+            TaskRole::ALL.iter().filter_map(|role| self.previous.get(&Task { role: *role, id: id.clone() }));
+        let had = had.flatten().map(|member| (i64::MAX, self.processes[*member]));
+        had.filter(|(_, process)| !self.state.lacks(id, *process))
+            .chain(self.state.holders(id).iter().copied())
+    }
+
     /// A member with room, in the process with the most state for a task that it does not have yet.
     fn member_with_state(&self, id: &TaskId) -> Option<usize> {
-        let members = self.state.holders(id).iter().take(self.choices).flat_map(|(offset, process)| {
-            self.process_members[*process].iter().map(move |member| (Reverse(*offset), *member))
+        let members = self.holders(id).take(self.choices).flat_map(|(offset, process)| {
+            self.process_members[process].iter().map(move |member| (Reverse(offset), *member))
         });
         let free = members.filter(|(_, member)| self.has_room(*member) && self.can_have(*member, id));
         let best = free
@@ -199,8 +239,8 @@ impl<'a> Placement<'a> {
     }
 
     /// The shortest chain of moves that ends with an active task in a process with its state. All other tasks in the
-    /// chain are among those `returned` to a process, and move to another one with their state.
-    fn make_room(&self, id: &TaskId, returned: &[BTreeSet<TaskId>]) -> Option<Vec<(TaskId, usize)>> {
+    /// chain are among the `movable` ones of a process, and move to another one with their state.
+    fn make_room(&self, id: &TaskId, movable: &[BTreeSet<TaskId>]) -> Option<Vec<(TaskId, usize)>> {
         // For each visited process: the task that would enter it.
         let mut entering: HashMap<usize, &TaskId> = HashMap::new();
         let mut queue = VecDeque::from([id]);
@@ -214,10 +254,10 @@ impl<'a> Placement<'a> {
                 let chain = std::iter::successors(Some((next, member)), follower);
                 return Some(chain.map(|(id, member)| (id.clone(), member)).collect());
             }
-            for (_, process) in self.state.holders(next).iter().take(self.choices) {
-                if let Entry::Vacant(entry) = entering.entry(*process) {
+            for (_, process) in self.holders(next).take(self.choices) {
+                if let Entry::Vacant(entry) = entering.entry(process) {
                     entry.insert(next);
-                    queue.extend(returned[*process].iter().take(self.choices.saturating_sub(queue.len())));
+                    queue.extend(movable[process].iter().take(self.choices.saturating_sub(queue.len())));
                 }
             }
         }

@@ -33,13 +33,23 @@ impl Case {
         self.assign_with(previous, &[])
     }
 
-    /// `reports` has the offsets of the first members.
+    /// `reports` has the offsets with which the first members have joined.
     fn assign_with(&self, previous: &[TaskSet], reports: &[BTreeMap<TaskId, i64>]) -> Vec<TaskSet> {
+        self.assign_at(true, previous, reports)
+    }
+
+    fn assign_at(
+        &self,
+        is_starting: bool,
+        previous: &[TaskSet],
+        reports: &[BTreeMap<TaskId, i64>],
+    ) -> Vec<TaskSet> {
         let names: Vec<String> = self.processes.iter().map(u8::to_string).collect();
         let owner = |(at, process): (usize, _)| TaskOwner {
             process,
             previous: previous.get(at),
             offsets: reports.get(at),
+            is_starting,
         };
         let owners: Vec<TaskOwner<'_>> = names.iter().map(String::as_str).enumerate().map(owner).collect();
         assign(&owners, &self.subtopologies, self.standby_replicas)
@@ -209,4 +219,45 @@ fn a_late_instance_takes_over_the_tasks_whose_state_it_has() {
 fn an_instance_gives_away_first_the_tasks_whose_state_it_lacks() {
     let (previous, reports) = (Case::simple(1, 4).assign(&[]), [report(&[(2, 7), (3, 7)])]);
     assert_eq!(partitions(&Case::simple(2, 4).assign_with(&previous, &reports)), [[2, 3], [0, 1]]);
+}
+
+/// A few tasks stay behind if the threads of an instance cannot have equal numbers of them.
+#[test]
+fn instances_that_start_one_after_the_other_get_their_state_back() {
+    let (mut total, mut without_state) = (0, 0);
+    let shapes: [&[i32]; 6] = [&[16], &[12], &[6, 6], &[6, 6, 6], &[8, 8], &[12, 3, 3]];
+    for (sizes, instances) in shapes.into_iter().flat_map(|sizes| (2..6).map(move |count| (sizes, count))) {
+        for threads in [1, 2, 4] {
+            let planned = |(at, tasks): (usize, &i32)| {
+                (at.to_string().into(), PlannedSubtopology { tasks: *tasks, is_stateful: true })
+            };
+            let subtopologies = sizes.iter().enumerate().map(planned).collect();
+            let all = Vec::from_iter((0..instances * threads).map(|member| member / threads));
+            let mut case = Case { processes: all.clone(), subtopologies, standby_replicas: 0 };
+            let mut stored = vec![BTreeMap::new(); instances.into()];
+            for (tasks, process) in case.assign(&[]).iter().zip(&all) {
+                stored[usize::from(*process)].extend(tasks.iter().map(|task| (task.id.clone(), 100)));
+            }
+            let reports = Vec::from_iter(all.iter().map(|process| stored[usize::from(*process)].clone()));
+            let mut targets = vec![];
+            for members in 1..=all.len() {
+                case.processes = all[..members].to_vec();
+                targets = case.assign_with(&targets, &reports);
+                case.check(&targets);
+            }
+            for (tasks, state) in targets.iter().zip(&reports) {
+                total += tasks.len();
+                without_state += tasks.iter().filter(|task| !state.contains_key(&task.id)).count();
+            }
+        }
+    }
+    assert!(without_state * 100 < total, "{without_state} of {total}");
+}
+
+#[test]
+fn running_tasks_stay_although_only_their_earlier_owners_report_them() {
+    let (case, reports) = (Case::simple(2, 2), [report(&[(1, 9)]), report(&[(0, 9)])]);
+    let previous = case.assign(&[]);
+    assert_eq!(partitions(&case.assign_at(false, &previous, &reports)), [[0], [1]]);
+    assert_eq!(partitions(&case.assign_at(true, &previous, &reports)), [[1], [0]], "they are being restored");
 }
