@@ -18,6 +18,11 @@ fn the_documented_commands_work() {
 }
 
 #[test]
+fn the_page_on_records_shows_what_its_commands_print() {
+    follow(include_str!("../../../docs/use/records.md"), &Broker::start(&[]).address());
+}
+
+#[test]
 fn tables_plans_prompts_errors_and_help_fit_the_terminal() {
     let broker = Broker::start(&[]);
     let user = User::of(&broker.address());

@@ -10,7 +10,6 @@ mod large_batches;
 mod log_content;
 mod log_levels;
 mod log_output;
-mod questions_page;
 mod record_commands;
 mod reference_pages;
 mod settings;

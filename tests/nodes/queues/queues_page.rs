@@ -1,7 +1,7 @@
-//! Runs the programs in docs/examples, as docs/use/queues.md describes them.
+//! Runs the first commands of docs/use/queues.md, and the programs in docs/examples that it describes.
 
 use crate::fixtures::share::produce;
-use crate::fixtures::user::User;
+use crate::fixtures::user::{User, follow};
 use crate::support::broker::Broker;
 use crate::support::java::java;
 use crate::support::process::{Running, require, run, wait_until};
@@ -16,6 +16,13 @@ fn example(user: &User, file: &str) -> PathBuf {
     let path = user.home.path().join(file);
     std::fs::write(&path, program).unwrap();
     path
+}
+
+#[test]
+fn the_first_commands_print_what_the_page_shows() {
+    let page = include_str!("../../../docs/use/queues.md");
+    let (first_section, _) = page.split_once("## The states of a job").unwrap();
+    follow(first_section, &Broker::start(&[]).address());
 }
 
 #[test]

@@ -75,12 +75,10 @@ fn describe(feature: TopicFeature) -> [&'static str; 2] {
     }
 }
 
-fn verdict(a: TopicFeature, b: TopicFeature) -> &'static str {
-    match FeaturePair::find(a, b).map(|pair| pair.compatibility) {
-        None if a == b => "-",
-        None => "yes",
-        Some(Compatibility::Refused) => "**no**",
-        Some(Compatibility::Ordered | Compatibility::Limited) => "limited",
+fn verdict(pair: &FeaturePair) -> &'static str {
+    match pair.compatibility {
+        Compatibility::Refused => "**no**",
+        Compatibility::Ordered | Compatibility::Limited => "limited",
     }
 }
 
@@ -94,20 +92,16 @@ fn section<'a>(title: &str, header: &[&str], rows: impl IntoIterator<Item = Vec<
 fn the_topic_features_page_is_up_to_date() {
     let all = TopicFeature::ALL;
     let name = |feature| describe(feature)[0];
-    let row = |first: &'static str, rest: &[&'static str]| [&[first][..], rest].concat();
-    let matrix = all.map(|a| row(name(a), &all.map(|b| verdict(a, b))));
     let pairs: Vec<&FeaturePair> = FeaturePair::all().collect();
     let groups = pairs.chunk_by(|a, b| (a.features[1], a.reason) == (b.features[1], b.reason));
     let names = |group: &[&FeaturePair]| group.iter().map(|pair| name(pair.features[0])).collect::<Vec<_>>();
     let groups: Vec<_> = groups.map(|group| (names(group).join(", "), group[0])).collect();
-    let reasons = groups.iter().map(|(names, pair)| {
-        let [a, b] = pair.features;
-        vec![names, name(b), verdict(a, b), pair.reason]
-    });
+    let reasons = groups
+        .iter()
+        .map(|(names, pair)| vec![names.as_str(), name(pair.features[1]), verdict(pair), pair.reason]);
     let sections = [
         section("Features", &["feature", "a topic has it if"], all.map(|feature| describe(feature).to_vec())),
-        section("Matrix", &row("feature", &all.map(name)), matrix),
-        section("Reasons and limits", &["feature", "with", "combines", "explanation"], reasons),
+        section("Combinations", &["feature", "with", "combines", "explanation"], reasons),
     ];
     check_page("concepts/topic-features.md", &sections.concat());
 }

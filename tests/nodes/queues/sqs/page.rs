@@ -1,10 +1,11 @@
 //! Runs the examples of docs/use/sqs.md.
 
 use super::cluster::SqsCluster;
-use crate::fixtures::user::{User, documented};
+use crate::fixtures::user::{User, assert_shows, documented};
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::{Running, require, run, wait_until};
 use crate::support::python::python;
+use crate::support::terminal::Terminal;
 
 pub(super) const PAGE: &str = include_str!("../../../../docs/use/sqs.md");
 
@@ -37,7 +38,7 @@ fn the_examples_print_what_the_page_shows() {
     }
 }
 
-/// Saves the Python programs of a page in these files, runs its commands, and compares their output.
+/// Saves the Python programs of a page in these files, runs its commands at a terminal, and compares their output.
 pub(super) fn follow_with_programs(page: &str, files: &[&str]) {
     let sqs = SqsCluster::start(Cluster::prepared(&[BOTH], &[]));
     let user = User::of(&sqs.cluster.bootstrap());
@@ -48,8 +49,9 @@ pub(super) fn follow_with_programs(page: &str, files: &[&str]) {
     let path = format!("{}:{}:/usr/bin:/bin", home.display(), python().parent().unwrap().display());
     assert!(documented(page).count() >= 3);
     for (line, expected) in documented(page) {
-        let mut command = user.command("sh", &["-ec", &format!("exec 2>&1; {line}")]);
+        let mut command = user.command("sh", &["-ec", line]);
         command.current_dir(home).env("PATH", &path).env("DRAVE_SQS_URL", sqs.endpoints.urls("http"));
-        assert_eq!(run(command.env("AWS_EC2_METADATA_DISABLED", "true"), b"").ok(), expected, "{line}");
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
+        assert_shows(line, &Terminal::start(command, 0).finish("").ok(), expected);
     }
 }
