@@ -9,13 +9,20 @@ use std::path::Path;
 /// The name under which [`Machine::versions`] has the JVM of Kafka and its clients.
 pub const JAVA: &str = "Java";
 
-/// A complete run.
+/// The results of a complete run, or of several that `--keep` has joined.
 #[derive(Serialize, Deserialize)]
 pub struct Record {
     pub machine: Machine,
     /// Set for a short run, which only checks that everything works.
     pub quick: bool,
+    /// The number of runs that have written to this record.
+    #[serde(default = "one_run")]
+    pub runs: usize,
     pub rounds: Vec<Round>,
+}
+
+fn one_run() -> usize {
+    1
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

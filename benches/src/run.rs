@@ -30,9 +30,9 @@ pub fn run(options: &Options) -> Result<()> {
     }
     scale.slow_rounds = options.slow_rounds.or(options.rounds).unwrap_or(scale.slow_rounds);
     let out = options.out();
-    let mut record = Record { machine: machine(&programs), quick: options.quick, rounds: vec![] };
+    let mut record = Record { machine: machine(&programs), quick: options.quick, runs: 1, rounds: vec![] };
     if options.keep {
-        record.rounds = others(&out, &record, &options.only)?;
+        keep_others(&out, &mut record, &options.only)?;
     }
     let (chosen, is_published) = (options.systems.clone(), options.published);
     let mut session = Session { programs, scale, record, out, chosen, is_published, kafka: None };
@@ -78,15 +78,19 @@ fn is_named(id: &str, only: &[String]) -> bool {
     only.is_empty() || only.iter().any(|start| id.starts_with(start.as_str()))
 }
 
-/// Figures of an earlier run for work outside `only`, if they are comparable with those of `now`.
-fn others(out: &Path, now: &Record, only: &[String]) -> Result<Vec<Round>> {
+/// Gives `now` the figures of earlier runs for work outside `only`, if they are comparable.
+fn keep_others(out: &Path, now: &mut Record, only: &[String]) -> Result<()> {
     let before = Record::read(out)?;
     ensure!(
         before.quick == now.quick && before.machine.is_like(&now.machine),
         "{} was recorded with a different machine, version or scale: run without --keep",
         out.display()
     );
-    Ok(before.rounds.into_iter().filter(|round| !is_named(&round.work, only)).collect())
+    now.rounds = before.rounds.into_iter().filter(|round| !is_named(&round.work, only)).collect();
+    if !now.rounds.is_empty() {
+        now.runs += before.runs;
+    }
+    Ok(())
 }
 
 /// A run with its figures so far.

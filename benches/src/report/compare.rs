@@ -149,7 +149,7 @@ mod tests {
             day: String::new(),
             versions: BTreeMap::new(),
         };
-        Record { machine, quick: false, rounds: systems.iter().flat_map(all).collect() }
+        Record { machine, quick: false, runs: 1, rounds: systems.iter().flat_map(all).collect() }
     }
 
     fn round(system: &str, number: usize, value: f64) -> Round {

@@ -112,6 +112,7 @@ fn record() -> Record {
             versions: BTreeMap::from(versions.map(|(name, version)| (name.into(), version.into()))),
         },
         quick: true,
+        runs: 1,
         rounds: vec![
             round("produce-16k", "Floor", 0, [900.0, 0.8, 55_000.0]),
             round("produce-16k", "Drave", 0, [850.0, 0.9, 52_000.0]),

@@ -31,6 +31,9 @@ fn about(record: &Record) -> String {
     let _ = writeln!(text, "- {}, {} cores, {gib} GiB, Linux {}", machine.cpu, machine.cores, machine.kernel);
     let _ = writeln!(text, "- {}", versions.join(", "));
     let _ = writeln!(text, "- {}", machine.day);
+    if record.runs > 1 {
+        let _ = writeln!(text, "- Joined from {} runs of `drave-bench`", record.runs);
+    }
     text
 }
 
