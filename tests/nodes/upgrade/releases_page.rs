@@ -1,10 +1,12 @@
-//! Runs the commands of docs/reference/early-releases.md that check a cluster before its upgrade.
+//! Runs the commands of CHANGELOG.md and docs/operate/upgrade.md that check a cluster before and after its upgrade.
 
+use crate::fixtures::user::follow;
+use crate::support::broker::Broker;
 use crate::support::process::{require, run};
 use std::path::Path;
 use std::process::Command;
 
-const PAGE: &str = include_str!("../../../docs/reference/early-releases.md");
+const PAGE: &str = include_str!("../../../CHANGELOG.md");
 
 #[test]
 #[ignore = "slow, needs openssl, keytool"]
@@ -41,4 +43,10 @@ fn the_page_finds_trusted_certificates_that_are_no_authorities() {
         }
         check("keytool", &format!("good.{format}"), &format!("bad.{format}"));
     }
+}
+
+#[test]
+fn the_upgrade_guide_shows_the_levels_of_a_new_cluster() {
+    let broker = Broker::start(&[]);
+    follow(include_str!("../../../docs/operate/upgrade.md"), &broker.address());
 }
