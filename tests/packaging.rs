@@ -17,6 +17,7 @@ use support::port::Port;
 use support::process::{Output, Running, poll, require, run, run_long, wait_until};
 use support::python::client_command;
 use support::quorum_table::members;
+use support::sample::Sample;
 use support::wire::{Wire, batch};
 
 const IMAGE: &str = "drave-packaging-test";
@@ -612,16 +613,16 @@ fn an_upgrade_keeps_records_in_the_private_tmp_of_the_old_service() {
     ok("docker", &["rmi", &image]);
 }
 
-/// The commands of docs/start/install.md that begin with this one, with the names for this architecture.
-fn first_commands(first: &str) -> Vec<String> {
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/start/install.md")).unwrap();
-    let (_, block) = page.split_once(&format!("```sh\n{first}")).expect("the page has the command");
-    let (block, _) = block.split_once("\n```").expect("the block ends");
+/// The commands of docs/start/install.md that follow this build, with the names for this architecture. 
+fn first_commands(build: &str) -> Vec<String> {
+    let page = include_str!("../docs/start/install.md");
+    let (_, block) = page.split_once(&format!("$ {build}\n…\n")).expect("the page has the command");
+    let (block, _) = block.split_once("```").expect("the block ends");
     let debian = if ARCH == "aarch64" { "arm64" } else { "amd64" };
-    let commands = format!("{first}{block}").replace("x86_64", ARCH).replace("amd64", debian);
-    let commands: Vec<String> = commands.lines().map(str::to_owned).collect();
-    assert_eq!(commands.len(), 3, "{commands:?}");
-    commands
+    let samples =
+        Sample::all(&format!("```console\n{block}").replace("x86_64", ARCH).replace("amd64", debian));
+    samples.last().expect("the block has commands").check("hello\n");
+    samples.into_iter().map(|sample| sample.command).collect()
 }
 
 /// The files of a release with this build. The script compresses the images, which takes minutes on a busy machine.
@@ -646,9 +647,11 @@ fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
     smoke_test(&files);
     let image = format!("{IMAGE}-debian");
     let files = files.to_str().unwrap();
-    ok("cp", &["--recursive", files, root.join("release").to_str().unwrap()]);
+    // The script has run the builds of the page, which write to `target`.
+    fs::create_dir(root.join("release")).unwrap();
+    ok("cp", &["--recursive", files, root.join("release/target").to_str().unwrap()]);
     make_system_image(&root, &image);
-    let [install, produce, consume] = first_commands("sudo apt").try_into().unwrap();
+    let [install, produce, consume] = first_commands("packaging/deb.sh").try_into().unwrap();
     let machine = SystemdMachine::start(&image, &[]);
     machine.run("command -v cc cargo").failed();
     let lines = format!(
@@ -663,14 +666,18 @@ fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
     machine.run("systemctl is-enabled drave").ok();
     drop(machine);
 
-    let [unpack, serve, records] = first_commands("tar ").try_into().unwrap();
+    let [unpack, serve, records] = first_commands("packaging/tarball.sh").try_into().unwrap();
     let lines = format!("cd /release; {unpack}; {serve} {records}; kill $!");
     let line = ["run", "--rm", &image, "sh", "-ec", &lines];
     assert_eq!(run(Command::new("docker").args(line), b"").ok(), "hello\n");
 
     let name = format!("drave-first-{}", std::process::id());
     let port = Port::reserve();
-    let [load, serve, records] = first_commands("docker load").try_into().unwrap();
+    let [serve, records] = first_commands("docker build --tag drave .").try_into().unwrap();
+    // That build would pull a base image, and the Compose tests use its tag.
+    let version = env!("CARGO_PKG_VERSION");
+    let load = format!("docker load --input drave-{version}-image-{ARCH}.tar.gz");
+    let serve = format!("{} drave:{version}", serve.strip_suffix(" drave").expect("it runs the built image"));
     let own = |line: &str| {
         line.replace("--name drave ", &format!("--name {name} "))
             .replace("exec drave ", &format!("exec {name} "))

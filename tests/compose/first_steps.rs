@@ -1,13 +1,16 @@
 //! The steps of `docs/start/compose.md`: the first start, and the ways to reach the cluster.
 
 use super::{Compose, FILE, IMAGE, NODES, SECURE, TIERED, make_store_image, port, service};
-use crate::support::docker::ok;
+use crate::support::docker::{make_images, ok};
 use crate::support::process::{Output, poll, run, wait_until};
+use crate::support::sample::{Sample, blocks};
+use crate::support::terminal::Terminal;
 use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
+const PAGE: &str = include_str!("../../docs/start/compose.md");
 /// An address of this machine that is not published by default.
 const OTHER_IP: &str = "127.0.0.2";
 
@@ -53,6 +56,21 @@ impl Compose {
         ok("curl", &[&headers[..], &["--noproxy", "*", "--fail", "--data", body, &url]].concat())
     }
 
+    /// Types a command of the page in `folder`, and returns its output and its exit code.
+    fn types(&self, folder: &Path, line: &str) -> (String, String) {
+        const END: &str = "exit code of the sample: ";
+        let compose = format!("{} --project-name {}", self.command.join(" "), self.project);
+        let line = format!("{}; echo {END}$?", line.replace("docker compose", &compose));
+        let mut command = Command::new("sh");
+        command.args(["-c", &line]).current_dir(folder);
+        let mut terminal = Terminal::start(command, 120);
+        // Docker would pass an earlier Ctrl-D on to the container's terminal, which can echo it.
+        terminal.await_text(END);
+        let shown = terminal.finish("").ok();
+        let (output, code) = shown.split_once(END).unwrap();
+        (output.to_owned(), code.trim().to_owned())
+    }
+
     /// Kills node 1, and waits until the others have taken over its work.
     fn lose_first_node(&self) {
         self.docker("kill", 1);
@@ -94,6 +112,33 @@ fn the_first_start_builds_the_image_without_a_pull_and_publishes_only_on_loopbac
     // A start script gets SIGTERM if the cluster is stopped at once. As process 1, it would go on.
     let script = cluster.run(&["run", "--rm", "-T", "node1", "sh", "-c", "kill -s TERM $$; echo ignored"]);
     assert_eq!((script.status.code(), script.out.trim()), (Some(143), ""), "{script}");
+}
+
+#[test]
+#[ignore = "slow, needs Docker, openssl"]
+fn the_samples_of_the_tutorial_show_their_output() {
+    let cluster = Compose::prepare(&[FILE], "");
+    make_images(IMAGE);
+    let folder = tempfile::tempdir().unwrap();
+    fs::copy(FILE, folder.path().join("docker-compose.yml")).unwrap();
+    let samples = Sample::all(PAGE);
+    assert_eq!(samples.len(), 17);
+    for sample in samples {
+        if sample.command.ends_with(" app") {
+            fs::write(folder.path().join("docker-compose.override.yml"), blocks(PAGE, "yaml")[0]).unwrap();
+        }
+        let types = || cluster.types(folder.path(), &sample.command);
+        // The nodes learn of a change one after the other.
+        let settled = if sample.command.ends_with("drave status") {
+            poll(|| Some(types()).filter(|(output, _)| sample.is_shown(output)))
+        } else {
+            None
+        };
+        let (output, code) = settled.unwrap_or_else(types);
+        sample.check(&output);
+        let expected = if sample.output.starts_with("unhealthy") { "1" } else { "0" };
+        assert_eq!(code, expected, "{}: {output}", sample.command);
+    }
 }
 
 #[test]

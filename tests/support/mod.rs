@@ -17,6 +17,7 @@ pub mod python;
 pub mod quorum;
 pub mod quorum_table;
 pub mod s3;
+pub mod sample;
 pub mod small_disk;
 pub mod survivors;
 pub mod terminal;

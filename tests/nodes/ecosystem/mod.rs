@@ -3,6 +3,7 @@
 mod client_matrix;
 mod clients_page;
 mod commands_with_kafka;
+mod from_kafka_page;
 mod java_clients;
 mod kafka_connect;
 mod kafka_local;

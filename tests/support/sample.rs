@@ -1,0 +1,53 @@
+//! The samples of the manual: commands in `console` blocks, and the output that follows them.
+
+/// Erases a line of progress at a terminal.
+const ERASE: &str = "\x1b[K";
+
+pub struct Sample {
+    pub command: String,
+    /// `…` stands for any text.
+    pub output: String,
+}
+
+impl Sample {
+    /// The samples of a page or a section.
+    pub fn all(page: &str) -> Vec<Sample> {
+        let mut samples: Vec<Sample> = vec![];
+        for line in blocks(page, "console").into_iter().flat_map(str::lines) {
+            if let Some(command) = line.strip_prefix("$ ") {
+                samples.push(Sample { command: command.to_owned(), output: String::new() });
+            } else {
+                let output = &mut samples.last_mut().expect("a block begins with a command").output;
+                output.push_str(line);
+                output.push('\n');
+            }
+        }
+        samples
+    }
+
+    /// Whether a terminal shows this sample's output, at any width.
+    pub fn is_shown(&self, shown: &str) -> bool {
+        let lines = shown.lines().map(|line| line.rsplit(ERASE).next().unwrap_or_default());
+        let shown = Vec::from_iter(lines.flat_map(str::split_whitespace)).join(" ");
+        let expected = Vec::from_iter(self.output.split_whitespace()).join(" ");
+        let parts = Vec::from_iter(expected.split('…').map(str::trim));
+        let [first, middle @ .., last] = &parts[..] else { return shown == expected };
+        let Some(mut rest) = shown.strip_prefix(*first) else { return false };
+        for part in middle {
+            let Some((_, after)) = rest.split_once(*part) else { return false };
+            rest = after;
+        }
+        rest.ends_with(*last)
+    }
+
+    #[track_caller]
+    pub fn check(&self, shown: &str) {
+        assert!(self.is_shown(shown), "$ {}\n--- page\n{}--- shown\n{shown}", self.command, self.output);
+    }
+}
+
+/// The code blocks in a language.
+pub fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let fence = format!("```{language}\n");
+    page.split(fence.as_str()).skip(1).map(|text| text.split("```").next().unwrap_or_default()).collect()
+}
