@@ -12,6 +12,7 @@ use cli::{
     print_parser_answer, unknown_word,
 };
 use common::audit;
+use common::seam::PLEASE_REPORT;
 use config::{Args, BrokerConfig, Loaded};
 use dev::DevOptions;
 use dev::node::DevNodeTask;
@@ -229,7 +230,7 @@ fn report_bug(panic: &PanicHookInfo) {
     if std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0") {
         write_error(&format!("{}\n", Backtrace::force_capture()));
     }
-    write_error("drave: exiting because of a bug, please report it\n");
+    write_error(&format!("drave: exiting because of a bug; {PLEASE_REPORT}\n"));
     logging::finish();
 }
 

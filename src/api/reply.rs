@@ -3,6 +3,7 @@
 use super::context::Envelope;
 use super::response_fields::ResponseFields;
 use common::metrics::{ParkedTimer, RequestTimer};
+use common::seam::PLEASE_REPORT;
 use common::types::ErrorCode;
 use futures_util::future::{BoxFuture, FutureExt};
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Message, StrBytes};
@@ -146,7 +147,7 @@ fn frame<T: Message + Encodable + HeaderVersion>(envelope: Envelope, response: &
 /// connection.
 pub(super) fn checked(encoded: Result<ResponseFrame, EncodeError>) -> ResponseFrame {
     encoded.unwrap_or_else(|error| {
-        tracing::error!(%error, "failed to encode a response; this is a bug, please report it");
+        tracing::error!(%error, "failed to encode a response because of a bug; {PLEASE_REPORT}");
         ResponseFrame::default()
     })
 }

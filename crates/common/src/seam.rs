@@ -27,7 +27,7 @@ pub use dedicated::transfer_threads;
 pub use dedicated::{run_dedicated, spawn_dedicated};
 pub use isolated::IsolatingDisk;
 pub use machine::{boot_id, device, disk, write_back_chunk};
-pub use panics::{CatchPanic, catch_panic, end_process_on_panic};
+pub use panics::{CatchPanic, PLEASE_REPORT, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;
 pub use task_threads::TaskThreads;
 pub use work::{

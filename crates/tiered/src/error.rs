@@ -1,5 +1,6 @@
 //! Errors of tiered storage.
 
+use common::seam::PLEASE_REPORT;
 use common::seam::bucket::BucketError;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use std::ops::Range;
@@ -54,7 +55,7 @@ pub enum TierError {
     Replaced(Offset),
     #[error("the local log is unavailable: {0}")]
     Local(String),
-    #[error("refused to delete the object {0}: this is a bug, please report it")]
+    #[error("refused to delete the object {0}: this is a bug; {advice}", advice = PLEASE_REPORT)]
     NotDeletable(String),
 }
 

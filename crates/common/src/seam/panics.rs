@@ -9,6 +9,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use storage::sync::holds_a_lock;
 
+/// The end of each message about a bug. Packages include the file that it names.
+pub const PLEASE_REPORT: &str = "please report it to the supplier of this build (see .github/SECURITY.md)";
+
 thread_local! {
     static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
 }
@@ -22,7 +25,7 @@ pub fn end_process_on_panic(report: fn(&PanicHookInfo)) {
             return tracing::error!(
                 place = place.map(tracing::field::display),
                 text,
-                "a request was dropped because of a bug; please report it"
+                "a request was dropped because of a bug; {PLEASE_REPORT}"
             );
         }
         report(info);

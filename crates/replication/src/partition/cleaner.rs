@@ -11,7 +11,7 @@ use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
 use common::btree::IntoBTree;
 use common::quota::{Throttle, disk_turn};
-use common::seam::{self, Clock};
+use common::seam::{self, Clock, PLEASE_REPORT};
 use common::sorting::SharedSort;
 use common::types::{Mono, Now, TopicPartition};
 use config::{CleanerSettings, is_coordinator_topic};
@@ -157,7 +157,7 @@ impl LogCleaner {
 
     fn round_ended(&mut self, replica: &Replica, end: Result<RoundEnd, JoinError>, backoff: Duration) {
         let end = end.unwrap_or_else(|error| {
-            tracing::error!(%error, "log compaction panicked: this is a bug, please report it");
+            tracing::error!(%error, "log compaction panicked: this is a bug; {PLEASE_REPORT}");
             replica.set_fault(LogFault::Compaction, Some(error.to_string()));
             RoundEnd::Unreadable
         });

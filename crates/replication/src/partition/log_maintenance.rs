@@ -9,7 +9,7 @@ use super::reconcile::PendingDeletion;
 use super::replica::{LogFault, Replica};
 use super::sync_lane::{SyncLane, SyncRequest};
 use super::table::PartitionTable;
-use common::seam::{self, Clock, DeletionHold};
+use common::seam::{self, Clock, DeletionHold, PLEASE_REPORT};
 use common::types::{BrokerEpoch, Mono, Now, TopicPartition};
 use config::BrokerConfig;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -149,7 +149,7 @@ impl LogMaintenance {
 fn finished_round(ended: Result<Result<DirMaintenance, JoinError>, JoinError>) -> Option<DirMaintenance> {
     let dir = ended.flatten();
     let dir = dir.inspect_err(
-        |error| tracing::error!(%error, "maintenance of a log directory has stopped: this is a bug, please report it"),
+        |error| tracing::error!(%error, "maintenance of a log directory has stopped: this is a bug; {PLEASE_REPORT}"),
     );
     dir.ok()
 }

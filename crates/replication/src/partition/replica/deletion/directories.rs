@@ -2,6 +2,7 @@
 //! point it counts as deleted.
 
 use super::DeletionReason;
+use common::seam::PLEASE_REPORT;
 use common::types::{BrokerId, TopicPartition, Uuid};
 use metadata::image::TopicsImage;
 use std::io;
@@ -71,7 +72,8 @@ pub fn remove_marked(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match path.file_name().and_then(|name| PartitionName::parse(name.to_str()?)) {
         Some((_, DirKind::Delete | DirKind::Future)) => disk.remove(path),
         Some((_, DirKind::Current | DirKind::Stray)) | None => {
-            Err(io::Error::other("the directory is not marked for deletion: this is a bug, please report it"))
+            let reason = format!("the directory is not marked for deletion: this is a bug; {PLEASE_REPORT}");
+            Err(io::Error::other(reason))
         }
     }
 }
