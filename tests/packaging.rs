@@ -613,7 +613,7 @@ fn an_upgrade_keeps_records_in_the_private_tmp_of_the_old_service() {
     ok("docker", &["rmi", &image]);
 }
 
-/// The commands of docs/start/install.md that follow this build, with the names for this architecture. 
+/// The commands of docs/start/install.md that follow this build, with the names for this architecture.
 fn first_commands(build: &str) -> Vec<String> {
     let page = include_str!("../docs/start/install.md");
     let (_, block) = page.split_once(&format!("$ {build}\n…\n")).expect("the page has the command");

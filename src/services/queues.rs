@@ -205,7 +205,7 @@ fn led_queues(services: &Services) -> Vec<Arc<Replica>> {
     replicas.filter(|replica| replica.published_offsets().leads && !replica.is_read_only()).collect()
 }
 
-/// Also returns the groups without an offset. `None` if the topic is no queue any more, or has changed meanwhile.
+/// Also returns the groups without an offset. `None` if the topic is no longer a queue, or has changed meanwhile.
 async fn delete_finished_in(
     services: &Services,
     replica: Arc<Replica>,

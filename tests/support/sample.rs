@@ -30,20 +30,23 @@ impl Sample {
         let lines = shown.lines().map(|line| line.rsplit(ERASE).next().unwrap_or_default());
         let shown = Vec::from_iter(lines.flat_map(str::split_whitespace)).join(" ");
         let expected = Vec::from_iter(self.output.split_whitespace()).join(" ");
-        let parts = Vec::from_iter(expected.split('…').map(str::trim));
-        let [first, middle @ .., last] = &parts[..] else { return shown == expected };
-        let Some(mut rest) = shown.strip_prefix(*first) else { return false };
-        for part in middle {
-            let Some((_, after)) = rest.split_once(*part) else { return false };
-            rest = after;
-        }
-        rest.ends_with(*last)
+        fits(&shown, expected.split('…').map(str::trim))
     }
 
     #[track_caller]
     pub fn check(&self, shown: &str) {
         assert!(self.is_shown(shown), "$ {}\n--- page\n{}--- shown\n{shown}", self.command, self.output);
     }
+}
+
+/// Whether a text consists of these parts, with any text between them.
+pub fn fits<'a>(text: &str, parts: impl Iterator<Item = &'a str>) -> bool {
+    let parts = Vec::from_iter(parts);
+    let [first, middle @ .., last] = &parts[..] else { return parts == [text] };
+    let inner = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    inner
+        .and_then(|inner| middle.iter().try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)))
+        .is_some()
 }
 
 /// The code blocks in a language.

@@ -14,8 +14,9 @@ const FAILOVER_RESULTS: &str = "benches/results/failover.json";
 const REFERENCE: &str = "docs/reference";
 
 /// The README's figures: description, workload, column and unit.
-const HEADLINES: [(&str, &str, &str, &str); 3] = [
+const HEADLINES: [(&str, &str, &str, &str); 4] = [
     ("CPU time per GB produced, in 16 KiB batches", "produce-16k", "CPU s/GB", "s"),
+    ("the same in zstd batches of librdkafka, over SASL_SSL", "sasl-ssl-kcat-zstd", "broker CPU s/GB", "s"),
     ("memory with 10,000 partitions", "partitions-10000", "MiB", "MiB"),
     ("time from startup to the first acknowledged record", "start-empty", "first ack ms", "ms"),
 ];

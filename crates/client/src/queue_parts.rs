@@ -253,7 +253,7 @@ async fn use_beyond(
 ) -> Result<Option<String>, ClientError> {
     let is_share_group = cluster.share_group(group).await?.is_some();
     Ok(match topics_read_by(cluster, group, is_share_group).await? {
-        Some(_) if !is_share_group => Some("it is no share group".into()),
+        Some(_) if !is_share_group => Some("it is not a share group".into()),
         topics => topics.into_iter().flatten().find(|it| it != queue).map(|it| format!("it also reads {it}")),
     })
 }

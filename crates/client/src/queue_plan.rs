@@ -93,7 +93,7 @@ pub struct QueuePlan {
     pub dead_letters: PlannedResource,
     pub group: PlannedResource,
     pub queue: PlannedResource,
-    /// The topic exists, and is no queue yet.
+    /// The topic exists, and is not a queue yet.
     pub converts_topic: bool,
     /// Every coordinator gives the group its offsets.
     pub is_started_by_broker: bool,

@@ -190,7 +190,9 @@ async fn survey(
         for group in source.read_groups(some.to_vec(), false).await? {
             match &group.offsets {
                 Ok(offsets) if !offsets.keys().any(|(name, _)| topics.contains_key(name)) => {}
-                Ok(_) => findings.note("the offsets of these groups follow".into(), &group.listed.group),
+                Ok(_) => {
+                    findings.note("the offsets of these groups will be mirrored".into(), &group.listed.group)
+                }
                 Err(error) => findings.group_failed(&group.listed.group, item_error(error, "Describe")),
             }
         }

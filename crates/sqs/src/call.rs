@@ -159,7 +159,7 @@ impl SqsCall<'_> {
             match cluster.start_in_queue(&queue.group, queue.topic_name()).await {
                 Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
                     Err(SqsCode::UnsupportedOperation.because(format!(
-                        "group {} is no share group: add one to the queue with drave queue create",
+                        "group {} is not a share group: add one to the queue with drave queue create",
                         queue.group
                     )))
                 }

@@ -133,7 +133,9 @@ async fn try_create(
             .because(format!("{why}: choose another name, or use drave queue create")))
     };
     if plan.converts_topic {
-        return taken(&format!("topic {name} exists and is no queue, and a queue would delete its records"));
+        return taken(&format!(
+            "topic {name} exists and is not a queue, and a queue would delete its records"
+        ));
     }
     if plan.queue.exists {
         let lists_group = plan.queue.own(QUEUE_GROUPS) == Some(name);

@@ -124,7 +124,7 @@ pub type SqsRequest = SqsParameters<SqsEntry>;
 
 pub fn parse(body: &[u8]) -> SqsResult<Box<SqsRequest>> {
     serde_json::from_slice(if body.is_empty() { b"{}" } else { body }).map_err(|error| {
-        SqsCode::SerializationException.because(format!("the body is no valid SQS request: {error}"))
+        SqsCode::SerializationException.because(format!("the body is not a valid SQS request: {error}"))
     })
 }
 

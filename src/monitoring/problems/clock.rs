@@ -32,7 +32,7 @@ fn doubted(id: BrokerId, ClockDoubt { ahead_ms, is_outvoted }: ClockDoubt) -> Pr
     Problem::new(
         format!("the clock of node {id} is {hours}h {direction} {reference}"),
         format!(
-            "data is deleted only by the time that the node has seen pass, {end}; retention by size continues"
+            "the node deletes data by elapsed time instead of its clock, {end}; retention by size continues"
         ),
         remedy,
     )

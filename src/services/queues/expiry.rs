@@ -32,7 +32,7 @@ fn groups_with_ttl(services: &Services) -> Vec<(Arc<Replica>, String)> {
     found
 }
 
-/// `None` if the group is no share group, has not begun to read the partition, or its coordinator does not respond.
+/// `None` if the group is not a share group, has not begun to read the partition, or its coordinator does not respond.
 async fn expire_in(services: &Services, replica: &Arc<Replica>, group: &str) -> Option<()> {
     let finished = progress_of(services, group, replica).await??.finished;
     share_summary(services, group, replica).await?;

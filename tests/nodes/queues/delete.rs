@@ -30,7 +30,7 @@ fn a_queue_is_shown_and_deleted_with_its_group_its_delayed_jobs_and_its_dead_let
     ] {
         user.await_text("queue show jobs", row);
     }
-    refuses(&user, "later", "no queue");
+    refuses(&user, "later", "not a queue");
     user.drave("group redrive workers").ok();
     user.await_text("group list", "workers.redrive");
 

@@ -25,7 +25,7 @@ enum ConfigAction {
         /// The type of the resource
         #[arg(value_name = "RESOURCE_TYPE")]
         owner: ConfigOwner,
-        /// The name of the topic or group, or the id of the node, also for loggers
+        /// The name of the topic or group, or the id of the node whose settings or loggers are meant
         name: String,
         /// Includes settings that are at their default values
         #[arg(long)]

@@ -40,7 +40,7 @@ pub struct ClockDoubt {
     pub is_outvoted: bool,
 }
 
-/// The time by which data is deleted: its age is only what the node has seen pass.
+/// The time by which data is deleted: it advances only with elapsed time.
 #[derive(Clone, Copy, Debug)]
 pub struct DeletionHold {
     /// See [`Clock::agreed_now`].
@@ -184,7 +184,7 @@ impl ClockGuard {
         self.offsets.confirmed_at.store(now.mono.plus(wait).ms(), Relaxed);
     }
 
-    /// Counts a suspend of the machine, in which the monotonic clock pauses, as time that the node has seen pass.
+    /// Counts a suspend of the machine, in which the monotonic clock pauses, as elapsed time.
     pub fn add_suspend(&mut self, ms: i64) {
         for offset in [&self.offsets.trusted, &self.offsets.majority, &self.offsets.at_start] {
             _ = offset.fetch_update(Relaxed, Relaxed, |old| (old != UNKNOWN).then(|| old.saturating_add(ms)));

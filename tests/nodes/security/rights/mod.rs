@@ -256,7 +256,7 @@ fn a_refused_heartbeat_names_the_type_of_a_group_only_to_those_who_may_describe_
     let wrong = ShareGroupHeartbeatRequest::default()
         .with_group_id(join.group_id)
         .with_member_id(join.member_id)
-        .with_subscribed_topic_names(Some(vec![TopicName(text(requests::TOPIC))]));
+        .with_member_epoch(1);
     for (user, is_told) in [(ADMIN, true), (NONE, false)] {
         let mut wire = Wire::log_in(&broker.address(), user, user);
         let refused = poll(|| Some(wire.call(1, &wrong)).filter(|it| it.error_code == GROUP_ID_NOT_FOUND));

@@ -13,7 +13,7 @@ use storage::disk::{Disk, RealDisk};
 
 #[derive(Clone, Debug, Args)]
 pub struct MarkArgs {
-    /// The event that the directories have undergone
+    /// The event to record in the directories
     event: DirectoryEvent,
     /// The node's directories from log.dirs and metadata.log.dir
     #[arg(required = true, value_name = "dir")]

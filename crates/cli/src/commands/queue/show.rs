@@ -71,7 +71,7 @@ pub(super) async fn inventory_with(
     let inventory = QueueInventory::read(&mut cluster.optional_if(allows_gaps)).await?;
     if inventory.groups_of(queue).is_empty() {
         return Err(CommandError::NotFound(format!(
-            "topic {queue} is no queue: drave queue list shows the queues"
+            "topic {queue} is not a queue: drave queue list shows the queues"
         )));
     }
     Ok(inventory)
