@@ -63,7 +63,9 @@ fn the_go_program_works() {
     let has_library = Path::new("/usr/share/gocode/src/github.com/Shopify/sarama").is_dir();
     assert!(has_library, "this test needs the Go client: install golang-github-shopify-sarama-dev");
     require(&["go"]);
-    greets("go", "GO111MODULE=off GOPATH=/usr/share/gocode", &format!("{adapt}; go build -o greetings"));
+    // Debian's zstd binding compiles with a warning, which `go run` would print.
+    let variables = "GO111MODULE=off GOPATH=/usr/share/gocode CGO_CFLAGS=-w";
+    greets("go", variables, &format!("{adapt}; go build -o greetings"));
 }
 
 #[test]

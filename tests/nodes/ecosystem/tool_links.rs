@@ -35,7 +35,9 @@ pub fn difference(user: &User, tool: &str, options: &str, stdin: &str) -> Option
         Some((topic, settings)) => format!("{topic}{:?}", settings.split(',').collect::<BTreeSet<_>>()),
         None => line,
     };
-    let lines = |out: &str| out.lines().map(reason).map(settings).collect::<BTreeSet<_>>();
+    // The tool of Kafka 4.3 has no name for the newest level of `metadata.version`.
+    let level = |line: String| line.replace("UNKNOWN 33", "4.4-IV2   ");
+    let lines = |out: &str| out.lines().map(reason).map(settings).map(level).collect::<BTreeSet<_>>();
     // Kafka's tools for groups exit with 0 after most errors.
     let is_stricter =
         tool.ends_with("-groups") && kafka.out.contains("Error") && own.status.code() == Some(1);

@@ -4,16 +4,21 @@ use super::{ToolOptions, connect};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::{ArgGroup, Parser, Subcommand};
-use client::{ClusterClient, ControllerListener, DescribedQuorum, QuorumMember};
+use client::{ClientError, ClusterClient, ControllerListener, DescribedQuorum, QuorumMember};
 use common::seam::Clock;
 use common::types::{ErrorCode, Uuid};
 use config::{Args, BrokerConfig};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use storage::checkpoint::MetaProperties;
 use storage::disk::RealDisk;
 use storage::kafka_uuid;
+use tokio::time::{Instant, sleep};
 
+/// The leader refuses to unregister a controller until it has been silent for a few seconds.
+const SILENCE_WAIT: Duration = Duration::from_secs(6);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const HEADER: [&str; 7] =
     ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
 
@@ -133,7 +138,7 @@ async fn unregister_controller(
     dry_run: bool,
 ) -> Result<(), CommandError> {
     if !dry_run
-        && let Err(error) = cluster.unregister_controller(id).await
+        && let Err(error) = unregister_once_silent(cluster, id).await
         && error.code() != Some(ErrorCode::ControllerIdNotRegistered)
     {
         return Err(CommandError::Refused(format!(
@@ -144,6 +149,17 @@ async fn unregister_controller(
     }
     let done = if dry_run { "DRY RUN of unregistering" } else { "Unregistered" };
     Ok(writeln!(stdout(), "{done} KRaft controller {id}")?)
+}
+
+async fn unregister_once_silent(cluster: &mut ClusterClient, id: i32) -> Result<(), ClientError> {
+    let deadline = Instant::now() + SILENCE_WAIT;
+    loop {
+        match cluster.unregister_controller(id).await {
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) && Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
 }
 
 /// Gives a vote to the controller with this configuration. Its metadata directory must be on this machine.
