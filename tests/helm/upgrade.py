@@ -42,7 +42,8 @@ def upgrade_only_the_chart(release: Release) -> None:
     """A container that restarts during the update runs the new scripts with its old settings."""
     before = release.pods()
     release.runner.unschedulable.add("drave-2")
-    release.apply({"minReadySeconds": 0})
+    # The annotation replaces the pods even if the two charts render the same ones.
+    release.apply({"minReadySeconds": 0, "podAnnotations": {"chart": "new"}})
     until("pod 2 is replaced", lambda: release.pods().get("drave-2") not in (None, before["drave-2"]))
     old_pod = release.runner.workers[before["drave-0"]]
     run("docker", "kill", "--signal=TERM", old_pod.container)
