@@ -68,7 +68,7 @@ impl MemoryRefusals {
 fn problem(group: &str) -> Problem {
     let problem = Problem::new(
         format!("group {group} has reached its coordinator's memory limit for group members"),
-        "members are refused with GROUP_MAX_SIZE_REACHED",
+        "members are refused with GROUP_MAX_SIZE_REACHED, or the task offsets of Kafka Streams are dropped",
         "raise drave.group.member.memory.bytes and restart the brokers, or use fewer members or smaller \
          subscriptions",
     );

@@ -40,7 +40,7 @@ impl StateReports {
         self.by_member.get(member).map(|report| &**report)
     }
 
-    /// `None` leaves a part of the member's report as it is.
+    /// A part of the report that the heartbeat omits stays as it is.
     pub fn update(&mut self, heartbeat: &StreamsHeartbeat) {
         let StreamsHeartbeat { member, task_offsets: offsets, task_end_offsets: end_offsets, .. } = heartbeat;
         if offsets.is_none() && end_offsets.is_none() {

@@ -85,5 +85,6 @@ fn a_member_runs_without_a_report_that_exceeds_the_limit() {
     let outcome = runner.run(&with_state("m0", 1_000)).concat();
     assert!(!outcome.contains("GroupMaxSizeReached"), "{outcome}");
     assert!((1..5_000).contains(&runner.driver.machine.member_memory));
-    assert_eq!(runner.driver.machine.refusals.problems(runner.driver.now.mono).len(), 1);
+    let problems = runner.driver.machine.refusals.problems(runner.driver.now.mono);
+    assert!(problems.len() == 1 && format!("{problems:?}").contains("task offsets"), "{problems:?}");
 }

@@ -48,8 +48,8 @@ impl<'a> LocalState<'a> {
         self.offsets[process].get(id).copied()
     }
 
-    /// Whether a process is known to have started without this state, at most one report interval ago. An empty report
-    /// says nothing about that time, because clients do not repeat an unchanged one.
+    /// Whether a process has started without this state, and has reported no change since. A process that started with
+    /// no state at all does not count: it may have restored its tasks without any change of its report.
     pub fn lacks(&self, id: &TaskId, process: usize) -> bool {
         let offsets = &self.offsets[process];
         self.is_starting[process] && !offsets.is_empty() && !offsets.contains_key(id)
