@@ -286,7 +286,8 @@ fn failures_have_an_exit_code_and_print_nothing_to_stdout() {
 fn no_file_is_synced() {
     let temp = tempdir().unwrap();
     let mut strace = Command::new("strace");
-    strace.args(["-f", "--seccomp-bpf", "-e", "trace=fsync,fdatasync,syncfs,listen"]).arg(this_build());
+    // With -D, the exit status is that of `drave dev`. strace itself can fail when a stopped node is killed.
+    strace.args(["-D", "-f", "--seccomp-bpf", "-e", "trace=fsync,fdatasync,syncfs,listen"]).arg(this_build());
     let output = run(strace.args(["dev", "--topic", "orders", "--", "true"]).env("TMPDIR", temp.path()), b"");
     assert!(output.status.success() && output.err.contains("listen("), "{output}");
     assert!(!output.err.contains("sync(") && !output.err.contains("syncfs("), "{output}");
