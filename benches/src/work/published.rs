@@ -27,7 +27,7 @@ const ROUNDS: &[(&str, usize)] = &[
     ("tls-gzip", 1),
     ("sasl-ssl-kcat-none", HEADLINE),
     ("sasl-ssl-kcat-lz4", 1),
-    ("sasl-ssl-kcat-zstd", 1),
+    ("sasl-ssl-kcat-zstd", HEADLINE),
     ("sasl-ssl-java-lz4", 1),
     ("sasl-ssl-java-consumer", 1),
     ("sasl-ssl-nagle", 1),
