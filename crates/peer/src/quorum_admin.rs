@@ -17,7 +17,7 @@ use common::types::{BrokerId, ErrorCode, Uuid};
 use futures_util::future::BoxFuture;
 use metadata::controller::ControllerFeatures;
 use metadata::image::{Brokers, SupportedFeature};
-use raft::{MemberProgress, ProposeError, Quorum, QuorumStatus, VotersError};
+use raft::{MemberProgress, ProposeError, Quorum, VotersError};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -218,7 +218,7 @@ impl QuorumAdmin {
         let asked = members.filter_map(|(member, at)| {
             let MemberAddress { node, is_controller, .. } = MemberAddress::parse(at)?;
             let is_asked = is_controller || registered.get(node).is_none();
-            let answer = self.features_of(&status, *member, at);
+            let answer = self.features_of(*member);
             is_asked.then_some(async move {
                 let supported = answer.await;
                 let counts =
@@ -230,18 +230,8 @@ impl QuorumAdmin {
     }
 
     /// `None` if the member does not answer, or runs 0.1.0.
-    async fn features_of(
-        &self,
-        status: &QuorumStatus,
-        member: u64,
-        address: &str,
-    ) -> Option<Vec<SupportedFeature>> {
-        let request = encode(&AdminRequest::Features);
-        let answer = if member == status.node_id {
-            self.handle(&request).await
-        } else {
-            self.client.ask_member(member, address, &request, REQUEST_TIMEOUT).await.ok()?
-        };
+    async fn features_of(&self, member: u64) -> Option<Vec<SupportedFeature>> {
+        let answer = self.call(member, &encode(&AdminRequest::Features), REQUEST_TIMEOUT).await.ok()?;
         decode::<Result<_, QuorumError>>(&answer)?.ok()
     }
 
@@ -299,17 +289,20 @@ impl QuorumAdmin {
         request: Bytes,
         limit: Duration,
     ) -> Result<A, QuorumError> {
-        let status = self.quorum.status().borrow().clone();
-        let leader = status.leader.ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let answer = match status.leader_address() {
-            _ if leader == status.node_id => {
-                timeout(limit, self.handle(&request)).await.map_err(|_| ErrorCode::RequestTimedOut)?
-            }
-            Some(address) => self.client.ask_member(leader, address, &request, limit).await?,
-            None => return Err(ErrorCode::NotLeaderOrFollower.into()),
-        };
+        let leader = self.quorum.status().borrow().leader.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let answer = self.call(leader, &request, limit).await?;
         let answer: Option<Result<A, QuorumError>> = decode(&answer);
         answer.unwrap_or(Err(ErrorCode::UnknownServerError.into()))
+    }
+
+    /// A node does not connect to itself: without a controller listener, it would refuse its own request.
+    async fn call(&self, member: u64, request: &[u8], limit: Duration) -> Result<Bytes, ErrorCode> {
+        let status = self.quorum.status().borrow().clone();
+        if member == status.node_id {
+            return timeout(limit, self.handle(request)).await.map_err(|_| ErrorCode::RequestTimedOut);
+        }
+        let address = status.address(member).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        self.client.ask_member(member, address, request, limit).await
     }
 
     /// Handles a request as the leader. Refuses it if this node does not lead.
@@ -514,8 +507,8 @@ mod tests {
     use storage::disk::fault::FaultDisk;
     use transport::dialer::Dialers;
 
-    #[tokio::test(start_paused = true)]
-    async fn the_longest_possible_timeout_is_accepted() {
+    /// Its address leads nowhere.
+    async fn sole_voter() -> QuorumAdmin {
         let settings = raft::QuorumSettings {
             executor: raft::DiskExecutor::Inline,
             ..raft::QuorumSettings::new(1, "/meta")
@@ -523,10 +516,22 @@ mod tests {
         let (machine, _images) = MetadataMachine::new();
         let disk = Arc::new(FaultDisk::new(1));
         let quorum = Quorum::start(settings, disk, Box::new(machine), raft::NoPeers).await.unwrap();
-        quorum.initialize([(1, "1@h:1".to_owned())].into()).await.unwrap();
+        quorum.initialize([(1, member(1, 1, 11, true, None).address)].into()).await.unwrap();
         quorum.status().wait_for(|status| status.leader_ready).await.unwrap();
-        let admin =
-            QuorumAdmin::new(quorum, QuorumClient::new(1, Dialers::default()), Clock::start(), vec![]);
+        QuorumAdmin::new(quorum, QuorumClient::new(1, Dialers::default()), Clock::start(), vec![])
+    }
+
+    #[tokio::test]
+    async fn a_node_learns_its_own_problems_without_a_connection() {
+        let admin = sole_voter().await;
+        let problem = ReportedProblem { line: "overloaded".into(), topics: vec![], groups: vec![] };
+        admin.offer_problems(Box::new(move || vec![problem.clone()]));
+        assert_eq!(admin.controller_problems(&Brokers::default()).await.len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_longest_possible_timeout_is_accepted() {
+        let admin = sole_voter().await;
         let answer = admin.handle(&encode(&AdminRequest::Add(voter(2, 22), Duration::MAX))).await;
         let answer: Option<Result<(), QuorumError>> = decode(&answer);
         assert_eq!(answer.unwrap().unwrap_err().code, ErrorCode::RequestTimedOut);

@@ -101,13 +101,13 @@ impl QuorumAdmin {
         let is_asked =
             |at: &str| MemberAddress::parse(at).is_some_and(|it| it.is_controller && !is_fenced(it.node));
         let members = status.voters.iter().chain(&status.learners).filter(|(_, at)| is_asked(at));
-        let answers = members.map(|(member, at)| self.problems_of(*member, at));
+        let answers = members.map(|(member, _)| self.problems_of(*member));
         join_all(answers).await.into_iter().flatten().flatten().collect()
     }
 
-    async fn problems_of(&self, member: u64, address: &str) -> Option<Vec<ReportedProblem>> {
+    async fn problems_of(&self, member: u64) -> Option<Vec<ReportedProblem>> {
         let request = encode(&AdminRequest::Problems);
-        let answer = self.client.ask_member(member, address, &request, TIMEOUT).await.ok()?;
+        let answer = self.call(member, &request, TIMEOUT).await.ok()?;
         decode::<Result<_, QuorumError>>(&answer)?.ok()
     }
 
