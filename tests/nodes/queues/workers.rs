@@ -71,10 +71,10 @@ fn a_broker_whose_disk_has_failed_sends_workers_to_the_next_leader() {
     let user = User::of(&cluster.bootstrap());
     user.drave("topic create filler").ok();
     let topic = Wire::connect(&user.address).create_topic(TOPIC, 1);
-    wait_until("the partition is in the directory without the metadata log", || {
-        dirs[1].join("jobs-0").exists()
-    });
-    std::fs::remove_dir_all(&dirs[1]).unwrap();
+    produce(&user, "job\n");
+    assert!(dirs[1].join("jobs-0").exists(), "the partition is in the directory without the metadata log");
+    // The removal fails if the broker creates a file meanwhile.
+    wait_until("the directory is removed", || std::fs::remove_dir_all(&dirs[1]).is_ok());
     wait_until("the directory is offline", || !user.drave("status").status.success());
     let response = Member::connect(&user.address, "member", topic).request(1);
     assert_eq!(response.responses[0].partitions[0].error_code, ResponseError::NotLeaderOrFollower.code());
