@@ -31,9 +31,10 @@ fn about(record: &Record) -> String {
     let _ = writeln!(text, "- {}, {} cores, {gib} GiB, Linux {}", machine.cpu, machine.cores, machine.kernel);
     let _ = writeln!(text, "- {}", versions.join(", "));
     let _ = writeln!(text, "- {}", machine.day);
-    if record.runs > 1 {
-        let _ = writeln!(text, "- Joined from {} runs of `drave-bench`", record.runs);
-    }
+    let _ = match record.runs {
+        0 | 1 => writeln!(text, "- One run of `drave-bench`"),
+        runs => writeln!(text, "- Joined from {runs} runs of `drave-bench`"),
+    };
     text
 }
 
