@@ -30,7 +30,6 @@ fn a_log_file_passes_through_a_topic_unchanged() {
     append(&source, &text[half..]);
     broker.restart();
     await_contents(&sink, &text, &mut connect);
-    connect.terminate();
 }
 
 #[test]
@@ -55,11 +54,13 @@ fn a_distributed_worker_continues_from_compacted_topics() {
     wait_until("the source's offsets are compacted", || {
         broker.log().lines().any(|line| line.contains("compacted a log") && line.contains("connect-offsets"))
     });
-    first.running.terminate();
+    first.await_offset("reader", "position", half);
+    first.await_offset("writer", "kafka_offset", lines.len());
+    // SIGTERM can hang a worker, because two of its shutdown hooks race to stop its HTTP server.
+    drop(first);
     append(&source, &text[half..]);
     let mut second = Worker::start(&broker, "second", "");
     await_contents(&sink, &text, &mut second.running);
-    second.running.terminate();
 }
 
 #[test]
@@ -140,18 +141,26 @@ status.storage.partitions=1
         );
         wait_until("the connector is created", || {
             assert!(!self.running.ended(), "Connect ended");
-            let response = self.post("/connectors", &body).unwrap_or_default();
+            let response = self.request("POST", "/connectors", &body).unwrap_or_default();
             response.starts_with("HTTP/1.1 201")
         });
     }
 
-    fn post(&self, path: &str, body: &str) -> std::io::Result<String> {
+    /// Waits until a connector has committed this offset for its only partition.
+    fn await_offset(&self, connector: &str, key: &str, offset: usize) {
+        wait_until("the connector commits its offset", || {
+            let response = self.request("GET", &format!("/connectors/{connector}/offsets"), "");
+            response.is_ok_and(|response| response.contains(&format!(r#"{{"{key}":{offset}}}"#)))
+        });
+    }
+
+    fn request(&self, method: &str, path: &str, body: &str) -> std::io::Result<String> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port.number()))?;
         let length = body.len();
         write!(
             stream,
-            "POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\
-             Connection: close\r\n\r\n{body}"
+            "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+             Content-Length: {length}\r\nConnection: close\r\n\r\n{body}"
         )?;
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
