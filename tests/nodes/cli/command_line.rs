@@ -10,11 +10,15 @@ use crate::support::wire::Wire;
 use std::collections::BTreeSet;
 use std::process::Command;
 
-pub const PAGE: &str = include_str!("../../../docs/use/command-line.md");
+/// Runs the samples of docs/use/command-line.md after the README's record, as the page asks.
+pub fn follow_the_quick_start(address: &str) {
+    User::of(address).run("drave", &["produce", "greetings"], "hello\n").ok();
+    follow(include_str!("../../../docs/use/command-line.md"), address);
+}
 
 #[test]
 fn the_documented_commands_work() {
-    follow(PAGE, &Broker::start(&[]).address());
+    follow_the_quick_start(&Broker::start(&[]).address());
 }
 
 #[test]

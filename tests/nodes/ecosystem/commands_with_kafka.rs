@@ -1,8 +1,7 @@
 //! The `drave` commands work with a broker of Apache Kafka.
 
-use crate::cli::command_line::PAGE;
+use crate::cli::command_line::follow_the_quick_start;
 use crate::cli::troubleshooting_page::follow_the_page;
-use crate::fixtures::user::follow;
 use crate::queues::share_commands::finish_jobs;
 use crate::support::kafka::LocalKafka;
 
@@ -10,7 +9,7 @@ use crate::support::kafka::LocalKafka;
 #[ignore = "slow, needs Kafka broker"]
 fn the_documented_commands_work_with_kafka() {
     let kafka = LocalKafka::start();
-    follow(PAGE, &kafka.address());
+    follow_the_quick_start(&kafka.address());
 }
 
 #[test]
