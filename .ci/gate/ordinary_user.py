@@ -21,6 +21,8 @@ BASE_TOOLS = [
 # These only steer the test harness. Cargo sets some of them, from .cargo/config.toml.
 PASSED_ON = ["DRAVE_TEST_TIMEOUT_SCALE", "PROPTEST_RNG_SEED", "RUST_BACKTRACE", "RUST_TEST_THREADS"]
 NOBODY = 65534
+# The soft limit of a login on most distributions.
+OPEN_FILES = 1024
 
 
 @dataclass(frozen=True)
@@ -96,6 +98,6 @@ def ordinary_user(
         for path in home, tools, skips:
             os.chown(path, identity.uid, -1)
         passed_on = " ".join(f'${{{name}+"{name}=${name}"}}' for name in PASSED_ON)
-        clean = ["sh", "-c", f'exec env -i {passed_on} "$@"', "sh"]
+        clean = ["sh", "-c", f'ulimit -Sn {OPEN_FILES}; exec env -i {passed_on} "$@"', "sh"]
         variables = [f"PATH={tools}", f"HOME={home}", f"TMPDIR={temp}", f"DRAVE_SKIPS={skips}"]
         yield OrdinaryUser(identity.name, [*clean, *variables, *identity.launcher], skips)

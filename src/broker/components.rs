@@ -79,7 +79,7 @@ impl BrokerComponents {
         lifetime: DataLifetime,
     ) -> Result<BrokerComponents, BrokerError> {
         let remote_store = RemoteStore::open(&config.remote_storage)?;
-        let descriptors = raise_descriptor_limit();
+        let descriptors = net::raise_descriptor_limit();
         // The metadata directory is usually one of the log directories, or in one.
         let metadata_dir = Some(&config.metadata_log_dir);
         let metadata_dir =
@@ -145,18 +145,6 @@ impl BrokerComponents {
             std::future::pending::<()>().await;
         }
     }
-}
-
-/// Raises the soft limit of open files to the hard limit. Returns the new limit.
-fn raise_descriptor_limit() -> usize {
-    use rustix::process::{Resource, getrlimit, setrlimit};
-    const UNLIMITED: usize = 1 << 20;
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "failed to raise the open file limit");
-    }
-    getrlimit(Resource::Nofile).current.map_or(UNLIMITED, |current| current as usize)
 }
 
 /// Listeners in the form of a registration.

@@ -37,6 +37,10 @@ class Runner(unittest.TestCase):
         with ordinary_user((self.file,), self.checkout) as user:
             self.assertEqual(sorted(run(user, 'cd "$PATH"; echo *').split()), sorted(BASE_TOOLS))
 
+    def test_the_limit_of_open_files_is_that_of_a_login(self) -> None:
+        with ordinary_user((self.file,), self.checkout) as user:
+            self.assertEqual(run(user, "ulimit -Sn"), "1024")
+
     def test_tests_can_write_their_skips_and_programs(self) -> None:
         with ordinary_user((self.file,), self.checkout) as user:
             run(user, f'echo skipped >>"$DRAVE_SKIPS"; touch {self.checkout}/tmp/program')

@@ -8,6 +8,7 @@
 //! | 1/64, 16 to 256 | surplus connections, until their first request shows whether they belong to a node |
 //! | the rest | any connection |
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -162,4 +163,15 @@ impl Drop for ConnectionDescriptor {
         drop(state);
         self.budget.resize_file_cache(before, before - 1);
     }
+}
+
+/// Raises the soft limit of open files to the hard limit. Returns the new limit.
+pub fn raise_descriptor_limit() -> usize {
+    const UNLIMITED: usize = 1 << 20;
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::warn!(%error, "failed to raise the open file limit");
+    }
+    getrlimit(Resource::Nofile).current.map_or(UNLIMITED, |current| current as usize)
 }

@@ -28,7 +28,7 @@ mod surplus;
 mod tests;
 pub mod time_slice;
 
-pub use descriptors::{ConnectionUsage, DescriptorBudget};
+pub use descriptors::{ConnectionUsage, DescriptorBudget, raise_descriptor_limit};
 pub use foreign::{ForeignConnection, ForeignProtocol};
 pub use listener::{BindError, BoundListener, NodeCheck};
 pub use load::{Overload, RequestLoad};

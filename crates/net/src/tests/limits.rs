@@ -17,6 +17,8 @@ use transport::wire::header::SHARE_STATE;
 
 #[tokio::test]
 async fn a_thousand_connections_are_served() {
+    // Both ends of each connection are in this process, and a login's soft limit is usually 1,024.
+    crate::raise_descriptor_limit();
     let (server, address) = serve(settings(), &TestService::default());
     let mut clients = Vec::new();
     for _ in 0..1_000 {
