@@ -41,7 +41,9 @@ server() {
 
 shell() {
   local tool
-  [ -e /bin/bash-static ] && [ -e /bin/busybox ] || { echo "root.sh: run apt-get install bash-static busybox-static" >&2 && exit 1; }
+  if [ ! -e /bin/bash-static ] || [ ! -e /bin/busybox ]; then
+    echo "root.sh: the image needs a static shell: run apt-get install bash-static busybox-static" >&2 && exit 1
+  fi
   mkdir -p "$root"/{bin,sbin,usr/bin,usr/sbin,root,home/appuser}
   # bash-static contains libtinfo.
   packages+=(bash-static libtinfo6 busybox-static)
