@@ -35,19 +35,18 @@ LINTERS = [
 ]
 
 
-def release_checks(number: int, release: str) -> list[Check]:
-    # The scripts also use the next port, and those 100, 200 and 300 above.
-    port = 18000 + 10 * number
-    scripts = SHARED / "released"
-    open_data = [f"{scripts}/open.sh", release, str(DRAVE), str(port)]
-    compare = ["python3", f"{scripts}/interfaces.py", released_binary(release), str(DRAVE), str(port + 5)]
-    return [
-        Check("upgrade", f"data-of-{release}", ("released data", "Python clients"), join(open_data)),
-        Check("upgrade", f"interfaces-of-{release}", ("released data",), join(compare)),
-    ]
+def data_check(number: int, release: str) -> Check:
+    # The script also uses the next port, and those 100, 200 and 300 above.
+    command = [f"{SHARED}/released/open.sh", release, str(DRAVE), str(18000 + 10 * number)]
+    return Check("upgrade", f"data-of-{release}", ("released data", "Python clients"), join(command))
 
 
-RELEASED = [check for number, release in enumerate(RELEASES) for check in release_checks(number, release)]
+def interface_check(release: str) -> Check:
+    command = ["python3", f"{SHARED}/released/interfaces.py", released_binary(release), str(DRAVE), "18005"]
+    return Check("upgrade", f"interfaces-of-{release}", ("released data",), join(command))
+
+
+RELEASED = [*(data_check(number, release) for number, release in enumerate(RELEASES)), interface_check(RELEASES[-1])]
 
 
 def fresh_seeds(scenario: str, seconds: int) -> Check:

@@ -16,7 +16,7 @@ from .report import Item, Outcome, Report
 # Material that is kept beside the repository: Apache Kafka, earlier releases with their data, and cases.
 SHARED = Path(os.environ.get("DRAVE_SHARED", "../shared")).resolve()
 # The oldest comes first.
-RELEASES = ["b68020b", "cff76da", "4aed864", "7dbf9c8", "7fb1088", "4d6c07a", "700715d"]
+RELEASES = ["b68020b", "cff76da", "4aed864", "7dbf9c8", "7fb1088", "4d6c07a", "700715d", "c80c8dc"]
 IS_CI = bool(os.environ.get("CI"))
 IS_ROOT = os.geteuid() == 0
 
