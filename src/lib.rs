@@ -9,11 +9,8 @@ mod http;
 pub mod log_filter;
 pub mod monitoring;
 pub mod probe;
-mod released;
-mod released_paths;
 mod services;
 
 pub use console::decode_group_record;
-pub use released_paths::*;
 pub use services::leaders::producer_append::validation_threads;
 pub use services::scrub::identity::check_metadata_dir;

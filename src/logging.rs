@@ -6,7 +6,6 @@
 
 use common::USER_ACTION;
 use common::audit::{AUDIT_TARGET, CHANGE_FIELD, LOST_AUDIT_LINES};
-use common::sorting::SharedSort;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::VecDeque;
 use std::fmt;
@@ -224,7 +223,7 @@ impl Log {
         let queue = self.queue();
         let mut lines =
             Vec::from_iter(queue.recent.lines.iter().chain(&queue.recent_actions.lines).filter(is_wanted));
-        lines.shared_sort_by_key(|line| line.number);
+        lines.sort_by_key(|line| line.number);
         lines.iter().map(|line| String::from_utf8_lossy(&line.text)).collect()
     }
 

@@ -213,7 +213,7 @@ fn start_log() {
         .fmt_fields(logging::EscapedFields)
         .event_format(systemd::WithJournalLevel(format()))
         .with_filter_reloading();
-    log_filter::allow_changes(log_filter::requested(), log.reload_handle());
+    log_filter::allow_changes(log_filter::from_env(), log.reload_handle());
     log.finish().with(systemd::StartStatus).init();
 }
 

@@ -6,8 +6,6 @@ mod layers;
 mod manual;
 #[path = "tidy/paths.rs"]
 mod paths;
-#[path = "tidy/released/mod.rs"]
-mod released;
 #[path = "tidy/source.rs"]
 mod source;
 
@@ -99,11 +97,11 @@ fn functions_and_files_are_short() {
     report(wrong);
 }
 
-/// A further `impl` file splits the text, but not the state. The forwarding methods in `released.rs` see no field.
+/// A further `impl` file splits the text, but not the state.
 #[test]
 fn the_methods_of_a_type_stand_in_few_files() {
     let mut files: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
-    for source in product().iter().filter(|source| !source.path.ends_with("/released.rs")) {
+    for source in product() {
         for name in source.code.iter().filter_map(|line| inherent_impl(line)) {
             files.entry((layers::package(source), name)).or_default().insert(&source.path);
         }

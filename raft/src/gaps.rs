@@ -9,15 +9,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// No timeout grows beyond this, which leaves time to commit a fencing within Kafka's session timeout of 9 s.
-#[doc(hidden)]
 pub const MAX_TIMEOUT: Duration = Duration::from_millis(8500);
 /// After the network has stood still, a connection may resume this much later than another: TCP backs off, and a
 /// connection that was given up has to be opened again.
-#[doc(hidden)]
 pub const MAX_RESUME_TIME: Duration = Duration::from_secs(2);
 /// The same after the shortest stall that matters. If TCP's first retransmission is lost too, the second one follows
 /// 0.6 s after the message.
-#[doc(hidden)]
 pub const MIN_RESUME_TIME: Duration = Duration::from_secs(1);
 /// A pause of 3 s, with the time between two heartbeats. A longer gap is an outage, and teaches nothing.
 const MAX_GAP: Duration = Duration::from_millis(3250);
@@ -71,7 +68,6 @@ impl MessageGaps {
 
 /// The gaps of each member as this node has seen them, whether the member led the quorum or sent the heartbeats of a
 /// broker. Clones share them.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct PeerGaps {
     started: Instant,

@@ -35,7 +35,6 @@ mod network;
 mod quorum;
 mod reachability;
 mod receiver;
-mod released;
 mod resumption;
 mod round_trips;
 mod runtime;

@@ -214,20 +214,17 @@ impl Quorum {
     }
 
     /// The log comes from a backup, or has lost entries otherwise. That holds until [`Quorum::confirm_log`].
-    #[doc(hidden)]
     pub fn doubt_log(&self, since_1970: Duration) {
         let term = resumption::first_unused_term(self.store.term(), since_1970);
         *self.incoming.first_unused_term.lock() = Some(term);
     }
 
     /// The log is that of the quorum now. Returns whether it was still in doubt.
-    #[doc(hidden)]
     pub fn confirm_log(&self) -> bool {
         self.incoming.first_unused_term.lock().take().is_some()
     }
 
     /// On the leader, before its first proposal. Costs nothing unless its log is in doubt.
-    #[doc(hidden)]
     pub async fn check_leader_log(&self) -> LeaderLog {
         let Some(unused) = *self.incoming.first_unused_term.lock() else { return LeaderLog::Complete };
         let status = self.status.borrow().clone();
@@ -244,7 +241,6 @@ impl Quorum {
 
     /// Returns once a leader lacks entries that this member has applied. The member then takes no further part, and
     /// fetches the leader's log after its next start.
-    #[doc(hidden)]
     pub async fn divergence(&self) {
         // This member has the sender.
         let _ = self.incoming.has_diverged.subscribe().wait_for(|has_diverged| *has_diverged).await;
@@ -252,7 +248,6 @@ impl Quorum {
 
     /// Returns once this member leads, or has heard its leader since the start and has applied an entry of that term.
     /// Until then its state may have entries that the quorum lacks, however high its index is.
-    #[doc(hidden)]
     pub async fn agreement(&self) {
         let (mut status, mut heard) = (self.status(), self.incoming.newest_term.subscribe());
         let agrees = |status: &QuorumStatus, heard: u64| {
@@ -469,20 +464,17 @@ impl Quorum {
 
     /// The time until this member should [ask the other voters](Quorum::majority_misses_leader) about the leader; zero
     /// if it should. Their responses also show whether the silence is the leader's alone.
-    #[doc(hidden)]
     pub fn time_until_late(&self) -> Duration {
         let is_unreachable = self.incoming.leader_probes.is_unreachable(self.status.borrow().term);
         if is_unreachable { Duration::ZERO } else { self.incoming.time_until_late() }
     }
 
     /// Whether this member may just have been cut off from the other voters, which would explain the leader's silence.
-    #[doc(hidden)]
     pub fn may_be_cut_off(&self) -> bool {
         self.incoming.leader.lock().may_be_cut_off()
     }
 
     /// On the leader: the time since it last heard a majority of the voters. `None` if there is no other voter.
-    #[doc(hidden)]
     pub fn majority_silence(&self) -> Option<Duration> {
         let status = self.status.borrow();
         let others = status.voters.keys().filter(|id| **id != status.node_id);
@@ -493,7 +485,6 @@ impl Quorum {
         silences.iter().copied().filter(is_enough).min()
     }
 
-    #[doc(hidden)]
     pub fn gaps(&self) -> &PeerGaps {
         &self.incoming.gaps
     }

@@ -32,7 +32,6 @@ const MAX_SECONDS: u64 = 1 << 30;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log of a new leader.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderLog {
     /// It has every committed entry.

@@ -7,7 +7,6 @@ use super::context::{Context, Node};
 use super::private_calls::CallResult;
 use super::reply::message;
 use super::{Api, ApiReply, Handled};
-use common::btree::IntoBTree;
 use common::types::{ACTIVATED_ACL_TAG, ErrorCode};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
@@ -100,7 +99,7 @@ impl Api<Node> for DescribeAclsRequest {
         let mut resources: BTreeMap<AclPattern, Vec<AclDescription>> = BTreeMap::new();
         for acl in filter.select(&image) {
             let tag = image.acls.is_activated(&acl).then(|| (ACTIVATED_ACL_TAG, bytes::Bytes::new()));
-            let described = description(acl.rule).with_unknown_tagged_fields(tag.into_iter().into_btree());
+            let described = description(acl.rule).with_unknown_tagged_fields(tag.into_iter().collect());
             resources.entry(acl.pattern).or_default().push(described);
         }
         let resources = resources.into_iter().map(|(pattern, rules)| {

@@ -3,7 +3,6 @@
 use super::context::{Context, Node};
 use super::private_calls::CallResult;
 use bytes::Bytes;
-use common::sorting::SharedSort;
 use host::private_call::{Encoded, Payload};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -47,7 +46,7 @@ pub(super) async fn busiest(
     let mut busy: Vec<_> = clients.iter().zip(before).map(growth).collect();
     // After the window: a node's connection is recognised only by its first request.
     busy.retain(|(_, client)| !(omits_nodes && client.traffic.is_of_node() && cx.node.is_broker(client)));
-    busy.shared_sort_by_key(|(growth, _)| Reverse((growth.received + growth.sent, growth.requests)));
+    busy.sort_by_key(|(growth, _)| Reverse((growth.received + growth.sent, growth.requests)));
     busy.truncate(usize::try_from(count).unwrap_or(0).min(MAX_LISTED));
     Ok(Encoded(busy.iter().map(|(growth, client)| line(client, *growth)).collect::<String>().into()))
 }

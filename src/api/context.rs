@@ -8,7 +8,6 @@ use crate::services::Services;
 use crate::services::access::node_security::NodeSecurity;
 use crate::services::transactions::producer_ids::ProducerIdBlock;
 use common::audit;
-use common::btree::IntoBTree;
 use common::metrics::RequestTimer;
 use common::problems::ProblemRegistry;
 use common::quota::ClientQuotas;
@@ -78,7 +77,6 @@ pub struct BrokerContext {
     /// Refreshes that prove the leadership of coordinators.
     pub leader_proof: MetadataWait,
     pub telemetry: TelemetryQueue,
-    #[doc(hidden)]
     pub certainty: LeaderCertainty,
 }
 
@@ -216,7 +214,7 @@ impl ControllerContext {
         let members = status.voters.keys().chain(status.learners.keys());
         let controllers = members.filter_map(address).filter(|address| address.is_controller);
         let leader = status.leader.as_ref().and_then(address).map_or(BrokerId::NONE, |leader| leader.node);
-        (controllers.map(|address| (address.node, address)).into_btree(), leader)
+        (controllers.map(|address| (address.node, address)).collect(), leader)
     }
 }
 

@@ -5,7 +5,6 @@ use super::context::{Context, ControllerContext, Node};
 use super::fetch::session::TopicKey;
 use super::metadata::{broker_ids, cluster_operations, controller, leader_of, offline_replicas, topic_name};
 use super::{Api, ApiReply, Handled, private_calls};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use config::is_coordinator_topic;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -180,7 +179,7 @@ fn requested_names(
     if request.topics.is_empty() {
         return cx.topics(image, first, Operation::Describe).map(|topic| topic.name.clone()).collect();
     }
-    let names: BTreeSet<String> = request.topics.iter().map(|topic| topic.name.to_string()).into_btree();
+    let names: BTreeSet<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     names.into_iter().filter(|name| name.as_str() >= first).collect()
 }
 

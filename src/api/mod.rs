@@ -67,7 +67,6 @@ pub(crate) use sqs_secrets::sqs_secret;
 pub use telemetry::{TelemetryQueue, TelemetryReceiver};
 
 // The paths of 0.1.0 to 0.3.0.
-pub use crate::released_paths::in_api::*;
 pub use telemetry::WaitingMetrics;
 
 use common::types::ErrorCode;

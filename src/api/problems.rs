@@ -3,7 +3,6 @@
 use super::authorizer::Resource;
 use super::context::{Context, Node};
 use common::problems::{Problem, ProblemSubject, Severity};
-use common::sorting::SharedSort;
 use metadata::change::Operation;
 use peer::ReportedProblem;
 use serde_json::json;
@@ -26,7 +25,7 @@ pub(super) fn report(cx: &Context<Node>) -> String {
 
 /// The problems of a node for the brokers, if it is only a controller.
 pub(crate) fn for_brokers(mut problems: Vec<Problem>) -> Vec<ReportedProblem> {
-    problems.shared_sort();
+    problems.sort();
     let reported = |problem: Problem| ReportedProblem {
         line: line(&problem),
         topics: problem.topics,
@@ -70,7 +69,7 @@ fn damaged_partitions(problems: &[Problem]) -> String {
 }
 
 fn lines(mut problems: Vec<Problem>) -> String {
-    problems.shared_sort();
+    problems.sort();
     let omitted = problems.split_off(problems.len().min(MAX_PROBLEMS));
     if let Some(worst) = omitted.first() {
         let count = format!("a node reports more problems: {}", omitted.len());

@@ -4,7 +4,6 @@ use super::authorizer::Resource;
 use super::context::Context;
 use super::reply::message;
 use super::{Api, ApiReply, Handled};
-use common::btree::IntoBTree;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::types::ErrorCode;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -45,7 +44,7 @@ impl HostAddresses {
     async fn resolve(entities: impl Iterator<Item = (&str, Option<&str>)>) -> HostAddresses {
         let names = entities.filter(|(kind, _)| *kind == IP).filter_map(|(_, name)| name);
         let is_host = |name: &&str| !name.is_empty() && name.parse::<IpAddr>().is_err();
-        let hosts: BTreeSet<&str> = names.filter(is_host).into_btree();
+        let hosts: BTreeSet<&str> = names.filter(is_host).collect();
         let mut known = HostAddresses::default();
         for host in hosts.into_iter().take(MAX_LOOKUPS) {
             let found = lookup_host((host, 0)).await;
@@ -72,7 +71,7 @@ fn names(entity: &QuotaEntity) -> NamesByType<'_> {
         QuotaEntity::Ip(name) => [(IP, name)].into(),
         QuotaEntity::Client { user, client_id } => {
             let named = [(USER, user), (CLIENT_ID, client_id)];
-            named.into_iter().filter_map(|(kind, name)| Some((kind, name.as_ref()?))).into_btree()
+            named.into_iter().filter_map(|(kind, name)| Some((kind, name.as_ref()?))).collect()
         }
     }
 }

@@ -4,7 +4,6 @@ use super::authorizer::Resource;
 use super::context::Context;
 use super::metadata::{broker_ids, requested_brokers, topic_name};
 use super::{Api, ApiReply, Handled};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -100,7 +99,7 @@ impl Api for ListPartitionReassignmentsRequest {
             Some(requested) => {
                 let found = |requested: &ListPartitionReassignmentsTopics| {
                     let topic = image.topics.by_name(&requested.name)?;
-                    let indexes: BTreeSet<i32> = requested.partition_indexes.iter().copied().into_btree();
+                    let indexes: BTreeSet<i32> = requested.partition_indexes.iter().copied().collect();
                     ongoing(topic, indexes.into_iter().filter_map(|index| topic.partition(index)))
                 };
                 requested.iter().filter_map(found).collect()

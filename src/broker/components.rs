@@ -9,7 +9,6 @@ use crate::services::access::node_security::NodeSecurity;
 use crate::services::tiering::Tiering;
 use common::quota::ClientQuotas;
 use common::seam::{self, Clock, IsolatingDisk};
-use common::sorting::SharedSort;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
 use config::BrokerConfig;
 use host::LocalBroker;
@@ -179,7 +178,7 @@ pub fn advertised(config: &BrokerConfig, bound: &[BoundListener]) -> Result<Adve
         listeners.push(image::BrokerEndpoint { name, host, port, protocol: listener.protocol as i16 });
     }
     // A node that is only a controller does not know `inter.broker.listener.name`, and uses the first listener.
-    listeners.shared_sort_by_key(|listener| listener.name != config.inter_broker_listener_name);
+    listeners.sort_by_key(|listener| listener.name != config.inter_broker_listener_name);
     Ok(listeners)
 }
 

@@ -1,6 +1,5 @@
 //! Gives up deleted topics that could still be restored, the oldest first, while a disk of this broker is nearly full.
 
-use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::{BrokerId, Uuid};
 use metadata::Metadata;
@@ -24,7 +23,7 @@ pub async fn make_room(dirs: Arc<LogDirs>, metadata: Metadata, id: BrokerId, clo
         sleep_until(next_look).await;
         let low = dirs.all().iter().filter(|dir| dir.is_online() && dir.space().is_low());
         let topics: BTreeSet<Uuid> =
-            low.filter_map(|dir| oldest(&metadata.image().topics, id, dir)).into_btree();
+            low.filter_map(|dir| oldest(&metadata.image().topics, id, dir)).collect();
         if topics.is_empty() {
             next_look = clock.next_tick(INTERVAL);
             continue;

@@ -47,7 +47,6 @@ pub enum BrokerError {
 
 impl BrokerError {
     /// Whether the node has to start again, and needs no operator for that.
-    #[doc(hidden)]
     pub fn needs_restart(&self) -> bool {
         matches!(self, BrokerError::Metadata(MetadataRuntimeError::Restored))
     }

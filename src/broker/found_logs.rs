@@ -2,8 +2,8 @@
 
 use super::error::BrokerError;
 use super::registration::submit_until_decided;
-use common::concurrent::join_all;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
+use futures_util::future::join_all;
 use metadata::controller::{AssignDirectory, ConfirmReleases, Released, ReportLostTails};
 use metadata::{Metadata, features};
 use replication::partition::reconcile::{Adoption, Reconciler, adoptions, unexpected_logs};

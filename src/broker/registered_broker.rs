@@ -11,7 +11,6 @@ use super::registration::{RETRY_INTERVAL, Registration, register, submit_until_d
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
 use crate::services::cordon;
-use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode};
 use metadata::controller::{BeginShutdown, FenceBroker, ReportLostTails, UnfenceBroker};
 use metadata::{Metadata, features};
@@ -154,7 +153,7 @@ impl RegisteredBroker {
         if partitions.is_empty() || !features::has_format_4(&metadata.image()) {
             return Ok(());
         }
-        partitions.shared_sort();
+        partitions.sort();
         let report = ReportLostTails { broker: self.id(), broker_epoch: self.registration.epoch, partitions };
         submit_until_decided(metadata, report).await.map_err(BrokerError::Refused)
     }

@@ -2,7 +2,6 @@
 
 use crate::api::Context;
 use crate::api::authorizer::Resource;
-use common::btree::IntoBTree;
 use metadata::change::Operation;
 use schema::registry::topic_of;
 use serde::{Deserialize, Serialize};
@@ -49,7 +48,7 @@ pub fn read(cx: &Context, query: &PermissionQuery) -> UserPermissions {
             .iter()
             .filter(exists)
             .map(|name| (name.clone(), on(Resource::Topic(name))))
-            .into_btree(),
+            .collect(),
         group: query.group.as_ref().map_or(vec![], |name| on(Resource::Group(name))),
         subject: query.subject.as_ref().map(|name| on(Resource::Topic(topic_of(name)))),
         creates_topics: cx.may(&image, Operation::Create, Resource::Cluster)

@@ -2,10 +2,10 @@
 
 use super::decode_group_record;
 use cli::{ConsoleClient, ContentOrigin, RecordDecoder, registry_client};
-use common::btree::btree_set;
 use common::metrics::LogThrottle;
 use config::SchemaRegistrySettings;
 use metadata::controller::OFFSETS_TOPIC;
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use storage::batch::Record;
@@ -63,7 +63,7 @@ impl TopicDecoder {
     /// Reads the schemas of these records that are not known yet.
     pub async fn load<'a>(&self, cluster: &mut ConsoleClient, records: impl Iterator<Item = Record<'a>>) {
         let TopicDecoder::Schemas(decoder, _) = self else { return };
-        let ids = btree_set(
+        let ids = BTreeSet::from_iter(
             records.flat_map(|it| RecordPart::BOTH.map(|part| framed(&it, part))).flatten().map(|it| it.id),
         );
         for id in ids.into_iter().filter(|id| decoder.lacks(*id)).take(MAX_NEW) {

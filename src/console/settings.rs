@@ -3,7 +3,6 @@
 use super::error::ConsoleError;
 use cli::ConsoleClient;
 use client::{ConfigOwner, DescribedConfig};
-use common::btree::IntoBTree;
 use config::{Scope, SettingUnit, TopicPolicy, UpdateMode, Validator, ValueType, keys};
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +43,7 @@ pub async fn read(
     let configs: Vec<DescribedConfig> =
         cluster.configs(owner, &[name]).await?.into_iter().flat_map(|(_, configs)| configs).collect();
     let values = configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?)));
-    let policy = TopicPolicy::of_values(&values.into_btree());
+    let policy = TopicPolicy::of_values(&values.collect());
     let row = |config: DescribedConfig| {
         let (key, is_own) = (keys::find(scope, &config.name), config.source.is_own(owner, false));
         let default = if config.source.is_default() {

@@ -1,6 +1,5 @@
 //! Other processes, as `/proc` describes them.
 
-use common::sorting::SharedSort;
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 use std::fs;
 use std::time::Duration;
@@ -85,7 +84,7 @@ impl ProcessTree {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let mut others: Vec<ProcessStat> =
             entries.filter_map(|it| ProcessStat::of(it.file_name().to_str()?.parse().ok()?)).collect();
-        self.0.shared_sort_by_key(|known| known.id);
+        self.0.sort_by_key(|known| known.id);
         self.0.dedup_by_key(|known| known.id);
         others.retain(|other| self.0.iter().all(|known| known.id != other.id));
         let mut next = 0;

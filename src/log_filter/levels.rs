@@ -3,8 +3,6 @@
 //! Every logger stands for a prefix of Drave's own modules. A change therefore reaches neither the audit log, nor
 //! libraries, whose debug lines can contain secrets.
 
-use super::{MOVED, translate};
-use common::btree::IntoBTree;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use storage::sync::Mutex;
@@ -73,7 +71,7 @@ pub(crate) enum LogLevelError {
     Install(#[from] reload::Error),
 }
 
-/// Lets clients change the filter that `handle` refers to, which was made from the [requested](super::requested)
+/// Lets clients change the filter that `handle` refers to, which was made from the [requested](super::from_env)
 /// directives `initial`.
 pub fn allow_changes<S: 'static>(initial: String, handle: reload::Handle<EnvFilter, S>) {
     let levels = Mutex::new(LogLevels { initial, changed: BTreeMap::new() });
@@ -117,7 +115,7 @@ impl LogLevels {
         let root = self.changed.get(ROOT_TARGET).into_iter();
         let inherited = root.flat_map(|level| UNPREFIXED.map(|target| format!("{target}={level}")));
         let changed = self.changed.iter().map(|(target, level)| format!("{target}={level}"));
-        translate(&Vec::from_iter(inherited.chain([self.initial.clone()]).chain(changed)).join(","), MOVED)
+        Vec::from_iter(inherited.chain([self.initial.clone()]).chain(changed)).join(",")
     }
 
     fn describe(&self) -> BTreeMap<String, &'static str> {
@@ -134,7 +132,7 @@ impl LogLevels {
             let (name, _) = LEVELS.into_iter().find(|(_, known)| *known == level)?;
             Some((if logger == ROOT_TARGET { ROOT } else { logger }.to_owned(), name))
         };
-        TARGETS.iter().copied().chain(UNPREFIXED).chain(own).filter_map(describe).into_btree()
+        TARGETS.iter().copied().chain(UNPREFIXED).chain(own).filter_map(describe).collect()
     }
 
     fn with(&self, changes: &[(&str, Option<&str>)]) -> Result<LogLevels, LogLevelError> {

@@ -3,7 +3,6 @@
 use super::delays::DelayTotals;
 use super::page::{Counted, Measured};
 use crate::api::{Node, ROUTES};
-use common::btree::IntoBTree;
 use common::metrics::{
     ApiTimes, CONNECTIONS, ConnectionGroup, ConnectionTotals, Durations, LOG_FLUSHES, MEMORY_WAITS,
     METADATA_COMMITS, REQUESTS, RequestKind, TopicCounts, UNCLEAN_ELECTIONS,
@@ -86,10 +85,10 @@ impl CounterState {
         let metrics = runtime.metrics();
         CounterState {
             at: Instant::now(),
-            topics: topics.into_iter().into_btree(),
+            topics: topics.into_iter().collect(),
             traffic,
             apis: api_counters(),
-            connections: CONNECTIONS.read().into_iter().into_btree(),
+            connections: CONNECTIONS.read().into_iter().collect(),
             log_flushes: LOG_FLUSHES.read(),
             memory_waits: MEMORY_WAITS.read(),
             metadata_commits: METADATA_COMMITS.read(),
@@ -105,8 +104,8 @@ impl CounterState {
 /// The APIs that had requests. Dashboards also need the fetches of consumers and followers without any.
 fn api_counters() -> BTreeMap<&'static str, ApiCounters> {
     let read = |kind| ApiCounters {
-        versions: REQUESTS.versions(kind).into_iter().into_btree(),
-        errors: REQUESTS.errors(kind).into_iter().into_btree(),
+        versions: REQUESTS.versions(kind).into_iter().collect(),
+        errors: REQUESTS.errors(kind).into_iter().collect(),
         times: REQUESTS.times(kind).unwrap_or_default(),
     };
     let always = [ApiKey::Produce as i16, ApiKey::Fetch as i16];
@@ -115,7 +114,7 @@ fn api_counters() -> BTreeMap<&'static str, ApiCounters> {
         .map(|route| (route.key, route.name, read(RequestKind::Api(route.key))))
         .filter(|(key, _, counters)| always.contains(key) || !counters.versions.is_empty())
         .map(|(_, name, counters)| (name, counters))
-        .into_btree();
+        .collect();
     let followers = read(RequestKind::FollowerFetch);
     if let Some(fetches) = apis.get_mut("Fetch") {
         let consumers = std::mem::take(fetches);

@@ -15,7 +15,6 @@ use crate::services::share_groups::share_stats::SharedPartitions;
 use common::metrics::{ApiTimes, ConnectionGroup, ConnectionTotals, Durations, TopicCount};
 use common::problems::Severity;
 use common::quota::WaitingClients;
-use common::sorting::SharedSort;
 use common::types::{BrokerId, Wall};
 use coordinator::group::census::GroupCounts;
 use metadata::MetadataImage;
@@ -210,7 +209,7 @@ impl Observation {
         let replicas = broker.map_or(vec![], |broker| broker.replicas.all());
         let mut partitions: Vec<_> =
             replicas.iter().filter_map(|replica| HostedPartition::of(replica, &image)).collect();
-        partitions.shared_sort_by(|a, b| (&a.topic, a.image.index).cmp(&(&b.topic, b.image.index)));
+        partitions.sort_by(|a, b| (&a.topic, a.image.index).cmp(&(&b.topic, b.image.index)));
         Observation {
             node: node.map_or(BrokerId::NONE, |node| node.config.node_id),
             state: process.state,

@@ -5,10 +5,9 @@
 //! partitions. While all links work, nothing is sent.
 
 use super::Services;
-use common::btree::IntoBTree;
-use common::concurrent::join_all;
 use common::problems::{Problem, ProblemEvidence};
 use common::types::{BrokerEpoch, BrokerId};
+use futures_util::future::join_all;
 use host::metadata_wait::NO_TOPICS;
 use metadata::controller::ReportFailedLinks;
 use metadata::{MetadataImage, features};
@@ -62,7 +61,7 @@ async fn probe(services: &Services, suspects: &mut BTreeSet<BrokerId>) -> Failed
     let image = services.broker.metadata.image();
     let probe = async |id: BrokerId| Some((id, services.brokers.probe(id, PROBE_TIMEOUT).await?));
     let alive = Vec::from_iter(suspects.iter().copied().filter(|id| image.brokers.is_alive(*id)));
-    let failed: FailedLinks = join_all(alive.into_iter().map(probe)).await.into_iter().flatten().into_btree();
+    let failed: FailedLinks = join_all(alive.into_iter().map(probe)).await.into_iter().flatten().collect();
     suspects
         .retain(|id| failed.contains_key(id) || image.brokers.get(*id).is_some_and(|broker| broker.fenced));
     failed

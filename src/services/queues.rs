@@ -14,13 +14,13 @@ mod mistakes;
 mod offsets;
 
 use super::Services;
-use common::concurrent::join_all;
 use common::problems::{Problem, shell_word};
 use common::seam;
 use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateSummary, counted};
 pub use dead_letters::{count_dead_letters, letters_start, recover_merged_ranges};
 pub use expiry::expire_records;
 use fifo::ObservedFifo;
+use futures_util::future::join_all;
 use metadata::controller::SHARE_STATE_TOPIC;
 use metadata::features::has_queue_fan_out;
 use mistakes::QueueMistakes;

@@ -3,14 +3,13 @@
 use crate::services::share_groups::share_state::LocalShareCoordinator;
 use crate::services::topics::auto_create;
 use bytes::Bytes;
-use common::btree::IntoBTree;
-use common::concurrent::join_all;
 use common::types::{ErrorCode, Offset};
 use coordinator::group::command::CommitReply;
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::share::command::AlterShareOffsets;
 use coordinator::transaction::coordinator::TransactionCoordinator;
+use futures_util::future::join_all;
 use futures_util::future::{BoxFuture, FutureExt};
 use host::LocalBroker;
 use host::private_call::to_json;
@@ -114,10 +113,8 @@ impl LocalSteps {
                 if starts.iter().any(|(at, _)| image.topics.partition(*at).is_none()) {
                     return Err(ErrorCode::UnknownTopicId);
                 }
-                let alter = AlterShareOffsets {
-                    group: group.clone(),
-                    start_offsets: starts.into_iter().into_btree(),
-                };
+                let alter =
+                    AlterShareOffsets { group: group.clone(), start_offsets: starts.into_iter().collect() };
                 groups
                     .execute(&group, |machine, ticket, now| machine.alter_share_offsets(alter, ticket, now))
                     .await?

@@ -56,7 +56,6 @@ pub struct EpochError(pub EpochEntry);
 #[derive(Clone, Debug, Default)]
 pub struct EpochCache {
     entries: Vec<EpochEntry>,
-    changed: bool,
 }
 
 impl EpochCache {
@@ -68,7 +67,7 @@ impl EpochCache {
             .find(|pair| pair[0].epoch >= pair[1].epoch || pair[0].start_offset >= pair[1].start_offset);
         match negative.or(disorder.map(|pair| &pair[1])) {
             Some(entry) => Err(EpochError(*entry)),
-            None => Ok(Self { entries, changed: false }),
+            None => Ok(Self { entries }),
         }
     }
 
@@ -80,12 +79,6 @@ impl EpochCache {
     /// The entries of the epochs that start below `end`.
     pub(crate) fn entries_below(&self, end: i64) -> &[EpochEntry] {
         &self.entries[..self.entries.partition_point(|e| e.start_offset < end)]
-    }
-
-    /// Returns whether the entries have changed since the last call.
-    #[deprecated(note = "a log compares its entries with those of its checkpoint file")]
-    pub fn take_changed(&mut self) -> bool {
-        std::mem::take(&mut self.changed)
     }
 
     pub fn latest(&self) -> Option<EpochEntry> {
@@ -111,7 +104,6 @@ impl EpochCache {
         if self.latest().is_none_or(|last| last.epoch != epoch) {
             self.entries.push(EpochEntry { epoch, start_offset });
         }
-        self.changed = true;
     }
 
     /// Adds an epoch that a repaired batch reveals, or lowers its start. Other entries are never contradicted.
@@ -123,7 +115,6 @@ impl EpochCache {
         if fits && entry.epoch.known().is_some() {
             let replaced = usize::from(next.is_some_and(|e| e.epoch == entry.epoch));
             self.entries.splice(at..at + replaced, [entry]);
-            self.changed = true;
         }
     }
 
@@ -174,7 +165,6 @@ impl EpochCache {
     /// Removes epochs that start at or above `end_offset`.
     pub fn truncate_from_end(&mut self, end_offset: i64) {
         let keep = self.entries_below(end_offset).len();
-        self.changed |= keep < self.entries.len();
         self.entries.truncate(keep);
     }
 
@@ -189,11 +179,9 @@ impl EpochCache {
         }
         self.entries.drain(..at);
         self.entries[0].start_offset = last_deleted;
-        self.changed = true;
     }
 
     pub fn clear(&mut self) {
-        self.changed |= !self.entries.is_empty();
         self.entries.clear();
     }
 }

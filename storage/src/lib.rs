@@ -14,13 +14,11 @@ pub mod disk;
 pub mod epochs;
 pub mod files;
 pub mod index;
-#[doc(hidden)]
 pub mod kafka_releases;
 pub mod kafka_uuid;
 pub mod log;
 mod newtype;
 pub mod producers;
-mod released;
 pub mod schema_id;
 mod segment;
 pub mod sync;

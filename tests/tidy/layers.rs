@@ -1,6 +1,6 @@
 //! The direction of imports between modules and packages, and their map in docs/architecture.md.
 
-use crate::paths::{Segments, paths, tokens};
+use crate::paths::Segments;
 use crate::report;
 use crate::source::{PACKAGES, ProductSource, Source, product, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +10,6 @@ const CLI: &str = "crates/cli/src/";
 /// From the top. A module imports only from later rows.
 const CLI_LAYERS: &[&[&str]] =
     &[&["program", "console"], &["commands", "kafka"], &["operations"], &["terminal"]];
-
-/// The comments above a paragraph of `pub use` that exists only for the users of earlier releases.
-const RELEASED: &[&str] = &["// A released ", "// Released names", "// Released paths"];
 
 type Imports<'a> = BTreeMap<Segments<'a>, BTreeSet<Segments<'a>>>;
 
@@ -61,7 +58,7 @@ fn product_in(folder: &str) -> impl Iterator<Item = &'static ProductSource> {
 
 #[test]
 fn only_the_console_and_main_import_cli() {
-    let users = ["src/console/", "src/main.rs", "src/released_paths.rs"];
+    let users = ["src/console/", "src/main.rs"];
     let others = product_in("src/").filter(|it| !users.iter().any(|user| it.path.starts_with(user)));
     let wrong = others.filter(|source| source.paths().iter().any(|path| path[0] == "cli"));
     report(wrong.map(|source| format!("{} imports cli: use client", source.path)).collect());
@@ -111,43 +108,6 @@ fn imports_itself<'a>(module: &Segments<'a>, imports: &Imports<'a>) -> bool {
         pending.extend(imports.get(next).into_iter().flatten().filter(|other| reached.insert(*other)));
     }
     reached.contains(module)
-}
-
-#[test]
-fn product_code_avoids_released_paths() {
-    let released: Vec<_> = product().iter().flat_map(released_paths).collect();
-    assert!(released.contains(&vec!["common", "config"]) && released.contains(&vec!["MirrorOrder"]));
-    let mut wrong = vec![];
-    for source in product().iter().filter(|source| source.path != "src/released_paths.rs") {
-        let own = released_paths(source);
-        let mut used = source.paths();
-        used.iter_mut().filter(|path| path[0] == "crate").for_each(|path| path[0] = package(source));
-        let is_used = |old: &&Segments<'_>| match old[..] {
-            [name] => source.text.contains(name) && used.iter().any(|path| path.contains(&name)),
-            _ => used.iter().any(|path| path.starts_with(old)),
-        };
-        let found = released.iter().filter(|old| !own.contains(old)).filter(is_used);
-        wrong.extend(found.map(|old| format!("{} uses the old path {}", source.path, old.join("::"))));
-    }
-    report(wrong);
-}
-
-/// The full paths of the moved items that a file re-exports, and the old names of the renamed ones.
-fn released_paths(source: &ProductSource) -> Vec<Segments<'_>> {
-    let mut module = source.module();
-    module[0] = package(source);
-    let mut found = vec![];
-    for rest in RELEASED.iter().flat_map(|comment| source.text.split(comment).skip(1)) {
-        let lines = || rest.lines().skip(1).take_while(|line| !line.is_empty());
-        let words: Vec<&str> = lines().flat_map(tokens).collect();
-        for name in paths(lines()).iter().filter_map(|path| path.last().copied()) {
-            found.push(match words.windows(3).find(|words| words[..2] == [name, "as"]) {
-                Some(renamed) => vec![renamed[2]],
-                None => [&module[..], &[name]].concat(),
-            });
-        }
-    }
-    found
 }
 
 /// The name under which other packages import it.

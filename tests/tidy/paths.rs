@@ -25,7 +25,7 @@ impl ProductSource {
 }
 
 /// Expands groups. A single name counts only in an import.
-pub fn paths<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Segments<'a>> {
+fn paths<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Segments<'a>> {
     let tokens: Vec<&str> = lines.flat_map(tokens).collect();
     let (mut rest, mut found) = (&tokens[..], vec![]);
     loop {
@@ -69,7 +69,7 @@ fn expand<'a, 'b>(
 }
 
 /// Names, and single signs.
-pub fn tokens(line: &str) -> impl Iterator<Item = &str> {
+fn tokens(line: &str) -> impl Iterator<Item = &str> {
     let is_sign = |c: char| !c.is_alphanumeric() && c != '_';
     let parts = line.trim().split_inclusive(is_sign);
     let pairs = parts.map(move |part| part.split_at(part.trim_end_matches(is_sign).len()));

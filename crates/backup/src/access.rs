@@ -1,6 +1,5 @@
 //! The static settings that decide access. A restore cannot apply them, so it compares them.
 
-use common::btree::IntoBTree;
 use config::security::{ClientAuth, ListenerSecurity};
 use config::{BrokerConfig, Listener, Overrides};
 use serde::{Deserialize, Serialize};
@@ -55,7 +54,7 @@ impl SavedAccess {
             allows_without_acl: authorizer.allows_without_acl,
             super_users: authorizer.super_users,
             anonymous: anonymous.unwrap_or_default(),
-            principal_rules: rules.into_values().into_btree(),
+            principal_rules: rules.into_values().collect(),
         }
     }
 

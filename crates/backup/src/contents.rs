@@ -8,9 +8,7 @@ use super::abridged;
 use super::access::SavedAccess;
 use bytes::Bytes;
 use common::backup_catalog::{BackupErasure, BackupRecord};
-use common::btree::{IntoBTree, btree_set};
 use common::problems::coverage_note;
-use common::sorting::SharedSort;
 use common::types::{LeaderEpoch, LoadedShareState, Offset, SharePartitionKey, TopicPartition, Uuid};
 use config::{
     BACKUP_ALL_TOPICS, BrokerConfig, Layers, Overrides, Scope, is_backed_up, is_coordinator_topic,
@@ -141,7 +139,7 @@ pub(super) fn has_new_records(own: &Overrides, all_topics: bool) -> bool {
 pub(super) fn saved_defaults(layers: &Layers) -> Overrides {
     let inherited = keys::of(Scope::Topic).chain(keys::of(Scope::Group)).filter_map(|key| key.broker);
     let names = inherited.chain([OFFSETS_RETENTION]);
-    names.filter_map(|name| Some((name.to_owned(), layers.family_value(name)?.to_string()))).into_btree()
+    names.filter_map(|name| Some((name.to_owned(), layers.family_value(name)?.to_string()))).collect()
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -267,7 +265,7 @@ impl ClusterBackup {
             BackupErasure::end(erasures.iter().copied(), at.topic, saved.pinned_for) > saved.manifest.start
         });
         let names = erased.filter_map(|(at, _)| Some(self.topics.get(&at.topic)?.name.clone()));
-        btree_set(names).into_iter().collect()
+        BTreeSet::from_iter(names).into_iter().collect()
     }
 
     /// The partitions are as in the `previous` backup. `all_topics` is like [`ClusterBackup::covers_all_topics`].
@@ -296,7 +294,7 @@ impl ClusterBackup {
             match resource.kind {
                 ResourceKind::Topic => {}
                 ResourceKind::Broker if resource.name.is_empty() => {
-                    credentials.passwords = values.extract_if(.., |key, _| is_sensitive(key)).into_btree();
+                    credentials.passwords = values.extract_if(.., |key, _| is_sensitive(key)).collect();
                     self.configs.push((resource.clone(), values));
                 }
                 ResourceKind::Broker => {
@@ -332,7 +330,7 @@ impl ClusterBackup {
     pub fn summary(&self, store_id: Uuid, image: &MetadataImage) -> BackupSummary {
         let consumers = self.offsets.iter().flatten().map(|(group, _)| group);
         let groups: BTreeSet<_> =
-            consumers.chain(self.share_states.iter().flatten().map(|(key, _)| &key.group)).into_btree();
+            consumers.chain(self.share_states.iter().flatten().map(|(key, _)| &key.group)).collect();
         let (is_own, extension) = (image.store_id() == Some(store_id), self.extension.as_ref());
         let known = image.backups.backups.get(&self.number).filter(|_| is_own);
         let record = known.map_or_else(|| self.record(), |(_, record)| record.clone());
@@ -362,7 +360,7 @@ impl ClusterBackup {
         let excluded =
             self.topics.values().filter(|topic| !has_new_records(&topic.configs, self.covers_all_topics()));
         let mut names: Vec<_> = excluded.map(|topic| topic.name.clone()).collect();
-        names.shared_sort();
+        names.sort();
         names
     }
 

@@ -15,7 +15,6 @@ use super::contents::{ClusterBackup, TopicBackup, has_new_records};
 use super::error::{BackupError, BackupResult};
 use super::{BackupContext, abridged, catalog};
 use common::backup_catalog::RunningBackup;
-use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, counted};
 use config::{Overrides, is_backed_up, is_coordinator_topic, is_queue, schedule_target};
@@ -220,7 +219,7 @@ impl NewBackup<'_> {
 
     /// Waits until the leaders have uploaded the records that they have now, or have stopped making progress.
     async fn upload(&mut self, partitions: Vec<TopicPartition>, repairs: bool) -> BackupResult<()> {
-        let mut pending: Pending = partitions.into_iter().map(|at| (at, None)).into_btree();
+        let mut pending: Pending = partitions.into_iter().map(|at| (at, None)).collect();
         let mut last_progress = Instant::now();
         while !pending.is_empty() {
             (self.on_progress)(self.describe_wait(&pending));

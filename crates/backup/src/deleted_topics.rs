@@ -3,7 +3,6 @@
 use super::contents::ClusterBackup;
 use super::{BackupContext, BackupServices, catalog};
 use common::backup_catalog::{BackupCatalog, BackupStage};
-use common::btree::{IntoBTree, btree_set};
 use common::types::{Offset, Uuid};
 use host::metadata_wait::catch_up;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,12 +55,12 @@ fn retaining_backups(catalog: &BackupCatalog, topic: Uuid, last_number: u64) -> 
         catalog.backups.iter().filter(|(_, (_, record))| record.is_pinned).map(|(number, _)| *number);
     let running = catalog.running.filter(|running| running.is_pinned).map(|running| running.number);
     let all = pinned.chain(running).map(|number| (number, catalog.erased_end(topic, number)));
-    all.filter(|(number, from)| *number <= last_number && *from < Offset::MAX).into_btree()
+    all.filter(|(number, from)| *number <= last_number && *from < Offset::MAX).collect()
 }
 
 pub(super) async fn prune(services: BackupServices<'_>, store: &Arc<RemoteStore>) -> Result<(), TierError> {
     let (metadata, pruned) = (&services.broker.metadata, &services.backups.deleted_topics);
-    let mut marked = btree_set(store.marked_topics().await?);
+    let mut marked = BTreeSet::from_iter(store.marked_topics().await?);
     if marked.is_empty() {
         return Ok(());
     }
@@ -71,7 +70,7 @@ pub(super) async fn prune(services: BackupServices<'_>, store: &Arc<RemoteStore>
     let catalog = image.known_backups().ok_or(TierError::Unchecked)?;
     marked.retain(|topic| !image.topics.is_kept(*topic));
     let mut due = pruned.due(&marked, &catalog);
-    let numbers = btree_set(due.values().flat_map(|retaining| retaining.keys().copied()));
+    let numbers = BTreeSet::from_iter(due.values().flat_map(|retaining| retaining.keys().copied()));
     let (mut kept, mut outcome) = (BTreeMap::<Uuid, BTreeSet<KeptManifest>>::new(), Ok(()));
     for number in numbers {
         match ClusterBackup::load(store, number).await {

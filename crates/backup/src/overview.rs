@@ -2,12 +2,12 @@
 
 use super::contents::{ClusterBackup, has_new_records};
 use super::{BackupHealth, BackupServices};
-use common::btree::btree_set;
 use common::types::Wall;
 use config::is_coordinator_topic;
 use host::backup_broker;
 use host::configs;
 use metadata::image::ConfigResource;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
 use transport::wire::backup::BackupOverview;
@@ -70,7 +70,7 @@ impl BackupServices<'_> {
     pub fn backup_overview(&self) -> Option<BackupOverview> {
         let store = self.tiering.store()?;
         let (image, health) = (self.broker.metadata.image(), self.backups.health.lock().clone());
-        let mut uncovered = btree_set(health.uncovered_topics);
+        let mut uncovered = BTreeSet::from_iter(health.uncovered_topics);
         uncovered.retain(|name| image.topics.by_name(name).is_some());
         let covers_all_topics = self.broker.backs_up_all_topics(&image);
         if covers_all_topics {

@@ -5,12 +5,11 @@ use super::error::{BackupError, BackupResult};
 use super::jobs::Job;
 use super::{BackupContext, PARALLEL_PARTITIONS, describe_losses};
 use common::backup_catalog::{BackupErasure, BackupEvent, BackupStage, MAX_CORRUPT};
-use common::concurrent::try_join_all;
 use common::seam::Clock;
 use common::seam::bucket::BucketError;
-use common::sorting::SharedSort;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::has_internal_name;
+use futures_util::future::try_join_all;
 use host::steps::retry_during_failover;
 use metadata::features::has_format_5;
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,7 +105,7 @@ async fn choose_cluster(
         // Otherwise an earlier backup would pass in place of one whose object is lost.
         if has_current_catalog(cx, id) {
             numbers.extend(image.backups.stored().map(|(number, _)| number));
-            numbers.shared_sort();
+            numbers.sort();
             numbers.dedup();
         }
         numbers.retain(|number| options.backup.is_none_or(|chosen| chosen == *number));
@@ -259,7 +258,7 @@ impl Verification<'_> {
         report.failures.extend(lines([outcome.failures, outcome.gaps].concat()));
         report.warnings.extend(lines(outcome.warnings));
         report.verified.extend(outcome.topics);
-        report.verified.shared_sort_by(|a, b| a.topic.cmp(&b.topic).then(b.faults.cmp(&a.faults)));
+        report.verified.sort_by(|a, b| a.topic.cmp(&b.topic).then(b.faults.cmp(&a.faults)));
         report.verified.dedup_by(|a, b| a.topic == b.topic);
     }
 }

@@ -32,12 +32,5 @@ pub use program::{Program, ProgramCommand};
 pub use terminal::error::CommandError;
 pub use terminal::output::{fitted_message, print_parser_answer};
 
-// Released paths.
-pub use client::{
-    Acl, BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig,
-    HostAnswer, HostBroker, MirroredSettings, NamedPartition as PartitionPlace, OffsetAt, ProgressSample,
-    SourceBatches, SourceFetch, SourceGroup, SourceTopic,
-};
-
 // The name of 0.3.0.
 pub use ProgramCommand as Command;

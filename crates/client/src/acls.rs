@@ -4,7 +4,6 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use clap::ValueEnum;
-use common::sorting::SharedSort;
 use common::types::{ACTIVATED_ACL_TAG, AclHost, ErrorCode};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -233,7 +232,7 @@ impl ClusterClient {
                 (described, acl.unknown_tagged_fields.contains_key(&ACTIVATED_ACL_TAG))
             }));
         }
-        acls.shared_sort();
+        acls.sort();
         Ok(acls)
     }
 

@@ -4,8 +4,6 @@ use super::acls::{AclOperation, AclTarget};
 use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, FetchOrder, PartitionTurn, Wall};
 use config::{ClientConfig, HostPort};
@@ -98,7 +96,6 @@ impl ClusterClient {
     }
 
     /// Also takes a controller listener, which then gets all requests.
-    #[doc(hidden)]
     pub async fn connect_to_any_listener(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
         let (connector, first) = ClusterClient::bootstrap(config).await?;
         if first.versions.contains_key(&MetadataRequest::KEY) {
@@ -181,7 +178,6 @@ impl ClusterClient {
     }
 
     /// A client of the same cluster with connections of its own, for requests in parallel.
-    #[doc(hidden)]
     pub fn fork(&self) -> ClusterClient {
         let responder = self.open.iter().next().map(|(id, connection)| (*id, connection.address.clone()));
         ClusterClient {
@@ -196,7 +192,6 @@ impl ClusterClient {
     }
 
     /// Opens the connection to a broker. An error is that of the address alone.
-    #[doc(hidden)]
     pub async fn reach(&mut self, broker: &ClusterBroker) -> Result<(), ClientError> {
         self.open
             .insert(broker.id, ClientConnection::open(&self.connector, broker.id, &broker.address).await?);
@@ -205,7 +200,7 @@ impl ClusterClient {
 
     pub(super) fn update(&mut self, metadata: &MetadataResponse) {
         self.brokers =
-            metadata.brokers.iter().map(ClusterBroker::of).map(|broker| (broker.id, broker)).into_btree();
+            metadata.brokers.iter().map(ClusterBroker::of).map(|broker| (broker.id, broker)).collect();
         self.controller = metadata.controller_id.0;
         self.cluster_id = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
     }
@@ -442,10 +437,10 @@ impl ClusterClient {
         &mut self,
         partitions: &[(NamedPartition, i32)],
     ) -> Result<Vec<(NamedPartition, i32)>, ClientError> {
-        let names: BTreeSet<&String> = partitions.iter().map(|((topic, _), _)| topic).into_btree();
+        let names: BTreeSet<&String> = partitions.iter().map(|((topic, _), _)| topic).collect();
         let topics = self.topics(&names.into_iter().cloned().collect::<Vec<_>>()).await?;
         let leaders: BTreeMap<NamedPartition, i32> =
-            topics.iter().flat_map(ClusterTopic::known_leaders).into_btree();
+            topics.iter().flat_map(ClusterTopic::known_leaders).collect();
         let current = |(place, _): &(NamedPartition, i32)| {
             let leader = leaders.get(place).ok_or_else(|| no_leader(place))?;
             Ok((place.clone(), *leader))
@@ -483,7 +478,7 @@ impl ClusterClient {
         let topics = self.describe(None).await?;
         let mut topics: Vec<ClusterTopic> =
             topics.iter().filter(|topic| topic.error_code == 0).map(ClusterTopic::of).collect();
-        topics.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
@@ -524,7 +519,7 @@ impl ClusterTopic {
     fn of(topic: &MetadataResponseTopic) -> ClusterTopic {
         let mut partitions: Vec<ClusterPartition> =
             topic.partitions.iter().map(ClusterPartition::of).collect();
-        partitions.shared_sort_by_key(|partition| partition.index);
+        partitions.sort_by_key(|partition| partition.index);
         ClusterTopic {
             name: topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default(),
             id: topic.topic_id,

@@ -4,7 +4,6 @@ use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use clap::ValueEnum;
-use common::btree::btree_set;
 use config::ListChange;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -16,6 +15,7 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use std::collections::BTreeSet;
 use transport::wire::text;
 
 const SET: i8 = 0;
@@ -147,7 +147,7 @@ impl ClusterClient {
             self.forbidden(Destination::Any, (AclOperation::DescribeConfigs, target), names).await?;
         let mut described =
             Vec::from_iter(forbidden.iter().map(|name| (name.clone(), Err(target.denial(name)))));
-        let forbidden = btree_set(&forbidden);
+        let forbidden = BTreeSet::from_iter(&forbidden);
         let names = Vec::from_iter(names.iter().filter(|name| !forbidden.contains(name)));
         for names in match owner {
             // Each broker knows only its own settings.

@@ -4,7 +4,6 @@ use super::error::{ClientError, CloseCause};
 use super::link::{Connector, HostBroker, Link, OpenLink};
 use crate::error::TlsRequired;
 use bytes::{Bytes, BytesMut};
-use common::btree::IntoBTree;
 use common::types::Wall;
 use config::HostPort;
 use futures_util::future::BoxFuture;
@@ -118,7 +117,7 @@ impl ClientConnection {
         let range = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
             (api.api_key, (api.min_version, api.max_version))
         };
-        self.versions = response.api_keys.iter().map(range).into_btree();
+        self.versions = response.api_keys.iter().map(range).collect();
         Ok(())
     }
 

@@ -2,7 +2,6 @@
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
-use common::sorting::SharedSort;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 use std::str::FromStr;
@@ -79,7 +78,7 @@ impl ClusterClient {
             level: level(&feature.name),
         });
         let mut features: Vec<_> = supported.collect();
-        features.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        features.sort_by(|a, b| a.name.cmp(&b.name));
         let epoch = Some(response.finalized_features_epoch).filter(|epoch| *epoch >= 0);
         Ok(ClusterFeatures { features, epoch })
     }

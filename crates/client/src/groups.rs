@@ -5,7 +5,6 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use bytes::{Buf, Bytes};
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use futures_util::future::BoxFuture;
@@ -150,7 +149,7 @@ impl ClusterClient {
                     kind: group.group_type.to_string(),
                 }));
             }
-            groups.shared_sort_by(|a, b| a.group.cmp(&b.group));
+            groups.sort_by(|a, b| a.group.cmp(&b.group));
             Ok(groups)
         })
     }
@@ -405,7 +404,7 @@ impl ClusterClient {
                 Some(AbandonedGroup { group, coordinator, unused_for, offsets, is_long_standing })
             }));
         }
-        groups.shared_sort_by(|a, b| (a.coordinator, &a.group).cmp(&(b.coordinator, &b.group)));
+        groups.sort_by(|a, b| (a.coordinator, &a.group).cmp(&(b.coordinator, &b.group)));
         Ok(groups)
     }
 

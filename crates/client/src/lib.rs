@@ -73,7 +73,6 @@ pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
 pub use reopen::{GivenUpList, RedriveOutcome, offset_runs};
-#[doc(hidden)]
 pub use saved_group::restore_queue_group;
 pub use share_backlog::{ShareBacklog, ShareHistoryCounts, SourceFailures};
 pub use share_groups::{DescribedShareGroup, SharedOffsets};
@@ -81,7 +80,6 @@ pub use share_membership::ShareMembership;
 pub use shared_records::{AcknowledgeType, SharedRecords};
 pub use source_groups::SourceGroup;
 pub use source_settings::SourceConfigs;
-#[doc(hidden)]
 pub use source_topics::SourceSession;
 pub use source_topics::{MirroredSettings, SourceBatches, SourceFetch, SourceTopic};
 pub use streams_groups::{DescribedStreamsGroup, StreamsThread, ThreadTasks};

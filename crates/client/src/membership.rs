@@ -11,7 +11,6 @@ use super::cluster::{ATTEMPT_INTERVAL, ATTEMPTS, ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{assigned, commit_request, id, subject};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
@@ -139,10 +138,10 @@ impl ClusterClient {
             return Ok(vec![]);
         }
         let subscription = |member: &JoinGroupResponseMember| (member.member_id.clone(), subscribed(member));
-        let members = joined.members.iter().map(subscription).into_btree();
+        let members = joined.members.iter().map(subscription).collect();
         let topics = self.all_topics().await?;
         let partitions =
-            topics.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).into_btree();
+            topics.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).collect();
         let ranges = ranges(&members, &partitions).into_iter();
         Ok(ranges.map(|(member, topics)| assignment(member, topics)).collect())
     }
@@ -246,7 +245,7 @@ fn ranges(
     partitions: &BTreeMap<String, i32>,
 ) -> BTreeMap<StrBytes, BTreeMap<String, Vec<i32>>> {
     let mut assignments: BTreeMap<_, BTreeMap<_, _>> =
-        members.keys().map(|member| (member.clone(), BTreeMap::new())).into_btree();
+        members.keys().map(|member| (member.clone(), BTreeMap::new())).collect();
     for (topic, count) in partitions {
         let readers: Vec<_> =
             members.iter().filter(|(_, topics)| topics.contains(topic)).map(|(member, _)| member).collect();

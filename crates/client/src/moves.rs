@@ -5,7 +5,6 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use clap::ValueEnum;
-use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
@@ -201,7 +200,7 @@ impl ClusterClient {
                 (place, ErrorCode::from_code(partition.error_code))
             })
         });
-        Ok(results.into_btree())
+        Ok(results.collect())
     }
 
     /// Elects leaders of these partitions, or of all. Returns the error for each, or `None` if it has a new leader.
@@ -226,7 +225,7 @@ impl ClusterClient {
                 (place, ErrorCode::from_code(partition.error_code))
             })
         });
-        Ok(results.into_btree())
+        Ok(results.collect())
     }
 
     /// Makes the preferred replicas of these partitions leaders, or of all. Fails for those that are out of sync.

@@ -4,7 +4,6 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
-use common::btree::{IntoBTree, btree_map};
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
@@ -81,7 +80,7 @@ impl ClusterClient {
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
         let found = self.list_offsets(partitions, at, |_| BTreeMap::new()).await?;
         let existing = found.into_iter().filter(|(_, partition)| partition.offset != NONE);
-        Ok(existing.map(|(place, partition)| (place, partition.offset)).into_btree())
+        Ok(existing.map(|(place, partition)| (place, partition.offset)).collect())
     }
 
     /// Like [`ClusterClient::existing_offsets`]. A log start offset comes with its reason, if the leader knows it.
@@ -90,13 +89,13 @@ impl ClusterClient {
         partitions: &[(NamedPartition, i32)],
         at: OffsetAt,
     ) -> Result<BTreeMap<NamedPartition, (i64, Option<String>)>, ClientError> {
-        let fields = |_: &NamedPartition| btree_map([(tagged::START_REASON, Bytes::new())]);
+        let fields = |_: &NamedPartition| BTreeMap::from_iter([(tagged::START_REASON, Bytes::new())]);
         let found = self.list_offsets(partitions, at, fields).await?;
         let with_reason = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
             let reason = partition.unknown_tagged_fields.get(&tagged::START_REASON);
             (place, (partition.offset, reason.map(|name| String::from_utf8_lossy(name).into_owned())))
         };
-        Ok(found.into_iter().filter(|(_, partition)| partition.offset != NONE).map(with_reason).into_btree())
+        Ok(found.into_iter().filter(|(_, partition)| partition.offset != NONE).map(with_reason).collect())
     }
 
     /// The times of the records at these offsets in milliseconds since the epoch. Brokers of Kafka do not tell them.
@@ -106,14 +105,14 @@ impl ClusterClient {
         offsets: &BTreeMap<NamedPartition, i64>,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
         let offset = |place: &NamedPartition| {
-            btree_map([(tagged::RECORD_TIMES, tagged::encode_numbers(offsets.get(place).copied()))])
+            BTreeMap::from_iter([(tagged::RECORD_TIMES, tagged::encode_numbers(offsets.get(place).copied()))])
         };
         let found = self.list_offsets(partitions, OffsetAt::End, offset).await?;
         let time = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
             let times = partition.unknown_tagged_fields.get(&tagged::RECORD_TIMES)?;
             Some((place, tagged::decode_numbers(times).next().filter(|time| *time >= 0)?))
         };
-        Ok(found.into_iter().filter_map(time).into_btree())
+        Ok(found.into_iter().filter_map(time).collect())
     }
 
     /// The number of records that a share group has in flight. Lacks the partitions that none of its members reads, and
@@ -124,13 +123,13 @@ impl ClusterClient {
         group: &str,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
         let group = Bytes::copy_from_slice(group.as_bytes());
-        let name = |_: &NamedPartition| btree_map([(tagged::IN_FLIGHT, group.clone())]);
+        let name = |_: &NamedPartition| BTreeMap::from_iter([(tagged::IN_FLIGHT, group.clone())]);
         let found = self.list_offsets(partitions, OffsetAt::End, name).await?;
         let count = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
             let count = partition.unknown_tagged_fields.get(&tagged::IN_FLIGHT)?;
             Some((place, tagged::decode_numbers(count).next()?))
         };
-        Ok(found.into_iter().filter_map(count).into_btree())
+        Ok(found.into_iter().filter_map(count).collect())
     }
 
     /// Whether SQS workers, which are no members of their group, poll one of these partitions or hold its records.
@@ -139,7 +138,7 @@ impl ClusterClient {
         partitions: &[(NamedPartition, i32)],
         group: &str,
     ) -> Result<bool, ClientError> {
-        let fields = btree_map([(tagged::IN_FLIGHT, Bytes::copy_from_slice(group.as_bytes()))]);
+        let fields = BTreeMap::from_iter([(tagged::IN_FLIGHT, Bytes::copy_from_slice(group.as_bytes()))]);
         let found = self.send_to_leaders(partitions, OffsetAt::Start, &move |_| fields.clone()).await?;
         let mut fields = found.iter().filter_map(|(_, it)| it.unknown_tagged_fields.get(&tagged::IN_FLIGHT));
         Ok(fields.any(|field| tagged::decode_numbers(field).nth(1) == Some(1)))
@@ -151,7 +150,7 @@ impl ClusterClient {
         &mut self,
         partitions: &[(NamedPartition, i32)],
     ) -> Result<Option<(i64, i64)>, ClientError> {
-        let fields = |_: &NamedPartition| btree_map([(tagged::FIFO_COUNTS, Bytes::new())]);
+        let fields = |_: &NamedPartition| BTreeMap::from_iter([(tagged::FIFO_COUNTS, Bytes::new())]);
         let found = self.list_offsets(partitions, OffsetAt::Start, fields).await?;
         Ok(found.iter().find_map(|(_, partition)| {
             let mut counts =
@@ -162,7 +161,7 @@ impl ClusterClient {
 
     /// Whether the partition belongs to a schedule topic. Every producer and consumer of the topic may ask this.
     pub async fn is_schedule(&mut self, partition: &(NamedPartition, i32)) -> Result<bool, ClientError> {
-        let fields = |_: &NamedPartition| btree_map([(tagged::IS_SCHEDULE, Bytes::new())]);
+        let fields = |_: &NamedPartition| BTreeMap::from_iter([(tagged::IS_SCHEDULE, Bytes::new())]);
         let found = self.list_offsets(std::slice::from_ref(partition), OffsetAt::Start, fields).await?;
         Ok(found
             .iter()
@@ -201,7 +200,7 @@ impl ClusterClient {
         let found = self.send_to_leaders(partitions, at, &no_fields).await?.into_iter();
         Ok(found
             .map(|(place, it)| (place, ErrorCode::from_code(it.error_code).map_or(Ok(it.offset), Err)))
-            .into_btree())
+            .collect())
     }
 
     async fn ask_leaders(
@@ -259,7 +258,7 @@ impl ClusterClient {
         before: &'a BTreeMap<NamedPartition, i64>,
     ) -> BoxFuture<'a, Result<BTreeMap<NamedPartition, i64>, ClientError>> {
         Box::pin(async move {
-            let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).into_btree();
+            let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).collect();
             let topics = self.topics(&names.into_iter().collect::<Vec<_>>()).await?;
             let mut leaders = vec![];
             for topic in &topics {

@@ -2,7 +2,6 @@
 
 use crate::queue_plan::{dead_letter_name, redrive_group_name};
 use crate::{ClientError, ClusterClient, ConfigOwner, sqs_dead_letter_name};
-use common::btree::{IntoBTree, btree_set};
 use common::types::ErrorCode;
 use config::{
     DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, TopicSetting, has_share_settings,
@@ -52,7 +51,7 @@ impl QueueInventory {
         inventory.topics = inventory.own_settings(cluster, ConfigOwner::Topic, &topics).await?;
         let groups = if inventory.gap.is_some() {
             let listed = topics.iter().flat_map(|topic| inventory.groups_of(topic));
-            Vec::from_iter(btree_set(listed).into_iter().map(str::to_owned))
+            Vec::from_iter(BTreeSet::from_iter(listed).into_iter().map(str::to_owned))
         } else {
             cluster.configured(ConfigOwner::Group).await?
         };
@@ -71,8 +70,7 @@ impl QueueInventory {
             match configs {
                 Ok(configs) => {
                     let own = configs.into_iter().filter(|config| config.source.is_own(owner, false));
-                    found
-                        .insert(name, Arc::new(own.filter_map(|it| Some((it.name, it.value?))).into_btree()));
+                    found.insert(name, Arc::new(own.filter_map(|it| Some((it.name, it.value?))).collect()));
                 }
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
                 Err(error) => _ = self.gap.get_or_insert(error),
@@ -88,7 +86,6 @@ impl QueueInventory {
     }
 
     /// Whether SQS clients reach a group of this queue only under the group's own name.
-    #[doc(hidden)]
     pub fn is_further_sqs_queue(&self, queue: &str, group: &str) -> bool {
         let is_share_group = |name: &&str| self.groups.get(*name).is_some_and(|own| has_share_settings(own));
         self.groups_of(queue).into_iter().filter(is_share_group).skip(1).any(|listed| listed == group)
@@ -110,7 +107,7 @@ impl QueueInventory {
     pub fn dead_letter_topics_of(&self, queue: &str) -> Vec<&str> {
         let former = sqs_dead_letter_name(queue);
         let named = self.groups_of(queue).into_iter().filter_map(|group| self.dead_letter_topic(group));
-        let names = btree_set(named.chain([former.as_str()]).filter(|name| *name != queue));
+        let names = BTreeSet::from_iter(named.chain([former.as_str()]).filter(|name| *name != queue));
         names.into_iter().filter_map(|name| Some(self.topics.get_key_value(name)?.0.as_str())).collect()
     }
 
@@ -214,7 +211,6 @@ impl QueueRemoval {
     }
 
     /// Lets `drave topic restore` bring back a group that is about to be deleted. Needs `drave.version` 10.
-    #[doc(hidden)]
     pub async fn save_group(
         &self,
         cluster: &mut ClusterClient,
@@ -275,7 +271,7 @@ fn topics_read_by<'a>(
         };
         match partitions {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
-            partitions => Ok(Some(partitions?.into_iter().map(|(topic, _)| topic).into_btree())),
+            partitions => Ok(Some(partitions?.into_iter().map(|(topic, _)| topic).collect())),
         }
     })
 }

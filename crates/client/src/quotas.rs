@@ -2,7 +2,6 @@
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
-use common::sorting::SharedSort;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
@@ -74,7 +73,7 @@ impl ClusterClient {
                 Some((owner, part.entity_name.as_ref().map(ToString::to_string)))
             });
             let mut owner: Vec<OwnerName> = owner.collect();
-            owner.shared_sort();
+            owner.sort();
             let rates = entry.values.iter().map(|value| (value.key.to_string(), value.value));
             ListedQuotas { owner, rates: rates.collect() }
         });

@@ -5,8 +5,6 @@ use super::cluster::{ATTEMPT_INTERVAL, REPAIR_ATTEMPTS};
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use bytes::Bytes;
-use common::btree::btree_map;
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -170,7 +168,7 @@ impl ClusterClient {
         offset: i64,
         committed: bool,
     ) -> Result<(Vec<RawBatch>, PartitionData), ClientError> {
-        let positions = btree_map([(place.clone(), offset)]);
+        let positions = BTreeMap::from_iter([(place.clone(), offset)]);
         let response = self.send_fetch(leader, &positions, Duration::ZERO, committed).await?;
         let subject = format!("partition {}-{}", place.0, place.1);
         let mut partition =
@@ -330,7 +328,7 @@ impl AbortedTransactions {
         let listed = listed.unwrap_or_default().iter();
         let mut next: Vec<_> =
             listed.map(|transaction| (transaction.first_offset, transaction.producer_id.0)).collect();
-        next.shared_sort_by(|a, b| b.cmp(a));
+        next.sort_by(|a, b| b.cmp(a));
         AbortedTransactions { next, producers: BTreeSet::new() }
     }
 

@@ -6,12 +6,11 @@
 use crate::queue_plan::{dead_letter_name, sqs_dead_letter_name};
 use crate::{ClientError, ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
-use common::btree::{IntoBTree, btree_set};
 use common::problems::shell_word;
 use common::types::{ErrorCode, Offset, PortableProgress, RangeValues, Uuid};
 use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, TopicSetting};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
 
 const SAVED_GROUP: &str = TopicSetting::QUEUE_SAVED_GROUP.name;
@@ -43,7 +42,7 @@ pub(crate) async fn save(
     queue: &str,
     group: &str,
 ) -> Result<(), ClientError> {
-    let found = cluster.share_progress(group, &btree_set([queue])).await?;
+    let found = cluster.share_progress(group, &BTreeSet::from_iter([queue])).await?;
     let topics = cluster.source_topics(Some(vec![queue.to_owned()])).await?;
     let backlogs = cluster.share_backlogs(group, &topics).await?;
     let mut settings = inventory.groups.get(group).map_or_else(Overrides::new, |own| (**own).clone());
@@ -86,7 +85,7 @@ impl SavedGroup {
             let end = if is_cut { progress.first_unfinished(0) } else { Offset::MAX };
             (*index, BASE64_STANDARD_NO_PAD.encode(progress.within(0..end).encode()))
         };
-        (self.progress, self.is_cut) = (progress.iter().map(text).into_btree(), is_cut);
+        (self.progress, self.is_cut) = (progress.iter().map(text).collect(), is_cut);
         serde_json::to_string(self).unwrap_or_default()
     }
 
@@ -170,7 +169,6 @@ impl GroupRemains {
 
 /// Brings back the group of a restored queue. Returns a warning for each thing that is missing. If the topic
 /// `has_replaced` a newer one, its groups may be those of that topic.
-#[doc(hidden)]
 pub async fn restore_queue_group(
     cluster: &mut ClusterClient,
     (queue, id): (&str, Uuid),

@@ -100,7 +100,6 @@ impl ClusterClient {
 
     /// The whole progress in each partition, with the runs of failed records that their dead letters do not contain.
     /// Kafka and clusters below `drave.version` 10 report none.
-    #[doc(hidden)]
     pub async fn share_progress(
         &mut self,
         group: &str,

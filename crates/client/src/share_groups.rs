@@ -5,7 +5,6 @@ use super::error::ClientError;
 use super::groups::{DEAD, GroupConsumer, id, subject};
 use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, NamedPartition, ShareOutcomes};
 use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeMap;
@@ -226,7 +225,7 @@ impl ClusterClient {
                 let checked = ClientError::check(&subject, topic.error_code, topic.error_message.as_deref());
                 checked.err().map(|error| (name, error))
             };
-            Ok(response.responses.iter().filter_map(failure).into_btree())
+            Ok(response.responses.iter().filter_map(failure).collect())
         })
         .await
     }

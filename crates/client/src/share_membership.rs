@@ -11,7 +11,6 @@ use super::cluster::{ATTEMPT_INTERVAL, ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{id, subject};
 use super::shared_records::SharedRecords;
-use common::btree::IntoBTree;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, TopicPartition, Uuid};
 use kafka_protocol::protocol::StrBytes;
@@ -130,7 +129,7 @@ impl ShareMembership {
                     .iter()
                     .map(move |partition| TopicPartition { topic, partition: *partition })
             });
-            self.assigned = partitions.into_btree();
+            self.assigned = partitions.collect();
         }
     }
 
@@ -311,7 +310,7 @@ impl ClusterClient {
         wait: Duration,
     ) -> Result<SharedRecords, ClientError> {
         let places = member.leaders.get(&leader).cloned().unwrap_or_default();
-        let partitions: BTreeSet<TopicPartition> = places.keys().copied().into_btree();
+        let partitions: BTreeSet<TopicPartition> = places.keys().copied().collect();
         // The session is lost unless the leader responds.
         let session = member.sessions.remove(&leader).unwrap_or_default();
         let request = member

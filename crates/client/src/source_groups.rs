@@ -3,7 +3,6 @@
 use super::cluster::{ClusterClient, Destination};
 use super::groups::{CoordinatedGroup, DEAD, OFFSET_FETCH, id, subject};
 use super::{ClientError, OffsetAt};
-use common::btree::{IntoBTree, btree_set};
 use common::mirror::NameMatcher;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, Offset};
@@ -49,17 +48,6 @@ impl CoordinatedGroup {
 }
 
 impl ClusterClient {
-    /// Holds the offsets of all groups at once.
-    #[deprecated = "use `groups_matching` and `read_groups`"]
-    pub async fn source_groups(
-        &mut self,
-        names: &NameMatcher,
-        require_stable: bool,
-    ) -> Result<Vec<SourceGroup>, ClientError> {
-        let listed = self.groups_matching(names).await?;
-        self.read_groups(listed, require_stable).await
-    }
-
     pub async fn groups_matching(
         &mut self,
         names: &NameMatcher,
@@ -169,7 +157,7 @@ impl ClusterClient {
     /// to any earlier end offset.
     async fn start_offsets(&mut self, group: &str) -> Offsets {
         let (places, mut found) = (self.read_shared_offsets(group).await?, BTreeMap::new());
-        let names = btree_set(places.into_keys().map(|(topic, _)| topic));
+        let names = BTreeSet::from_iter(places.into_keys().map(|(topic, _)| topic));
         let topics = self.source_topics(Some(Vec::from_iter(names))).await?;
         let ends = self.source_offsets(&topics, OffsetAt::End).await?;
         for (place, offsets) in self.read_shared_offsets(group).await? {
@@ -178,19 +166,6 @@ impl ClusterClient {
             found.extend(offsets.start.map(|start| (place, (start.max(finished), String::new()))));
         }
         Ok(found)
-    }
-
-    /// The finished records beyond a share group's start offsets, in partitions that end at `ends`.
-    #[deprecated = "use `share_backlogs`"]
-    pub async fn finished_beyond_start(
-        &mut self,
-        group: &str,
-        ends: &BTreeMap<NamedPartition, Offset>,
-    ) -> Result<i64, ClientError> {
-        let all = self.read_shared_offsets(group).await?.into_iter();
-        Ok(all
-            .filter_map(|(place, it)| Some(ends.get(&place)? - it.start? - it.lag.filter(|lag| *lag > 0)?))
-            .sum())
     }
 
     /// The topics that a group reads or has read, if it has members.
@@ -207,9 +182,6 @@ impl ClusterClient {
             return Ok(BTreeSet::new());
         }
         let assigned = members.iter().flat_map(|member| &member.partitions);
-        Ok(assigned
-            .chain(offsets.iter().flat_map(BTreeMap::keys))
-            .map(|(topic, _)| topic.clone())
-            .into_btree())
+        Ok(assigned.chain(offsets.iter().flat_map(BTreeMap::keys)).map(|(topic, _)| topic.clone()).collect())
     }
 }

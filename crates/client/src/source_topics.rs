@@ -3,10 +3,8 @@
 use super::cluster::{ClusterClient, Destination, METADATA};
 use super::{AclOperation, ClientError, ConfigOwner, DescribedConfig, OffsetAt};
 use bytes::Bytes;
-use common::btree::{IntoBTree, btree_set};
 use common::fetch_session::{ClientFetchSession, SessionHeader};
 use common::mirror::TopicSettingRule;
-use common::sorting::SharedSort;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use config::Overrides;
@@ -16,7 +14,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{FetchRequest, FetchResponse, MetadataRequest};
 use kafka_protocol::protocol::Request;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 use transport::wire::text;
@@ -60,7 +58,6 @@ pub struct SourceBatches {
 }
 
 /// A mirror's fetch session with one broker of its source.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct SourceSession {
     /// The leader epoch, the offset, the last fetched epoch and the size limit of each partition.
@@ -90,7 +87,7 @@ impl ClusterClient {
                 .topics
                 .into_iter()
                 .filter_map(|it| Some((it.name.as_ref()?.to_string(), SourceTopic::of(it))))
-                .into_btree())
+                .collect())
         })
     }
 
@@ -113,7 +110,7 @@ impl ClusterClient {
             .await?
             .into_iter()
             .filter_map(|(place, it)| Some((place, it.ok()?)))
-            .into_btree())
+            .collect())
     }
 
     /// Reads uncommitted records, and returns a result for each of `wanted`. A diverging log is OFFSET_OUT_OF_RANGE.
@@ -128,7 +125,6 @@ impl ClusterClient {
     }
 
     /// The same. With a session, a source that knows topic ids is sent only the partitions that have changed.
-    #[doc(hidden)]
     pub async fn source_batches_in(
         &mut self,
         session: Option<&mut SourceSession>,
@@ -208,7 +204,7 @@ impl SourceFetch<'_> {
 impl SourceSession {
     /// Keeps the order of `wanted`, which matters if the source refuses a session.
     fn next_request(&mut self, wanted: &[SourceFetch<'_>], max_bytes: i32) -> FetchRequest {
-        let ids = btree_set(wanted.iter().map(SourceFetch::id));
+        let ids = BTreeSet::from_iter(wanted.iter().map(SourceFetch::id));
         for id in Vec::from_iter(self.state.targets().map(|(id, _)| *id).filter(|id| !ids.contains(id))) {
             self.state.remove(id);
             self.offsets.remove(&id);
@@ -217,7 +213,7 @@ impl SourceSession {
             self.state.add(it.id(), (it.leader_epoch, it.offset, it.last_epoch, max_bytes));
         }
         let SessionHeader { id, epoch, changed, forgotten } = self.state.next_header();
-        let changed = btree_set(changed.into_iter().map(|(id, _)| id));
+        let changed = BTreeSet::from_iter(changed.into_iter().map(|(id, _)| id));
         let forgotten = forgotten.chunk_by(|a, b| a.topic == b.topic).map(|same| {
             let partitions = same.iter().map(|it| it.partition).collect();
             ForgottenTopic::default().with_topic_id(same[0].topic).with_partitions(partitions)
@@ -274,7 +270,7 @@ fn fetch_request<'a>(
 
 impl SourceTopic {
     fn of(mut topic: MetadataResponseTopic) -> SourceTopic {
-        topic.partitions.shared_sort_by_key(|partition| partition.partition_index);
+        topic.partitions.sort_by_key(|partition| partition.partition_index);
         let leaders = topic.partitions.iter().map(|it| (it.leader_id.0, LeaderEpoch(it.leader_epoch)));
         let operations = topic.topic_authorized_operations;
         SourceTopic {

@@ -3,7 +3,6 @@
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{ConsumerGroup, DEAD, GroupConsumer, id, subject};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,14 +85,14 @@ impl DescribedStreamsGroup {
         let subtopologies: &[Subtopology] =
             topology.and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default();
         let sources = subtopologies.iter().flat_map(|subtopology| &subtopology.source_topics);
-        let source_topics: BTreeSet<String> = sources.map(|topic| topic.to_string()).into_btree();
+        let source_topics: BTreeSet<String> = sources.map(|topic| topic.to_string()).collect();
         let internal = subtopologies.iter().flat_map(|subtopology| {
             subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics)
         });
         // A table can be its own changelog.
         let internal =
             internal.map(|topic| topic.name.to_string()).filter(|name| !source_topics.contains(name));
-        let internal_topics = internal.into_btree();
+        let internal_topics = internal.collect();
         DescribedStreamsGroup {
             state: found.group_state.to_string(),
             coordinator,
@@ -142,7 +141,7 @@ impl ThreadTasks {
         let by_subtopology = |tasks: &[TaskIds]| {
             let tasks =
                 tasks.iter().map(|tasks| (tasks.subtopology_id.to_string(), tasks.partitions.clone()));
-            tasks.into_btree()
+            tasks.collect()
         };
         ThreadTasks {
             active: by_subtopology(&assignment.active_tasks),

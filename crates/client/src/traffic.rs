@@ -34,7 +34,6 @@ impl ClusterClient {
     }
 
     /// Brokers before 0.8.0 ignore `omits_nodes`.
-    #[doc(hidden)]
     pub async fn busiest_connections(
         &mut self,
         broker: i32,
@@ -62,7 +61,6 @@ impl ClusterClient {
         self.report_of(Destination::Broker(broker), name).await
     }
 
-    #[doc(hidden)]
     pub async fn report_of(
         &mut self,
         to: Destination,

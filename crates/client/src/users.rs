@@ -2,7 +2,6 @@
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -43,7 +42,7 @@ impl ClusterClient {
             });
             users.push(ListedUser { name: found.user.to_string(), credentials: credentials.collect() });
         }
-        users.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        users.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(users)
     }
 

@@ -6,7 +6,6 @@
 //! ```
 //! Numbers only rise. Times are in milliseconds since the epoch.
 
-use crate::btree::{IntoBTree, btree_map, btree_set};
 use crate::types::{BrokerId, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,13 +186,13 @@ impl BackupCatalog {
             BackupEvent::ObjectsChecked { corrupt, intact } => {
                 intact.iter().for_each(|object| _ = self.corrupt.remove(object));
                 let known = std::mem::take(&mut self.corrupt).into_iter();
-                let new = btree_set(corrupt);
+                let new = BTreeSet::from_iter(corrupt);
                 self.corrupt = new
                     .iter()
                     .copied()
                     .chain(known.filter(|old| !new.contains(old)))
                     .take(MAX_CORRUPT)
-                    .into_btree();
+                    .collect();
             }
             BackupEvent::Removed(number) => {
                 self.damaged.remove(&number);
@@ -294,7 +293,7 @@ impl BackupCatalog {
             let best = periods.entry(record.time / period_ms).or_insert(rank);
             *best = rank.min(*best);
         }
-        crate::btree::btree_set(periods.into_values().map(|(_, _, number)| number))
+        BTreeSet::from_iter(periods.into_values().map(|(_, _, number)| number))
     }
 
     /// The time at which each backup expires. It lacks those that remain until a later one replaces them, or for ever.
@@ -308,7 +307,7 @@ impl BackupCatalog {
         let kept = [Some(latest), complete, intact.map(|(number, _)| number)];
         let (hourly, daily) = (self.first_of_each(HOUR_MS), self.first_of_each(DAY_MS));
         let unwritten = self.backups.range(..latest).filter(|(_, (stage, _))| *stage == BackupStage::Sealed);
-        let mut times = btree_map(unwritten.map(|(number, (_, record))| (*number, record.time)));
+        let mut times = BTreeMap::from_iter(unwritten.map(|(number, (_, record))| (*number, record.time)));
         for (nth, (number, record)) in self.stored().enumerate() {
             if kept.contains(&Some(number)) || (!record.is_pinned && nth < KEPT_UNPINNED) {
                 continue;

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const INITIAL_EPOCH: i32 = 0;
 
 /// `T` is the position and the limits of a partition.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ClientFetchSession<T> {
     id: i32,
@@ -25,7 +24,6 @@ pub struct ClientFetchSession<T> {
 
 /// The session's part of a request.
 #[derive(Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct SessionHeader<T> {
     pub id: i32,
     pub epoch: i32,

@@ -4,18 +4,13 @@
 
 pub mod audit;
 pub mod backup_catalog;
-pub mod btree;
-pub mod concurrent;
-#[doc(hidden)]
 pub mod fetch_session;
 pub mod metrics;
 pub mod mirror;
 pub mod problems;
 pub mod quota;
-#[doc(hidden)]
 pub mod retries;
 pub mod seam;
-pub mod sorting;
 pub mod store_lease;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -25,6 +20,3 @@ pub mod types;
 /// The `name` of log events about a user's change or denied request. They contain that user's resources and settings,
 /// so only administrators get them in a report.
 pub const USER_ACTION: &str = "user action";
-
-// A released path.
-pub use config;

@@ -3,7 +3,6 @@
 //! A component registers a check, which derives problems from its current state. A problem therefore ends with its
 //! cause, and request paths pay nothing. `drave status`, the console, the metrics and the log all read this registry.
 
-use crate::sorting::SharedSort;
 use crate::types::BrokerId;
 use config::HostPort;
 use serde::{Deserialize, Serialize};
@@ -14,7 +13,6 @@ use storage::sync::Mutex;
 /// Kinds that `drave status` derives from the standard APIs instead, so that it finds them in any Kafka cluster.
 pub const AVAILABILITY: &str = "availability";
 pub const DISK: &str = "disk";
-#[doc(hidden)]
 pub const OVERLOAD: &str = "overload";
 /// The kind that commands look for to tell whether deletions are held back.
 pub const CLOCK: &str = "clock";
@@ -62,7 +60,6 @@ pub enum ProblemSubject {
 
 /// The observation behind a problem, by which `drave status` tells a cause from its effects. [`ProblemSubject`] is
 /// released, and so cannot gain variants.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemEvidence {
@@ -155,12 +152,10 @@ impl Problem {
         Problem { subject: Some(subject), ..self }
     }
 
-    #[doc(hidden)]
     pub fn observing(self, observation: ProblemEvidence) -> Problem {
         Problem { observation: Some(observation), ..self }
     }
 
-    #[doc(hidden)]
     pub fn observation(&self) -> Option<&ProblemEvidence> {
         self.observation.as_ref()
     }
@@ -310,7 +305,7 @@ impl ProblemRegistry {
         for (kind, check) in &mut state.checks {
             problems.extend(check().into_iter().map(|problem| Problem { kind, ..problem }));
         }
-        problems.shared_sort();
+        problems.sort();
         problems.dedup();
         let [appeared, ended] = state.update(&problems);
         for Problem { kind, summary, .. } in ended {

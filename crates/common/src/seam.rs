@@ -22,7 +22,6 @@ pub mod workers;
 
 pub use clock::Clock;
 pub use clock_guard::{ClockDoubt, ClockGuard, ClockReading, DeletionHold};
-#[doc(hidden)]
 pub use dedicated::transfer_threads;
 pub use dedicated::{run_dedicated, spawn_dedicated};
 pub use isolated::IsolatingDisk;

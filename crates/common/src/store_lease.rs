@@ -1,6 +1,5 @@
 //! The cluster's own record of its lease on the object store. `tiered::lease` describes the protocol.
 
-use crate::btree::IntoBTree;
 use crate::types::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,7 +81,7 @@ impl StoreLease {
             LeaseEvent::Admitted { by } => {
                 let has_written = self.stamps.iter().any(|stamp| stamp.writer == by);
                 if !self.is_lost && (has_written || self.members.contains(&by)) {
-                    self.members = registered.values().copied().into_btree();
+                    self.members = registered.values().copied().collect();
                     self.unproven.clear();
                 }
             }

@@ -26,7 +26,6 @@ pub use given_up::{
 pub use host_lookup::look_up;
 pub use lag_trend::LagTrend;
 pub use plural::counted;
-#[doc(hidden)]
 pub use portable_progress::PortableProgress;
 pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,

@@ -16,7 +16,6 @@ const UNITS: &[&str] = &[
 const SHORT_KEY: usize = 12;
 
 /// A key that the node ignores. Its value is never shown, because it may be a secret.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyMistake {
     /// The key is that of a topic. A broker has this one for its default, if any.
@@ -27,13 +26,11 @@ pub enum KeyMistake {
 }
 
 /// Other unknown keys are left to the log: plugins, images and earlier releases of Kafka have many.
-#[doc(hidden)]
 pub fn mistaken_keys(config: &BrokerConfig) -> impl Iterator<Item = (&str, KeyMistake)> {
     config.layers.fixed.keys().filter_map(|name| Some((name.as_str(), key_mistake(name)?)))
 }
 
 /// The key, the directory as it is written, and what a part of its name looks like.
-#[doc(hidden)]
 pub fn mistaken_paths(config: &BrokerConfig) -> Vec<(&'static str, String, &'static str)> {
     let fixed = &config.layers.fixed;
     let logs = if fixed.contains_key("log.dirs") { "log.dirs" } else { "log.dir" };

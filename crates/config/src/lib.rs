@@ -32,7 +32,6 @@ mod pattern;
 mod priorities;
 mod read;
 mod redrive_policy;
-mod released;
 mod rules;
 mod secret_mistakes;
 pub mod security;
@@ -56,7 +55,6 @@ pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use contradictions::check_dynamic_values;
 pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, is_sensitive};
-#[doc(hidden)]
 pub use file_mistakes::{KeyMistake, mistaken_keys, mistaken_paths};
 pub use filter_mistakes::{FilterMistake, SHARE_FILTER};
 pub use http_address::HttpAddress;
@@ -70,8 +68,6 @@ pub use pattern::{configured_pattern, whole_match, without_quotes};
 pub use priorities::TopicPriorities;
 pub use read::QuorumVoter;
 pub use redrive_policy::{MAX_RECEIVES, RedrivePolicy};
-#[expect(deprecated, reason = "a released path")]
-pub use released::group_duration;
 pub use secret_mistakes::{BACKUP_KEY, SecretMistake};
 pub use security::{Secret, SecurityConfig};
 pub use settings::{
@@ -83,7 +79,6 @@ pub use settings::{
     ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings,
     StreamsMemberSettings, Temporality, TieringConfig, TopicConfig, has_share_settings,
 };
-#[doc(hidden)]
 pub use settings::{GroupSetting, MirrorRule, TopicSetting, TypedKey};
 pub use share_filter::ShareFilter;
 pub use sources::kerberos_file;
@@ -106,7 +101,6 @@ pub use topic_policy::{
 pub use validate::{ListChange, change_list, validate, validate_all, validate_dynamic};
 
 /// The highest `drave.share.order.lookahead`.
-#[doc(hidden)]
 pub const MAX_LOOK_AHEAD: usize = 1_000_000;
 
 storage::integer_newtype! {

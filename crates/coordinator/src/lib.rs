@@ -15,7 +15,6 @@ pub mod group;
 pub mod log;
 pub mod machine;
 pub mod mirrored;
-mod released;
 pub mod replica_log;
 pub mod runtime;
 mod shard;

@@ -8,7 +8,6 @@
 //! ```
 
 use crate::private_key::encrypted_parts;
-use common::sorting::SharedSort;
 use rustls::pki_types::CertificateDer;
 use sha1::{Digest, Sha1};
 
@@ -47,7 +46,7 @@ pub(crate) fn entries<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Vec
     if password.is_some_and(|password| hash(password, &[WHITENER, signed]) != digest) {
         return Err(JksError::Locked);
     }
-    entries.shared_sort_by(|a, b| a.alias.cmp(&b.alias));
+    entries.sort_by(|a, b| a.alias.cmp(&b.alias));
     Ok(entries)
 }
 

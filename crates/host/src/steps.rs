@@ -28,7 +28,6 @@ use tokio::time::{Instant, sleep};
 use transport::wire::tagged;
 
 pub const STEP_CALL: PrivateCall<BackupStep, Encoded> = PrivateCall::new(tagged::BACKUP_STEP, 6);
-#[doc(hidden)]
 pub const INSTANT_CALL: PrivateCall<InstantStep, Encoded> = PrivateCall::new(tagged::BACKUP_INSTANT, 10);
 /// The time within which a step is answered.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,7 +51,6 @@ pub trait StepHandler: Send + Sync {
     fn perform(&self, step: BackupStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>>;
 
     /// The response is JSON: a result for each partition.
-    #[doc(hidden)]
     fn perform_for_instant(&self, _: InstantStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>> {
         Box::pin(ready(Err(ErrorCode::UnsupportedVersion)))
     }
@@ -132,14 +130,12 @@ pub enum BackupStep {
 }
 
 /// A step with which a backup chooses or proves its instant, for the partitions that a broker leads in these epochs.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct InstantStep {
     pub action: InstantAction,
     pub partitions: Vec<(TopicPartition, LeaderEpoch)>,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InstantAction {
@@ -358,7 +354,6 @@ impl Steps {
     }
 
     /// Like [`Steps::ask_leaders`], with the leader epochs of `image`.
-    #[doc(hidden)]
     pub async fn ask_for_instant<T: DeserializeOwned + Clone>(
         &self,
         image: &MetadataImage,

@@ -9,7 +9,6 @@
 //! ```
 
 use super::MetadataImage;
-use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, BrokerId, Mono};
 use raft::{MAX_RESUME_TIME, MAX_TIMEOUT, MIN_RESUME_TIME, PeerGaps};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +53,6 @@ struct Stall {
 }
 
 /// The sender of a heartbeat, as a member of the quorum.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct HeartbeatSource {
     pub member: u64,
@@ -101,7 +99,6 @@ impl BrokerSessions {
     }
 
     /// Uses and adds to what this node has learned about its peers in other roles and terms.
-    #[doc(hidden)]
     pub fn with_gaps(self, gaps: PeerGaps) -> BrokerSessions {
         BrokerSessions { gaps, ..self }
     }
@@ -140,7 +137,6 @@ impl BrokerSessions {
         );
     }
 
-    #[doc(hidden)]
     pub fn record_heartbeat_from(
         &mut self,
         broker: BrokerId,
@@ -164,7 +160,6 @@ impl BrokerSessions {
 
     /// Starts the sessions anew if this node does not hear most others. Call it before recording the heartbeats that
     /// have arrived, because they hide a stall that has just ended. `majority_silence` is `None` for the only voter.
-    #[doc(hidden)]
     pub fn check_for_stall(&mut self, me: BrokerId, majority_silence: Option<Duration>, now: Mono) {
         if !self.hears_too_few(me, majority_silence, now) {
             self.stall = None;
@@ -202,7 +197,6 @@ impl BrokerSessions {
     }
 
     /// Whether a connection attempt that has timed out says something about the broker.
-    #[doc(hidden)]
     pub fn is_unreachable_alone(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
         self.stall.is_none() && self.connected.get(&broker) != Some(&epoch)
     }
@@ -218,7 +212,6 @@ impl BrokerSessions {
     }
 
     /// The term has begun at the end of a stall, after which some connections resume later than others.
-    #[doc(hidden)]
     pub fn allow_to_resume(&mut self, now: Mono) {
         let resumed = now.plus(MAX_RESUME_TIME);
         self.brokers.values_mut().for_each(|session| session.expires = session.expires.max(resumed));
@@ -239,7 +232,7 @@ impl BrokerSessions {
         self.brokers.values_mut().for_each(|session| session.is_late = session.late_at <= now);
         self.expired.retain(|_, expired_at| now.since(*expired_at) < FENCING_TIME);
         let late = self.brokers.iter().filter(|(_, session)| session.is_late).map(|(broker, _)| broker);
-        let late: BTreeSet<BrokerId> = late.chain(self.expired.keys()).copied().into_btree();
+        let late: BTreeSet<BrokerId> = late.chain(self.expired.keys()).copied().collect();
         late.into_iter().collect()
     }
 

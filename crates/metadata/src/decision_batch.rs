@@ -6,7 +6,6 @@ use super::image::{Inconsistent, MetadataImage};
 use super::{Change, MetadataEntry};
 use crate::change::{ControllerElected, PartitionChanged, UncleanElection};
 use crate::features::has_format_5;
-use common::btree::IntoBTree;
 use common::types::{BrokerId, TopicPartition, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -65,7 +64,7 @@ impl DecisionBatch {
         let mut changes = decide(&self.scratch, &mut inputs);
         if has_format_5(&self.scratch) {
             let topics: BTreeSet<Uuid> =
-                changes.iter().filter_map(|change| uncleanly_elected(change, &self.scratch)).into_btree();
+                changes.iter().filter_map(|change| uncleanly_elected(change, &self.scratch)).collect();
             let election = |topic| Change::UncleanElection(UncleanElection { topic, index: inputs.index });
             // They come first, because the decision may also delete the topic.
             changes.splice(..0, topics.into_iter().map(election));

@@ -3,11 +3,10 @@
 use super::Metadata;
 use super::controller::FinishDeletions;
 use super::image::{RestorableTopic, TopicsImage};
-use common::btree::btree_set;
 use common::seam::Clock;
-use common::sorting::SharedSort;
 use common::types::{Uuid, Wall};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep_until;
@@ -43,7 +42,7 @@ pub async fn finish_deletions(metadata: Metadata, restore_time: Duration, clock:
 /// The topics whose time is over, and the oldest ones if there are too many.
 fn due(topics: &TopicsImage, restore_time: Duration, now: Wall) -> Vec<Uuid> {
     let mut deleted: Vec<&Arc<RestorableTopic>> = topics.restorable().collect();
-    deleted.shared_sort_by_key(|deleted| Reverse(deleted.deleted_at));
+    deleted.sort_by_key(|deleted| Reverse(deleted.deleted_at));
     let due = deleted
         .iter()
         .enumerate()
@@ -57,7 +56,7 @@ fn is_over(deleted: &RestorableTopic, restore_time: Duration, now: Wall) -> bool
 
 /// The names of the `due` topics whose time is not over.
 fn still_restorable(topics: &TopicsImage, due: &[Uuid], restore_time: Duration, now: Wall) -> Vec<String> {
-    let due = btree_set(due);
+    let due = BTreeSet::from_iter(due);
     let early =
         topics.restorable().filter(|it| due.contains(&it.topic.id) && !is_over(it, restore_time, now));
     early.map(|deleted| deleted.topic.name.clone()).collect()

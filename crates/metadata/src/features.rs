@@ -124,43 +124,36 @@ pub fn has_format_7(image: &MetadataImage) -> bool {
 }
 
 /// Whether a node can still be downgraded to release 0.7.0, which can leave stale indexes.
-#[doc(hidden)]
 pub fn allows_release_0_7(image: &MetadataImage) -> bool {
     image.drave_version() < RELEASE_0_8_SINCE
 }
 
 /// Whether every node can hold back commits for a backup, and name the end offsets of its instant.
-#[doc(hidden)]
 pub fn has_backup_instants(image: &MetadataImage) -> bool {
     image.drave_version() >= RELEASE_0_8_SINCE
 }
 
 /// Whether every node keeps a message that names its group from the other groups of the queue.
-#[doc(hidden)]
 pub fn has_queue_fan_out(image: &MetadataImage) -> bool {
     image.drave_version() >= RELEASE_0_8_SINCE
 }
 
 /// Whether every node reports and accepts the whole progress of a share group, and keeps it current in a mirror.
-#[doc(hidden)]
 pub fn has_portable_progress(image: &MetadataImage) -> bool {
     image.drave_version() >= RELEASE_0_8_SINCE
 }
 
 /// Whether every coordinator knows the instance ids of a streams group.
-#[doc(hidden)]
 pub fn has_static_streams_members(image: &MetadataImage) -> bool {
     image.drave_version() >= RELEASE_0_8_SINCE
 }
 
 /// The error message for a cluster without [`has_static_streams_members`].
-#[doc(hidden)]
 pub fn static_streams_members_need() -> String {
     needs("Static members of streams groups", RELEASE_0_8_SINCE)
 }
 
 /// The replicas that the minimum ISR of a partition leaves out, because they are still being copied for the first time.
-#[doc(hidden)]
 pub fn uncounted_replicas(image: &MetadataImage, partition: &PartitionImage) -> Vec<BrokerId> {
     partition.first_copies().filter(|_| !allows_release_0_7(image)).collect()
 }
@@ -239,7 +232,6 @@ pub fn supported(_config: &BrokerConfig) -> Vec<SupportedFeature> {
 }
 
 /// The levels of a new cluster. Higher ones enable nothing.
-#[doc(hidden)]
 pub fn initial_levels() -> Vec<(&'static str, i16)> {
     stored_levels(INITIAL)
 }

@@ -31,7 +31,6 @@ mod metadata;
 pub mod principals;
 #[cfg(any(test, feature = "testing"))]
 mod release_0_1;
-mod released;
 mod secrets;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! The rule by which a mirror's settings and ACLs follow the source: a three-way merge with the last copy.
 
-use common::btree::btree_set;
 use config::Overrides;
+use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MergeStep {
@@ -32,7 +32,7 @@ pub(crate) fn merge_settings(source: &Overrides, local: &Overrides, last: &Overr
         };
         Some((key.clone(), value?.clone()))
     };
-    btree_set(source.keys().chain(local.keys())).into_iter().filter_map(merged).collect()
+    BTreeSet::from_iter(source.keys().chain(local.keys())).into_iter().filter_map(merged).collect()
 }
 
 #[cfg(test)]

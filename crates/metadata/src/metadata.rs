@@ -84,7 +84,6 @@ impl Metadata {
     }
 
     /// Like [`Metadata::submit`], for a command after which this node may get no more metadata. `cut_off` returns then.
-    #[doc(hidden)]
     pub async fn submit_until<C: Command>(
         &self,
         command: C,

@@ -7,7 +7,6 @@
 use crate::features::has_format_4;
 use crate::image::MetadataImage;
 use crate::merge::{MergeStep, merge};
-use common::btree::IntoBTree;
 use config::{GroupSetting, Overrides, SCHEDULE_TARGET};
 use serde::{Deserialize, Serialize};
 
@@ -78,7 +77,7 @@ pub fn without_principals(values: &Overrides) -> Overrides {
 }
 
 pub fn only_principals(values: &Overrides) -> Overrides {
-    PRINCIPAL_KEYS.iter().filter_map(|key| Some((key.to_string(), values.get(*key)?.clone()))).into_btree()
+    PRINCIPAL_KEYS.iter().filter_map(|key| Some((key.to_string(), values.get(*key)?.clone()))).collect()
 }
 
 pub fn is_principal_key(key: &str) -> bool {
@@ -136,7 +135,7 @@ pub(crate) fn mirrored_principals(
     let is_other = of_ttl != of_target || source.get(TTL_PRINCIPAL) == of_ttl.as_ref();
     let of_ttl = of_ttl.filter(|_| is_other && merged.get(TTL).is_some_and(|ttl| is_limited(ttl)));
     let principals = PRINCIPAL_KEYS.into_iter().zip([of_target, of_ttl]);
-    principals.filter_map(|(key, principal)| Some((key.to_owned(), principal?))).into_btree()
+    principals.filter_map(|(key, principal)| Some((key.to_owned(), principal?))).collect()
 }
 
 /// Adds the principals to the validated `values` that replace the `stored` ones. `is_set` tells whether the request

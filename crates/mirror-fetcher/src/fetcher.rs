@@ -5,7 +5,6 @@ use super::error::FetcherResult;
 use super::status::GRACE_TIME;
 use super::{MirrorFetchers, SourceRoute};
 use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches, SourceSession};
-use common::btree::btree_map;
 use common::mirror::MirrorEvent;
 use common::quota::disk_turn;
 use common::types::{ErrorCode, FetchOrder, Offset};
@@ -76,7 +75,8 @@ pub(super) async fn run(
 impl Fetcher {
     /// Keeps the turns of the known partitions.
     fn assign(&mut self, routes: Vec<SourceRoute>) {
-        let mut new = btree_map(routes.into_iter().map(|route| (route.partition.place.clone(), route)));
+        let mut new =
+            BTreeMap::from_iter(routes.into_iter().map(|route| (route.partition.place.clone(), route)));
         self.cursors.retain(|cursor| {
             let SourceRoute { partition, leader_epoch, .. } = &cursor.route;
             let is_same =

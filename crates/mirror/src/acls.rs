@@ -8,7 +8,6 @@ pub(super) use state::AccessState;
 use super::merge::{MergeStep, merge};
 use super::{Mirror, MirrorError, MirrorResult};
 use client::{Acl, ClusterClient};
-use common::btree::{IntoBTree, btree_set};
 use metadata::MetadataImage;
 use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
@@ -63,7 +62,7 @@ impl Mirror {
         }
         self.authorize(&definition.owner, &[], AclResourceType::Cluster, CLUSTER_NAME)?;
         let (theirs, image) = (read_acls(source).await?, self.image());
-        let (local, mut last) = (btree_set(image.acls.iter()), last_copy(&image, &self.name));
+        let (local, mut last) = (BTreeSet::from_iter(image.acls.iter()), last_copy(&image, &self.name));
         if !has_format_5(&image) {
             // The last copy is then stored first, so an ACL that is missing here may never have been added.
             last.retain(|acl| local.contains(acl) || !theirs.contains(acl));
@@ -83,7 +82,7 @@ impl Mirror {
     }
 
     pub(super) async fn adopt_acls(&self, topics: BTreeSet<String>) -> MirrorResult<()> {
-        let (definition, local) = (self.definition()?, btree_set(self.image().acls.iter()));
+        let (definition, local) = (self.definition()?, BTreeSet::from_iter(self.image().acls.iter()));
         if !definition.options.copies_acls {
             return Ok(());
         }
@@ -99,7 +98,7 @@ impl Mirror {
         if ranges.is_empty() {
             return Ok(());
         }
-        let in_effect = btree_set(source.activated_acls().await?.into_iter().filter_map(binding));
+        let in_effect = BTreeSet::from_iter(source.activated_acls().await?.into_iter().filter_map(binding));
         let (active, inactive): (Vec<_>, Vec<_>) =
             ranges.into_iter().partition(|acl| in_effect.contains(acl));
         self.add_acls(&inactive, false).await?;
@@ -144,7 +143,7 @@ pub(super) async fn read_acls(source: &mut ClusterClient) -> MirrorResult<BTreeS
         .acls()
         .await
         .map_err(|error| MirrorError::of_request(error, "cluster's Describe").about("ACLs"))?;
-    Ok(acls.into_iter().filter_map(binding).into_btree())
+    Ok(acls.into_iter().filter_map(binding).collect())
 }
 
 /// `None` for a resource or an operation that does not exist here.

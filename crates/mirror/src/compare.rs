@@ -11,7 +11,6 @@ use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, Patterns, check_cluster};
 use client::{ClientError, ClusterClient};
 use common::mirror::{MirrorDifference, MirrorOptions, MirroredTopic, NameMatcher, NamePatterns};
-use common::sorting::SharedSort;
 
 pub(super) type Differences = Vec<MirrorDifference>;
 
@@ -89,7 +88,7 @@ impl Mirror {
         let (shared, unshared) = self.pair_topics(&definition, all, chosen)?;
         let mut comparison = self.compare(source, ComparisonScope::new(&definition.options, shared)?).await?;
         comparison.differences.extend(unshared);
-        comparison.differences.shared_sort();
+        comparison.differences.sort();
         Ok(comparison)
     }
 
@@ -128,6 +127,6 @@ fn differences(source: &ClusterState, local: &ClusterState, scope: &ComparisonSc
     ProgressState::compare(progress, &local.progress, scope, &mut found);
     SchemaState::compare(schemas, &local.schemas, scope, &mut found);
     QuotaState::compare(quotas, &local.quotas, &mut found);
-    found.shared_sort();
+    found.sort();
     found
 }

@@ -11,9 +11,7 @@ use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, read_settings};
 use super::{Mirror, MirrorError, MirrorResult, Patterns, item_error, source_error};
 use client::{ClusterClient, OffsetAt};
-use common::btree::IntoBTree;
 use common::mirror::*;
-use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode};
 use metadata::change::MirrorDefinition;
 use metadata::controller::MirrorEdit;
@@ -144,7 +142,7 @@ impl Mirror {
     ) -> MirrorResult<ComparisonScope> {
         let shared = forked.iter().filter_map(|it| topics.remove_entry(&it.local.name));
         let mut scope =
-            ComparisonScope { is_failback: true, ..ComparisonScope::new(options, shared.into_btree())? };
+            ComparisonScope { is_failback: true, ..ComparisonScope::new(options, shared.collect())? };
         report.differences = self.principal_warnings(source, &topics, options).await?;
         if !forked.is_empty() {
             let plan;
@@ -166,8 +164,8 @@ impl Mirror {
             let to_copy = own.map(|(place, end)| (end - starts.get(place).unwrap_or(&0)).max(0)).sum();
             report.plan.push(PlannedCopy { topic, partitions: found.leaders.len(), to_copy, to_discard: 0 });
         }
-        report.plan.shared_sort_by(|a, b| a.topic.cmp(&b.topic));
-        report.differences.shared_sort();
+        report.plan.sort_by(|a, b| a.topic.cmp(&b.topic));
+        report.differences.sort();
         report.differences.dedup();
         Ok(scope)
     }

@@ -11,14 +11,12 @@ use super::logs::{LogCleanup, LogState};
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorError, MirrorResult};
 use client::ClusterClient;
-use common::btree::btree_set;
 use common::mirror::*;
-use common::sorting::SharedSort;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{TopicPolicy, may_have_remote_segments};
 use host::configs;
 use metadata::image::{ConfigResource, TopicImage};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -68,7 +66,7 @@ impl Mirror {
         let mut plan =
             self.plan_discards(source, &scope, forked, [&original.logs, &local.logs], findings).await?;
         plan.differences.extend(differences.into_iter().map(|it| as_planned(it, scope.is_failback)));
-        plan.differences.shared_sort();
+        plan.differences.sort();
         Ok((scope, plan))
     }
 
@@ -80,7 +78,8 @@ impl Mirror {
         forked: &[ForkedTopic],
         confirmed: i64,
     ) -> MirrorResult<DiscardPlan> {
-        let (ids, mut findings) = (btree_set(forked.iter().map(|it| it.local.id)), SyncFindings::default());
+        let (ids, mut findings) =
+            (BTreeSet::from_iter(forked.iter().map(|it| it.local.id)), SyncFindings::default());
         self.settled(&ids).await?;
         let local = LogState::of_local(self, scope).await;
         let logs = LogState::of_source(self, source, scope, &local).await?;

@@ -6,7 +6,6 @@ use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, TOPIC_OPERATIONS};
 use super::{Mirror, MirrorResult};
 use client::ClusterClient;
-use common::btree::IntoBTree;
 use common::mirror::*;
 use common::types::Uuid;
 use config::Overrides;
@@ -24,7 +23,7 @@ pub(super) type SourceCopies = BTreeMap<Uuid, MirroredTopic>;
 pub(super) async fn read_copies(source: &mut ClusterClient, is_failback: bool) -> MirrorResult<SourceCopies> {
     let described = source.mirror(&MirrorRequest::Describe).await;
     let copies = if is_failback { described? } else { described.unwrap_or_default() }.topics;
-    Ok(copies.into_iter().map(|copy| (copy.link.source_topic, copy)).into_btree())
+    Ok(copies.into_iter().map(|copy| (copy.link.source_topic, copy)).collect())
 }
 
 impl Mirror {
@@ -95,7 +94,7 @@ impl Mirror {
         };
         self.edit_all(forked.iter().map(begin).collect()).await?;
         let plan = self.prepare_return(source, scope, forked, confirmed).await?;
-        self.adopt_settings(&plan.ends.keys().copied().into_btree()).await?;
+        self.adopt_settings(&plan.ends.keys().copied().collect()).await?;
         self.follow_settings(source, all, &mut SyncFindings::default()).await?;
         self.edit_all(
             plan.ends.into_iter().map(|(topic, ends)| MirrorEdit::FailBack { topic, ends }).collect(),

@@ -6,7 +6,6 @@ use super::requests::UNDONE_RETURN;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult};
 use common::mirror::*;
-use common::sorting::SharedSort;
 use common::types::TopicPartition;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -66,7 +65,7 @@ impl Mirror {
             let effect = DifferenceEffect::ChangesBehaviour;
             found.push(MirrorDifference::new(effect, DifferenceKind::Topic, &topic.name, UNDONE_RETURN));
         }
-        found.shared_sort();
+        found.sort();
         found.dedup();
         for topic in &mut report.topics {
             let is_replaced = found.iter().any(|it| {

@@ -3,7 +3,6 @@
 //! A mirrored partition accepts no marker of this cluster. A later commit would succeed without its records.
 
 use super::{Mirror, MirrorError, MirrorResult};
-use common::btree::IntoBTree;
 use common::types::Uuid;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +16,7 @@ impl Mirror {
     /// The topics must be read-only already, so that no new transaction writes to them.
     pub(super) async fn fence_transactions(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
         let (image, deadline) = (self.image(), Instant::now() + TIMEOUT);
-        let names = topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).into_btree();
+        let names = topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).collect();
         while let Err(code) = self.services.transactions.abort(&names).await {
             if Instant::now() >= deadline {
                 return Err(MirrorError::OpenTransactions(code));

@@ -24,7 +24,6 @@ use super::topics::SourceTopics;
 use super::{Mirror, MirrorError, MirrorResult, Patterns, item_error};
 use arrival::WaitingCheckpoints;
 use client::{ClusterClient, CoordinatedGroup, SourceGroup};
-use common::btree::{IntoBTree, btree_set};
 use common::mirror::{MirrorState, MirroredTopic};
 use common::types::{Offset, TopicPartition, Uuid};
 use coordinator::mirrored::LastCopy;
@@ -150,11 +149,7 @@ impl Mirror {
     }
 
     async fn copies(&self) -> Copies {
-        gather(&self.services, Some(&self.name))
-            .await
-            .into_iter()
-            .map(|it| (it.name.clone(), it))
-            .into_btree()
+        gather(&self.services, Some(&self.name)).await.into_iter().map(|it| (it.name.clone(), it)).collect()
     }
 
     fn source_progress(
@@ -164,7 +159,7 @@ impl Mirror {
         logs: &LogRanges,
         findings: &mut SyncFindings,
     ) -> MirrorResult<SourceProgress> {
-        let (definition, partitions) = (self.definition()?, btree_set(logs.keys().copied()));
+        let (definition, partitions) = (self.definition()?, BTreeSet::from_iter(logs.keys().copied()));
         let mut progress = SourceProgress { partitions, ..SourceProgress::default() };
         for SourceGroup { listed, offsets } in groups {
             let (group, is_share) = (&listed.group, listed.is_share());
@@ -310,17 +305,17 @@ fn followed_logs(copies: &Copies, topics: &SourceTopics, state: MirrorState) -> 
 }
 
 fn topics_of(logs: &LogRanges) -> BTreeSet<Uuid> {
-    logs.keys().map(|at| at.topic).into_btree()
+    logs.keys().map(|at| at.topic).collect()
 }
 
 /// The groups with a last copy that are not among `listed`, each with whether it is a share group.
 fn unlisted(listed: &[SourceGroup], local: &LocalPositions, logs: &LogRanges) -> BTreeSet<(String, bool)> {
-    let listed = btree_set(listed.iter().map(|it| (&it.listed.group, it.listed.is_share())));
+    let listed = BTreeSet::from_iter(listed.iter().map(|it| (&it.listed.group, it.listed.is_share())));
     let copied = local.iter().filter(|(key, it)| it.last_copy.is_some() && logs.contains_key(&key.at));
     copied
         .filter(|(key, _)| !listed.contains(&(&key.group, key.is_share)))
         .map(|(key, _)| (key.group.clone(), key.is_share))
-        .into_btree()
+        .collect()
 }
 
 fn copies_any(changes: &PositionChanges, group: &str) -> bool {

@@ -3,7 +3,6 @@
 use super::{Mirror, MirrorError, MirrorResult};
 use client::ClusterClient;
 use common::mirror::MirrorSource;
-use common::sorting::SharedSort;
 use config::{ClientConfig, HostPort};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::MetadataImage;
@@ -158,7 +157,7 @@ async fn first_success<T, E>(attempts: Vec<impl Future<Output = Result<T, E>>>) 
             Err(_) => {}
         }
     }
-    errors.shared_sort_by_key(|(nth, _)| *nth);
+    errors.sort_by_key(|(nth, _)| *nth);
     Err(errors.into_iter().map(|(_, error)| error).collect())
 }
 

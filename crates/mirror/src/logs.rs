@@ -7,7 +7,6 @@ use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, read_settings};
 use super::{Mirror, MirrorResult};
 use client::{ClusterClient, OffsetAt, SourceTopic};
-use common::btree::btree_set;
 use common::mirror::DifferenceEffect::*;
 use common::mirror::*;
 use common::seam::Clock;
@@ -102,7 +101,8 @@ impl LogState {
     pub async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> LogState {
         let image = mirror.image();
         let topics = Vec::from_iter(scope.topics.keys().filter_map(|name| image.topics.by_name(name)));
-        let mut found = positions(&mirror.services, &btree_set(topics.iter().map(|it| it.id))).await;
+        let mut found =
+            positions(&mirror.services, &BTreeSet::from_iter(topics.iter().map(|it| it.id))).await;
         let (broker, mut state) =
             (configs::effective(&mirror.services.broker.config, &image), LogState::default());
         for topic in topics {

@@ -10,7 +10,6 @@ use super::report::gather;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorError, MirrorResult};
 use client::ClusterClient;
-use common::btree::IntoBTree;
 use common::mirror::*;
 use common::types::{Uuid, whole_match};
 use config::{is_schedule_paused, schedule_target};
@@ -247,7 +246,7 @@ fn blocks(difference: &MirrorDifference, state: MirrorState) -> bool {
 }
 
 fn ids(topics: &[MirroredTopic]) -> BTreeSet<Uuid> {
-    topics.iter().map(|topic| topic.id).into_btree()
+    topics.iter().map(|topic| topic.id).collect()
 }
 
 #[cfg(test)]

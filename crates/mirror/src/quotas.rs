@@ -3,7 +3,6 @@
 use super::compare::{Differences, unless_outage};
 use super::{Mirror, MirrorResult, item_error};
 use client::{AclOperation, ClusterClient, OwnerName, QuotaOwner};
-use common::btree::IntoBTree;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference};
 use common::problems::abridged;
 use common::quota::{EntityName, QuotaEntity};
@@ -23,7 +22,7 @@ impl QuotaState {
         Ok(QuotaState(listed.map(|listed| {
             let labels =
                 listed.iter().flat_map(|it| it.rates.iter().map(|(key, rate)| label(&it.owner, key, *rate)));
-            labels.into_btree()
+            labels.collect()
         })))
     }
 
@@ -32,7 +31,7 @@ impl QuotaState {
         let labels = image.quotas.iter().flat_map(|(entity, rates)| {
             rates.iter().map(move |(kind, rate)| label(&owner(entity), kind.name(), *rate))
         });
-        QuotaState(Ok(labels.into_btree()))
+        QuotaState(Ok(labels.collect()))
     }
 
     pub fn compare(source: &Self, local: &Self, found: &mut Differences) {

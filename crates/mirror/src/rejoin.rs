@@ -6,7 +6,6 @@ use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, TOPIC_OPERATIONS};
 use super::{Mirror, MirrorError, MirrorResult};
 use client::{ClusterClient, SourceTopic};
-use common::btree::IntoBTree;
 use common::mirror::*;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
@@ -30,7 +29,7 @@ impl Mirror {
         let all = source.source_topics(None).await?;
         let forked = self.find_promoted(&mut source, &all, &chosen, user, &mut findings).await;
         let topics = forked.iter().map(|it| (it.local.name.clone(), all[&it.local.name].clone()));
-        let scope = ComparisonScope::new(&definition.options, topics.into_btree())?;
+        let scope = ComparisonScope::new(&definition.options, topics.collect())?;
         let (scope, plan) = self.plan_return(&mut source, scope, &forked, &mut findings).await?;
         for name in
             all.keys().filter(|name| chosen.matches(name) && definition.promoted_topics.contains(*name))

@@ -2,10 +2,9 @@
 
 use super::{Mirror, MirrorError, MirrorResult};
 use crate::MirrorServices;
-use common::btree::{IntoBTree, btree_set};
-use common::concurrent::join_all;
 use common::mirror::{MirrorPosition, MirroredTopic};
 use common::types::{BrokerId, TopicPartition, Uuid};
+use futures_util::future::join_all;
 use host::private_call::PrivateCall;
 use metadata::MetadataImage;
 use metadata::principals::without_principals;
@@ -126,7 +125,7 @@ pub(super) async fn positions(services: &MirrorServices, topics: &BTreeSet<Uuid>
         }
     };
     let image = services.broker.metadata.image();
-    let leaders = btree_set(
+    let leaders = BTreeSet::from_iter(
         topics
             .iter()
             .flat_map(|id| image.topics.by_id(*id))
@@ -138,7 +137,7 @@ pub(super) async fn positions(services: &MirrorServices, topics: &BTreeSet<Uuid>
         .filter(|(at, found)| {
             image.topics.partition(*at).is_some_and(|it| it.leader_epoch <= found.leader_epoch)
         })
-        .into_btree()
+        .collect()
 }
 
 /// The topics of one mirror or of all, without positions.
@@ -155,7 +154,7 @@ pub(super) fn linked_topics(image: &MetadataImage, mirror: Option<&str>) -> Vec<
 
 pub(super) async fn gather(services: &MirrorServices, mirror: Option<&str>) -> Vec<MirroredTopic> {
     let mut topics = linked_topics(&services.broker.metadata.image(), mirror);
-    let ids = btree_set(topics.iter().map(|topic| topic.id));
+    let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.id));
     let mut found = positions(services, &ids).await;
     for MirroredTopic { id, partition_count, positions, .. } in &mut topics {
         let take = |partition| Some((partition, found.remove(&TopicPartition { topic: *id, partition })?));

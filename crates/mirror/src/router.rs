@@ -2,7 +2,6 @@
 
 use super::{Mirror, MirrorError, MirrorResult, check_cluster, source_error};
 use client::{ClusterClient, SourceTopic};
-use common::btree::btree_set;
 use common::mirror::{MirrorState, TopicMirror};
 use common::types::{LeaderEpoch, TopicPartition, Wall};
 use futures_util::future::{BoxFuture, FutureExt};
@@ -12,7 +11,7 @@ use mirror_fetcher::{
     CopiedPartition, CopyStatus, FetchingMirror, GRACE_TIME, MirrorFailure, MirrorFetchers, SourceError,
     SourceRoute,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -101,7 +100,7 @@ async fn route(mirror: &Mirror, led: &Led, known: &mut Option<ClusterClient>) ->
     if led.is_empty() {
         return Ok(routes);
     }
-    let names = btree_set(led.iter().map(|(partition, _)| partition.place.0.clone()));
+    let names = BTreeSet::from_iter(led.iter().map(|(partition, _)| partition.place.0.clone()));
     let mut source = mirror.connect(known.take()).await?;
     let topics = source.source_topics(Some(Vec::from_iter(names))).await?;
     check_cluster(&definition, known.insert(source))?;

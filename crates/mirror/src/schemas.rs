@@ -6,7 +6,6 @@ use super::compare::{ComparisonScope, Differences};
 use super::source_log::SourceLog;
 use super::{Mirror, MirrorError, MirrorResult, item_error, source_error};
 use client::{ClusterClient, SourceTopic};
-use common::btree::IntoBTree;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorState};
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Uuid};
@@ -166,7 +165,7 @@ async fn read_ids(
     } else if registry.end < offsets.end {
         Err(MirrorError::LoadingRegistry)
     } else {
-        Ok(registry.state.ids().into_btree())
+        Ok(registry.state.ids().collect())
     };
     *mirror.source_registry.lock() = Some(registry);
     ids

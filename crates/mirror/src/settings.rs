@@ -11,7 +11,6 @@ use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorError, MirrorResult, Patterns};
 use client::ClusterClient;
-use common::btree::IntoBTree;
 use common::types::Uuid;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_5;
@@ -28,7 +27,7 @@ impl Mirror {
     ) -> MirrorResult<()> {
         let mut followed_at = self.settings_pass.lock().await;
         let (mut topics, now) = (self.followed_topics(all, findings)?, self.services.broker.clock.now());
-        let acls = self.follow_acls(source, topics.keys().cloned().into_btree()).await;
+        let acls = self.follow_acls(source, topics.keys().cloned().collect()).await;
         if acls.is_ok() {
             *followed_at = Some(now.wall.unix_ms());
             self.remember_acls_followed_at(None).await?;
@@ -46,10 +45,8 @@ impl Mirror {
     /// Makes the local ACLs and group settings the last copy, so that the source's replace them.
     pub(super) async fn adopt_settings(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
         let image = self.image();
-        self.adopt_acls(
-            topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).into_btree(),
-        )
-        .await?;
+        self.adopt_acls(topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).collect())
+            .await?;
         let selected = self.definition()?.options.groups.matcher()?;
         let groups =
             image.configs.groups().filter(|(name, _)| has_format_5(&image) && selected.matches(name));

@@ -3,11 +3,10 @@
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorError, MirrorResult, Patterns, check_cluster};
 use client::{ClusterClient, OffsetAt};
-use common::btree::{btree_map, btree_set};
 use common::mirror::{MirrorComparison, MirrorRequest, MirrorState};
 use common::problems::abridged;
 use common::types::Uuid;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -180,7 +179,7 @@ impl Mirror {
         let (image, mut late) = (self.image(), BTreeMap::<String, i64>::new());
         let promoted =
             image.topics.mirrored_by(&self.name).into_iter().filter(|(topic, _)| !topic.is_read_only());
-        let promoted = btree_map(promoted.map(|(topic, link)| (&topic.name, (topic.id, link))));
+        let promoted = BTreeMap::from_iter(promoted.map(|(topic, link)| (&topic.name, (topic.id, link))));
         topics
             .retain(|name, topic| promoted.get(name).is_some_and(|(_, link)| !link.is_replaced_by(topic.id)));
         for ((name, index), end) in source.source_offsets(&topics, OffsetAt::End).await? {
@@ -191,7 +190,7 @@ impl Mirror {
         if !late.is_empty() {
             // After a failback, the source grows by the records of this cluster.
             let links = source.mirror(&MirrorRequest::Describe).await.unwrap_or_default().topics;
-            let followed = btree_set(links.iter().map(|topic| topic.link.source_topic));
+            let followed = BTreeSet::from_iter(links.iter().map(|topic| topic.link.source_topic));
             late.retain(|name, _| promoted.get(name).is_some_and(|(id, _)| !followed.contains(id)));
         }
         findings.late_records = late;

@@ -4,7 +4,6 @@ use super::settings::source::ReportedSettings;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult, Patterns, item_error, source_error};
 use client::{ClusterClient, ConfigOwner, SourceTopic};
-use common::btree::IntoBTree;
 use common::mirror::{MirrorState, NameMatcher, TopicMirror};
 use common::types::ErrorCode;
 use config::{Overrides, has_internal_name};
@@ -46,7 +45,7 @@ pub(super) async fn read_settings(
         .await?
         .into_iter()
         .map(|(name, it)| (name, it.values))
-        .into_btree())
+        .collect())
 }
 
 async fn describe(

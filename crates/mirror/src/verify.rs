@@ -9,7 +9,6 @@ use super::{Mirror, MirrorResult};
 use client::ClusterClient;
 use common::mirror::DifferenceEffect::{LosesRecords, Warning};
 use common::mirror::*;
-use common::sorting::SharedSort;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_5;
 use mirror_fetcher::GRACE_TIME;
@@ -48,7 +47,7 @@ impl Mirror {
             let detail = format!("it is {}, and no longer compared", link.state.name());
             found.push(MirrorDifference::new(Warning, DifferenceKind::Topic, name, detail));
         }
-        found.shared_sort();
+        found.sort();
         (report.topics, report.differences, report.acls_age_ms) = (copied, found, self.acls_age_ms());
         Ok(())
     }
@@ -65,7 +64,7 @@ impl Mirror {
         if definition.is_paused && !definition.has_ended {
             comparison.differences.push(self.warning("the mirror is paused, so its lag does not shrink"));
         }
-        comparison.differences.shared_sort();
+        comparison.differences.sort();
         Ok(comparison)
     }
 

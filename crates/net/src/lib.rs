@@ -18,7 +18,6 @@ mod login;
 mod produce_window;
 mod reader;
 mod registry;
-mod released;
 mod replies;
 mod send;
 pub mod server;

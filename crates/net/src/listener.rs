@@ -86,12 +86,6 @@ impl BoundListener {
         BoundListener { terms: ListenerTerms { security, ..self.terms }, ..self }
     }
 
-    #[deprecated = "use `secured_by`"]
-    #[must_use]
-    pub fn protected_by(self, security: Arc<ServerSecurity>) -> BoundListener {
-        self.secured_by(security)
-    }
-
     /// Accepts private requests of other nodes too. From other clients, and on other listeners, such a request closes
     /// its connection before it is received, so that clients cannot use the memory that is reserved for nodes.
     #[must_use]

@@ -23,7 +23,6 @@ const MIN_LATE_STEPS: u32 = 8;
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
 /// The load of one server.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct RequestLoad {
     /// A connection has run since the last step.
@@ -41,7 +40,6 @@ struct State {
 }
 
 /// The last late step of an overload.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Overload {
     pub at: Instant,

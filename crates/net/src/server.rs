@@ -150,7 +150,6 @@ impl Server {
         self.shared.registry.len()
     }
 
-    #[doc(hidden)]
     pub fn load(&self) -> Arc<RequestLoad> {
         self.shared.load.clone()
     }

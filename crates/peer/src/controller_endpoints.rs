@@ -2,10 +2,9 @@
 
 use super::member_address::MemberAddress;
 use super::peer_client::resolve;
-use common::btree::IntoBTree;
-use common::concurrent::join_all;
 use common::types::{BrokerId, Uuid};
 use config::HostPort;
+use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
@@ -51,7 +50,7 @@ pub(super) async fn resolve_endpoints(
 }
 
 fn expand(node: Option<BrokerId>, at: &HostPort, addresses: &[IpAddr]) -> Vec<ControllerEndpoint> {
-    let nodes: BTreeSet<&IpAddr> = addresses.iter().filter(|ip| !ip.is_loopback()).into_btree();
+    let nodes: BTreeSet<&IpAddr> = addresses.iter().filter(|ip| !ip.is_loopback()).collect();
     // One node may have an IPv4 and an IPv6 address.
     let count = |is_family: fn(&IpAddr) -> bool| nodes.iter().filter(|ip| is_family(ip)).count();
     if count(IpAddr::is_ipv4).max(count(IpAddr::is_ipv6)) <= 1 {

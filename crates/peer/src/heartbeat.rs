@@ -124,7 +124,6 @@ impl HeartbeatSender {
     }
 
     /// Returns whether the leader accepted the heartbeat.
-    #[doc(hidden)]
     pub async fn send(&mut self) -> bool {
         let status = self.metadata.status().borrow().clone();
         let HeartbeatRequest { broker, epoch } = HeartbeatRequest { broker: self.broker, epoch: self.epoch };

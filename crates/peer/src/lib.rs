@@ -62,7 +62,6 @@ mod peer_client;
 mod piggyback;
 mod quorum_admin;
 mod quorum_client;
-mod released;
 mod repair;
 mod restored_copy;
 mod reverse;

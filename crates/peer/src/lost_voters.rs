@@ -5,7 +5,6 @@
 
 use super::member_address::MemberAddress;
 use super::message::NodeDescription;
-use common::sorting::SharedSort;
 use common::types::BrokerId;
 
 /// Describes the loss if a majority of the voters is known to have lost its metadata. `voters` are ids and addresses.
@@ -23,7 +22,7 @@ pub(super) fn lost_majority<'a>(
     };
     let mut lost: Vec<BrokerId> =
         voters.iter().filter(|voter| is_replaced(voter)).filter_map(|(_, node)| *node).collect();
-    lost.shared_sort();
+    lost.sort();
     let remaining = voters.len() - lost.len();
     let needed = voters.len() / 2 + 1;
     (!lost.is_empty() && remaining < needed).then(|| {

@@ -15,10 +15,9 @@ use super::message::{
 };
 use super::quorum_client::QuorumClient;
 use super::{DESCRIBE_NODE, JOIN_QUORUM};
-use common::concurrent::join_all;
-use common::sorting::SharedSort;
 use common::types::BrokerId;
 use config::HostPort;
+use futures_util::future::join_all;
 use metadata::Metadata;
 use raft::{MemberProgress, Quorum, QuorumState, QuorumStatus, VotersError};
 use std::collections::{BTreeMap, BTreeSet};
@@ -314,7 +313,7 @@ impl MembershipTask {
         strange.into_iter().for_each(|known| self.report_other_cluster(known, request.cluster_id.as_deref()));
         self.report_lost_majority(status, &same);
         // The leader's own answer is the newest.
-        same.shared_sort_by_key(|known| known.leader != Some(known.member));
+        same.sort_by_key(|known| known.leader != Some(known.member));
         same.into_iter().find_map(|known| {
             let leader = known.leader.filter(|leader| *leader != self.me.member)?;
             known.voters.into_iter().find(|(member, _)| *member == leader).map(|(_, address)| address)

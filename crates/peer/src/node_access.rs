@@ -41,11 +41,9 @@ const MAX_REFUSALS: usize = 256;
 const REFUSAL_MARK: [u8; 6] = [0xff; 6];
 
 /// Whether a principal may act as a node now, from this IP address.
-#[doc(hidden)]
 pub type NodePermission = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
 /// A peer as ACLs see it.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PeerPrincipal {
     pub principal: String,
@@ -64,7 +62,6 @@ impl PeerPrincipal {
 }
 
 /// A controller's response to a request that the sender may not send.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRefusal {
     pub sender: PeerPrincipal,
@@ -90,7 +87,6 @@ impl fmt::Display for NodeRefusal {
 }
 
 /// The permissions of the peers as this node knows them. Clones share them. Without an authorizer, it permits all.
-#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct NodeAccess(Arc<Shared>);
 
@@ -292,7 +288,6 @@ impl NodeAccess {
 }
 
 /// The node that a request says it comes from. Every node sends one of these requests before it needs metadata.
-#[doc(hidden)]
 pub fn claimed_node(RequestFrame { header, body, .. }: &RequestFrame) -> Option<BrokerId> {
     match header.api_key {
         DESCRIBE_NODE => decode(body).map(|request: DescribeNodeRequest| request.node),

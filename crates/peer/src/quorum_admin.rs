@@ -10,11 +10,11 @@ use super::message::{decode, encode};
 use super::node_access::NodeAccess;
 use super::quorum_client::QuorumClient;
 use bytes::Bytes;
-use common::concurrent::join_all;
 use common::problems::Problem;
 use common::seam::Clock;
 use common::types::{BrokerId, ErrorCode, Uuid};
 use futures_util::future::BoxFuture;
+use futures_util::future::join_all;
 use metadata::controller::ControllerFeatures;
 use metadata::image::{Brokers, SupportedFeature};
 use raft::{MemberProgress, ProposeError, Quorum, VotersError};
@@ -169,7 +169,6 @@ impl QuorumAdmin {
         &self.supported
     }
 
-    #[doc(hidden)]
     pub fn node_access(&self) -> &NodeAccess {
         &self.client.access
     }

@@ -142,7 +142,6 @@ impl PeerService {
 
     /// The response to a request that [`super::NodeAccess::check`] has refused. The connection stays open, so that the
     /// sender needs no further login for each attempt.
-    #[doc(hidden)]
     pub fn refuse(&self, frame: &RequestFrame, refusal: &NodeRefusal) -> Outgoing {
         claimed_node(frame).into_iter().for_each(|node| self.fence_if_revoked(node));
         reply(frame.header.correlation_id, Some(refusal.encode()))

@@ -250,14 +250,12 @@ impl ShareStateClient {
     }
 
     /// Reads the state without fencing a leader. `None` if there is none.
-    #[doc(hidden)]
     pub async fn peek(&self, key: SharePartitionKey) -> Result<Option<LoadedShareState>, ErrorCode> {
         let Some(summary) = self.summary(key.clone()).await? else { return Ok(None) };
         self.read(key, summary.leader_epoch).await.map(Some)
     }
 
     /// Changes the whole state in place of the partition's leader, which must have no members to serve.
-    #[doc(hidden)]
     pub async fn replace(
         &self,
         key: SharePartitionKey,

@@ -4,9 +4,6 @@ use crate::model::NodeForecast;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-// A released name.
-pub use BalancerRequest as BalancerOrder;
-
 /// The controller's messages store the positions of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

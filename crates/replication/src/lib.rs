@@ -4,5 +4,4 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub mod partition;
-mod released;
 pub mod replica;

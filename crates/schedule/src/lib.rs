@@ -52,6 +52,3 @@ pub use progress::{PendingBatch, ScheduleProgress};
 pub use read_ahead::ReadAheadBudget;
 pub use record::{DueRecord, KeyHash, ScheduledRecord};
 pub use state::Schedule;
-
-// A released name.
-pub use ScheduleStats as ScheduleFigures;

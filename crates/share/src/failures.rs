@@ -3,7 +3,6 @@
 mod spans;
 
 use crate::offsets::OffsetRange;
-use common::sorting::SharedSort;
 use common::types::{GivenUpIndex, GivenUpRange, Offset, RedriveSource, TopicPartition};
 use spans::Packing;
 pub use spans::{
@@ -152,7 +151,7 @@ impl Failures {
     /// The changes for a write in which the `accepted` records are accepted.
     pub fn begin_write(&mut self, mut accepted: Vec<OffsetRange>) -> Vec<GivenUpRange> {
         self.in_flight = std::mem::take(&mut self.changed);
-        self.in_flight.shared_sort_by_key(|offsets| (offsets.first, offsets.last));
+        self.in_flight.sort_by_key(|offsets| (offsets.first, offsets.last));
         self.in_flight.dedup_by(|next, kept| {
             let is_joined = next.first <= kept.last + 1;
             if is_joined {

@@ -70,7 +70,6 @@ struct KeyQueue {
 }
 
 /// The state of an ordered group's look-ahead in one partition.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LookAheadUsage {
     /// The indexed records.

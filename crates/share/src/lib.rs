@@ -36,7 +36,6 @@ pub use budget::OrderBudget;
 pub use delivery::DeadLetterReason;
 pub use failures::{FoundLetter, FoundLetters, LetterSearch, MergedRecords, RecoveredRecords};
 pub use key_index::HashedKey;
-#[doc(hidden)]
 pub use key_index::LookAheadUsage;
 pub use limits::ShareLimits;
 pub use offsets::OffsetRange;
@@ -44,6 +43,3 @@ pub use partition::{
     Acknowledgement, AcquireMode, AcquiredRange, Acquisition, CopiedRecords, DeadLetters, Redrive,
     RedriveCounts, RedriveReply, SharePartition, ShareStats, ShareWrite, Stall, WriteNumber, WrittenLetters,
 };
-
-// A released name.
-pub use ShareStats as ShareFigures;

@@ -7,8 +7,8 @@ use crate::queue::{SqsQueue, grouped, leader_of};
 use crate::receipt;
 use crate::request::{SqsParameters, required, within};
 use client::ClientError;
-use common::concurrent::join_all;
 use common::types::ErrorCode;
+use futures_util::future::join_all;
 use transport::wire::leases::{LeaseAction, LeaseChange, LeaseReceipt, LeaseRequest, MAX_DURATION_MS};
 
 const NO_MESSAGE: &str = "the queue has no message for this receipt";

@@ -10,11 +10,11 @@ use crate::queue::{DELAY, FOR_SENDING, MAX_SIZE, SqsQueue, VISIBILITY_TIMEOUT, W
 use crate::redrive;
 use crate::request::{SqsRequest, names, pairs};
 use client::{ClientError, ClusterClient, ConfigOwner, PlannedResource};
-use common::btree::btree_map;
 use config::{GroupSetting, MAX_RECEIVES, RedrivePolicy, TopicSetting};
 use metadata::change::Operation;
 use metadata::image::TopicImage;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use transport::wire::leases::{LeaseAction, LeaseRequest, MAX_DURATION_MS, MAX_WAIT_MS};
 
@@ -192,7 +192,7 @@ pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
         return Err(unknown(name));
     }
     let is_wanted = |name: &str| wanted.iter().any(|it| it == name || it == "All");
-    let mut values = btree_map([(ARN, arn_of(queue.name()))]);
+    let mut values = BTreeMap::from_iter([(ARN, arn_of(queue.name()))]);
     values.extend(FifoAttributes::of(&queue.topic_settings));
     // Senders may read these two without a permission on the group, as long as the queue has no redrive policy.
     let needs_group =

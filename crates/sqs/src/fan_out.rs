@@ -33,7 +33,6 @@ pub fn may_name_group(image: &MetadataImage, name: &str) -> bool {
 }
 
 /// The names under which SQS clients reach a group that has offsets in these topics.
-#[doc(hidden)]
 pub fn queue_names(image: &MetadataImage, group: &str, topics: &[&str]) -> Vec<String> {
     let queues = Vec::from_iter(topics.iter().filter_map(|topic| SqsQueue::of_group(image, topic, group)));
     let by_topic = queues.iter().filter(|it| it.is_first_group()).map(SqsQueue::topic_name);

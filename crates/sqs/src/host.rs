@@ -33,7 +33,6 @@ pub trait SqsBroker: Send + Sync {
 
     /// Whether a topic that lists a share group is a queue of that group. With an authorizer, the group must have begun
     /// in the topic, because listing it needs no permission on it. `None` if that is unknown at the moment.
-    #[doc(hidden)]
     fn is_queue_of<'a>(&'a self, _topic: &'a str, _group: &'a str) -> BoxFuture<'a, Option<bool>> {
         Box::pin(std::future::ready(Some(true)))
     }
@@ -70,19 +69,16 @@ pub trait SqsUser: HostBroker {
     fn may_see(&self, topic: &str) -> bool;
 
     /// Whether the user has Describe on the group. Nothing is logged.
-    #[doc(hidden)]
     fn may_see_group(&self, _group: &str) -> bool {
         false
     }
 
     /// Whether the user has AlterConfigs on the topic. Nothing is logged.
-    #[doc(hidden)]
     fn may_configure(&self, _topic: &str) -> bool {
         false
     }
 
     /// Whether the user has Read on the topic. Nothing is logged.
-    #[doc(hidden)]
     fn may_read(&self, topic: &str) -> bool {
         self.may_see(topic)
     }

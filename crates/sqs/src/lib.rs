@@ -44,7 +44,6 @@ pub mod testing;
 mod tests;
 mod watch;
 
-#[doc(hidden)]
 pub use fan_out::queue_names;
 pub use host::{SqsBroker, SqsUser};
 pub use server::{SqsServer, SqsServerSettings};

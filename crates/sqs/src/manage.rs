@@ -13,8 +13,6 @@ use client::{
     ClientError, ClusterClient, FIFO_SUFFIX, FOREVER, NamedPartition, OffsetAt, QueueInventory, QueuePlan,
     QueueRemoval, QueueSpec, sqs_dead_letter_name, topics,
 };
-use common::btree::{IntoBTree, btree_set};
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET, TopicSetting};
 use metadata::MetadataImage;
@@ -22,7 +20,7 @@ use metadata::change::Operation;
 use metadata::features::has_portable_progress;
 use metadata::image::{ConfigResource, TopicImage};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -243,7 +241,7 @@ fn page(
 ) -> SqsReply {
     let limit = within("MaxResults", request.max_results, 1..=MAX_LISTED)?.unwrap_or(MAX_LISTED) as usize;
     names.retain(|name| Some(*name) > request.next_token.as_deref());
-    names.shared_sort();
+    names.sort();
     names.dedup();
     if !names.is_empty() {
         body[field] = names.iter().take(limit).map(|name| call.url_of(name)).collect();
@@ -383,7 +381,7 @@ fn inventory_of(image: &MetadataImage) -> QueueInventory {
         image.topics.iter().map(|topic| (topic.name.clone(), own(ConfigResource::topic(&topic.name))));
     let groups =
         image.configs.groups().map(|(group, _)| (group.to_owned(), own(ConfigResource::group(group))));
-    QueueInventory { topics: topics.into_btree(), groups: groups.into_btree(), gap: None }
+    QueueInventory { topics: topics.collect(), groups: groups.collect(), gap: None }
 }
 
 /// The queue is deleted already, so it adds no dead letter after the check.
@@ -397,7 +395,7 @@ async fn delete_empty_dead_letters(
     }
     let cluster = &mut *cluster.optional();
     // Asking the groups of all other queues would make each deletion as slow as there are queues.
-    let of_queues = btree_set(inventory.topics.keys().flat_map(|topic| inventory.groups_of(topic)));
+    let of_queues = BTreeSet::from_iter(inventory.topics.keys().flat_map(|topic| inventory.groups_of(topic)));
     removal.keep_read_topics(cluster, |group| of_queues.contains(group)).await?;
     for topic in cluster.topics(&removal.unused_dead_letters()).await? {
         let leaders = topic.leaders()?;

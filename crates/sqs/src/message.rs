@@ -6,7 +6,6 @@ use crate::queue::arn_of;
 use crate::request::{ShortMap, SqsParameters, SqsRequest, names, pairs, required, within};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use client::letter_headers;
-use common::btree::{IntoBTree, btree_map};
 use common::types::{TopicPartition, Uuid, Wall};
 use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
@@ -152,7 +151,7 @@ impl<'a> OutgoingMessage<'a> {
 
     pub fn add_to(&self, batch: &mut BatchBuilder, now: Wall) {
         let types = self.attributes.iter().map(|(name, (kind, _))| (*name, *kind));
-        let types = btree_map(types.filter(|(_, kind)| *kind != "String"));
+        let types = BTreeMap::from_iter(types.filter(|(_, kind)| *kind != "String"));
         let types = (!types.is_empty()).then(|| serde_json::to_string(&types).unwrap_or_default());
         let times =
             (!self.delay.is_zero()).then(|| (now.unix_ms().to_string(), self.delay.as_millis().to_string()));
@@ -322,7 +321,7 @@ impl WantedAttributes<'_> {
             body,
             attributes: self.system_attributes(record, nth, first_delivery),
             attributes_digest: digest_of(&attributes),
-            message_attributes: encoded.into_btree(),
+            message_attributes: encoded.collect(),
         }
     }
 
@@ -354,7 +353,7 @@ impl WantedAttributes<'_> {
         all.into_iter()
             .filter(|(name, _)| is_wanted(name))
             .filter_map(|(name, value)| Some((name, value()?)))
-            .into_btree()
+            .collect()
     }
 
     /// An attribute cannot be empty. Of several headers with one name, the last one counts.
@@ -381,7 +380,7 @@ impl WantedAttributes<'_> {
             let fits = base_type(stored) == "Binary" || as_text(value).is_some();
             Some((name, (if fits { stored } else { "Binary" }, value.into())))
         };
-        record.headers.filter_map(attribute).into_btree()
+        record.headers.filter_map(attribute).collect()
     }
 }
 

@@ -44,7 +44,6 @@ pub fn workers() -> BTreeMap<Uuid, usize> {
 }
 
 /// Likewise, by topic and group.
-#[doc(hidden)]
 pub fn workers_of_groups() -> BTreeMap<(Uuid, String), usize> {
     WORKERS.lock().clone()
 }

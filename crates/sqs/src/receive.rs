@@ -13,13 +13,13 @@ use crate::request::{SqsRequest, within};
 use crate::watch::QueueWatch;
 use bytes::Bytes;
 use client::ClientError;
-use common::btree::btree_map;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid, Wall};
 use config::{GroupSetting, ORDER_BY_KEY, SHARE_ORDER};
 use md5::{Digest, Md5};
 use metadata::MetadataImage;
 use metadata::features::has_format_7;
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::pin::pin;
 use std::time::Duration;
@@ -270,6 +270,6 @@ impl Acquired {
                 first_delivery.or((*nth == 1).then_some(now)),
             ));
         }
-        Some(reply(&btree_map([("Messages", messages)])))
+        Some(reply(&BTreeMap::from_iter([("Messages", messages)])))
     }
 }

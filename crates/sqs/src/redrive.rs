@@ -4,10 +4,10 @@ use crate::call::{RETRY_INTERVAL, SqsCall};
 use crate::error::{SqsCode, SqsResult};
 use crate::queue::{SqsQueue, arn_of, name_in, share_groups};
 use client::{ClusterClient, QueuePlan, sqs_dead_letter_name};
-use common::btree::btree_set;
 use config::{DEAD_LETTER_TOPIC, GroupSetting, MAX_RECEIVES, Overrides, RedrivePolicy};
 use metadata::change::Operation;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
 const TARGET: &str = "deadLetterTargetArn";
 const COUNT: &str = "maxReceiveCount";
@@ -79,7 +79,7 @@ pub async fn check(
         ));
     }
     // Each group of a queue receives its messages, and can pass them on.
-    let (image, mut reached) = (call.image(), btree_set([policy.queue.clone()]));
+    let (image, mut reached) = (call.image(), BTreeSet::from_iter([policy.queue.clone()]));
     let mut unvisited = vec![policy.queue.clone()];
     while let Some(topic) = unvisited.pop() {
         for (reader, settings) in share_groups(&image, &topic) {

@@ -8,7 +8,6 @@ use crate::error::{SqsCode, SqsResult};
 use crate::queue::SqsQueue;
 use crate::request::{SqsRequest, names, pairs};
 use client::ConfigOwner;
-use common::btree::IntoBTree;
 use config::{GroupSetting, ListChange};
 use metadata::change::Operation;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
@@ -35,7 +34,7 @@ pub fn of_request(request: &SqsRequest) -> SqsResult<QueueTags> {
             "a tag needs a key of 1 to {MAX_KEY} characters, and a value of at most {MAX_VALUE}"
         )));
     }
-    Ok(tags.iter().cloned().into_btree())
+    Ok(tags.iter().cloned().collect())
 }
 
 pub fn items(tags: &QueueTags) -> Vec<String> {

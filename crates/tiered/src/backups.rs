@@ -9,7 +9,6 @@ use aws_lc_rs::hmac;
 use common::backup_catalog::{BackupErasure, KEPT_UNPINNED};
 use common::seam::Clock;
 use common::seam::bucket::PutCondition;
-use common::sorting::SharedSort;
 use config::RemoteStorageSettings;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -51,7 +50,7 @@ impl RemoteStore {
         let names = self.list(BACKUPS).await?;
         let mut numbers: Vec<u64> =
             names.iter().filter_map(|name| name.rsplit('/').next()?.parse().ok()).collect();
-        numbers.shared_sort();
+        numbers.sort();
         Ok(numbers)
     }
 

@@ -151,7 +151,6 @@ impl RemoteCompaction {
     }
 
     /// The aborted transactions that the last step has found to be missing in the footers.
-    #[doc(hidden)]
     pub fn take_unlisted_aborts(&mut self) -> Vec<AbortedTxn> {
         std::mem::take(&mut self.unlisted_aborts)
     }

@@ -8,11 +8,9 @@ use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
 use crate::requests::TimeLimit;
 use crate::store::{RemoteStore, if_found, random};
-use common::btree::IntoBTree;
-use common::concurrent::try_join_all;
 use common::seam::bucket::BucketError;
-use common::sorting::SharedSort;
 use common::types::TopicPartition;
+use futures_util::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -109,20 +107,20 @@ impl RemoteStore {
         Ok(objects
             .into_iter()
             .map(|object| (object.name, (object.size, object.modified.unix_ms())))
-            .into_btree())
+            .collect())
     }
 
     /// Probes the oldest small segment, the oldest large one and a random sample, and all if one of these is archived.
     async fn archived(&self, listing: &Listing) -> Result<BTreeSet<String>, TierError> {
         let mut segments = Vec::from_iter(listing.iter().filter(|(name, _)| ObjectId::parse(name).is_some()));
-        segments.shared_sort_by_key(|(_, (_, modified))| *modified);
+        segments.sort_by_key(|(_, (_, modified))| *modified);
         let oldest = [false, true].map(|is_large| {
             segments.iter().position(|(_, (size, _))| (*size >= MIN_ARCHIVED_BYTES) == is_large)
         });
         let first = random() as usize % segments.len().max(1);
         let spread = (0..ARCHIVE_SAMPLES)
             .map(|nth| (first + nth * segments.len() / ARCHIVE_SAMPLES).checked_rem(segments.len()));
-        let sample: BTreeSet<usize> = spread.chain(oldest).flatten().into_btree();
+        let sample: BTreeSet<usize> = spread.chain(oldest).flatten().collect();
         let archived = self.archived_among(sample.into_iter().map(|at| segments[at].0).collect()).await?;
         if archived.is_empty() {
             return Ok(archived);

@@ -12,7 +12,6 @@ use storage::producers::Producers;
 /// Far below the default `producer.id.expiration.ms`: a snapshot still has each producer that was active within it.
 const REMEMBERED_MS: i64 = 3_600_000;
 
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogCut {
     pub end: Offset,
@@ -20,7 +19,6 @@ pub struct LogCut {
     pub open: Vec<UnfinishedTransaction>,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnfinishedTransaction {
     pub(crate) producer_id: i64,

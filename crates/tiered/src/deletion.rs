@@ -13,11 +13,10 @@ use crate::requests::{Retries, TimeLimit};
 use crate::store::{RemoteStore, if_found};
 use crate::topic_copy::RESTORES;
 use bytes::Bytes;
-use common::concurrent::try_join_all;
 use common::metrics::TopicCount;
 use common::seam::bucket::PutCondition;
-use common::sorting::SharedSort;
 use common::types::Uuid;
+use futures_util::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::kafka_uuid;
 use tokio::time::Instant;
@@ -123,7 +122,7 @@ impl RemoteStore {
     ) -> Result<(), TierError> {
         let root = kafka_uuid::encode(id);
         let mut paths = Vec::from_iter(self.list_at(&root).await?.into_iter().map(|object| object.name));
-        paths.shared_sort_by_key(|path| path.split('/').nth(1) != Some(BACKUPS));
+        paths.sort_by_key(|path| path.split('/').nth(1) != Some(BACKUPS));
         let delete = async |path: &String| self.delete_at(ObjectDeletion::ClusterDeleted, path, path).await;
         for (nth, some) in paths.chunks(PARALLEL_DELETES).enumerate() {
             on_progress(paths.len() - nth * PARALLEL_DELETES);

@@ -5,7 +5,6 @@
 
 use crate::head::RemoteSegment;
 use crate::object::ObjectId;
-use common::btree::IntoBTree;
 use common::types::Offset;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -55,6 +54,6 @@ impl DiskCopy {
     /// Forgets the objects that have left the head.
     pub fn retain(&mut self, segments: &[RemoteSegment]) {
         let ids = segments.iter().map(|segment| segment.id);
-        self.unstable = ids.filter(|id| self.unstable.contains(id)).into_btree();
+        self.unstable = ids.filter(|id| self.unstable.contains(id)).collect();
     }
 }

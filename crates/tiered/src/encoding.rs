@@ -43,7 +43,6 @@ impl<'a> StoredFields<'a> {
     }
 
     /// Decodes the next fields.
-    #[doc(hidden)]
     pub fn take<T: DeserializeOwned>(&mut self) -> Option<T> {
         let value;
         (value, self.bytes) = postcard::take_from_bytes(self.bytes).ok()?;

@@ -4,8 +4,6 @@ use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use common::types::{Offset, Uuid};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -28,7 +26,7 @@ impl PartitionHead {
     pub(crate) fn change_owner(&mut self, owner: Option<Uuid>, end: Offset) {
         let unassigned = self.detached.iter().filter(|segment| self.first_fork_with(segment).is_none());
         let objects =
-            self.within(end..Offset::MAX).iter().chain(unassigned).map(|segment| segment.id).into_btree();
+            self.within(end..Offset::MAX).iter().chain(unassigned).map(|segment| segment.id).collect();
         let previous = std::mem::replace(&mut self.extension.owner, owner);
         for fork in &mut self.extension.forks {
             fork.end = fork.end.min(end);
@@ -54,7 +52,7 @@ impl PartitionHead {
         // Release 0.4.0 shortens a segment without listing the rest of its object as detached.
         let mut found: Vec<_> =
             self.detached.iter().chain(self.segments.last()).filter_map(with_generation).collect();
-        found.shared_sort_by_key(|(generation, _)| Reverse(*generation));
+        found.sort_by_key(|(generation, _)| Reverse(*generation));
         found
     }
 

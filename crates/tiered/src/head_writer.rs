@@ -8,7 +8,6 @@ use crate::manifest::{ManifestId, ManifestRef};
 use crate::object::ObjectId;
 use crate::pins::HeadPins;
 use crate::remote_log::RemoteLog;
-use common::btree::IntoBTree;
 use common::seam::bucket::{ObjectVersion, PutCondition};
 use common::types::{LeaderEpoch, Offset};
 use std::collections::BTreeSet;
@@ -130,7 +129,7 @@ impl HeadWriter {
             // Both clusters have continued the same epochs, so these prove nothing about the records on disk.
             matching_end = matching_end.min(local.local_log_start_offset());
             let names = log.store.list(&log.prefix).await?;
-            next.extension.foreign = names.iter().filter_map(|name| object_id(name)).into_btree();
+            next.extension.foreign = names.iter().filter_map(|name| object_id(name)).collect();
             next.change_owner(owner, matching_end);
             next.extension.pins.current = None;
             next.extension.pins.diverge_from(0);
@@ -324,7 +323,7 @@ impl HeadWriter {
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
         if let Some(dropped) = &mut self.dropped {
-            let used: BTreeSet<ObjectId> = next.objects().into_btree();
+            let used: BTreeSet<ObjectId> = next.objects().collect();
             let known = self.head.objects().chain(added.iter().map(|added| added.id));
             dropped.extend(known.filter(|id| !used.contains(id)).map(|id| self.log.object_name(id)));
         }
@@ -353,14 +352,14 @@ impl HeadWriter {
         if let Some(dropped) = &mut self.dropped {
             unused.extend(dropped.drain(..).map(|name| (name, Instant::now())));
         } else {
-            let used: BTreeSet<ObjectId> = self.head.objects().into_btree();
+            let used: BTreeSet<ObjectId> = self.head.objects().collect();
             let (epoch, foreign) = (self.head.leader_epoch, &self.head.extension.foreign);
             let is_unused =
                 |id: ObjectId| (id.epoch <= epoch || foreign.contains(&id)) && !used.contains(&id);
             let names = store.list(&self.log.prefix).await?.into_iter();
             let found = names.filter(|name| object_id(name).is_some_and(is_unused));
             let since = |name: &String| unused.get(name).copied().unwrap_or_else(Instant::now);
-            *unused = found.map(|name| (name.clone(), since(&name))).into_btree();
+            *unused = found.map(|name| (name.clone(), since(&name))).collect();
             self.dropped = Some(vec![]);
         }
         objects.delete_due(&self.log, &self.head.extension.pins).await

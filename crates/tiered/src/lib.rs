@@ -81,7 +81,6 @@ pub use cache::Downloads;
 pub use check::ObjectCheck;
 pub use compact::{CompactionPolicy, RemoteCompaction};
 pub use comparison::{IntactManifests, ObjectFault, StoreComparison};
-#[doc(hidden)]
 pub use cut::{LogCut, UnfinishedTransaction};
 pub use deletion::{ObjectDeletion, UnusedObjects};
 pub use disk_copy::{CleanerProgress, UploadedVersion};

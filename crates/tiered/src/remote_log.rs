@@ -8,7 +8,6 @@ use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::{Block, Footer, ObjectId, SCANNED_BLOCKS};
 use crate::read::RemoteView;
 use crate::store::{RemoteStore, random};
-use common::btree::IntoBTree;
 use common::metrics::TopicCounters;
 use common::seam;
 use common::seam::bucket::{BucketError, ObjectVersion, PutCondition};
@@ -207,7 +206,6 @@ impl RemoteLog {
     }
 
     /// Whether the object lacks aborted transactions of the local log. Release 0.7.0 could omit some.
-    #[doc(hidden)]
     pub async fn lacks_aborts(&self, segment: &RemoteSegment, local: LogReader) -> Result<bool, TierError> {
         let Range { start, end } = segment.offsets();
         // An index that awaits its repair proves nothing.
@@ -217,7 +215,7 @@ impl RemoteLog {
         }
         let listed = self.load_footer(segment).await?.aborted;
         let first_offsets: BTreeMap<_, _> =
-            listed.iter().map(|txn| (txn.last_offset, txn.first_offset)).into_btree();
+            listed.iter().map(|txn| (txn.last_offset, txn.first_offset)).collect();
         let is_listed = |txn: &AbortedTxn| {
             first_offsets.get(&txn.last_offset).is_some_and(|first| *first <= txn.first_offset.max(start))
         };

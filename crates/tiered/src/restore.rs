@@ -8,7 +8,6 @@ use crate::remote_log::RemoteLog;
 use crate::store::restore_window;
 use crate::upload::{NewObject, ObjectEnd};
 use aws_lc_rs::digest::{SHA256, digest};
-use common::btree::btree_set;
 use common::seam;
 use common::seam::bucket::PutCondition;
 use common::types::{LeaderEpoch, Offset};
@@ -52,7 +51,7 @@ impl PartitionRestore {
         head: &PartitionHead,
         lost: &[RemoteSegment],
     ) -> Result<PartitionRestore, TierError> {
-        let (mut head, lost) = (head.clone(), btree_set(lost.iter().map(|segment| segment.id)));
+        let (mut head, lost) = (head.clone(), BTreeSet::from_iter(lost.iter().map(|segment| segment.id)));
         let mut intact = head.segments.clone();
         intact.retain(|segment| !lost.contains(&segment.id));
         head.raise_start(intact.first().map_or(Offset::MAX, |first| first.id.start));
@@ -69,7 +68,6 @@ impl PartitionRestore {
     }
 
     /// For intact segments that have no transactional batch after the cut. Sends no request.
-    #[doc(hidden)]
     pub fn of_cut(
         source: Arc<RemoteLog>,
         head: PartitionHead,
@@ -147,15 +145,6 @@ impl PartitionRestore {
         Ok(blocks.into_iter().filter(|block| block.end > from).map(|block| (segment, Some(block))).collect())
     }
 
-    /// The batches of one of its segments, block by block. `None` if the segment is lost.
-    #[deprecated = "use `download_from`"]
-    pub async fn download(
-        &self,
-        segment: RemoteSegment,
-    ) -> Result<Option<BoxStream<'_, Result<Vec<RawBatch>, TierError>>>, TierError> {
-        if self.lost.contains(&segment.id) { Ok(None) } else { self.source.download(segment).await.map(Some) }
-    }
-
     /// The abort markers that follow the last segment.
     pub fn markers(&self) -> &[RawBatch] {
         &self.markers
@@ -174,7 +163,7 @@ impl PartitionRestore {
         target: &RemoteLog,
         on_copied: &(dyn Fn(u64) + Sync),
     ) -> Result<PartitionHead, TierError> {
-        let present = &btree_set(target.store.list(&target.prefix).await?);
+        let present = &BTreeSet::from_iter(target.store.list(&target.prefix).await?);
         let mut head = PartitionHead::clone(&self.head);
         let copy = |segment: RemoteSegment| async move {
             self.copy_segment(segment, target, present).await.inspect(|_| on_copied(segment.bytes))

@@ -22,7 +22,6 @@ const MAX_LOGIN_RESPONSE: usize = 64 << 10;
 const USED_LIFETIME: f64 = 0.85;
 /// The limits for the steps of a connection to another node. They allow for round trips of well over 500 ms. After a
 /// timeout, the next attempt resolves the host name again.
-#[doc(hidden)]
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -87,11 +86,6 @@ impl Dialers {
             to_brokers: Dialer::new(&security.to_brokers)?,
             to_controllers: Dialer::new(&security.to_controllers)?,
         })
-    }
-
-    #[deprecated = "use `with_current_files`"]
-    pub fn with_current_trust(&self, security: &SecurityConfig) -> Result<Dialers, TlsError> {
-        self.with_current_files(security, &mut vec![])
     }
 
     /// Reads only the TLS stores again, as a listener does. The result takes effect with [`Dialers::replace`].

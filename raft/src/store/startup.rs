@@ -32,10 +32,8 @@ use crate::types::{LogId, Vote};
 /// The file that keeps a member out of elections until it has fetched its log again.
 pub const REPAIR_GUARD: &str = "repair.guard";
 /// The file of a member that knows that the quorum may lack committed entries. The member's user deletes it.
-#[doc(hidden)]
 pub const LOST_ENTRIES: &str = "lost-entries";
 /// The file of a log that the leader has contradicted. It becomes [`LOST_ENTRIES`] once the log is set aside.
-#[doc(hidden)]
 pub const DIVERGED: &str = "diverged";
 /// The suffix of the files that the last repair has replaced.
 pub(super) const DAMAGED_SUFFIX: &str = ".damaged";

@@ -3,7 +3,6 @@
 use super::{BegunChanges, ChangeList, ChangeRequest, object};
 use crate::api::acls::{binding, removed_binding};
 use crate::api::authorizer::Resource;
-use common::sorting::SharedSort;
 use metadata::change::{AclBinding, AclPatternType, AclPermission, AclResourceType, Operation};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -106,7 +105,7 @@ impl ChangeRequest for AlterUserScramCredentialsRequest {
 fn quota_resource<'a>(entity: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> String {
     let mut parts =
         Vec::from_iter(entity.map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>"))));
-    parts.shared_sort();
+    parts.sort();
     format!("Quota:{}", parts.join(","))
 }
 

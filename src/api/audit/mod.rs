@@ -11,7 +11,6 @@ use super::response_fields::ResponseFields;
 use super::routes::route;
 use super::{ApiReply, Handled};
 use common::audit::{AuditEvent, AuditKind, AuditOutcome, AuditedClient, PendingChange};
-use common::btree::IntoBTree;
 use common::types::Uuid;
 use config::{Scope, ValueType, keys};
 use futures_util::FutureExt;
@@ -308,7 +307,7 @@ fn shown_value(scope: Scope, key: &str, value: Option<&str>) -> Value {
 
 /// A JSON object with these fields.
 fn object<K: ToString>(fields: impl IntoIterator<Item = (K, impl Into<Value>)>) -> Value {
-    Value::Object(fields.into_iter().map(|(name, value)| (name.to_string(), value.into())).into_btree())
+    Value::Object(fields.into_iter().map(|(name, value)| (name.to_string(), value.into())).collect())
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use super::{authorize, call, client_host, client_id, explained, find_coordinator
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
-use common::btree::IntoBTree;
 use common::seam;
 use common::types::{ErrorCode, TopicPartition, Uuid, whole_match};
 use coordinator::group::command::*;
@@ -148,13 +147,11 @@ async fn command(
         client_id: client_id(cx),
         client_host: client_host(cx),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|timeout| *timeout != -1),
-        topics: topics.map(|topics| topics.iter().map(|topic| topic.to_string()).into_btree()),
+        topics: topics.map(|topics| topics.iter().map(|topic| topic.to_string()).collect()),
         regex,
         resolved,
         assignor: request.server_assignor.as_ref().map(string),
-        owned: request
-            .topic_partitions
-            .map(|owned| owned.into_iter().flat_map(owned_partitions).into_btree()),
+        owned: request.topic_partitions.map(|owned| owned.into_iter().flat_map(owned_partitions).collect()),
     })
 }
 
@@ -179,7 +176,7 @@ async fn resolve(cx: &Context, regex: Regex) -> Result<ResolvedRegex, ErrorCode>
         let image = cx.image();
         let may_describe = |name: &str| cx.may(&image, Operation::Describe, Resource::Topic(name));
         let names = image.topics.iter().map(|topic| &topic.name);
-        let topics = names.filter(|name| regex.is_match(name) && may_describe(name)).cloned().into_btree();
+        let topics = names.filter(|name| regex.is_match(name) && may_describe(name)).cloned().collect();
         ResolvedRegex { topics, version: image.last_entry as i64, resolved_at: cx.now().wall }
     });
     resolving.await.map_err(|_| ErrorCode::UnknownServerError)

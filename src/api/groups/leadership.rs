@@ -9,9 +9,9 @@
 //!   round trip if all of them have replication streams.
 
 use crate::api::context::BrokerContext;
-use common::concurrent::join_all;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
+use futures_util::future::join_all;
 use host::metadata_wait::catch_up;
 use metadata::controller::OFFSETS_TOPIC;
 use replication::partition::replica::Replica;

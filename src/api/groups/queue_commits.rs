@@ -6,9 +6,9 @@
 
 use super::queue_offsets::CONCURRENT_REQUESTS;
 use crate::api::context::BrokerContext;
-use common::concurrent::try_join_all;
 use common::types::{ErrorCode, LeaderEpoch, SharePartitionKey, TopicPartition};
 use coordinator::group::command::{CommitOffsets, CommitPartition, CommitTopic};
+use futures_util::future::try_join_all;
 use host::metadata_wait::catch_up;
 use std::time::Duration;
 use tokio::time::timeout;

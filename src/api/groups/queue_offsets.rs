@@ -4,9 +4,9 @@
 //! would let the queue delete these records. So the group receives the offset of its first unfinished record instead.
 
 use crate::api::context::BrokerContext;
-use common::concurrent::join_all;
 use common::types::{ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::command::{FetchOffsets, FetchOffsetsReply, FetchedOffset, FetchedTopic};
+use futures_util::future::join_all;
 use host::metadata_wait::catch_up;
 
 /// Requests to the leaders at a time. The connections to other brokers are shared.

@@ -4,7 +4,6 @@ use super::{authorize, call, client_host, client_id, explained, find_coordinator
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use coordinator::group::consumer::records::{PartitionSet, numbers_by_topic};
 use coordinator::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
@@ -91,7 +90,7 @@ fn command(cx: &Context, request: ShareGroupHeartbeatRequest) -> ShareHeartbeat 
         rack: request.rack_id.as_ref().map(string),
         client_id: client_id(cx),
         client_host: client_host(cx),
-        topics: topics.map(|topics| topics.iter().map(|topic| topic.to_string()).into_btree()),
+        topics: topics.map(|topics| topics.iter().map(|topic| topic.to_string()).collect()),
     }
 }
 

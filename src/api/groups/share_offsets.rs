@@ -15,8 +15,6 @@ use crate::api::{Api, ApiReply, Handled};
 use crate::services::Services;
 use crate::services::queues::start_in_queue;
 use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, outcomes, summaries};
-use common::btree::IntoBTree;
-use common::concurrent::join_all;
 use common::types::{
     ErrorCode, GivenUpRange, Offset, PortableProgress, ShareOutcomes, SharePartitionKey, ShareStateSummary,
     TopicPartition, Uuid,
@@ -26,6 +24,7 @@ use coordinator::group::share::command::*;
 use coordinator::group::share::states::ShareGroupStates;
 use coordinator::share::counts::ShareCounts;
 use coordinator::share::history;
+use futures_util::future::join_all;
 use host::steps::StepResult;
 use indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
@@ -389,7 +388,7 @@ impl Api for DeleteShareGroupOffsetsRequest {
             })
             .collect();
         let existing = topics.iter().filter_map(|(_, found)| found.ok());
-        let delete = DeleteShareOffsets { group: self.group_id.to_string(), topics: existing.into_btree() };
+        let delete = DeleteShareOffsets { group: self.group_id.to_string(), topics: existing.collect() };
         let response = |reply| delete_response(topics, reply);
         Ok(call(&cx, right, |groups| execute_delete(groups, delete), response).await)
     }

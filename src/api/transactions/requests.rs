@@ -7,12 +7,11 @@ use crate::api::request_merge::{MergedTopics, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled, auto_create, metadata_lag};
 use crate::services::transactions::durable_transactions;
-use common::btree::{IntoBTree, btree_set};
-use common::concurrent::join_all;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::connection_order::REPLACED_CONNECTION;
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
+use futures_util::future::join_all;
 use indexmap::IndexMap;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::add_partitions_to_txn_response::{
@@ -210,7 +209,7 @@ fn names(requested: &MergedTopics<TopicName, ()>) -> BTreeSet<NamedPartition> {
     let named = requested.iter().flat_map(|(topic, partitions)| {
         partitions.keys().map(move |partition| (topic.to_string(), *partition))
     });
-    named.into_btree()
+    named.collect()
 }
 
 /// The requested partitions, each with an error if it does not exist or the client may not write to it.
@@ -288,7 +287,7 @@ impl Api for AddOffsetsToTxnRequest {
             loaded(&cx, &self.transactional_id).await;
             let producer = ProducerIdAndEpoch { id: self.producer_id.0, epoch: self.producer_epoch };
             let partition = cx.node.services.groups.partition_of(&self.group_id);
-            let partitions = btree_set([(OFFSETS_TOPIC.to_owned(), partition)]);
+            let partitions = BTreeSet::from_iter([(OFFSETS_TOPIC.to_owned(), partition)]);
             let action = TransactionAction::Add { producer, partitions };
             match ask(&cx, right, &self.transactional_id, action).await {
                 TransactionOutcome::Refused(code) => Self::refuse(fenced(code, cx.version() >= FENCED_SINCE)),

@@ -10,8 +10,6 @@ use super::error::ConsoleError;
 use super::schemas::ConsoleSchemas;
 use cli::{ConsoleClient, RecordFilter};
 use client::{BatchTransaction, ClusterTopic, NamedPartition, OffsetAt};
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use common::types::Offset;
 use hyper::StatusCode;
 use hyper::body::Bytes;
@@ -147,7 +145,7 @@ impl RecordStart {
             }
             RecordStart::Offset(offset) => {
                 let offset = parse(offset)?;
-                found = ends.keys().map(|place| (place.clone(), offset)).into_btree();
+                found = ends.keys().map(|place| (place.clone(), offset)).collect();
             }
             RecordStart::Below(offsets) | RecordStart::From(offsets) => {
                 for (partition, offset) in offsets {
@@ -166,7 +164,7 @@ impl RecordStart {
             let begun = (*begun).clamp(start, end.max(start));
             Some((index, PartitionScan { place, leader, start, end, begun, position: begun }))
         };
-        Ok(partitions.into_iter().filter_map(log).into_btree())
+        Ok(partitions.into_iter().filter_map(log).collect())
     }
 }
 
@@ -250,7 +248,7 @@ impl RecordSearch {
             self.rows.push((rank, row));
         }
         self.rows[first..].reverse();
-        self.rows.shared_sort_by_key(|(rank, _)| *rank);
+        self.rows.sort_by_key(|(rank, _)| *rank);
         self.scans.insert(scan.place.1, scan);
         for (_, removed) in self.rows.drain(COUNT.min(self.rows.len())..) {
             let Some(scan) = self.scans.get_mut(&removed.partition) else { continue };

@@ -1,7 +1,6 @@
 //! Problems of the cluster's membership.
 
 use crate::api::ControllerContext;
-use common::btree::IntoBTree;
 use common::problems::{self, Problem, ProblemEvidence, id_list, named_nodes};
 use common::types::BrokerId;
 use config::HostPort;
@@ -161,7 +160,7 @@ pub(super) fn ignored_voters(node: &ControllerContext) -> Vec<Problem> {
     let settings = &node.config.controllers;
     let configured: Vec<_> = settings.voters.iter().map(|voter| voter.id).collect();
     let (me, servers) = (node.config.node_id, settings.bootstrap_servers.len());
-    Vec::from_iter(voter_mismatch(me, &configured, servers, &voters.into_btree()))
+    Vec::from_iter(voter_mismatch(me, &configured, servers, &voters.collect()))
 }
 
 /// The settings only form a cluster: afterwards the metadata log has the voters. Additional voters do no harm.

@@ -1,7 +1,6 @@
 //! Problems of the replicas on this broker.
 
 use crate::api::BrokerContext;
-use common::btree::IntoBTree;
 use common::problems::{Problem, abridged, id_list};
 use common::types::BrokerId;
 use config::TopicSetting;
@@ -54,7 +53,7 @@ pub(super) fn too_few_replicas(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
     let minimums =
         node.replicas.one_per_topic().into_iter().map(|replica| (replica.id().topic, replica.min_insync()));
-    let minimums: BTreeMap<_, _> = minimums.filter(|(_, minimum)| *minimum > 1).into_btree();
+    let minimums: BTreeMap<_, _> = minimums.filter(|(_, minimum)| *minimum > 1).collect();
     let check = |(id, minimum)| below_minimum(&image, image.topics.by_id(id)?, minimum);
     minimums.into_iter().filter_map(check).collect()
 }

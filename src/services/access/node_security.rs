@@ -1,7 +1,6 @@
 //! The TLS and SASL state of this node's listeners and of its connections to other nodes. It can change at run time.
 
 use super::tls_files::TlsFiles;
-use common::btree::IntoBTree;
 use config::security::ListenerSecurity;
 use config::{BrokerConfig, InvalidSetting, Overrides, SecurityConfig};
 use metadata::image::ConfigResource;
@@ -113,7 +112,7 @@ impl NodeSecurity {
         let dialed = dialers.filter_map(|dialer| Some((dialer.listener(), dialer.certificate_expiry()?)));
         let own = self.listeners.iter().filter_map(|(name, it)| Some((name.as_str(), it.tls()?.expiry()?)));
         // An own listener's expiry replaces that of its dialer, which it includes.
-        dialed.chain(own).into_btree()
+        dialed.chain(own).collect()
     }
 
     /// The reason why this node has recently failed to obtain a Kerberos ticket.

@@ -2,10 +2,10 @@
 
 use super::node_security::NodeSecurity;
 use aws_lc_rs::digest::{SHA256, digest};
-use common::btree::btree_set;
 use common::seam::{self, Clock};
 use config::SecurityConfig;
 use config::security::{StoreSettings, StoreSource};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep_until;
 
@@ -36,7 +36,7 @@ impl TlsFiles {
 }
 
 fn fingerprints<'a>(stores: impl Iterator<Item = &'a StoreSettings>) -> Fingerprints {
-    let paths = btree_set(stores.flat_map(|store| match &store.source {
+    let paths = BTreeSet::from_iter(stores.flat_map(|store| match &store.source {
         StoreSource::File(path) => vec![path],
         StoreSource::FileAndKey { store, key } => vec![store, key],
         StoreSource::Text { .. } => vec![],

@@ -5,7 +5,6 @@ use super::{ActivityHistory, MINUTE_MS};
 use crate::services::Services;
 use crate::services::lag::group_lag::GroupLag;
 use crate::services::queues::fifo::ObservedFifo;
-use common::btree::IntoBTree;
 use common::types::LagTrend;
 use coordinator::group::command::{ListGroups, ListedGroup};
 use serde::{Deserialize, Serialize};
@@ -346,7 +345,7 @@ impl ActivityReport {
                 };
                 Some((name.clone(), lag))
             });
-            let topics = topics.into_btree();
+            let topics = topics.collect();
             let lag = GroupLag::find(&sampled, &group);
             self.omits_lag |= lag.map_or(has_omitted && state == "Empty", |lag| !lag.has_history);
             let members = lag.map(|lag| lag.members);

@@ -1,7 +1,6 @@
 //! The growth of counters per minute. Idle topics and groups take no space.
 
 use super::{INTERVAL, Minute};
-use common::btree::IntoBTree;
 use common::metrics::{TopicCount, TopicCounts};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -48,7 +47,7 @@ impl TrafficHistory {
     pub fn add(&mut self, minute: Minute, elapsed: Duration, topics: Vec<(Arc<str>, TopicCounts)>) {
         let totals =
             topics.into_iter().map(|(topic, counts)| (topic, TRAFFIC.map(|count| counts.get(count))));
-        let totals = totals.filter(|(_, now)| *now != [0; 4]).into_btree();
+        let totals = totals.filter(|(_, now)| *now != [0; 4]).collect();
         let earlier = std::mem::replace(&mut self.totals, totals);
         let mut sample = vec![];
         for (topic, now) in self.totals.iter().filter(|(topic, now)| earlier.get(*topic) != Some(now)) {

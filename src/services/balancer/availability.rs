@@ -1,11 +1,10 @@
 //! Decides which nodes are away or lost, and whether so much has failed that moves would do harm.
 
-use common::btree::{IntoBTree, btree_set};
 use common::types::BrokerId;
 use metadata::MetadataImage;
 use metadata::features::has_format_4;
 use placement::NodeCondition;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -39,7 +38,7 @@ impl Absences {
 
     pub fn assess(&mut self, image: &MetadataImage, timeout: Option<Duration>) -> NodeAvailability {
         let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
-        let mut nodes = btree_set(image.brokers.alive().map(|broker| broker.id));
+        let mut nodes = BTreeSet::from_iter(image.brokers.alive().map(|broker| broker.id));
         nodes.extend(partitions.flat_map(|partition| partition.replica_brokers()));
         let mut condition = |id: BrokerId| {
             let away = (!image.brokers.is_active(id))
@@ -51,7 +50,7 @@ impl Absences {
                 None => NodeCondition::Active,
             }
         };
-        let conditions: BTreeMap<_, _> = nodes.into_iter().map(|id| (id, condition(id))).into_btree();
+        let conditions: BTreeMap<_, _> = nodes.into_iter().map(|id| (id, condition(id))).collect();
         let rack = |id: &BrokerId| image.brokers.get(*id)?.rack.as_deref();
         let hold = if has_format_4(image) {
             outage(&Vec::from_iter(conditions.iter().map(|(id, condition)| (rack(id), *condition))))

@@ -1,7 +1,6 @@
 //! Carries out the balancer's moves between the log directories of this broker.
 
 use crate::services::Services;
-use common::btree::btree_set;
 use common::seam;
 use common::types::{TopicPartition, Uuid};
 use std::collections::BTreeSet;
@@ -19,8 +18,9 @@ pub async fn move_between_directories(services: Arc<Services>, dirs: Arc<LogDirs
         let image = images.borrow_and_update().clone();
         let local =
             image.balancer.moves.iter().filter_map(|(at, running)| Some((*at, running.within_broker()?)));
-        let wanted =
-            btree_set(local.filter(|(_, to)| to.broker == broker.id).map(|(at, to)| (at, to.directory)));
+        let wanted = BTreeSet::from_iter(
+            local.filter(|(_, to)| to.broker == broker.id).map(|(at, to)| (at, to.directory)),
+        );
         for (at, directory) in &begun - &wanted {
             let assigned = image.topics.partition(at).and_then(|partition| partition.replica_on(broker.id));
             if let Some(assigned) = assigned.filter(|assigned| assigned.directory != directory) {

@@ -1,9 +1,8 @@
 //! The disk space of each broker, and the size and traffic of its replicas. Brokers exchange them as JSON.
 
 use crate::services::Services;
-use common::btree::IntoBTree;
-use common::concurrent::join_all;
 use common::types::{BrokerId, Offset, TopicPartition, Uuid};
+use futures_util::future::join_all;
 use host::private_call::PrivateCall;
 use metadata::MetadataImage;
 use metadata::image::ReplicaPlacement;
@@ -110,7 +109,7 @@ impl ClusterLoad {
         };
         let brokers =
             Vec::from_iter(services.broker.metadata.image().brokers.alive().map(|broker| broker.id));
-        ClusterLoad(join_all(brokers.into_iter().map(ask)).await.into_iter().flatten().into_btree())
+        ClusterLoad(join_all(brokers.into_iter().map(ask)).await.into_iter().flatten().collect())
     }
 
     pub fn directories(&self, broker: BrokerId) -> &[DirectoryLoad] {

@@ -17,7 +17,6 @@ pub use load::{BrokerLoad, LOAD_CALL, LoadRequest};
 
 use super::Services;
 use availability::Absences;
-use common::btree::IntoBTree;
 use common::problems::{Problem, id_list};
 use common::types::BrokerId;
 use config::BalancerSettings;
@@ -151,7 +150,7 @@ fn restorable(image: &MetadataImage) -> BTreeSet<(String, BTreeSet<i32>)> {
         for partition in deleted.topic.partitions() {
             let nodes =
                 partition.isr.iter().chain(&partition.elr).filter(|id| image.brokers.get(**id).is_some());
-            found.insert((deleted.topic.name.clone(), nodes.map(|id| id.0).into_btree()));
+            found.insert((deleted.topic.name.clone(), nodes.map(|id| id.0).collect()));
         }
     }
     found

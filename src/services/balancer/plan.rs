@@ -1,7 +1,6 @@
 //! Translates between the cluster and the planner.
 
 use super::load::ClusterLoad;
-use common::btree::IntoBTree;
 use common::problems::{Problem, id_list};
 use common::types::{BrokerId, TopicPartition, Uuid, counted};
 use metadata::MetadataImage;
@@ -83,7 +82,7 @@ impl Survey<'_> {
     }
 
     fn add_nodes(&mut self, conditions: &BTreeMap<BrokerId, NodeCondition>, load: &ClusterLoad) {
-        let indexes: BTreeMap<_, usize> = self.partitions.iter().map(|(at, ..)| *at).zip(0..).into_btree();
+        let indexes: BTreeMap<_, usize> = self.partitions.iter().map(|(at, ..)| *at).zip(0..).collect();
         let is_leaving =
             |id: &i32| conditions.get(&BrokerId(*id)).is_some_and(|condition| condition.is_leaving());
         for (&id, &condition) in conditions {

@@ -6,8 +6,6 @@
 
 use super::partition_ends::{EndsRequest, PartitionEnds, find_ends};
 use crate::services::Services;
-use common::btree::{IntoBTree, btree_map};
-use common::sorting::SharedSort;
 use common::types::{ErrorCode, Offset, Wall};
 use coordinator::group::census::ChosenGroup;
 use coordinator::group::command::{GroupSummary, SummarizedOffset};
@@ -114,7 +112,7 @@ async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -
     let mut groups = services.groups.summaries_where(|group| due.contains_key(group)).await?;
     remove_deleted(&mut groups, &services.broker.metadata.image());
     *ends = find_ends(services, ends_request(&groups, &due), ends).await;
-    let mut offsets = btree_map(groups.into_iter().map(|it| (it.group, it.offsets)));
+    let mut offsets = BTreeMap::from_iter(groups.into_iter().map(|it| (it.group, it.offsets)));
     let lag = |group: &ChosenGroup| {
         let last = GroupLag::find(&previous, &group.group);
         let lag = match offsets.remove(&group.group) {
@@ -124,7 +122,7 @@ async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -
         GroupLag { members: group.members, has_history: group.has_history, ..lag }
     };
     let mut lags = Vec::from_iter(chosen.iter().map(lag));
-    lags.shared_sort_by(|a, b| a.group.cmp(&b.group));
+    lags.sort_by(|a, b| a.group.cmp(&b.group));
     super::slow_groups::find_overdue(services, &mut lags).await;
     services.group_lags.send_replace(lags.into());
     services.group_counts.send_replace(counts);
@@ -135,13 +133,13 @@ async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -
 fn due_groups<'a>(chosen: &'a [ChosenGroup], previous: &'a [GroupLag]) -> DueGroups<'a> {
     let all = chosen.iter().map(|group| (group, GroupLag::find(previous, &group.group)));
     let (detailed, mut waiting): (Vec<_>, Vec<_>) = all.partition(|(group, _)| group.has_partitions);
-    waiting.shared_sort_by_key(|(_, last)| last.and_then(|last| last.measured).map(|(pass, _)| pass));
+    waiting.sort_by_key(|(_, last)| last.and_then(|last| last.measured).map(|(pass, _)| pass));
     let mut offsets = 0;
     let turn = waiting.into_iter().take_while(|(group, _)| {
         offsets += group.offsets;
         offsets - group.offsets < OFFSETS_PER_TURN
     });
-    detailed.into_iter().chain(turn).map(|due| (due.0.group.as_str(), due)).into_btree()
+    detailed.into_iter().chain(turn).map(|due| (due.0.group.as_str(), due)).collect()
 }
 
 /// Removes the offsets of deleted topics. Groups keep them as long as the topic can be restored.

@@ -4,11 +4,10 @@
 //! Leaders of earlier releases ignore it, and the times are unknown then.
 
 use crate::services::Services;
-use common::btree::IntoBTree;
-use common::concurrent::join_all;
 use common::seam;
 use common::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use coordinator::transaction::record::NamedPartition;
+use futures_util::future::join_all;
 use host::leader_calls::{self, leader_of, leader_of_any};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
@@ -58,9 +57,9 @@ pub async fn find_ends(
             previous.get(key).is_none_or(|known| !known.times.contains_key(offset))
         };
         let unknown = |(key, offsets): (&NamedPartition, &BTreeSet<Offset>)| {
-            (key.clone(), offsets.iter().copied().filter(|offset| is_unknown(key, offset)).into_btree())
+            (key.clone(), offsets.iter().copied().filter(|offset| is_unknown(key, offset)).collect())
         };
-        let request: EndsRequest = wanted.iter().map(unknown).into_btree();
+        let request: EndsRequest = wanted.iter().map(unknown).collect();
         let mut answer = ask_leader(services, leader, request).await.unwrap_or_default();
         for (key, found) in &mut answer {
             let (Some(known), Some(wanted)) = (previous.get(key), wanted.get(key)) else { continue };
@@ -69,7 +68,7 @@ pub async fn find_ends(
         }
         answer
     });
-    join_all(asked).await.into_iter().flatten().into_btree()
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// The ends of partitions that this broker leads.
@@ -80,7 +79,7 @@ async fn read_ends(services: &Arc<Services>, request: EndsRequest) -> PartitionE
             let end = read_end(services, &image, key, offsets)?;
             Some((key.clone(), end))
         });
-        ends.into_btree::<PartitionEnds>()
+        ends.collect::<PartitionEnds>()
     });
     read.await.map_or_else(PartitionEnds::default, |(_, ends)| ends)
 }
@@ -96,7 +95,7 @@ fn read_end(
     let replica = services.broker.replicas.get(TopicPartition { topic, partition: key.1 }).ok()?;
     replica.check_leader(LeaderEpoch::NONE).ok()?;
     let time = |offset: &Offset| Some((*offset, replica.timestamp_at(*offset).ok()??));
-    let times = offsets.iter().filter_map(time).into_btree();
+    let times = offsets.iter().filter_map(time).collect();
     Some(PartitionEnd { end: replica.published_offsets().high_watermark, times })
 }
 
@@ -138,7 +137,7 @@ fn ends_in(response: ListOffsetsResponse, request: &EndsRequest) -> PartitionEnd
             let key = (topic.name.to_string(), partition.partition_index);
             let times = partition.unknown_tagged_fields.get(&RECORD_TIMES).cloned().unwrap_or_default();
             let offsets = request.get(&key).into_iter().flatten().copied();
-            let times = offsets.zip(decode_numbers(&times)).filter(|(_, time)| *time >= 0).into_btree();
+            let times = offsets.zip(decode_numbers(&times)).filter(|(_, time)| *time >= 0).collect();
             ends.insert(key, PartitionEnd { end: partition.offset, times });
         }
     }

@@ -2,7 +2,7 @@
 
 use super::{CONCURRENT_PARTITIONS, INTERVAL, led_queues, progress_of, share_summary};
 use crate::services::Services;
-use common::concurrent::join_all;
+use futures_util::future::join_all;
 use metadata::features::has_share_groups;
 use replication::partition::replica::Replica;
 use std::sync::Arc;

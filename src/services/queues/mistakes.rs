@@ -1,12 +1,11 @@
 //! Warnings of likely mistakes in the use of a queue. They depend on earlier looks at its partitions.
 
-use common::btree::btree_set;
 use common::problems::{Problem, shell_word};
 use common::types::{Mono, Offset};
 use config::has_share_settings;
 use metadata::MetadataImage;
 use metadata::image::ConfigResource;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,9 +43,9 @@ pub fn warnings(partitions: &BTreeMap<(Arc<str>, i32), QueueMistakes>, now: Mono
     });
     let is_recent = |at: Mono| now.since(at) < DUE_HEADER_NOTICE;
     let delayed = partitions.iter().filter(|(_, mistakes)| mistakes.due_header_at.is_some_and(is_recent));
-    let absent = btree_set(absent).into_iter().map(|(topic, group)| absent_group(topic, group));
+    let absent = BTreeSet::from_iter(absent).into_iter().map(|(topic, group)| absent_group(topic, group));
     absent
-        .chain(btree_set(delayed.map(|((topic, _), _)| topic)).into_iter().map(|it| due_header(it)))
+        .chain(BTreeSet::from_iter(delayed.map(|((topic, _), _)| topic)).into_iter().map(|it| due_header(it)))
         .collect()
 }
 

@@ -8,11 +8,11 @@
 use super::{CONCURRENT_PARTITIONS, INTERVAL};
 use crate::services::Services;
 use crate::services::topics::auto_create;
-use common::concurrent::{join_all, try_join_all};
 use common::types::{ErrorCode, SharePartitionKey, TopicPartition, Uuid};
 use config::{QUEUE_GROUPS, has_share_settings};
 use coordinator::group::share::command::AlterShareOffsets;
 use coordinator::group::share::states::ShareGroupStates;
+use futures_util::future::{join_all, try_join_all};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use metadata::features::has_share_groups;

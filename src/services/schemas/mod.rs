@@ -19,7 +19,6 @@ pub use problems::RegistryStatus;
 pub use write::SCHEMA_CHANGE_CALL;
 
 use common::audit::AuditedClient;
-use common::btree::IntoBTree;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use futures_util::future::{BoxFuture, FutureExt};
@@ -120,7 +119,7 @@ impl SchemaRegistry {
     /// The GUID of each schema id.
     pub async fn ids(&self) -> Result<BTreeMap<i32, Uuid>, ErrorCode> {
         self.catch_up().await?;
-        Ok(self.replayed.read().await.state.ids().into_btree())
+        Ok(self.replayed.read().await.state.ids().collect())
     }
 
     /// ACLs apply to `host`. Behind a proxy, `client` has another address.

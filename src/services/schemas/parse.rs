@@ -1,8 +1,8 @@
 //! Parses the batches of the schema log on several threads, in bounded memory.
 
-use common::concurrent::join_all;
 use common::seam;
 use common::types::Offset;
+use futures_util::future::join_all;
 use schema::registry::ParsedSchemaRecord;
 use storage::batch::{BatchCursor, CursorEntry, CursorError, StoredBatch, UnreadableBatch};
 

@@ -5,7 +5,6 @@ use super::passes::{BURST_COST, SAVE_INTERVAL, least_time, note_failure};
 use super::upgrade_progress::{PHASES, UpgradeProgress};
 use super::walk::{LogPart, LogWalk};
 use crate::services::Services;
-use common::btree::IntoBTree;
 use common::problems::Problem;
 use common::seam;
 use common::types::{Offset, TopicPartition};
@@ -54,7 +53,7 @@ impl UpgradeCheck {
         if !is_resumed {
             let all = replicas.clone();
             let transactional =
-                move || all.iter().filter(|it| it.has_transactions()).map(|it| it.id()).into_btree();
+                move || all.iter().filter(|it| it.has_transactions()).map(|it| it.id()).collect();
             self.progress.transactional = seam::run_blocking(transactional).await;
         }
         let cost_from = |check: &UpgradeCheck, first| -> u64 {

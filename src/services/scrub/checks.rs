@@ -2,13 +2,11 @@
 
 use super::walk::{LogWalk, WalkedLog};
 use super::{check_checkpoints, identity};
-use common::btree::IntoBTree;
-use common::concurrent::join_all;
 use common::problems::id_list;
-use common::sorting::SharedSort;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{BrokerConfig, METADATA_DIR};
 use futures_util::future::BoxFuture;
+use futures_util::future::join_all;
 use host::LocalBroker;
 use peer::QuorumAdmin;
 use replication::partition::repair::{DamagedReplica, RepairState};
@@ -124,7 +122,7 @@ impl Status {
     }
 
     fn finish(&self, mut rows: Vec<CheckRow>) {
-        rows.shared_sort_by_key(|row| row.state == CheckState::Repaired);
+        rows.sort_by_key(|row| row.state == CheckState::Repaired);
         let mut report = self.report.lock();
         report.omitted_rows = rows.len().saturating_sub(MAX_ROWS) as u64;
         report.rows = rows.into_iter().take(MAX_ROWS).collect();
@@ -145,12 +143,12 @@ impl CheckJob {
         }
         let walked = join_all(walks).await;
         let mut outcomes: BTreeMap<_, _> =
-            walked.into_iter().flatten().map(|log| (log.id, log.outcome)).into_btree();
+            walked.into_iter().flatten().map(|log| (log.id, log.outcome)).collect();
         let mut rows = if self.topic.is_none() { self.check_other_files().await } else { vec![] };
         let mut unrepaired = self.await_repairs(&hosted, status).await;
         // Replicas that were created or deleted meanwhile are not part of the check.
         let checked = self.hosted().into_iter().filter(|(id, _)| hosted.contains_key(id));
-        for (name, id) in checked.map(|(id, name)| (name, id)).into_btree::<BTreeMap<_, _>>() {
+        for (name, id) in checked.map(|(id, name)| (name, id)).collect::<BTreeMap<_, _>>() {
             let path = self.online(id).map(|replica| replica.dir().path().join(name.to_string()));
             let found = match (path, outcomes.remove(&id), unrepaired.remove(&id)) {
                 (Some(path), Some(Ok(findings)), Some(damage)) => damage_rows(&path, &findings, &damage),
@@ -217,7 +215,7 @@ impl CheckJob {
         loop {
             let known = repairs.damaged();
             let damage = |id: &TopicPartition| Some((*id, unrepaired_damage(&*self.online(*id)?, &known)?));
-            let unrepaired: BTreeMap<_, _> = hosted.keys().filter_map(damage).into_btree();
+            let unrepaired: BTreeMap<_, _> = hosted.keys().filter_map(damage).collect();
             let repairing =
                 unrepaired.values().filter(|damage| damage.state == CheckState::Repairing).count();
             status.report.lock().repairing = repairing as u64;

@@ -13,11 +13,11 @@ mod walk;
 
 use super::Services;
 use checks::RequestedChecks;
-use common::concurrent::join_all;
 use common::problems::Problem;
 use common::seam;
 use common::types::Wall;
 use futures_util::future::join;
+use futures_util::future::join_all;
 use replication::partition::checkpoint;
 use replication::partition::table::PartitionTable;
 use std::collections::BTreeMap;

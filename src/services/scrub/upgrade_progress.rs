@@ -9,7 +9,6 @@
 //! broker epoch is the one in which the directory was last used. It has `-` there once no downgrade is possible.
 
 use super::walk::LogPart;
-use common::btree::IntoBTree;
 use common::types::{Offset, TopicPartition};
 use std::collections::BTreeSet;
 use std::io;
@@ -90,7 +89,7 @@ impl UpgradeProgress {
             return None;
         }
         let logs = lines.map(|line| line.split_once(' ').and_then(|(topic, partition)| id(topic, partition)));
-        let transactional = logs.collect::<Option<Vec<_>>>()?.into_iter().into_btree();
+        let transactional = logs.collect::<Option<Vec<_>>>()?.into_iter().collect();
         Some(UpgradeProgress { allows_downgrade, phase: phase.parse().ok()?, next, transactional })
     }
 }

@@ -2,7 +2,6 @@
 
 use common::quota::disk_turn;
 use common::seam;
-use common::sorting::SharedSort;
 use common::types::{Offset, TopicPartition};
 use replication::partition::replica::Replica;
 use replication::partition::table::PartitionTable;
@@ -91,7 +90,7 @@ impl LogWalk {
         let offset = |id| from.filter(|(first, _)| *first == id).map_or(0, |(_, offset)| offset);
         let mut queue: Vec<_> = replicas.iter().map(|it| (it.id(), part.cost(it, offset(it.id())))).collect();
         queue.retain(|(id, _)| from.is_none_or(|(first, _)| *id >= first));
-        queue.shared_sort();
+        queue.sort();
         LogWalk {
             table,
             part,

@@ -3,7 +3,6 @@
 use crate::services::Services;
 use crate::services::lag::group_lag::{GroupLag, PartitionLag};
 use crate::services::lag::partition_ends::{EndsRequest, PartitionEnds, find_ends};
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Offset, ShareOutcomes, SharePartitionKey, ShareStateSummary, TopicPartition};
 use coordinator::group::command::{ListGroups, ListedGroup};
 use coordinator::group::share::states::ShareGroupStates;
@@ -80,10 +79,10 @@ pub async fn ends(services: &Arc<Services>, summaries: &Summaries) -> BTreeMap<T
         summary.as_ref().is_ok_and(|summary| summary.start_offset.is_some())
     };
     let started = summaries.iter().filter(|(_, summary)| is_started(summary));
-    let names: BTreeMap<_, _> = started.filter_map(|(at, _)| Some((name(at)?, *at))).into_btree();
-    let request: EndsRequest = names.keys().map(|name| (name.clone(), BTreeSet::new())).into_btree();
+    let names: BTreeMap<_, _> = started.filter_map(|(at, _)| Some((name(at)?, *at))).collect();
+    let request: EndsRequest = names.keys().map(|name| (name.clone(), BTreeSet::new())).collect();
     let found = find_ends(services, request, &PartitionEnds::new()).await;
-    found.into_iter().filter_map(|(name, found)| Some((*names.get(&name)?, found.end))).into_btree()
+    found.into_iter().filter_map(|(name, found)| Some((*names.get(&name)?, found.end))).collect()
 }
 
 /// The lag of the share groups that this broker coordinates. `None` while a shard is loading.
@@ -111,7 +110,7 @@ async fn partition_lags(services: &Arc<Services>, group: &str) -> Option<Vec<Par
         summaries.into_iter().filter_map(|(at, found)| Some((name(at)?, found.ok()))).collect();
     let starts =
         named.iter().filter_map(|(name, found)| Some((name.clone(), [found.as_ref()?.start_offset?].into())));
-    let request: EndsRequest = starts.into_btree();
+    let request: EndsRequest = starts.collect();
     let ends = find_ends(services, request, &PartitionEnds::new()).await;
     let lags = named.into_iter().map(|(name, summary)| {
         let found = ends.get(&name);

@@ -4,7 +4,6 @@
 use crate::services::Services;
 use chrono::{DateTime, SecondsFormat};
 use common::problems::{Problem, abridged, shell_word};
-use common::sorting::SharedSort;
 use common::types::{ShareOutcomes, SharePartitionKey, Wall, counted};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,9 +36,7 @@ pub async fn run(services: Arc<Services>) {
                     Some(CountedPartition { group, topic, partition: at.partition, outcomes })
                 });
             let mut named: Vec<_> = named.collect();
-            named.shared_sort_by(|a, b| {
-                (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition))
-            });
+            named.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
             services.share_outcomes.send_replace(named.into());
         }
         sleep_until(services.broker.clock.next_tick(INTERVAL)).await;

@@ -2,12 +2,12 @@
 //! the leaders of partitions about expired members.
 
 use crate::services::Services;
-use common::btree::btree_set;
-use common::concurrent::join_all;
 use common::types::{ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::share::command::{ShareStateOutcome, ShareStateWork};
+use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use metadata::features::has_format_6;
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -51,7 +51,7 @@ async fn release_records(services: Arc<Services>, group: String, members: Vec<St
     let image = services.broker.metadata.image();
     let states = services.groups.query(&group, |machine| machine.share_group_states(&group)).await.flatten();
     let partitions = states.iter().flat_map(|states| states.assignable(&image.topics));
-    let leaders = btree_set(partitions.filter_map(|at| image.topics.partition(at)?.leader));
+    let leaders = BTreeSet::from_iter(partitions.filter_map(|at| image.topics.partition(at)?.leader));
     let (services, group, members) = (&services, &group, &members);
     let releases = leaders.into_iter().filter(|_| has_format_6(&image)).map(async |leader| {
         if let Err(error) = services.steps.release_records(leader, group, members).await {

@@ -10,12 +10,11 @@
 
 use super::transaction_calls::TransactionCall;
 use crate::services::Services;
-use common::btree::btree_set;
-use common::concurrent::try_join_all;
 use common::types::{BrokerId, ErrorCode, Offset, ProducerIdAndEpoch, TopicPartition};
 use config::TopicSetting;
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
+use futures_util::future::try_join_all;
 use metadata::MetadataImage;
 use metadata::controller::TRANSACTIONS_TOPIC;
 use metadata::image::{ConfigResource, PartitionImage};
@@ -96,7 +95,7 @@ fn syncs_appends(services: &Services, image: &MetadataImage, topic: &str) -> boo
 
 /// Syncs a partition of `__transaction_state`.
 pub async fn sync_state(services: &Services, partition: i32) -> Result<(), ErrorCode> {
-    sync_all(services, &btree_set([(TRANSACTIONS_TOPIC.to_owned(), partition)])).await
+    sync_all(services, &BTreeSet::from_iter([(TRANSACTIONS_TOPIC.to_owned(), partition)])).await
 }
 
 /// Makes all acknowledged records of the partitions durable. Clients retry after the error.

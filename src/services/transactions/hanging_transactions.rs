@@ -8,7 +8,6 @@ use super::markers;
 use super::transaction_calls::TransactionCall;
 use super::transaction_client::coordinator_of;
 use crate::services::Services;
-use common::btree::IntoBTree;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch, TopicPartition};
 use coordinator::transaction::coordinator::TransactionCoordinator;
 use coordinator::transaction::record::{NamedPartition, TransactionStatus};
@@ -76,7 +75,7 @@ async fn check(services: &Services) -> Result<(), ErrorCode> {
     }
     let metadata = &services.broker.metadata;
     let asked = coordinators(&metadata.image())?;
-    let producers: BTreeSet<i64> = open.iter().map(|(.., (_, found))| found.producer.id).into_btree();
+    let producers: BTreeSet<i64> = open.iter().map(|(.., (_, found))| found.producer.id).collect();
     let mut known = BTreeMap::<i64, CoordinatedProducer>::new();
     for (broker, partitions) in asked.clone() {
         let call = TransactionCall::FindProducers { partitions, producers: producers.clone() };

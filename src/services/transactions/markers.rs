@@ -3,11 +3,11 @@
 use super::durable_transactions::{is_durable, sync_all, sync_state};
 use super::hanging_transactions::abort_older;
 use crate::services::Services;
-use common::concurrent::join_all;
 use common::retries::RetryBackoff;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch, TopicPartition, Uuid};
 use coordinator::transaction::command::{EndingTransaction, MarkedPartitions};
 use coordinator::transaction::record::NamedPartition;
+use futures_util::future::join_all;
 use host::leader_calls::leader_of_any;
 use host::metadata_wait::catch_up;
 use metadata::MetadataImage;

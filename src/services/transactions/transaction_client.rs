@@ -2,7 +2,6 @@
 
 use super::durable_transactions;
 use crate::services::Services;
-use common::btree::btree_set;
 use common::types::{BrokerId, ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
@@ -17,6 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use metadata::controller::TRANSACTIONS_TOPIC;
 use peer::{LeaderCallError, LeaderRoute};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The version of AddPartitionsToTxn between brokers.
@@ -45,7 +45,7 @@ pub async fn include(
             Err(_) => Err(ErrorCode::CoordinatorNotAvailable),
         };
     }
-    let partitions = btree_set([partition]);
+    let partitions = BTreeSet::from_iter([partition]);
     let action = if adds {
         TransactionAction::Add { producer, partitions }
     } else {

@@ -31,7 +31,6 @@ pub struct PartitionDir {
 }
 
 /// The broker epochs in which a log directory has been used.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct BrokerEpochs {
     /// That of the previous process, of any release. `None` if it is unknown.
@@ -232,7 +231,6 @@ impl DirHandle {
     }
 
     /// `None` before [`Self::record_boot`].
-    #[doc(hidden)]
     pub fn broker_epochs(&self) -> Option<BrokerEpochs> {
         self.broker_epochs.get().copied()
     }

@@ -23,8 +23,6 @@ struct Argument {
 }
 
 impl Call {
-    #[deprecated = "Drave does not make this call"]
-    pub const CACHESTAT: Call = Call::all(451);
     pub const FADVISE: Call = Call::all(libc::SYS_fadvise64);
     pub const FLOCK: Call = Call::all(libc::SYS_flock);
     /// Locks of an open file description.

@@ -50,7 +50,6 @@ impl LogView {
     }
 
     /// Whether the writer has to add aborted transactions to an index.
-    #[doc(hidden)]
     pub fn has_missing_aborts(&self) -> bool {
         self.segments.iter().any(|segment| !segment.health.lock().missing_aborts.is_empty())
     }
@@ -209,7 +208,6 @@ impl LogWriter {
 
     /// Stores the aborted transactions that checks have found missing in an index, and appends them to `added`.
     /// After an error, reads still find the others. Blocks.
-    #[doc(hidden)]
     pub fn add_missing_aborts(&mut self, added: &mut Vec<AbortedTxn>) -> Result<(), LogError> {
         for nth in 0..self.segments.len() {
             let segment = self.segments[nth].clone();

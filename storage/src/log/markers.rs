@@ -34,7 +34,6 @@ impl Marker {
 }
 
 /// Follows the transactions of consecutive batches to their markers.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct MarkerCheck {
     /// The first offset of each producer's records since its last marker.

@@ -17,12 +17,6 @@ impl LogWriter {
         self.purged_end.unwrap_or(self.compacted_end).min(self.log_end_offset)
     }
 
-    /// The compacted end, or 0 if only earlier releases have compacted the log: they skipped very large batches.
-    #[deprecated(note = "use `compacted_end`")]
-    pub fn trusted_compacted_end(&self) -> Offset {
-        self.purged_end.map_or(0, |_| self.compacted_end)
-    }
-
     /// Blocks if the offset rises, and at the first call for a log.
     pub fn raise_purged_end(&mut self, offset: Offset) -> Result<(), LogError> {
         if self.purged_end < Some(offset) {

@@ -149,7 +149,6 @@ impl LogWriter {
     }
 
     /// Whether the state in memory shows a transaction. That of an expired producer may go unnoticed.
-    #[doc(hidden)]
     pub fn has_transactions(&self) -> bool {
         let has_aborts = |segment: &Arc<Segment>| {
             !matches!(segment.traits().aborted, AbortedIndex::Unknown | AbortedIndex::EMPTY)

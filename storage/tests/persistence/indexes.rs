@@ -183,9 +183,6 @@ fn epochs_that_contradict_the_log_are_removed() {
         cache.assign(LeaderEpoch(epoch), start_offset);
     }
     assert_eq!(cache.entries(), [(0, 0), (2, 10), (4, 20)].map(entry));
-    #[allow(deprecated)]
-    let changes = [cache.take_changed(), cache.take_changed()];
-    assert_eq!(changes, [true, false]);
     cache.assign(LeaderEpoch(3), 12);
     assert_eq!(cache.entries(), [(0, 0), (2, 10), (3, 12)].map(entry));
     assert!(EpochCache::from_entries(vec![entry((1, 5)), entry((1, 6))]).is_err());

@@ -7,7 +7,6 @@ use crate::catalog;
 use crate::contents::{BackupExtension, PartitionBackup, SavedManifest, has_new_records};
 use crate::error::BackupResult;
 use common::backup_catalog::{BackupEvent, BackupRecord, RunningBackup};
-use common::btree::{IntoBTree, btree_set};
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, Wall, counted};
 use config::schedule_target;
@@ -78,7 +77,7 @@ impl NewBackup<'_> {
                 .values()
                 .map(|saved| saved.pinned_for)
                 .filter(|of| *of != running.number)
-                .into_btree(),
+                .collect(),
             verified_at: (verifies && is_complete).then(|| Clock::wall().unix_ms()),
         };
         let of_live_topics: u64 = self.pinned.values().map(|pinned| pinned.backup_only_bytes).sum();
@@ -87,7 +86,7 @@ impl NewBackup<'_> {
             BackupExtension::of(&services.broker.config, image, self.all_topics).unwrap_or_default();
         self.backup.extension = Some(BackupExtension { record, manifests, backup_only_bytes, ..settings });
         self.backup.number = running.number;
-        let mut untiered = btree_set(self.previous.manifests().map(|(at, _)| at.topic));
+        let mut untiered = BTreeSet::from_iter(self.previous.manifests().map(|(at, _)| at.topic));
         untiered.retain(|id| self.backup.topics.get(id).is_some_and(|topic| !self.backup.covers(topic)));
         catalog::commit(self.cx, &self.backup, Vec::from_iter(untiered)).await
     }
@@ -171,7 +170,7 @@ impl NewBackup<'_> {
                 "the object store has lost objects; check the bucket's lifecycle rules"
             );
         }
-        Ok(found.faults.into_keys().chain(found.headless).into_btree())
+        Ok(found.faults.into_keys().chain(found.headless).collect())
     }
 
     /// The manifests of the previous backup that can stand in for unavailable partitions.
@@ -180,7 +179,7 @@ impl NewBackup<'_> {
         let included =
             self.covered(image).into_iter().filter(|at| self.backup.topics.contains_key(&at.topic));
         let earlier = included.filter_map(|at| Some((at, self.previous.manifest(at)?)));
-        earlier.filter(|(_, saved)| catalog.is_used(saved.pinned_for, saved.pinned_for)).into_btree()
+        earlier.filter(|(_, saved)| catalog.is_used(saved.pinned_for, saved.pinned_for)).collect()
     }
 
     /// An offset below which the records were deleted before the progress of groups was read.

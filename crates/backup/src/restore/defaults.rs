@@ -2,7 +2,6 @@
 
 use crate::abridged;
 use crate::contents::{ClusterBackup, OFFSETS_RETENTION};
-use common::btree::IntoBTree;
 use common::mirror::TopicSettingRule;
 use config::{
     BrokerConfig, CLEANUP_POLICY, GroupSetting, Layers, Overrides, Scope, TopicConfig, TopicPolicy,
@@ -69,7 +68,7 @@ impl RestoreDefaults {
     pub fn for_topic(&self, own: &Overrides) -> Overrides {
         let keys = TopicSettingRule::ESSENTIAL.iter().copied().chain([MAX_COMPACTION_LAG]);
         keys.filter_map(|key| Some((key.to_owned(), self.needed(Scope::Topic, key, own)?.to_string())))
-            .into_btree()
+            .collect()
     }
 
     /// A lower limit would give up on records that have attempts left.

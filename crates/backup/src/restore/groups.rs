@@ -2,13 +2,12 @@
 
 use super::Restore;
 use crate::error::{BackupError, BackupResult};
-use common::btree::{IntoBTree, btree_map};
-use common::concurrent::join_all;
 use common::types::{
     GivenUpRange, LetterSpan, LoadedShareState, Offset, SharePartitionKey, ShareStateChange, TopicPartition,
     Uuid,
 };
 use coordinator::group::backup::SavedOffset;
+use futures_util::future::join_all;
 use host::steps::BackupStep;
 use host::steps::retry_during_failover;
 use metadata::controller::OFFSETS_TOPIC;
@@ -43,7 +42,7 @@ impl Restore<'_> {
             .filter(|(_, offsets)| offsets.iter().any(|saved| is_new(saved.at)));
         let shared = self.backup.share_states.iter().flatten().filter(|(key, _)| is_new(key.partition));
         let groups: BTreeSet<_> =
-            consumers.map(|(group, _)| group).chain(shared.map(|(key, _)| &key.group)).into_btree();
+            consumers.map(|(group, _)| group).chain(shared.map(|(key, _)| &key.group)).collect();
         let mut active = vec![];
         for group in groups {
             if self.cx.services.steps.has_members(group).await? {
@@ -115,7 +114,7 @@ impl Restore<'_> {
 
     pub(super) async fn restore_groups(&self) {
         let groups = self.progress();
-        let mut configs = btree_map(self.backup.configs.clone());
+        let mut configs = BTreeMap::from_iter(self.backup.configs.clone());
         for (group, progress) in &groups {
             if !progress.share_states.is_empty() {
                 let own = configs.entry(ConfigResource::group(group)).or_default();

@@ -27,7 +27,6 @@ use super::store_access::{await_store_id, await_store_unless_denied};
 use super::{BackupContext, PARALLEL_PARTITIONS, abridged};
 use choice::{ChosenBackup, choose_backup};
 use common::seam::Clock;
-use common::sorting::SharedSort;
 use common::types::{TopicPartition, Uuid, Wall};
 use config::{REMOTE_STORAGE, has_internal_name, schedule_target};
 use defaults::RestoreDefaults;
@@ -229,7 +228,7 @@ impl Restore<'_> {
         let credentials = topic.is_none().then(|| self.check_cluster()).transpose()?;
         let mut topics = Vec::from_iter(&self.backup.topics);
         topics.retain(|(_, saved)| topic.as_ref().is_none_or(|name| *name == saved.name));
-        topics.shared_sort_by_key(|(_, saved)| (schedule_target(&saved.configs).is_some(), &saved.name));
+        topics.sort_by_key(|(_, saved)| (schedule_target(&saved.configs).is_some(), &saved.name));
         self.review(&topics, credentials.as_ref())?;
         let sizes = Vec::from_iter(topics.iter().map(|(id, _)| self.bytes_to_restore(**id)));
         let mut later_bytes = sizes.iter().sum();

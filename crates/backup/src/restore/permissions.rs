@@ -5,19 +5,19 @@ use crate::abridged;
 use crate::access::SavedAccess;
 use crate::contents::{SavedCredentials, TopicBackup};
 use crate::error::{BackupError, BackupResult};
-use common::btree::btree_map;
 use config::schedule_target;
 use host::acls;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::CLUSTER_NAME;
 use metadata::image::AclRequester;
+use std::collections::BTreeMap;
 
 impl Restore<'_> {
     /// `--config` is a change by the caller.
     pub(super) fn authorize_configs(&self, saved: &TopicBackup) -> BackupResult<()> {
         let (config, image, user) =
             (&self.cx.services.broker.config, self.metadata().image(), &self.job.user);
-        let (name, changes) = (self.name_of(saved), btree_map(self.options.configs.clone()));
+        let (name, changes) = (self.name_of(saved), BTreeMap::from_iter(self.options.configs.clone()));
         let asking = |operation| AclRequester { principal: &user.principal, host: &user.host, operation };
         let may_create =
             [(AclResourceType::Cluster, CLUSTER_NAME), (AclResourceType::Topic, name)].into_iter().any(

@@ -1,19 +1,19 @@
 //! The topics that belong to a queue beside its own: its schedule topics, and the dead-letter topics of its groups.
 
 use crate::contents::ClusterBackup;
-use common::btree::btree_set;
 use config::{QUEUE_GROUPS, schedule_target};
 use metadata::MetadataImage;
 use metadata::image::ConfigResource;
 use metadata::principals::copy_target;
+use std::collections::BTreeSet;
 
 /// A warning for each of them that the backup has, and that the cluster lacks.
 pub(super) fn missing_topics(backup: &ClusterBackup, name: &str, image: &MetadataImage) -> Vec<String> {
     let Some((id, queue)) = backup.topics.iter().find(|(_, topic)| topic.name == name) else { return vec![] };
     let listed = queue.configs.get(QUEUE_GROUPS).into_iter().flat_map(|list| list.split(',')).map(str::trim);
     let readers = backup.share_states.iter().flatten().filter(|(key, _)| key.partition.topic == *id);
-    let groups = btree_set(listed.chain(readers.map(|(key, _)| key.group.as_str())));
-    let letters = btree_set(groups.into_iter().filter_map(|group| {
+    let groups = BTreeSet::from_iter(listed.chain(readers.map(|(key, _)| key.group.as_str())));
+    let letters = BTreeSet::from_iter(groups.into_iter().filter_map(|group| {
         copy_target(&backup.configs_of(&ConfigResource::group(group))).map(str::to_owned)
     }));
     let missing =

@@ -3,7 +3,6 @@
 use super::Restore;
 use crate::contents::SavedCredentials;
 use crate::error::{BackupError, BackupResult};
-use common::btree::IntoBTree;
 use config::Overrides;
 use metadata::change::ClientQuota;
 use metadata::controller::{
@@ -52,7 +51,7 @@ impl Restore<'_> {
             (principals::without_principals(stored), Vec::from_iter(principals::stored(stored)));
         let ttl = requesters.get(1).and_then(|_| values.remove_entry(principals::TTL));
         self.set(resource, values, requesters.first().cloned()).await?;
-        self.set(resource, ttl.into_iter().into_btree(), requesters.get(1).cloned()).await
+        self.set(resource, ttl.into_iter().collect(), requesters.get(1).cloned()).await
     }
 
     async fn set(

@@ -15,13 +15,13 @@ use crate::contents::{TopicBackup, UNKNOWN_START, has_new_records};
 use crate::error::{BackupError, BackupResult};
 use crate::{abridged, describe_losses};
 use common::backup_catalog::BackupErasure;
-use common::concurrent::try_join_all;
 use common::seam::Clock;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{
     Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TopicPolicy, TopicSetting, has_opted_out_of_backups,
     is_schedule_paused, is_tiered, schedule_target,
 };
+use futures_util::future::try_join_all;
 use metadata::change::{TopicLoad, TopicOrigin};
 use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
 use metadata::features::{has_format_6, has_format_7};

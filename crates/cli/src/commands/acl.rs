@@ -9,9 +9,9 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand, ValueEnum};
 use client::{Acl, AclOperation, ClusterClient};
-use common::btree::btree_set;
 use common::types::unmatchable_acl;
 use resources::{AclResource, AclResources};
+use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Args)]
 pub struct AclArgs {
@@ -67,7 +67,7 @@ impl AclArgs {
                 if let Some(why) = unmatchable_acl(&options.principal, &options.host) {
                     screen.warn(format!("warning: these ACLs can match no client: {why}"))?;
                 }
-                for mistake in btree_set(acls.iter().flat_map(acl_mistakes)) {
+                for mistake in BTreeSet::from_iter(acls.iter().flat_map(acl_mistakes)) {
                     screen.warn(format!("warning: {mistake}"))?;
                 }
                 plan(screen, &acls, "Add these ACLs?")?;

@@ -13,9 +13,7 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::setting;
 use clap::{Args, Subcommand};
 use client::ClusterClient;
-use common::btree::btree_set;
 use common::problems::{abridged, coverage_note};
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -237,7 +235,7 @@ impl RestoreArgs {
                 error
             }
         })?;
-        let warned = btree_set(&plan.warnings);
+        let warned = BTreeSet::from_iter(&plan.warnings);
         report.warnings.retain(|line| !warned.contains(line));
         show(screen, &report, partition_table(&report))?;
         let failed = if self.accept_loss {
@@ -302,7 +300,7 @@ async fn run_job(
         report = cluster.backup_report(node, &BackupRequest::Poll { job: report.job }).await?;
     }
     progress.map_or(Ok(()), Progress::end)?;
-    report.backups.shared_sort_by_key(|backup| Reverse(backup.time));
+    report.backups.sort_by_key(|backup| Reverse(backup.time));
     if shows_coverage {
         add_coverage(&mut report);
     }

@@ -5,7 +5,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
-use common::sorting::SharedSort;
 use std::cmp::Reverse;
 
 #[derive(Clone, Debug, Args)]
@@ -44,7 +43,7 @@ impl ClientArgs {
             };
             clients.extend(found.into_iter().map(|client| (node, client)));
         }
-        clients.shared_sort_by_key(|(_, client)| Reverse((client.received + client.sent, client.requests)));
+        clients.sort_by_key(|(_, client)| Reverse((client.received + client.sent, client.requests)));
         let columns =
             &["node", "address", "user", "client", "software", "requests", "received_bytes", "sent_bytes"];
         let mut table = Table::new(columns);

@@ -5,7 +5,6 @@ use crate::operations::target::{BOOTSTRAP_VARIABLE, CONTEXT_VARIABLE, ClusterArg
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, tell, warn};
 use clap::{Args, Subcommand};
-use common::sorting::SharedSort;
 use config::ClientConfig;
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -100,7 +99,7 @@ fn list(cluster: &ClusterArgs) -> Result<(), CommandError> {
     };
     let mut files: Vec<PathBuf> =
         files.into_iter().filter(|path| path.extension().is_some_and(|end| end == "properties")).collect();
-    files.shared_sort();
+    files.sort();
     let mut table = Table::new(&["context", "current", "bootstrap"]);
     for path in files {
         let name = path.file_stem().map(|name| name.to_string_lossy().into_owned());

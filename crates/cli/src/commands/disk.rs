@@ -7,9 +7,7 @@ use crate::terminal::output::{Table, bytes};
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedLogDir, OffsetAt};
-use common::btree::IntoBTree;
 use common::seam::Clock;
-use common::sorting::SharedSort;
 use config::TopicPolicy;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -73,7 +71,7 @@ impl DiskArgs {
         }
         let mut topics = cluster.all_topics().await?;
         topics.retain(|topic| sizes.contains_key(&topic.name));
-        topics.shared_sort_by_key(|topic| Reverse(sizes[&topic.name]));
+        topics.sort_by_key(|topic| Reverse(sizes[&topic.name]));
         topics.truncate(self.count);
         let ages = oldest_records(cluster, &topics).await?;
         let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
@@ -162,7 +160,7 @@ async fn oldest_records(
 
 /// The age at which records are deleted, in all tiers. `None` if age deletes none.
 fn retention(settings: impl Iterator<Item = (String, Option<String>)>) -> Option<u64> {
-    TopicPolicy::of_values(&settings.filter_map(|(key, value)| Some((key, value?))).into_btree()).retention.ms
+    TopicPolicy::of_values(&settings.filter_map(|(key, value)| Some((key, value?))).collect()).retention.ms
 }
 
 #[cfg(test)]

@@ -23,7 +23,6 @@ use clap_complete::engine::ArgValueCompleter;
 use client::{
     ClientError, ClusterClient, DescribedShareGroup, GroupConsumer, ItemOutcomes, NamedPartition, OffsetAt,
 };
-use common::btree::IntoBTree;
 use common::types::counted;
 use dead_letters::{ShownLetters, dead_letters};
 use list::list;
@@ -321,11 +320,11 @@ async fn show_shared(
 ) -> Result<Table, CommandError> {
     let offsets = cluster.shared_offsets(name).await?;
     let mut readers: BTreeMap<&NamedPartition, Vec<&GroupConsumer>> =
-        offsets.keys().map(|place| (place, vec![])).into_btree();
+        offsets.keys().map(|place| (place, vec![])).collect();
     for member in &group.members {
         member.partitions.iter().for_each(|place| readers.entry(place).or_default().push(member));
     }
-    let leaders = leaders_of(cluster, &readers.keys().copied().into_btree()).await?;
+    let leaders = leaders_of(cluster, &readers.keys().copied().collect()).await?;
     let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
     let in_flight = cluster.records_in_flight(&leaders, name).await?;
     let mut table = Table::with_remarks(SHARE_COLUMNS, OUTCOME_COLUMNS);

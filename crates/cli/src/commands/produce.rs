@@ -23,8 +23,8 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
 use client::ClusterClient;
-use common::btree::btree_map;
 use common::types::counted;
+use std::collections::BTreeMap;
 use std::io::{Cursor, stdin};
 use std::time::Duration;
 use storage::compress::Codec;
@@ -231,7 +231,7 @@ async fn resend(
 async fn existing(cluster: &mut ClusterClient, at: &RecordPlace) -> Result<InputRecord, CommandError> {
     let RecordPlace { place, offset } = at;
     let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
-    let mut position = btree_map([(place.clone(), *offset)]);
+    let mut position = BTreeMap::from_iter([(place.clone(), *offset)]);
     let read = cluster.fetch(partition[0].1, &mut position, Duration::ZERO, false).await?;
     let Some(found) = read.into_iter().find(|record| record.offset == *offset) else {
         return Err(CommandError::NotFound(format!("record {at} does not exist")));

@@ -16,7 +16,6 @@ use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, FOREVER, OffsetAt, QueuePlan, QueueSpec};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use retries::QueueRetries;
 use std::time::Duration;
@@ -220,7 +219,7 @@ fn review(
         screen.tell(retries.summary())?;
     }
     let conversion = plan.converts_topic.then(|| format!("the conversion of the existing topic {topic}"));
-    screen.bind_consent(conversion.into_iter().into_btree())?;
+    screen.bind_consent(conversion.into_iter().collect())?;
     if !plan.converts_topic {
         return screen.announce("Create this queue?");
     }

@@ -23,7 +23,6 @@ use crate::terminal::setting::setting;
 use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, ItemOutcomes};
-use common::btree::IntoBTree;
 use common::types::{Uuid, counted};
 use copy::CopyArgs;
 use kafka_protocol::messages::CreateTopicsRequest;
@@ -416,6 +415,6 @@ async fn plan(
 /// Deletes the records below the high watermarks.
 async fn empty(cluster: &mut ClusterClient, topics: &[ClusterTopic]) -> Result<(), ClientError> {
     let leaders = topics.iter().map(ClusterTopic::leaders).collect::<Result<Vec<_>, _>>()?.concat();
-    let offsets = leaders.into_iter().map(|(place, _)| (place, HIGH_WATERMARK)).into_btree();
+    let offsets = leaders.into_iter().map(|(place, _)| (place, HIGH_WATERMARK)).collect();
     cluster.delete_records(&offsets).await.map(drop)
 }

@@ -6,7 +6,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{stdout, tell};
 use clap::{ArgGroup, Parser, ValueEnum};
 use client::{Acl, AclOperation, AclTarget, ClusterClient};
-use common::sorting::SharedSort;
 use std::collections::BTreeMap;
 use std::io::Write;
 
@@ -178,7 +177,7 @@ impl AclsOptions {
         if operations.is_empty() && !self.producer && !self.consumer {
             operations.push(All);
         }
-        operations.shared_sort();
+        operations.sort();
         operations.dedup();
         operations
     }

@@ -3,7 +3,6 @@
 use super::{check_unique, check_version, json_version};
 use crate::terminal::error::CommandError;
 use client::{NamedPartition, OngoingMove, PartitionMove};
-use common::btree::IntoBTree;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +60,7 @@ impl AssignmentFile {
         let mut places = BTreeSet::new();
         let why = self.partitions.iter().find_map(|assignment| {
             let name = format!("{}-{}", assignment.topic, assignment.partition);
-            let brokers: BTreeSet<&i32> = assignment.replicas.iter().into_btree();
+            let brokers: BTreeSet<&i32> = assignment.replicas.iter().collect();
             if assignment.replicas.is_empty() {
                 Some("Partition replica list cannot be empty".into())
             } else if !places.insert(assignment.place()) {
@@ -96,12 +95,11 @@ impl AssignmentFile {
             let replicas = assignment.replicas.iter().map(|broker| (assignment.place(), *broker));
             replicas.zip(assignment.log_dirs.iter().cloned())
         });
-        dirs.filter(|(_, dir)| dir != ANY_DIR).into_btree()
+        dirs.filter(|(_, dir)| dir != ANY_DIR).collect()
     }
 
     pub fn topics(&self) -> Vec<String> {
-        let topics: BTreeSet<&String> =
-            self.partitions.iter().map(|assignment| &assignment.topic).into_btree();
+        let topics: BTreeSet<&String> = self.partitions.iter().map(|assignment| &assignment.topic).collect();
         topics.into_iter().cloned().collect()
     }
 

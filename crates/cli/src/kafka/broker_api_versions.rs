@@ -4,7 +4,6 @@ use super::{ConnectionOptions, ToolOptions};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::Parser;
-use common::sorting::SharedSort;
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -59,7 +58,7 @@ fn lines(versions: &BTreeMap<i16, (i16, i16)>) -> Vec<String> {
     let is_between_nodes = |key: &i16| BETWEEN_NODES.iter().any(|api| *api as i16 == *key);
     let known = KNOWN_APIS.iter().map(|api| api.key).filter(|key| !is_between_nodes(key));
     let mut keys: Vec<i16> = known.chain(versions.keys().copied()).collect();
-    keys.shared_sort();
+    keys.sort();
     keys.dedup();
     keys.into_iter().map(|key| line(key, versions.get(&key))).collect()
 }

@@ -6,7 +6,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::{Parser, Subcommand};
 use client::ClusterBroker;
-use common::sorting::SharedSort;
 use std::ffi::OsString;
 use std::io::Write;
 
@@ -78,7 +77,7 @@ impl ToolOptions for ClusterOptions {
                 let active = cluster.brokers.values().map(|broker| (broker, "unfenced"));
                 let mut brokers: Vec<_> =
                     active.chain(fenced.iter().map(|broker| (broker, "fenced"))).collect();
-                brokers.shared_sort_by_key(|(broker, _)| broker.id);
+                brokers.sort_by_key(|(broker, _)| broker.id);
                 Ok(write!(stdout(), "{}", endpoints(&brokers))?)
             }
         }

@@ -1,7 +1,6 @@
 //! Tables as Kafka's tools print them: scripts cut the columns at the spaces.
 
 use client::NamedPartition;
-use common::sorting::SharedSort;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -17,7 +16,7 @@ pub fn partition_list(partitions: &[NamedPartition]) -> String {
         topics.entry(topic).or_default().push(*partition);
     }
     let topic = |(topic, mut partitions): (&str, Vec<i32>)| {
-        partitions.shared_sort();
+        partitions.sort();
         format!("{topic}:{}", partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
     };
     topics.into_iter().map(topic).collect::<Vec<_>>().join(";")

@@ -4,9 +4,9 @@ use super::{ConnectionOptions, ToolOptions, check_unique, check_version, json_ve
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::Parser;
-use common::btree::btree_map;
 use common::types::counted;
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 
@@ -56,7 +56,7 @@ impl ToolOptions for DeleteOptions {
         let mut failed = 0;
         for OffsetEntry { topic, partition, offset } in file.partitions {
             let place = (topic.clone(), partition);
-            let outcome = cluster.delete_records(&btree_map([(place.clone(), offset)])).await;
+            let outcome = cluster.delete_records(&BTreeMap::from_iter([(place.clone(), offset)])).await;
             let start = outcome.map(|starts| starts.get(&place).copied());
             failed += usize::from(!matches!(start, Ok(Some(_))));
             let outcome = match start {

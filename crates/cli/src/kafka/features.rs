@@ -6,7 +6,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::{Args, Parser, Subcommand};
 use client::{ClusterClient, ClusterFeatures, Destination, LevelChange, WantedLevel};
-use common::sorting::SharedSort;
 use std::io::Write;
 use std::path::PathBuf;
 use storage::kafka_releases::METADATA_VERSION;
@@ -144,7 +143,7 @@ impl LevelOptions {
         }
         let metadata = self.metadata.map(Release::metadata_version);
         let mut levels: Vec<WantedLevel> = metadata.into_iter().chain(self.features.clone()).collect();
-        levels.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        levels.sort_by(|a, b| a.name.cmp(&b.name));
         if levels.is_empty() {
             return Err(CommandError::Usage(format!("You must specify at least one feature to {verb}")));
         }

@@ -9,8 +9,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{stdout, tell};
 use clap::{ArgGroup, Parser};
 use client::{ClusterClient, ConfigOwner, NamedPartition, OngoingMove};
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use config::TopicSetting;
 use placement::PlanScope;
@@ -114,12 +112,12 @@ impl ReassignOptions {
             let broker = cluster.brokers.get(id)?;
             Some((*id, broker.rack.clone().filter(|_| !self.disable_rack_aware)))
         };
-        let racks = self.broker_list.iter().filter_map(rack).into_btree();
+        let racks = self.broker_list.iter().filter_map(rack).collect();
         let partitions = current
             .partitions
             .iter()
             .map(|assignment| (assignment.place(), assignment.replicas.clone()))
-            .into_btree();
+            .collect();
         let survey = ClusterSurvey::new(partitions, &racks);
         let (moves, _) = survey.moves(&survey.plan(PlanScope::All)?);
         let mut proposed = current.clone();
@@ -146,7 +144,7 @@ impl ReassignOptions {
         }
         file.partitions.iter().try_for_each(|assignment| check_brokers(cluster, &assignment.replicas))?;
         let places: BTreeSet<NamedPartition> =
-            file.partitions.iter().map(PartitionAssignment::place).into_btree();
+            file.partitions.iter().map(PartitionAssignment::place).collect();
         let current = assignment(cluster, &file.topics(), |place| places.contains(place)).await?;
         if current.partitions.len() < places.len() {
             return Err(CommandError::NotFound("Unable to find a partition of the file".into()));
@@ -187,7 +185,7 @@ impl ReassignOptions {
                 cluster.set_configs(ConfigOwner::Topic, topic, &values, &[]).await?;
             }
             let broker = |replica: &String| replica.split_once(':').map(|(_, id)| id.to_owned());
-            let brokers: BTreeSet<_> = throttled.values().flatten().flatten().filter_map(broker).into_btree();
+            let brokers: BTreeSet<_> = throttled.values().flatten().flatten().filter_map(broker).collect();
             let values = REPLICATION_RATES.map(|key| (key.to_owned(), rate.to_string()));
             for id in brokers {
                 cluster.set_configs(ConfigOwner::Node, &id, &values, &[]).await?;
@@ -195,7 +193,7 @@ impl ReassignOptions {
             writeln!(stdout(), "The inter-broker throttle limit was set to {rate} B/s")?;
         }
         if let Some(rate) = self.replica_alter_log_dirs_throttle {
-            let brokers: BTreeSet<i32> = file.dirs().into_keys().map(|(_, broker)| broker).into_btree();
+            let brokers: BTreeSet<i32> = file.dirs().into_keys().map(|(_, broker)| broker).collect();
             let values = [(LOG_DIR_RATE.to_owned(), rate.to_string())];
             for id in brokers {
                 cluster.set_configs(ConfigOwner::Node, &id.to_string(), &values, &[]).await?;
@@ -213,9 +211,9 @@ impl ReassignOptions {
     ) -> Result<(), CommandError> {
         let end = Instant::now() + Duration::from_millis(self.timeout);
         while !dirs.is_empty() {
-            for broker in dirs.keys().map(|(_, broker)| *broker).into_btree::<BTreeSet<_>>() {
+            for broker in dirs.keys().map(|(_, broker)| *broker).collect::<BTreeSet<_>>() {
                 let own = dirs.iter().filter(|((_, id), _)| *id == broker);
-                let own = own.map(|((place, _), dir)| (place.clone(), dir.clone())).into_btree();
+                let own = own.map(|((place, _), dir)| (place.clone(), dir.clone())).collect();
                 for (place, error) in cluster.move_to_dirs(broker, &own).await? {
                     let name = names([&place]);
                     if error == Some(ErrorCode::InvalidReplicaAssignment) {
@@ -246,7 +244,7 @@ impl ReassignOptions {
     async fn verify(&self, cluster: &mut ClusterClient, file: &AssignmentFile) -> Result<(), CommandError> {
         let moving = cluster.moving().await?;
         let topics: BTreeMap<_, _> =
-            cluster.all_topics().await?.into_iter().map(|topic| (topic.name, topic.partitions)).into_btree();
+            cluster.all_topics().await?.into_iter().map(|topic| (topic.name, topic.partitions)).collect();
         let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let mut has_failed = false;
         writeln!(stdout(), "Status of partition reassignment:")?;
@@ -316,7 +314,7 @@ impl ReassignOptions {
             let found = dirs.get(&replica).filter(|dirs| dirs.next.is_some())?;
             Some((replica, found.current.clone()?))
         };
-        let back: BTreeMap<_, _> = file.dirs().into_keys().filter_map(current).into_btree();
+        let back: BTreeMap<_, _> = file.dirs().into_keys().filter_map(current).collect();
         if back.is_empty() {
             write!(stdout(), "None of the specified partition moves are active.")?;
         }
@@ -332,7 +330,7 @@ fn check_brokers(cluster: &ClusterClient, ids: &[i32]) -> Result<(), CommandErro
 
 fn warn_of_fewer_replicas(current: &AssignmentFile, wanted: &AssignmentFile) -> Result<(), CommandError> {
     let factors: BTreeMap<_, _> =
-        current.partitions.iter().map(|old| (old.place(), old.replicas.len())).into_btree();
+        current.partitions.iter().map(|old| (old.place(), old.replicas.len())).collect();
     for new in wanted.partitions.iter().filter(|new| factors.get(&new.place()) > Some(&new.replicas.len())) {
         let (name, factor) = (names([&new.place()]), new.replicas.len());
         tell(&format!("Warning: this lowers the replication factor of {name} to {factor}."))?;
@@ -388,7 +386,7 @@ async fn assignment(
             }
         }
     }
-    partitions.shared_sort_by_key(PartitionAssignment::place);
+    partitions.sort_by_key(PartitionAssignment::place);
     Ok(AssignmentFile { version: 1, partitions })
 }
 

@@ -10,8 +10,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{stdout, tell_apart, warn};
 use clap::{ArgGroup, Parser};
 use client::{ClientError, ClusterClient, DescribedShareGroup, NamedPartition, SharedOffsets};
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -125,9 +123,9 @@ impl ShareGroupsOptions {
 
     async fn describe(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
         let groups: BTreeSet<String> = if self.all_groups {
-            cluster.share_groups().await?.into_iter().map(|group| group.group).into_btree()
+            cluster.share_groups().await?.into_iter().map(|group| group.group).collect()
         } else {
-            self.group.iter().cloned().into_btree()
+            self.group.iter().cloned().collect()
         };
         // An unknown group fails before the first one is printed.
         let mut described = vec![];
@@ -245,7 +243,7 @@ fn members(name: &str, group: &DescribedShareGroup, verbose: bool) -> Columns {
     if members.is_empty() {
         return columns;
     }
-    members.shared_sort_by_key(|member| &member.id);
+    members.sort_by_key(|member| &member.id);
     columns.add("GROUP", 15, members.iter().map(|_| name.to_owned()));
     columns.add("CONSUMER-ID", 15, members.iter().map(|member| member.id.clone()));
     columns.add("HOST", 15, members.iter().map(|member| format!("/{}", member.host)));
@@ -284,7 +282,7 @@ async fn delete_offsets(
     group: &str,
     chosen: &[PartitionChoice],
 ) -> Result<(), CommandError> {
-    let topics: BTreeSet<String> = chosen.iter().map(|choice| choice.topic.clone()).into_btree();
+    let topics: BTreeSet<String> = chosen.iter().map(|choice| choice.topic.clone()).collect();
     let topics: Vec<String> = topics.into_iter().collect();
     let deleted = cluster.delete_shared_offsets(group, &topics).await;
     let reason = |error: &ClientError| match error.code() {

@@ -11,7 +11,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Parser, Subcommand};
 use client::WantedLevel;
-use common::btree::IntoBTree;
 use common::types::Uuid;
 use config::security::Mechanism;
 use config::{Args, BrokerConfig};
@@ -117,7 +116,7 @@ fn load(path: &Path) -> Result<BrokerConfig, CommandError> {
 
 /// The log directories, and that of the metadata.
 fn directories(config: &BrokerConfig) -> BTreeSet<PathBuf> {
-    config.log_dirs.iter().chain([&config.metadata_log_dir]).cloned().into_btree()
+    config.log_dirs.iter().chain([&config.metadata_log_dir]).cloned().collect()
 }
 
 fn properties(dir: &Path) -> Result<Option<MetaProperties>, CommandError> {

@@ -11,7 +11,6 @@ use clap::{ArgGroup, Parser};
 use client::{
     ClientError, ClusterClient, DescribedStreamsGroup, NamedPartition, OffsetAt, StreamsThread, ThreadTasks,
 };
-use common::btree::IntoBTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
@@ -176,7 +175,7 @@ impl StreamsGroupsOptions {
         // A group that could not be deleted may still need its topics.
         let deleted = delete(cluster, "streams", &groups, refused).await?;
         let topics = deleted.iter().filter_map(|group| internal.remove(group)).flatten();
-        delete_topics(cluster, topics.into_btree()).await?;
+        delete_topics(cluster, topics.collect()).await?;
         succeed_if(deleted.len() == count)
     }
 
@@ -235,7 +234,7 @@ impl StreamsGroupsOptions {
         group: &str,
     ) -> Result<BTreeSet<String>, ClientError> {
         if !self.delete_all_internal_topics {
-            return Ok(self.delete_internal_topic.iter().cloned().into_btree());
+            return Ok(self.delete_internal_topic.iter().cloned().collect());
         }
         let group_topics = cluster.streams_group(group).await?.map(|found| found.internal_topics);
         let mut topics = group_topics.unwrap_or_default();
@@ -277,8 +276,8 @@ async fn read_partitions(
     group: &DescribedStreamsGroup,
 ) -> Result<Vec<ReadPartition>, CommandError> {
     let read: BTreeSet<&NamedPartition> =
-        group.members.iter().flat_map(|member| &member.consumer.partitions).into_btree();
-    let topics: BTreeSet<&String> = read.iter().map(|(topic, _)| topic).into_btree();
+        group.members.iter().flat_map(|member| &member.consumer.partitions).collect();
+    let topics: BTreeSet<&String> = read.iter().map(|(topic, _)| topic).collect();
     let topics: Vec<_> = topics.into_iter().map(|topic| PartitionChoice::whole(topic)).collect();
     let mut partitions = leaders(cluster, &topics).await?;
     partitions.retain(|(place, _)| read.contains(place));

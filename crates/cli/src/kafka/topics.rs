@@ -7,7 +7,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::Parser;
 use client::{ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig, ItemOutcomes};
-use common::btree::IntoBTree;
 use common::types::Uuid;
 use config::TopicSetting;
 use kafka_protocol::messages::BrokerId;
@@ -202,7 +201,7 @@ impl TopicsOptions {
     ) -> Result<(), CommandError> {
         let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
         let described: BTreeMap<String, Vec<DescribedConfig>> =
-            cluster.configs(ConfigOwner::Topic, &names).await?.into_iter().into_btree();
+            cluster.configs(ConfigOwner::Topic, &names).await?.into_iter().collect();
         let filters_partitions = self.under_replicated_partitions
             || self.under_min_isr_partitions
             || self.at_min_isr_partitions

@@ -5,11 +5,9 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, bytes, node_list};
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, DescribedLogDir, NamedPartition, PartitionMove};
-use common::btree::{IntoBTree, btree_set};
-use common::sorting::SharedSort;
 use common::types::counted;
 use placement::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A page cannot scroll through more, and a prompt should not hide the totals.
 const LISTED_MOVES: usize = 20;
@@ -39,8 +37,10 @@ impl ClusterSurvey {
             condition: if racks.contains_key(id) { NodeCondition::Active } else { NodeCondition::Draining },
             directories: vec![],
         };
-        let nodes =
-            btree_set(partitions.values().flatten().chain(racks.keys())).into_iter().map(node).collect();
+        let nodes = BTreeSet::from_iter(partitions.values().flatten().chain(racks.keys()))
+            .into_iter()
+            .map(node)
+            .collect();
         let (places, replicas): (Vec<_>, Vec<_>) = partitions.into_iter().unzip();
         let topics =
             places.chunk_by(|a, b| a.0 == b.0).zip(0..).flat_map(|(same, topic)| vec![topic; same.len()]);
@@ -65,13 +65,11 @@ impl ClusterSurvey {
             .brokers
             .values()
             .filter(|it| !without.contains(&it.id) && !report.draining.contains(&it.id));
-        let mut survey = ClusterSurvey::new(
-            partitions,
-            &staying.map(|broker| (broker.id, broker.rack.clone())).into_btree(),
-        );
+        let mut survey =
+            ClusterSurvey::new(partitions, &staying.map(|broker| (broker.id, broker.rack.clone())).collect());
         survey.has_balancer = report.phase != report::BalancerPhase::Disabled;
         survey.model.max_disk_percent = report.max_disk_percent;
-        let excluded = btree_set(report.excluded_topics);
+        let excluded = BTreeSet::from_iter(report.excluded_topics);
         for (model, (topic, _)) in survey.model.partitions.iter_mut().zip(&survey.places) {
             model.is_pinned = excluded.contains(topic);
         }
@@ -133,7 +131,7 @@ impl ClusterSurvey {
     pub fn show(&self, screen: &mut Screen, plan: &BalancePlan, lists_all: bool) -> Result<(), CommandError> {
         screen.show(forecast_table(&plan.nodes))?;
         let mut moves = Vec::from_iter(&plan.moves);
-        moves.shared_sort_by_key(|planned| std::cmp::Reverse(planned.bytes));
+        moves.sort_by_key(|planned| std::cmp::Reverse(planned.bytes));
         let (listed, rest) =
             moves.split_at(if lists_all { moves.len() } else { moves.len().min(LISTED_MOVES) });
         for PlannedMove { partition, replicas, directory, bytes: size, reason } in listed {

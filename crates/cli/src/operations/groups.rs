@@ -12,7 +12,6 @@ use crate::terminal::error::CommandError;
 use client::{
     ClientError, ClusterClient, ClusterTopic, ConsumerGroup, GroupConsumer, NamedPartition, OffsetAt,
 };
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,10 +44,10 @@ pub async fn lag(
         owners.extend(member.partitions.iter().map(|partition| (partition, member)));
     }
     let partitions: BTreeSet<&NamedPartition> =
-        group.committed.keys().chain(owners.keys().copied()).into_btree();
+        group.committed.keys().chain(owners.keys().copied()).collect();
     let leaders = leaders_of(cluster, &partitions).await?;
     let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
-    let leaders: BTreeMap<NamedPartition, i32> = leaders.into_iter().into_btree();
+    let leaders: BTreeMap<NamedPartition, i32> = leaders.into_iter().collect();
     let rows = partitions.into_iter().map(|place| GroupLagRow {
         place: place.clone(),
         leader: leaders.get(place).copied(),
@@ -119,7 +118,7 @@ pub fn refuse_members(group: &str, members: &[GroupConsumer]) -> Result<(), Comm
     if members.is_empty() {
         return Ok(());
     }
-    let names: BTreeSet<&str> = members.iter().map(|member| member.client_id.as_str()).into_btree();
+    let names: BTreeSet<&str> = members.iter().map(|member| member.client_id.as_str()).collect();
     let names = names.into_iter().collect::<Vec<_>>().join(", ");
     Err(CommandError::Refused(format!("group {group} has active members: stop {names} first")))
 }

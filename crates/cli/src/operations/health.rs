@@ -20,12 +20,10 @@ use client::{
     ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
     DescribedLogDir, Destination,
 };
-use common::btree::IntoBTree;
 use common::problems::{
     self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, ProblemEvidence, ProblemSubject, Severity,
 };
 use common::seam::Clock;
-use common::sorting::SharedSort;
 use common::types::{BrokerId, Wall, counted};
 use config::TopicSetting;
 use futures_util::future::join_all;
@@ -149,7 +147,7 @@ pub async fn first_wrong_address(cluster: &mut ClusterClient) -> Option<StatusRo
 
 /// Each problem once, although several brokers report it, and the warnings last.
 fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
-    problems.shared_sort_by_key(StatusRow::is_warning);
+    problems.sort_by_key(StatusRow::is_warning);
     let mut seen = BTreeSet::new();
     problems.retain(|found| seen.insert((found.problem.clone(), found.consequence.clone())));
     problems
@@ -190,7 +188,7 @@ impl Inventory {
         let topics = cluster.all_topics().await?;
         let fenced = cluster.fenced_brokers().await?;
         // A broker that is fenced between the two requests is in both.
-        let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().into_btree();
+        let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().collect();
         serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
         Ok(Inventory { fenced, serving, topics })
     }
@@ -228,12 +226,12 @@ impl Inventory {
 fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Option<StatusRow> {
     let offline: Vec<_> = select(topics, |_, partition| partition.leader.is_none());
     let replicas = offline.iter().flat_map(|(_, partition)| &partition.replicas);
-    let missing: BTreeSet<&i32> = replicas.filter(|node| !serving.contains(*node)).into_btree();
+    let missing: BTreeSet<&i32> = replicas.filter(|node| !serving.contains(*node)).collect();
     let awaited = |(_, it): &(_, &ClusterPartition)| {
         let missing = Vec::from_iter(it.replicas.iter().copied().filter(|node| !serving.contains(node)));
         [missing, it.isr.clone(), it.replicas.clone()].into_iter().find(|nodes| !nodes.is_empty())
     };
-    let nodes: BTreeSet<i32> = offline.iter().filter_map(awaited).flatten().into_btree();
+    let nodes: BTreeSet<i32> = offline.iter().filter_map(awaited).flatten().collect();
     let observation = Some(ProblemEvidence::MissingReplicas { nodes: Vec::from_iter(nodes) });
     let missing: Vec<String> = missing.iter().map(|node| format!("node {node}")).collect();
     let remedy = if missing.is_empty() {
@@ -313,7 +311,7 @@ fn out_of_sync(
     };
     let behind =
         partitions.iter().flat_map(|(_, it)| it.replicas.iter().filter(|node| !it.isr.contains(node)));
-    let behind: BTreeSet<i32> = behind.copied().into_btree();
+    let behind: BTreeSet<i32> = behind.copied().collect();
     Some(StatusRow {
         problem,
         consequence: consequence.into(),
@@ -388,7 +386,7 @@ fn different_token_keys(fingerprints: &[(String, i32)]) -> Option<StatusRow> {
         let same = fingerprints.iter().filter(|(fingerprint, _)| fingerprint == wanted);
         Vec::from_iter(same.map(|(_, node)| node.to_string()))
     };
-    let groups: BTreeSet<_> = fingerprints.iter().map(|(it, _)| (it.is_empty(), nodes_with(it))).into_btree();
+    let groups: BTreeSet<_> = fingerprints.iter().map(|(it, _)| (it.is_empty(), nodes_with(it))).collect();
     let values = Vec::from_iter(groups.iter().enumerate().map(|(nth, (has_no_key, nodes))| {
         let value = match (has_no_key, nth) {
             (true, _) => "none",

@@ -4,7 +4,6 @@ use super::replicas::assignments;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use client::ClusterClient;
-use common::sorting::SharedSort;
 
 /// Refuses a node that is not registered, has no replicas and is no controller.
 pub async fn check_nodes(cluster: &mut ClusterClient, nodes: &[i32]) -> Result<(), CommandError> {
@@ -33,7 +32,7 @@ pub async fn list(cluster: &mut ClusterClient) -> Result<Table, CommandError> {
     let active =
         active.map(|broker| (broker, if draining.contains(&broker.id) { "draining" } else { "active" }));
     let mut brokers: Vec<_> = active.chain(fenced.iter().map(|broker| (broker, "fenced"))).collect();
-    brokers.shared_sort_by_key(|(broker, _)| broker.id);
+    brokers.sort_by_key(|(broker, _)| broker.id);
     let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
     let mut table = Table::new(&["node", "address", "rack", "partitions", "leading", "state"]);
     for (broker, state) in brokers {

@@ -2,7 +2,6 @@
 
 use crate::terminal::error::CommandError;
 use client::{ClientError, ClusterClient, NamedPartition};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -46,13 +45,12 @@ pub async fn leaders(
     cluster: &mut ClusterClient,
     chosen: &[PartitionChoice],
 ) -> Result<Vec<(NamedPartition, i32)>, CommandError> {
-    let names: BTreeSet<String> = chosen.iter().map(|choice| choice.topic.clone()).into_btree();
+    let names: BTreeSet<String> = chosen.iter().map(|choice| choice.topic.clone()).collect();
     let mut leaders = vec![];
     for mut topic in cluster.topics(&names.into_iter().collect::<Vec<_>>()).await? {
         let choices: Vec<_> = chosen.iter().filter(|choice| choice.topic == topic.name).collect();
         if choices.iter().all(|choice| !choice.partitions.is_empty()) {
-            let wanted: BTreeSet<i32> =
-                choices.iter().flat_map(|choice| choice.partitions.clone()).into_btree();
+            let wanted: BTreeSet<i32> = choices.iter().flat_map(|choice| choice.partitions.clone()).collect();
             let exists = |index: &&i32| topic.partitions.iter().any(|partition| partition.index == **index);
             if let Some(missing) = wanted.iter().find(|index| !exists(index)) {
                 let subject = format!("partition {}-{missing}", topic.name);

@@ -9,8 +9,8 @@ use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use checks::verify;
 use client::{ClientError, ClusterClient, NamedPartition, PartitionMove};
-use common::btree::btree_set;
 use common::types::counted;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -33,7 +33,7 @@ pub async fn move_partitions(
     screen.on_interrupt(
         "the reassignment continues: follow it with drave partition watch, then run drave partition elect",
     );
-    let own = btree_set(&moved);
+    let own = BTreeSet::from_iter(&moved);
     watch(cluster, |place| own.contains(place)).await?;
     verify(cluster, moves, drained).await?;
     cluster.elect_preferred_leaders(Some(&moved)).await?;

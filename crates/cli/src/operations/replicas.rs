@@ -2,7 +2,6 @@
 
 use crate::terminal::error::CommandError;
 use client::{ClientError, ClusterClient, ClusterTopic, NamedPartition};
-use common::btree::IntoBTree;
 use std::collections::BTreeMap;
 
 pub type ReplicaAssignments = BTreeMap<NamedPartition, Vec<i32>>;
@@ -14,7 +13,7 @@ pub fn assignments(topics: Vec<ClusterTopic>) -> ReplicaAssignments {
             .into_iter()
             .map(move |partition| ((topic.name.clone(), partition.index), partition.replicas))
     };
-    topics.into_iter().flat_map(of_topic).into_btree()
+    topics.into_iter().flat_map(of_topic).collect()
 }
 
 /// Omits those that a running reassignment adds.
@@ -43,7 +42,7 @@ impl ReplicaSizes {
                 dirs => dirs?,
             };
             let replicas = dirs.into_iter().flat_map(|dir| dir.replicas).filter(|replica| !replica.is_future);
-            sizes.insert(broker, replicas.map(|replica| (replica.place, replica.size)).into_btree());
+            sizes.insert(broker, replicas.map(|replica| (replica.place, replica.size)).collect());
         }
         Ok(ReplicaSizes(sizes))
     }

@@ -3,7 +3,6 @@
 use super::topic_settings::{DescribedSettings, if_permitted};
 use crate::terminal::output::warn;
 use client::{ClientError, ClusterClient, NamedPartition, OffsetAt};
-use common::btree::IntoBTree;
 use common::timing::is_due_header;
 use common::types::ErrorCode;
 use config::{TopicFeature, TopicPolicy, is_schedule_paused, schedule_target};
@@ -121,7 +120,7 @@ impl PendingRecords {
         }
         Ok(PendingRecords {
             log,
-            unread: schedule.waiting().iter().map(|at| (at.offset, at.due)).into_btree(),
+            unread: schedule.waiting().iter().map(|at| (at.offset, at.due)).collect(),
             under_way: progress.pending.map_or(0, |pending| pending.count),
             uncommitted: schedule.uncommitted(),
         })

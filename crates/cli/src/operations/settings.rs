@@ -8,7 +8,6 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use client::{ClientError, ClusterClient, ConfigOwner, DescribedConfig};
-use common::btree::IntoBTree;
 use config::{Scope, TopicPolicy, keys};
 
 /// New values and resets for one resource.
@@ -119,7 +118,7 @@ pub async fn show(
     let mut table = Table::new(&["setting", "value", "source"]);
     for (_, configs) in cluster.configs(owner, &[name]).await? {
         let values = configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?)));
-        let policy = TopicPolicy::of_values(&values.into_btree());
+        let policy = TopicPolicy::of_values(&values.collect());
         for config in configs.into_iter().filter(|config| all || !config.source.is_default()) {
             if let Some(why) = policy.why_ignored(&config.name) {
                 table.add_heading(format!("{}: {why}", config.name));

@@ -2,7 +2,6 @@
 
 use super::topic_settings::DescribedSettings;
 use client::{ClientError, ClusterClient};
-use common::btree::IntoBTree;
 use common::seam::Clock;
 use config::{TopicFeature, TopicPolicy, TopicSetting};
 use std::collections::BTreeMap;
@@ -95,7 +94,7 @@ impl TopicLimits {
         let conflicts = demands
             .into_iter()
             .filter(|(key, demand, _)| self.limit(key).is_some_and(|limit| *demand > limit));
-        conflicts.map(|(key, _, value)| (key, value.to_string())).into_btree()
+        conflicts.map(|(key, _, value)| (key, value.to_string())).collect()
     }
 
     /// Warns if the records will lose their timestamps.

@@ -1,7 +1,6 @@
 //! The settings of a topic, as far as the user may see them.
 
 use client::{ClientError, ClusterClient, ConfigOwner};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use config::TopicSetting;
 use std::collections::BTreeMap;
@@ -20,7 +19,7 @@ impl DescribedSettings {
             cluster.retry_for_new_topic(async |client| client.configs(ConfigOwner::Topic, &names).await);
         Ok(if_permitted(described.await)?.map(|described| {
             let configs = described.into_iter().flat_map(|(_, configs)| configs);
-            DescribedSettings(configs.filter_map(|config| Some((config.name, config.value?))).into_btree())
+            DescribedSettings(configs.filter_map(|config| Some((config.name, config.value?))).collect())
         }))
     }
 

@@ -95,7 +95,6 @@ impl CommandError {
     }
 
     /// Whether a cluster without a quorum causes such errors.
-    #[doc(hidden)]
     pub fn may_be_outage(&self) -> bool {
         use ErrorCode::{NotController, NotEnoughReplicas, NotEnoughReplicasAfterAppend, RequestTimedOut};
         match self {
@@ -113,7 +112,6 @@ impl CommandError {
     }
 
     /// The text for a terminal. A usage error keeps all its lines: it quotes only the user's own words.
-    #[doc(hidden)]
     pub fn message(&self) -> String {
         let text = self.to_string();
         if matches!(self, CommandError::Usage(_)) {

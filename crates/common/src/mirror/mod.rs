@@ -10,9 +10,6 @@ pub use difference::*;
 pub use messages::*;
 pub use settings::{MirrorSource, TopicSettingRule};
 
-// A released name.
-pub use MirrorChangeRequest as MirrorOrder;
-
 use crate::types::{LeaderEpoch, Offset, Uuid, whole_match};
 use config::Overrides;
 use regex::Regex;

@@ -3,7 +3,6 @@
 use super::bucket::{BucketLimits, TokenBucket};
 use super::pace::ClientPace;
 use super::rules::{QuotaKind, QuotaRules, QuotaShare};
-use crate::sorting::SharedSort;
 use crate::types::Mono;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -191,7 +190,7 @@ impl ClientQuotas {
             _ => None,
         });
         let mut waiting: Vec<_> = waiting.collect();
-        waiting.shared_sort_by_key(|clients| std::cmp::Reverse(clients.wait));
+        waiting.sort_by_key(|clients| std::cmp::Reverse(clients.wait));
         waiting
     }
 

@@ -44,7 +44,6 @@ impl Throttle {
     }
 
     /// For traffic of which every part waits: no debt is forgiven, however many transfers run at once.
-    #[doc(hidden)]
     pub fn with_unlimited_debt(self) -> Throttle {
         self.0.lock().limits.max_debt = f64::INFINITY;
         self

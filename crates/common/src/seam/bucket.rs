@@ -99,7 +99,6 @@ pub trait MultipartUpload: Send {
 }
 
 /// Counts the bytes that a request has sent and received, so that its caller can tell a slow transfer from silence.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct TransferMeter(Arc<AtomicU64>);
 

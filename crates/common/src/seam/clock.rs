@@ -34,11 +34,6 @@ impl Clock {
         self.offsets.map_or(now, |offsets| offsets.agreed(now))
     }
 
-    #[deprecated(note = "use `now`")]
-    pub fn corrected_wall(&self) -> Option<Wall> {
-        Some(self.now().wall).filter(|time| *time > wall())
-    }
-
     /// The times by which data is deleted at a reading of [`Clock::now`].
     pub fn hold(&self, now: Now) -> DeletionHold {
         let hold = |offsets: &ClockOffsets| offsets.hold(Now { wall: now.wall.min(wall()), ..now });

@@ -174,11 +174,6 @@ impl ClockGuard {
         self.observe(now);
     }
 
-    #[deprecated(note = "use `resume`")]
-    pub fn resume_from_record(&mut self, newest: Wall, now: Now) {
-        self.resume(ClockCheckpoint { trusted: newest, doubted: Duration::ZERO }, now);
-    }
-
     fn begin_wait(&mut self, wait: Duration, now: Now) {
         self.jump = Some(offset(now.wall, now.mono));
         self.offsets.confirmed_at.store(now.mono.plus(wait).ms(), Relaxed);

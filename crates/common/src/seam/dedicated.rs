@@ -52,7 +52,6 @@ pub async fn run_dedicated<F: Future<Output = ()> + Send + 'static>(name: &'stat
 }
 
 /// The threads for one kind of transfer: half as many as serve requests, and at least one.
-#[doc(hidden)]
 pub fn transfer_threads() -> usize {
     (parent_runtime().unwrap_or_else(Handle::current).metrics().num_workers() / 2).max(1)
 }

@@ -36,9 +36,4 @@ impl SteadyClock {
     pub fn hold(&self) -> DeletionHold {
         self.clock.hold(self.clock.now())
     }
-
-    #[deprecated(note = "use `hold`")]
-    pub fn expiry_now(&self) -> Now {
-        self.clock.for_expiry(self.clock.now())
-    }
 }

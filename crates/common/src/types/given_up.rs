@@ -4,7 +4,6 @@
 //! exchange these types from `drave.version` 6 on, so their fields are final.
 
 use super::{LeaderEpoch, Offset, ShareState, TopicPartition};
-use crate::btree::IntoBTree;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -80,7 +79,7 @@ pub struct ShareStateChange {
 impl GivenUpIndex {
     /// For a group whose outcomes below `end` were not recorded: it may have given up any of these records.
     pub fn unknown_below(end: Offset) -> GivenUpIndex {
-        GivenUpIndex((end > 0).then_some((0, (end - 1, RedriveSource::Log))).into_iter().into_btree())
+        GivenUpIndex((end > 0).then_some((0, (end - 1, RedriveSource::Log))).into_iter().collect())
     }
 
     pub fn range_count(&self) -> usize {

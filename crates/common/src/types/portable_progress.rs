@@ -6,7 +6,6 @@ use std::ops::Range;
 
 /// Runs of records in ascending order. Each has its first and last offset, and the failed deliveries of its records, or
 /// `None` if they are finished. Adjacent runs differ. Clusters exchange and store this type, so its form is final.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortableProgress(Vec<(Offset, Offset, Option<i16>)>);
 

@@ -60,13 +60,11 @@ pub(crate) fn relatives(scopes: &[Scope], name: &str) -> Vec<&'static Key> {
 
 /// The first level of `drave.version` with a setting of topics or groups. An unknown one has that of its oldest
 /// relative.
-#[doc(hidden)]
 pub fn level(name: &str) -> i16 {
     relatives(&[Scope::Topic, Scope::Group], name).iter().map(|key| key.since).min().unwrap_or(1)
 }
 
 /// The rule of a topic setting. An unknown one has none, unless all its relatives are local.
-#[doc(hidden)]
 pub fn mirror_rule(name: &str) -> Option<MirrorRule> {
     let keys = relatives(&[Scope::Topic], name);
     let are_local = keys.iter().all(|key| key.mirror == Some(MirrorRule::Local));
@@ -74,7 +72,6 @@ pub fn mirror_rule(name: &str) -> Option<MirrorRule> {
 }
 
 /// The topic keys with [`MirrorRule::Essential`].
-#[doc(hidden)]
 pub const ESSENTIAL: &[&str] = {
     const FOUND: ([&str; 16], usize) = {
         let (mut names, mut count, mut part) = ([""; 16], 0, 0);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Has a constant for each setting of a group.
-#[doc(hidden)]
 pub struct GroupSetting;
 
 rows! {

@@ -14,7 +14,6 @@ use crate::layers::{Layers, Overrides};
 use crate::read::ConfigReader;
 
 /// The treatment of a topic setting by mirrors, restores and copies of the topic.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorRule {
     /// Copied even if it is a default of the source: it decides which records a topic keeps.
@@ -26,7 +25,6 @@ pub enum MirrorRule {
 }
 
 /// The key of a topic or group setting, with the type of its values.
-#[doc(hidden)]
 pub struct TypedKey<T> {
     pub name: &'static str,
     pub(super) scope: Scope,

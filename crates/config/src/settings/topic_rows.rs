@@ -5,7 +5,6 @@ use crate::key::{Key, double, flag, int, list, long, text};
 use crate::topic::{CleanupPolicy, CompressionType, MessageTimestampType, ThrottledReplicas};
 
 /// Has a constant for each setting of a topic.
-#[doc(hidden)]
 pub struct TopicSetting;
 
 topic_settings! {

@@ -5,7 +5,6 @@ use super::machine::{GroupMachine, GroupOutput};
 use super::offsets::CommittedTopics;
 use super::records::OffsetCommit;
 use crate::machine::{StepOutput, Ticket};
-use common::sorting::SharedSort;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use metadata::MetadataImage;
 use serde::{Deserialize, Serialize};
@@ -48,7 +47,7 @@ impl GroupMachine {
             (group.clone(), saved)
         };
         let mut all = Vec::from_iter(self.offsets.all().map(of_group));
-        all.shared_sort_by(|a, b| a.0.cmp(&b.0));
+        all.sort_by(|a, b| a.0.cmp(&b.0));
         all
     }
 

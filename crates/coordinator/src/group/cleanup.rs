@@ -7,7 +7,6 @@ use super::machine::{GroupMachine, GroupOutput};
 use super::offsets::displaced_name;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey};
 use crate::machine::StepOutput;
-use common::btree::IntoBTree;
 use common::types::{Mono, Now, Uuid, Wall};
 use metadata::image::TopicsImage;
 use std::collections::{BTreeSet, HashSet, VecDeque};
@@ -59,8 +58,7 @@ impl GroupMachine {
     pub(super) fn topics_deleted(&mut self, deleted: TopicsDeleted) {
         let without_id = deleted.topics.iter().map(|(name, _)| (name.clone(), Uuid::nil()));
         let displaced = deleted.topics.iter().map(|(name, id)| (displaced_name(name, *id), *id));
-        let topics: BTreeSet<_> =
-            without_id.chain(displaced).chain(deleted.topics.iter().cloned()).into_btree();
+        let topics: BTreeSet<_> = without_id.chain(displaced).chain(deleted.topics.iter().cloned()).collect();
         let topics: Arc<[_]> = topics.into_iter().collect();
         let names: HashSet<String> = topics.iter().map(|(name, _)| name.clone()).collect();
         let with_states = self.share_groups_with(|id| topics.iter().any(|(_, deleted)| *deleted == id));
@@ -86,7 +84,7 @@ impl GroupMachine {
                 .flat_map(|(name, partitions)| partitions.values().map(move |found| (name, &found.commit)));
             let deleted = commits.filter(|(name, commit)| is_old(commit) && is_deleted(name, commit));
             let deleted: BTreeSet<_> =
-                deleted.map(|(name, commit)| (name.clone(), commit.topic_id)).into_btree();
+                deleted.map(|(name, commit)| (name.clone(), commit.topic_id)).collect();
             if !deleted.is_empty() {
                 let topics = deleted.into_iter().collect();
                 self.cleanup.queue.push_back(CleanupTask::DeletedTopics { group: group.clone(), topics });

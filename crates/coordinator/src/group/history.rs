@@ -1,7 +1,6 @@
 //! The recent past of a group, which explains its lag to administrators.
 
 use super::machine::GroupMachine;
-use common::btree::IntoBTree;
 use common::types::Wall;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -60,7 +59,7 @@ impl GroupMachine {
             let earlier = partitions.iter().filter_map(|(at, found)| Some((*at, found.earlier?)));
             earlier.map(move |(at, earlier)| ((topic.clone(), at), earlier))
         });
-        GroupHistory { rebalances: rebalances.unwrap_or_default(), commits: commits.into_btree() }
+        GroupHistory { rebalances: rebalances.unwrap_or_default(), commits: commits.collect() }
     }
 }
 

@@ -267,7 +267,6 @@ impl GroupMachine {
     }
 
     /// The type of a group in ListGroups. `None` if it does not exist.
-    #[doc(hidden)]
     pub fn kind_of(&self, group: &str) -> Option<&'static str> {
         self.group(group).map(|found| found.kind())
     }

@@ -8,7 +8,6 @@ use super::command::CommitOffsets;
 use super::consumer::records::{CurrentAssignment, ReconciliationState};
 use super::consumer::{JOIN_EPOCH, PAUSE_EPOCH};
 use super::timers::{MemberTimerKind, MemberTimers};
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, millis};
 use rpds::RedBlackTreeMapSync;
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,7 +103,7 @@ pub(super) trait MemberRules {
     /// The units that a member may still use, including those that it has not revoked yet.
     fn held(&self, member: &str) -> BTreeSet<Unit<Self>> {
         let current = self.current(member);
-        current.assigned.keys().chain(current.revoking.keys()).cloned().into_btree()
+        current.assigned.keys().chain(current.revoking.keys()).cloned().collect()
     }
 
     fn is_paused(&self, member: &str) -> bool {

@@ -9,7 +9,6 @@
 
 use super::history::EarlierCommit;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey};
-use common::sorting::SharedSort;
 use common::types::{Uuid, Wall};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -222,7 +221,7 @@ impl GroupOffsets {
         let pending = self.pending.iter().filter(|(_, pending)| has_any(pending, topics));
         let committed = committed.map(|(group, _)| group.clone());
         let mut groups: Vec<String> = committed.chain(pending.map(|(group, _)| group.clone())).collect();
-        groups.shared_sort();
+        groups.sort();
         groups.dedup();
         groups
     }

@@ -9,7 +9,6 @@ use crate::group::machine::MetadataSource;
 use crate::log::ShardLog;
 use crate::machine::StepOutput;
 use crate::runtime::CoordinatorRuntime;
-use common::btree::btree_set;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Now, ProducerIdAndEpoch, Wall};
 use std::collections::BTreeSet;
@@ -137,13 +136,12 @@ impl TransactionCoordinator {
             let listed = machine.list(&list, now.wall).into_iter();
             let found =
                 listed.filter_map(|it| machine.record(&it.id).map(|record| (it.id.clone(), record.updated)));
-            StepOutput::reply(ticket, btree_set(found))
+            StepOutput::reply(ticket, BTreeSet::from_iter(found))
         };
         self.shards.execute(partition, find).await
     }
 
     /// Holds back the commits of a shard for at most a second. Returns whether the earlier ones have their markers.
-    #[doc(hidden)]
     pub async fn hold_commits(&self, partition: i32, id: u64) -> Result<bool, ErrorCode> {
         self.shards
             .execute(partition, |machine, ticket, now| machine.hold_commits(id, ticket, now.mono))
@@ -151,7 +149,6 @@ impl TransactionCoordinator {
     }
 
     /// Ends the hold with this id. Returns whether no commit has passed it.
-    #[doc(hidden)]
     pub async fn release_commits(&self, partition: i32, id: u64) -> Result<bool, ErrorCode> {
         self.shards.execute(partition, |machine, ticket, _| machine.release_commits(id, ticket)).await
     }

@@ -13,7 +13,6 @@ use crate::connection_order::NewestConnection;
 use crate::group::machine::MetadataSource;
 use crate::group::records::STRING_MAX_BYTES;
 use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput, Ticket};
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, Now, ProducerIdAndEpoch, Wall, millis};
 use metadata::features;
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -232,7 +231,7 @@ impl TransactionMachine {
         match &request.action {
             TransactionAction::Verify { partitions, .. } | TransactionAction::Add { partitions, .. } => {
                 let missing = self.record(&request.id).map(|record| record.missing(partitions).cloned());
-                TransactionOutcome::Missing(missing.into_iter().flatten().into_btree())
+                TransactionOutcome::Missing(missing.into_iter().flatten().collect())
             }
             _ => TransactionOutcome::Producer(producer),
         }
@@ -255,7 +254,7 @@ impl TransactionMachine {
     fn announce_all(&mut self) {
         let ending =
             self.transactions.iter().filter(|(_, transaction)| transaction.record.status.is_ending());
-        self.unannounced = ending.map(|(id, _)| id.clone()).into_btree();
+        self.unannounced = ending.map(|(id, _)| id.clone()).collect();
     }
 
     /// Asks for transactions that need markers. There is one such request at a time. It is answered with every
@@ -410,7 +409,7 @@ impl TransactionMachine {
         let out = self.end_hold();
         let committing =
             self.transactions.iter().filter(|(_, it)| it.record.status == TransactionStatus::PrepareCommit);
-        let (committing, until) = (committing.map(|(id, _)| id.clone()).into_btree(), now.plus(MAX_HOLD));
+        let (committing, until) = (committing.map(|(id, _)| id.clone()).collect(), now.plus(MAX_HOLD));
         self.hold = Some(CommitHold { id, until, is_broken: false, committing, ticket: Some(ticket) });
         // A transaction must not time out because its commit is held.
         self.timeout_check = self.timeout_check.max(until);

@@ -3,7 +3,6 @@
 use super::login::LoginFailure;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
-use common::btree::IntoBTree;
 use config::Secret;
 use std::collections::BTreeMap;
 
@@ -18,7 +17,7 @@ impl PlainUsers {
 
     pub fn new(users: &BTreeMap<String, Secret>) -> PlainUsers {
         let hashed = |(name, password): (&String, &Secret)| (name.clone(), hash(password.expose()));
-        PlainUsers(users.iter().map(hashed).into_btree())
+        PlainUsers(users.iter().map(hashed).collect())
     }
 
     /// The user that has sent `message`: `[authorization id] NUL user NUL password`.

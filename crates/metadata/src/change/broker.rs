@@ -70,7 +70,6 @@ impl BrokerRegistration {
     }
 
     /// Whether the broker has yet to register since the quorum resumed from outdated metadata.
-    #[doc(hidden)]
     pub fn is_revoked(&self) -> bool {
         self.incarnation == Uuid::max()
     }

@@ -130,7 +130,6 @@ impl PartitionImage {
 
     /// Whether so many replicas were found without a log after a restore that acknowledged records may be on none of
     /// the others.
-    #[doc(hidden)]
     pub fn lacks_logs(&self, min_insync: usize) -> bool {
         let has_no_log = |id: &BrokerId| self.blank.contains(id) && self.recovery.restored.contains(id);
         let logs = self.replica_brokers().filter(|id| !has_no_log(id)).count();

@@ -7,7 +7,6 @@ use crate::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, Change, Operation,
 };
 use crate::features;
-use common::sorting::SharedSort;
 use common::types::{AclHost, ErrorCode};
 use serde::{Deserialize, Serialize};
 
@@ -131,7 +130,7 @@ impl Command for DeleteAcls {
         let mut deleted = Vec::with_capacity(self.filters.len());
         for filter in &self.filters {
             let mut selected = Vec::from_iter(filter.select(image));
-            selected.shared_sort();
+            selected.sort();
             let present = selected.iter().filter(|acl| draft.image().acls.contains(acl));
             let changes = present.map(|acl| Change::AclRemoved(acl.clone())).collect();
             draft.add(changes);

@@ -8,7 +8,6 @@ use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::MetadataImage;
 use crate::image::{BrokerRegistration, PartitionImage};
-use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -111,7 +110,7 @@ impl AlterPartition {
         before: &PartitionImage,
         image: &MetadataImage,
     ) -> Result<(), ErrorCode> {
-        let members: BTreeSet<BrokerId> = proposal.isr.iter().map(|(id, _)| *id).into_btree();
+        let members: BTreeSet<BrokerId> = proposal.isr.iter().map(|(id, _)| *id).collect();
         let are_replicas = members.iter().all(|id| before.replica_on(*id).is_some());
         let has_repeats = members.len() != proposal.isr.len();
         if has_repeats || !are_replicas || !members.contains(&self.broker) {

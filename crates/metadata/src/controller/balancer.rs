@@ -14,7 +14,6 @@ use super::{Command, Decision, Inputs};
 use crate::change::{BalancerMove, ReplicaPlacement};
 use crate::features::has_format_4;
 use crate::image::{MetadataImage, PartitionImage};
-use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode, TopicPartition};
 use placement::MoveReason;
 use placement::report::BalancerRequest;
@@ -133,11 +132,11 @@ impl Moves {
             return;
         };
         let mut after = PartitionImage { adding: vec![], removing: vec![], ..(**before).clone() };
-        after.replicas.shared_sort_by_key(|own| {
-            running.from.iter().position(|id| *id == own.broker).unwrap_or(usize::MAX)
-        });
+        after
+            .replicas
+            .sort_by_key(|own| running.from.iter().position(|id| *id == own.broker).unwrap_or(usize::MAX));
         let mut ranked = Vec::from_iter(after.replica_brokers());
-        ranked.shared_sort_by_key(|id| (!before.isr.contains(id), !before.elr.contains(id)));
+        ranked.sort_by_key(|id| (!before.isr.contains(id), !before.elr.contains(id)));
         let leaving = ranked.get(running.from.len()..).unwrap_or_default();
         if release(&mut after, leaving, &self.defaults.for_topic(image, &topic.name)).is_ok() {
             self.put(at, after);

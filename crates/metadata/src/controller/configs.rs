@@ -11,7 +11,6 @@ use crate::change::{Change, ConfigRemoved, ConfigSet};
 use crate::features;
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use crate::principals::{ConfigRequester, with_principals, without_principals};
-use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode};
 use config::{self, BrokerConfig, FilterMistake, InvalidSetting, ListChange, Overrides, SHARE_FILTER, Scope};
 use serde::{Deserialize, Serialize};
@@ -362,7 +361,7 @@ fn check_broker(
 
 fn check_repeats<'a>(keys: impl Iterator<Item = &'a String>) -> ItemResult<()> {
     let mut keys: Vec<_> = keys.collect();
-    keys.shared_sort();
+    keys.sort();
     match keys.windows(2).find(|pair| pair[0] == pair[1]) {
         Some(pair) => {
             Err(invalid_request(format!("The request lists '{}' twice for this resource.", pair[0])))

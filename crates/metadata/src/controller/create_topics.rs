@@ -11,8 +11,6 @@ use super::{ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics,
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::{ConfigRequester, with_principals};
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode, Uuid};
 use config::Overrides;
 use serde::{Deserialize, Serialize};
@@ -53,7 +51,7 @@ impl NewTopic {
     /// The initial configuration of the topic.
     pub fn overrides(&self) -> Overrides {
         let given = self.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
-        let mut overrides = given.into_btree();
+        let mut overrides = given.collect();
         coordinator_topics::complete(&self.name, &mut overrides);
         overrides
     }
@@ -241,7 +239,7 @@ fn manual(
     check_partition_limit(topic.assignments.len(), partitions_left)?;
     let refuse = |message| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     let mut sorted: Vec<_> = topic.assignments.iter().collect();
-    sorted.shared_sort_by_key(|(index, _)| *index);
+    sorted.sort_by_key(|(index, _)| *index);
     for (expected, (index, brokers)) in (0..).zip(&sorted) {
         if *index != expected {
             return refuse(format!(

@@ -7,7 +7,6 @@ use super::{ApiError, Command, Decision, Inputs, ItemResult, Policy, check_epoch
 use crate::change::{Change, ConfigRemoved, DeletionBegun, DeletionConfirmed, TopicDeleted};
 use crate::features;
 use crate::image::{ConfigResource, MetadataImage, TopicImage};
-use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -180,7 +179,7 @@ pub(super) fn final_deletion(topic: &TopicImage, image: &MetadataImage) -> Chang
         .partitions()
         .flat_map(|partition| partition.holders())
         .filter(|id| image.brokers.get(*id).is_some())
-        .into_btree();
+        .collect();
     Change::TopicDeleted(TopicDeleted { id: topic.id, held_by: holders.into_iter().collect() })
 }
 
@@ -197,7 +196,7 @@ impl Command for ConfirmDeletions {
 
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<()> {
         check_epoch(image, self.broker, self.broker_epoch)?;
-        let pending: BTreeSet<Uuid> = image.topics.deletions_of(self.broker).into_btree();
+        let pending: BTreeSet<Uuid> = image.topics.deletions_of(self.broker).collect();
         let confirmed = self.topics.iter().filter(|id| pending.contains(*id));
         let changes =
             confirmed.map(|id| Change::DeletionConfirmed(DeletionConfirmed { id: *id, broker: self.broker }));

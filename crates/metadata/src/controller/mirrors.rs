@@ -16,7 +16,6 @@ use crate::change::{
 use crate::features::{has_format_4, has_format_5};
 use crate::image::{ConfigResource, MetadataImage, PartitionImage, TopicImage};
 use crate::principals::{mirrored_principals, without_principals};
-use common::btree::IntoBTree;
 use common::mirror::{MirrorComparison, MirrorEnd, MirrorEvent, MirrorState, PartitionMirror, TopicMirror};
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use config::{Overrides, TopicFeature};
@@ -220,7 +219,7 @@ impl MirrorEditor<'_> {
             (partition.index, PartitionMirror { truncation, diverged_at: None, promotion: None, ..kept })
         });
         let (state, since) = (MirrorState::Following, rejoined_at.unwrap_or(link.since));
-        let link = TopicMirror { state, since, partitions: partitions.into_btree(), ..link.clone() };
+        let link = TopicMirror { state, since, partitions: partitions.collect(), ..link.clone() };
         Ok(transition(topic, Some(link)))
     }
 

@@ -8,7 +8,6 @@ use crate::features::{has_format_4, has_format_5, has_format_6, has_format_7};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::ConfigRequester;
 use common::backup_catalog::{BackupCatalog, BackupErasure, BackupEvent};
-use common::btree::IntoBTree;
 use common::store_lease::{LeaseEvent, StoreLease};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid, Wall};
 use config::{BACKUP_ALL_TOPICS, BrokerConfig};
@@ -57,7 +56,7 @@ impl Command for RecordLeaseEvent {
         if !has_format_5(image) {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let registered = image.brokers.iter().map(|broker| (broker.id, broker.incarnation)).into_btree();
+        let registered = image.brokers.iter().map(|broker| (broker.id, broker.incarnation)).collect();
         Ok((edit_lease(image, |lease| lease.apply(self.0, &registered)), ()))
     }
 }

@@ -18,7 +18,6 @@ use super::{Command, Decision, Inputs};
 use crate::change::{BackupRecovery, Change, TopicDeleted};
 use crate::features::has_format_4;
 use crate::image::{MetadataImage, PartitionImage, ReplicaPlacement};
-use common::sorting::SharedSort;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +25,6 @@ use serde::{Deserialize, Serialize};
 const MAX_PARTITIONS: usize = 20_000;
 
 /// Ends all leaderships and registrations, and makes every replica count as restored.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum DistrustMetadata {
     /// The active controller knows that its log is outdated.
@@ -61,7 +59,7 @@ impl Command for DistrustMetadata {
         let mut partitions =
             Vec::from_iter(topics.flat_map(|topic| topic.partition_ids().zip(topic.partitions())));
         partitions.retain(|(at, _)| Some(*at) >= first);
-        partitions.shared_sort_by_key(|(at, _)| *at);
+        partitions.sort_by_key(|(at, _)| *at);
         let batch = partitions.iter().take(MAX_PARTITIONS);
         draft.add(batch.map(|(at, before)| changed(at.topic, distrusted(before))).collect());
         let rest = partitions.get(MAX_PARTITIONS).map(|(at, _)| DistrustMetadata::ContinueAt(*at));
@@ -99,7 +97,6 @@ fn distrusted(before: &PartitionImage) -> PartitionImage {
 
 /// The differences between the disks of a broker and the metadata, before the broker registers. Has no effect if it has
 /// registered since [`DistrustMetadata`], because it may have begun empty logs by then.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReportLogs {
     pub broker: BrokerId,

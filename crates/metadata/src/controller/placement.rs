@@ -2,7 +2,6 @@
 
 use super::{ApiError, ItemResult};
 use crate::image::{MetadataImage, TopicsImage};
-use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode};
 use placement::RackRing;
 use std::collections::BTreeMap;
@@ -46,7 +45,7 @@ impl Placer {
         if active.iter().filter(|broker| stays(broker.id)).count() >= replication_factor {
             active.retain(|broker| stays(broker.id));
         }
-        inactive.shared_sort_by_key(|broker| !stays(broker.id));
+        inactive.sort_by_key(|broker| !stays(broker.id));
         let racks = Vec::from_iter(active.iter().map(|broker| (broker.id.0, broker.rack.as_deref())));
         let Some(ring) = RackRing::new(&racks, seed) else {
             return refuse(format!(
@@ -69,7 +68,7 @@ impl Placer {
             if let [leader, followers @ ..] = &mut active[..]
                 && !followers.is_empty()
             {
-                followers.shared_sort_by_key(|id| {
+                followers.sort_by_key(|id| {
                     topics.successions(*leader, *id) + added.get(&(*leader, *id)).unwrap_or(&0)
                 });
                 *added.entry((*leader, followers[0])).or_default() += 1;

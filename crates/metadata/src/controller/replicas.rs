@@ -3,9 +3,8 @@
 use super::{ApiError, ItemResult};
 use crate::MetadataImage;
 use crate::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicsImage};
-use common::btree::btree_set;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Checks the requested brokers of a partition.
@@ -31,7 +30,7 @@ pub(super) fn check_brokers(
             "Partition {index} is assigned to broker {unknown}, which is not registered."
         ));
     }
-    if btree_set(chosen.iter().copied()).len() == factor {
+    if BTreeSet::from_iter(chosen.iter().copied()).len() == factor {
         Ok(())
     } else {
         refuse(format!("Partition {index} is assigned to the same broker twice."))

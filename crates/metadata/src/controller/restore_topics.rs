@@ -12,7 +12,6 @@ use super::topic_check::{Before, check_topic};
 use super::{ApiError, Command, Decision, Inputs, ItemResult, backup_recovery};
 use crate::change::{Change, TopicRestored};
 use crate::image::{MetadataImage, PartitionImage, RestorableTopic};
-use common::sorting::SharedSort;
 use common::types::{BrokerId, ErrorCode, Uuid, Wall, counted};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -80,7 +79,7 @@ fn find(
         deleted.topic.name == *name && id.is_none_or(|id| id == deleted.topic.id)
     };
     let mut found: Vec<&Arc<RestorableTopic>> = image.topics.restorable().filter(is_meant).collect();
-    found.shared_sort_by_key(|deleted| Reverse(deleted.deleted_at));
+    found.sort_by_key(|deleted| Reverse(deleted.deleted_at));
     match found[..] {
         [deleted] => Ok(deleted.clone()),
         [] => {

@@ -31,7 +31,6 @@ impl Brokers {
     }
 
     /// The brokers that have yet to show their logs since the quorum resumed from outdated metadata.
-    #[doc(hidden)]
     pub fn awaited(&self) -> impl Iterator<Item = BrokerId> {
         self.iter().filter(|broker| broker.is_revoked()).map(|broker| broker.id)
     }

@@ -3,7 +3,6 @@
 use super::changed_keys::ChangedKeys;
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use crate::principals::copy_target;
-use common::btree::IntoBTree;
 use config::{
     GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, RedrivePolicy, ShareGroupDefaults,
     ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, TopicSetting,
@@ -82,7 +81,6 @@ impl ConfigsImage {
     }
 
     /// The topics whose `drave.queue.groups` names the group.
-    #[doc(hidden)]
     pub fn queues_listing<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a str> {
         let following = self.listed.range((group.to_owned(), String::new())..);
         following.take_while(move |(listed, _)| listed == group).map(|(_, topic)| topic.as_str())
@@ -151,7 +149,7 @@ impl ConfigsImage {
         self.touched_since(older)
             .into_iter()
             .filter(|resource| self.of(resource) != older.of(resource))
-            .into_btree()
+            .collect()
     }
 
     pub(crate) fn touched_since<'a>(&'a self, older: &'a ConfigsImage) -> Vec<&'a ConfigResource> {

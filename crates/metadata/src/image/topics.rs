@@ -10,7 +10,6 @@ use super::changed_keys::ChangedKeys;
 use crate::change::{
     PartitionImage, PartitionMirrorSet, TopicLoad, TopicLoadSet, TopicMirrorSet, TopicOrigin, UncleanElection,
 };
-use common::btree::IntoBTree;
 use common::mirror::TopicMirror;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid, coordinator_partition};
 use rpds::{RedBlackTreeMapSync, VectorSync};
@@ -196,7 +195,7 @@ impl TopicsImage {
     /// The topics that may differ in `older`.
     pub(crate) fn touched_since(&self, older: &TopicsImage) -> BTreeSet<Uuid> {
         let all = || self.by_id.keys().chain(older.by_id.keys()).chain(older.restorable.keys()).collect();
-        self.changed.since(&older.changed).unwrap_or_else(all).into_iter().copied().into_btree()
+        self.changed.since(&older.changed).unwrap_or_else(all).into_iter().copied().collect()
     }
 
     /// The number of replicas in a log directory.

@@ -2,7 +2,6 @@
 
 use super::{Acls, is_denial};
 use crate::{Mirror, MirrorResult, Patterns};
-use common::btree::{IntoBTree, btree_set};
 use common::mirror::{MirrorOptions, NameMatcher};
 use config::has_internal_name;
 use metadata::change::{AclBinding, AclPattern, AclPatternType, AclResourceType, Operation};
@@ -62,11 +61,8 @@ impl AclScope {
         let promoted = definition.iter().flat_map(|it| it.promoted_topics.difference(&following));
         let own = image.topics.iter().map(|topic| &topic.name);
         let own = own.filter(|name| !following.contains(*name) && !has_internal_name(name));
-        let topics = TopicRoles {
-            promoted: promoted.cloned().into_btree(),
-            own: own.cloned().into_btree(),
-            following,
-        };
+        let topics =
+            TopicRoles { promoted: promoted.cloned().collect(), own: own.cloned().collect(), following };
         let mut scope = AclScope::new(options, topics, local)?;
         scope.owners.extend(definition.map(|it| it.owner.principal.clone()));
         Ok(scope)
@@ -75,7 +71,7 @@ impl AclScope {
     pub fn new(options: &MirrorOptions, topics: TopicRoles, local: &Acls) -> MirrorResult<AclScope> {
         let holders = |is_wanted: &dyn Fn(&AclBinding) -> bool| {
             let grants = local.iter().filter(|acl| !is_denial(acl) && is_wanted(acl));
-            btree_set(grants.map(|acl| acl.rule.principal.clone()))
+            BTreeSet::from_iter(grants.map(|acl| acl.rule.principal.clone()))
         };
         let administers = |acl: &AclBinding| {
             acl.pattern.resource == AclResourceType::Cluster

@@ -7,14 +7,13 @@ use crate::merge::MergeStep;
 use crate::topics::awaits_failback;
 use crate::{Mirror, MirrorResult, item_error};
 use client::{AclOperation, ClusterClient};
-use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference};
 use common::problems::abridged;
 use common::types::ErrorCode;
 use host::acls::describe;
 use metadata::change::AclBinding;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) struct AccessState {
     /// `None` without an authorizer. The error is the reason why they are unknown.
@@ -38,7 +37,7 @@ impl AccessState {
             return Ok(AccessState { acls: Err("the source hides them".into()), users: None, copy: None });
         }
         let acls = match unless_outage(source.acls().await)? {
-            Ok(acls) => Ok(Some(acls.into_iter().filter_map(binding).into_btree())),
+            Ok(acls) => Ok(Some(acls.into_iter().filter_map(binding).collect())),
             Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
             Err(error) => Err(item_error(&error, "cluster's Describe")),
         };
@@ -48,16 +47,16 @@ impl AccessState {
         };
         Ok(AccessState {
             acls,
-            users: users.map(|all| all.into_iter().map(|it| it.name).into_btree()),
+            users: users.map(|all| all.into_iter().map(|it| it.name).collect()),
             copy: None,
         })
     }
 
     pub async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> MirrorResult<Self> {
         let image = mirror.image();
-        let (acls, mut copy) = (btree_set(image.acls.iter()), None);
+        let (acls, mut copy) = (BTreeSet::from_iter(image.acls.iter()), None);
         if scope.options.copies_acls {
-            let own = AclScope::of(mirror, &scope.options, scope.topics.keys().cloned().into_btree(), &acls)?;
+            let own = AclScope::of(mirror, &scope.options, scope.topics.keys().cloned().collect(), &acls)?;
             let mut last = last_copy(&image, &mirror.name);
             if scope.topics.keys().any(|name| awaits_failback(&image, &mirror.name, name)) {
                 last.retain(|acl| acls.contains(acl));
@@ -66,11 +65,11 @@ impl AccessState {
             copy = Some((own, last));
         }
         let acls = Ok(mirror.services.broker.config.security.authorizer.as_ref().map(|_| acls));
-        Ok(AccessState { acls, users: Some(image.users.names().cloned().into_btree()), copy })
+        Ok(AccessState { acls, users: Some(image.users.names().cloned().collect()), copy })
     }
 
     pub fn compare(source: &Self, local: &Self, scope: &ComparisonScope, found: &mut Differences) {
-        found.extend(AccessState::differences(source, local, &scope.topics.keys().cloned().into_btree()));
+        found.extend(AccessState::differences(source, local, &scope.topics.keys().cloned().collect()));
     }
 
     pub(super) fn differences(source: &Self, local: &Self, topics: &NameSet) -> Differences {
@@ -119,7 +118,8 @@ impl AclComparison<'_> {
             }
         }
         let line = |((effect, what, is_lag), acls): ((DifferenceEffect, &str, bool), Vec<&AclBinding>)| {
-            let principals = Vec::from_iter(btree_set(acls.iter().map(|acl| acl.rule.principal.clone())));
+            let principals =
+                Vec::from_iter(BTreeSet::from_iter(acls.iter().map(|acl| acl.rule.principal.clone())));
             let detail = format!("{what}: {}", abridged(&Vec::from_iter(acls.into_iter().map(describe))));
             MirrorDifference::new(effect, DifferenceKind::Acl, abridged(&principals), detail).lag_if(is_lag)
         };

@@ -5,15 +5,15 @@ use super::plan::{GroupPosition, LocalPositions, PositionChange, PositionKey, So
 use crate::supervisor::SyncFindings;
 use crate::{Mirror, MirrorResult, item_error};
 use client::ClusterClient;
-use common::btree::btree_set;
-use common::concurrent::try_join_all;
 use common::mirror::MirrorState;
 use common::types::{
     ErrorCode, PortableProgress, SharePartitionKey, ShareStateBatch, StoredDeliveryState, TopicPartition,
 };
 use futures_util::future::try_join;
+use futures_util::future::try_join_all;
 use host::steps::{StepResult, retry_during_failover};
 use metadata::features::has_portable_progress;
+use std::collections::BTreeSet;
 
 const PARALLEL_READS: usize = 16;
 
@@ -27,9 +27,9 @@ pub(super) async fn read_source(
     findings: &mut SyncFindings,
 ) -> MirrorResult<()> {
     let (is_stored, topics) =
-        (has_portable_progress(&mirror.image()), btree_set(copies.keys().map(String::as_str)));
+        (has_portable_progress(&mirror.image()), BTreeSet::from_iter(copies.keys().map(String::as_str)));
     let shared = progress.positions.keys().filter(|key| key.is_share && is_stored);
-    for group in btree_set(shared.map(|key| key.group.clone())) {
+    for group in BTreeSet::from_iter(shared.map(|key| key.group.clone())) {
         let found = match source.share_progress(&group, &topics).await {
             Ok(found) => found,
             Err(error) if state == MirrorState::Promoting => {

@@ -5,12 +5,11 @@ use super::state::{GroupKey, ProgressState};
 use crate::compare::{ComparisonScope, Differences};
 use crate::merge::MergeStep;
 use client::{NamedPartition, ShareBacklog};
-use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::{self, ChangesBehaviour, RepeatsRecords, SkipsRecords, Warning};
 use common::mirror::{DifferenceKind, MirrorDifference};
 use common::problems::abridged;
 use common::types::{Offset, PortableProgress, counted};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A way in which a group's position in a partition differs.
@@ -172,7 +171,7 @@ pub(super) fn deviations(source: &ProgressState, local: &ProgressState) -> Devia
     }
     let mut found = BTreeMap::<_, Vec<_>>::new();
     let both = source.groups.iter().chain(&local.groups);
-    let places = btree_set(both.flat_map(|(key, all)| all.keys().map(move |place| (key, place))));
+    let places = BTreeSet::from_iter(both.flat_map(|(key, all)| all.keys().map(move |place| (key, place))));
     for (key, place) in places {
         let [theirs, own] = [source, local].map(|state| state.groups.get(key)?.get(place));
         if theirs.is_none() && (source.incomplete.is_some() || source.unknown.contains_key(&key.0)) {
@@ -197,7 +196,7 @@ pub(super) fn deviations(source: &ProgressState, local: &ProgressState) -> Devia
         let labels = places.iter().map(|(topic, index)| format!("{topic}-{index}"));
         ((deviation, key.clone()), is_named.then(|| abridged(&Vec::from_iter(labels))))
     };
-    found.into_iter().map(summary).into_btree()
+    found.into_iter().map(summary).collect()
 }
 
 /// Unless the progress `is_whole`, only the start offset is mirrored, and the failures below it. `copied` counts these.

@@ -6,7 +6,6 @@ use super::plan::{LocalPositions, LogRanges, PositionKey, SourceProgress};
 use crate::supervisor::SyncFindings;
 use crate::{Mirror, MirrorResult, item_error};
 use client::{ClusterClient, NamedPartition, SourceFailures};
-use common::btree::btree_set;
 use common::mirror::MirrorState;
 use common::types::{
     ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LetterSpan, LoadedShareState, Offset, RedriveSource,
@@ -37,8 +36,10 @@ pub(super) async fn read(
     image: &MetadataImage,
     findings: &mut SyncFindings,
 ) -> MirrorResult<FailuresByGroup> {
-    let (topics, mut found) = (btree_set(copies.keys().map(String::as_str)), FailuresByGroup::new());
-    let groups = btree_set(progress.positions.keys().filter(|key| key.is_share).map(|key| &key.group));
+    let (topics, mut found) =
+        (BTreeSet::from_iter(copies.keys().map(String::as_str)), FailuresByGroup::new());
+    let groups =
+        BTreeSet::from_iter(progress.positions.keys().filter(|key| key.is_share).map(|key| &key.group));
     for group in groups {
         match source.share_failures(group, &topics).await {
             Ok(partitions) => {

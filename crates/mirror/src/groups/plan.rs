@@ -2,7 +2,6 @@
 
 use super::within;
 use crate::merge::{MergeStep, merge};
-use common::btree::{IntoBTree, btree_set};
 use common::types::{Offset, PortableProgress, RangeValues, TopicPartition};
 use coordinator::mirrored::LastCopy;
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,7 +165,8 @@ impl Plan {
         }
         let followed = || local.iter().filter(|(key, _)| logs.contains_key(&key.at));
         // A group that has moved here also needs the offsets of its idle partitions.
-        let moved = btree_set(followed().filter(|(_, own)| !own.is_copy()).map(|(key, _)| &key.group));
+        let moved =
+            BTreeSet::from_iter(followed().filter(|(_, own)| !own.is_copy()).map(|(key, _)| &key.group));
         for (key, own) in followed().filter(|(_, own)| own.last_copy.is_some()) {
             if source.lacks(key) {
                 let is_removed = own.merge_with(None) == MergeStep::Follow
@@ -246,7 +246,7 @@ pub(super) fn clamped(local: LocalPositions, ranges: &LogRanges, resets_shares: 
         let is_changed = (position.offset, &position.beyond) != (own.offset, &own.beyond);
         (is_changed || is_reset).then_some((key, PositionChange::Move(position)))
     };
-    local.into_iter().filter_map(change).into_btree()
+    local.into_iter().filter_map(change).collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use crate::compare::{ComparisonScope, unless_outage};
 use crate::report::positions;
 use crate::{Mirror, MirrorResult, item_error};
 use client::{ClientError, ClusterClient, CoordinatedGroup, NamedPartition, ShareBacklog, SourceGroup};
-use common::btree::{btree_map, btree_set};
 use common::types::{ErrorCode, Offset, TopicPartition, Uuid};
 use metadata::controller::OFFSETS_TOPIC;
 use metadata::features::has_portable_progress;
@@ -59,7 +58,8 @@ impl ProgressState {
     ) -> MirrorResult<ProgressState> {
         let (image, mut state) = (mirror.image(), ProgressState::default());
         state.copies_whole_progress = has_portable_progress(&image);
-        let ids = btree_set(scope.topics.keys().filter_map(|name| Some(image.topics.by_name(name)?.id)));
+        let ids =
+            BTreeSet::from_iter(scope.topics.keys().filter_map(|name| Some(image.topics.by_name(name)?.id)));
         let listed = state.list_source(source, scope).await;
         let listed = state.unless_incomplete(listed)?.unwrap_or_default();
         let slices = mirror.slices(&ids, listed.len()).await.unwrap_or_else(|error| {
@@ -155,9 +155,9 @@ impl ProgressState {
                 }
             }
         }
-        let topics = btree_set(positions.keys().map(|(topic, _)| topic.clone()));
+        let topics = BTreeSet::from_iter(positions.keys().map(|(topic, _)| topic.clone()));
         if is_share && self.copies_whole_progress && !topics.is_empty() {
-            let names = btree_set(topics.iter().map(String::as_str));
+            let names = BTreeSet::from_iter(topics.iter().map(String::as_str));
             for (place, (whole, _)) in source.share_progress(name, &names).await? {
                 let GroupPosition { offset, beyond, .. } = GroupPosition::of_share(&whole, 0);
                 positions.insert(place, LocalPosition { offset, beyond, ..LocalPosition::default() });
@@ -172,7 +172,7 @@ impl ProgressState {
         }
         if is_share && !topics.is_empty() {
             let topics = scope.topics.iter().filter(|(topic, _)| topics.contains(*topic));
-            let topics = btree_map(topics.map(|(name, topic)| (name.clone(), topic.clone())));
+            let topics = BTreeMap::from_iter(topics.map(|(name, topic)| (name.clone(), topic.clone())));
             self.backlogs.insert(name.clone(), source.share_backlogs(name, &topics).await?);
             let leaders = Vec::from_iter(topics.iter().flat_map(|(name, topic)| {
                 (0..)

@@ -6,11 +6,10 @@ use super::plan::{
 };
 use super::slice::GroupSlice;
 use crate::Mirror;
-use common::btree::{IntoBTree, btree_map};
-use common::concurrent::{join_all, try_join_all};
 use common::types::{LoadedShareState, SharePartitionKey, TopicPartition, Uuid};
 use coordinator::group::backup::SavedOffset;
 use coordinator::mirrored::{LastCopy, StoredPosition};
+use futures_util::future::{join_all, try_join_all};
 use host::steps::{BackupStep, MirrorStep, StepError, StepResult, retry_during_failover};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
@@ -64,7 +63,7 @@ impl Mirror {
             let mut memory = self.progress.lock().await;
             let copies =
                 memory.last_copies.iter().map(|(key, it)| (key.clone(), PositionChange::Remember(Some(*it))));
-            let changes = btree_map(copies);
+            let changes = BTreeMap::from_iter(copies);
             self.write_changes(&changes, &mut memory).await;
         }
     }
@@ -122,7 +121,7 @@ impl Mirror {
         // Each coordinator's list is freed as the map grows.
         let offsets = offsets.into_iter().flatten().map(keyed(false));
         let all = offsets.chain(starts.into_iter().flatten().map(keyed(true)));
-        Ok(all.filter(|(key, _)| slice.contains(&key.group, key.is_share)).into_btree())
+        Ok(all.filter(|(key, _)| slice.contains(&key.group, key.is_share)).collect())
     }
 
     /// The committed offsets and the start offsets, by the steps that release 0.4.0 knows.

@@ -7,7 +7,6 @@ use crate::supervisor::SyncFindings;
 use crate::topics::is_following;
 use crate::{Mirror, MirrorError, MirrorResult, Patterns};
 use client::{ClusterClient, ConfigOwner, SourceGroup};
-use common::btree::{btree_map, btree_set};
 use common::mirror::NameMatcher;
 use config::{ORDER_BY_KEY, Overrides, QUEUE_GROUPS, SHARE_ORDER};
 use host::configs::overrides;
@@ -76,7 +75,7 @@ impl Mirror {
                     found.optional.remove(&listed.group);
                     continue;
                 };
-                let read = btree_set(offsets.into_keys().map(|(topic, _)| topic));
+                let read = BTreeSet::from_iter(offsets.into_keys().map(|(topic, _)| topic));
                 if read.iter().any(|topic| topics.contains_key(topic)) {
                     found.required.extend((!listed.is_of_consumers()).then_some(listed.group));
                 } else if !read.is_empty() {
@@ -102,7 +101,8 @@ impl Mirror {
     ) -> MirrorResult<()> {
         let (definition, image) = (self.definition()?, self.image());
         let linked = image.topics.mirrored_by(&self.name).into_iter().filter(|(_, link)| is_following(link));
-        let topics = btree_map(linked.map(|(topic, link)| (topic.name.clone(), link.settings.clone())));
+        let topics =
+            BTreeMap::from_iter(linked.map(|(topic, link)| (topic.name.clone(), link.settings.clone())));
         if topics.is_empty() {
             return Ok(());
         }

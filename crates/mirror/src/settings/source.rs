@@ -2,7 +2,6 @@
 
 use crate::{Mirror, MirrorResult};
 use client::{ClientError, ClusterClient, ConfigOwner, MirroredSettings, SourceConfigs};
-use common::btree::{IntoBTree, btree_map};
 use common::mirror::{MirrorOptions, TopicSettingRule};
 use config::{Overrides, SHARE_ORDER, Scope, validate};
 use host::acls::refusal;
@@ -39,12 +38,13 @@ impl ReportedSettings {
         let described = source.source_configs(owner, &names).await?.into_iter();
         Ok(described
             .map(|(name, found)| (name, found.map(|it| ReportedSettings::of(owner, it).storable_in(image))))
-            .into_btree())
+            .collect())
     }
 
     fn of(owner: ConfigOwner, SourceConfigs { configs, principals }: SourceConfigs) -> ReportedSettings {
         let own = configs.iter().filter(|it| it.source.is_own(owner, false));
-        let mut omitted = btree_map(own.map(|it| (it.name.clone(), it.value.clone().unwrap_or_default())));
+        let mut omitted =
+            BTreeMap::from_iter(own.map(|it| (it.name.clone(), it.value.clone().unwrap_or_default())));
         let values = if owner == ConfigOwner::Topic {
             MirroredSettings::of(configs).copied
         } else {
@@ -52,7 +52,7 @@ impl ReportedSettings {
             let is_copied = |(key, value): &(String, String)| {
                 omitted.contains_key(key) && validate(Scope::Group, key, value).is_ok()
             };
-            reported.filter(is_copied).into_btree()
+            reported.filter(is_copied).collect()
         };
         omitted.retain(|key, _| !values.contains_key(key));
         let principals = principals.as_ref().map(only_principals);

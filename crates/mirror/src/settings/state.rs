@@ -7,7 +7,6 @@ use crate::merge::{MergeStep, merge};
 use crate::topics::{SourceTopics, awaits_failback};
 use crate::{Mirror, MirrorError, MirrorResult, Patterns, item_error};
 use client::{ClusterClient, ConfigOwner};
-use common::btree::{IntoBTree, btree_set};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorOptions, TopicSettingRule};
 use common::problems::abridged;
@@ -159,7 +158,7 @@ impl SettingsState {
                 own.awaits_failback = scope.is_failback;
                 let described = broker.describe_topic(&own.values).into_iter();
                 let essential = described.filter(|it| TopicSettingRule::ESSENTIAL.contains(&&*it.name));
-                own.defaults = essential.filter_map(|it| Some((it.name, it.value?))).into_btree();
+                own.defaults = essential.filter_map(|it| Some((it.name, it.value?))).collect();
                 (own.omitted, own.values) = own
                     .values
                     .into_iter()
@@ -169,7 +168,7 @@ impl SettingsState {
         }
         let others =
             image.topics.iter().filter(|it| it.is_read_only() && !scope.topics.contains_key(&it.name));
-        state.read_only = others.map(|topic| topic.name.clone()).into_btree();
+        state.read_only = others.map(|topic| topic.name.clone()).collect();
         Ok(state)
     }
 
@@ -237,7 +236,7 @@ impl Settings {
             principal_warning: _,
         } = self;
         let keys = [&source.values, &source.omitted, values, omitted].into_iter().flat_map(Overrides::keys);
-        for key in btree_set(keys.filter(|key| !is_principal_key(key))) {
+        for key in BTreeSet::from_iter(keys.filter(|key| !is_principal_key(key))) {
             let theirs = source.omitted.get(key).or(source.values.get(key));
             let own = values.get(key).or(omitted.get(key)).or(defaults.get(key));
             // A promotion has required the pause, and the read-only topic will deliver nothing either way.
@@ -279,7 +278,7 @@ impl Settings {
             return self.principal_warning.map(|_| (Warning, warning, false));
         }
         copy_target(&source.values).and(copy_target(&self.values))?;
-        let names = |values| btree_set(principals::stored(values).map(|it| it.principal));
+        let names = |values| BTreeSet::from_iter(principals::stored(values).map(|it| it.principal));
         let [theirs, own, last] = [&source.values, &self.values, &self.last].map(only_principals);
         let is_lag = merge(Some(&theirs), Some(&own), Some(&last)) == MergeStep::Follow;
         let detail = "its schedule or dead letters have another principal at the target than at the source";

@@ -6,7 +6,6 @@ use crate::lost_voters;
 use crate::member_address::MemberAddress;
 use crate::membership::LocalMember;
 use crate::message::NodeDescription;
-use common::btree::IntoBTree;
 use config::HostPort;
 use std::collections::BTreeMap;
 
@@ -175,7 +174,7 @@ impl Bootstrap {
             return Step::Wait("the first controller must form the cluster".into());
         }
         let mut voters: BTreeMap<u64, String> =
-            controllers.iter().map(|(at, answer)| (answer.member, address(at, answer))).into_btree();
+            controllers.iter().map(|(at, answer)| (answer.member, address(at, answer))).collect();
         if voters.len() < controllers.len() {
             return Step::Wait("several controller addresses point to the same node".into());
         }

@@ -37,9 +37,7 @@ use super::membership::{LocalMember, describe_all, is_member_at};
 use super::message::{JoinQuorumResponse, NodeDescription, PledgeRequest, PledgeResponse, decode, encode};
 use super::quorum_client::QuorumClient;
 use super::restored_copy::confirm_addresses;
-use common::btree::IntoBTree;
 use common::retries::RetryBackoff;
-use common::sorting::SharedSort;
 use common::types::BrokerId;
 use config::HostPort;
 use decision::Step;
@@ -208,7 +206,7 @@ impl Bootstrap {
         let own = self.me.address.to_string();
         self.pledge.reserve(|_| false).map_err(|founder| reason::pledged(&own, &founder))?;
         let mut others: Vec<_> = voters.iter().filter(|(member, _)| **member != self.me.member).collect();
-        others.shared_sort_by_key(|(_, at)| MemberAddress::node_of(at));
+        others.sort_by_key(|(_, at)| MemberAddress::node_of(at));
         for (member, at) in others {
             let request = PledgeRequest { to: *member, from: self.me.member, address: own.clone() };
             let answer = client.call(at, PLEDGE, encode(&request), PLEDGE_TIMEOUT).await.ok();
@@ -247,7 +245,7 @@ impl Bootstrap {
         let is_own = |at: &str| MemberAddress::node_of(at) == Some(self.me.address.node);
         let voters = answers.iter().flatten().flat_map(|answer| &answer.voters);
         let others = voters.filter(|(member, at)| *member != self.me.member && is_own(at));
-        others.filter(|_| self.me.address.is_controller).cloned().into_btree()
+        others.filter(|_| self.me.address.is_controller).cloned().collect()
     }
 
     /// A pledged node joins only a cluster in which the founder, or this node itself, is a voter.

@@ -22,9 +22,9 @@ use crate::message::{
     DescribeExtension, NodeDescription, decode_describe_request, decode_description, encode,
 };
 use crate::{DESCRIBE_NODE, PeerService};
-use common::concurrent::join_all;
 use common::types::BrokerId;
 use config::HostPort;
+use futures_util::future::join_all;
 use raft::{QuorumState, QuorumStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -136,7 +136,6 @@ impl NodeAccess {
 }
 
 /// Runs on a controller with an authorizer until the quorum has stopped.
-#[doc(hidden)]
 pub async fn keep_voters_known(service: PeerService, configured: Vec<(Option<BrokerId>, HostPort)>) {
     let (mut status, access) = (service.quorum.status(), &service.client.access);
     loop {

@@ -4,10 +4,10 @@ use super::{AdminRequest, QuorumAdmin, QuorumDescription, QuorumError};
 use crate::member_address::MemberAddress;
 use crate::message::{decode, encode};
 use bytes::Bytes;
-use common::concurrent::join_all;
 use common::seam::{self, Clock, ClockReading};
 use common::types::Wall;
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use metadata::image::Brokers;
 use serde::{Deserialize, Serialize};
@@ -60,7 +60,6 @@ impl QuorumAdmin {
 
     /// The nodes of the voters that do not respond now, if they are too many for a quorum. Otherwise the list is empty,
     /// also during an election. Takes at most 3 s.
-    #[doc(hidden)]
     pub async fn silent_majority(&self) -> Vec<i32> {
         let (status, begun) = (self.quorum.status().borrow().clone(), Instant::now());
         let (request, mut silent) = (encode(&AdminRequest::Features), status.voters.clone());

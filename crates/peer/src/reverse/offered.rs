@@ -8,7 +8,6 @@ use crate::peer_client::{PeerUnreachable, RESPONSE_HEADER, SILENCE_TIMEOUT, addr
 use crate::service::{PeerService, response_frame};
 use crate::{DESCRIBE_NODE, REVERSE, VERSION};
 use bytes::Bytes;
-use common::btree::IntoBTree;
 use common::seam;
 use common::types::Uuid;
 use futures_util::FutureExt;
@@ -103,7 +102,7 @@ impl Offers {
         let members = members.filter_map(|address| MemberAddress::parse(address));
         let key =
             |member: &MemberAddress| format!("{}@{}", member.node, self.service.client.endpoint(member));
-        members.filter(|member| member.is_controller).map(|member| (key(&member), member)).into_btree()
+        members.filter(|member| member.is_controller).map(|member| (key(&member), member)).collect()
     }
 
     async fn watch_leader(&self) -> Infallible {

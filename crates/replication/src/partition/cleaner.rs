@@ -9,10 +9,8 @@
 use super::changes::BackgroundTask;
 use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
-use common::btree::IntoBTree;
 use common::quota::{Throttle, disk_turn};
 use common::seam::{self, Clock, PLEASE_REPORT};
-use common::sorting::SharedSort;
 use common::types::{Mono, Now, TopicPartition};
 use config::{CleanerSettings, is_coordinator_topic};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -149,7 +147,7 @@ impl LogCleaner {
         let open = self.compacted.iter().filter_map(|id| table.get(*id).ok());
         let replicas: Vec<_> = open.filter(|replica| replica.is_compacted()).collect();
         if replicas.len() < self.compacted.len() {
-            self.compacted = replicas.iter().map(|replica| replica.id()).into_btree();
+            self.compacted = replicas.iter().map(|replica| replica.id()).collect();
             self.voided.retain(|id| self.compacted.contains(id));
         }
         replicas
@@ -185,7 +183,7 @@ fn rank(replicas: &[Arc<Replica>], now: Now) -> Vec<TopicPartition> {
     // An unreadable index is reported by the readers of the log.
     let ratio = |replica: &Arc<Replica>| Some((replica.compactable(now).ok()??.dirty_ratio(), replica.id()));
     let mut due = Vec::from_iter(replicas.iter().filter_map(ratio));
-    due.shared_sort_by(|(a, _), (b, _)| a.total_cmp(b));
+    due.sort_by(|(a, _), (b, _)| a.total_cmp(b));
     due.into_iter().map(|(_, id)| id).collect()
 }
 

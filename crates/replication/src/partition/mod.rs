@@ -37,7 +37,6 @@ pub mod replica;
 mod retained;
 pub mod session_changes;
 pub mod state;
-#[doc(hidden)]
 pub mod strays;
 mod sync_lane;
 pub mod table;

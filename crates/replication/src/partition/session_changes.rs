@@ -10,7 +10,6 @@
 use crate::partition::changes::{ChangeNotifier, Interest, PartitionOffsets, Subscription};
 use crate::partition::replica::Replica;
 use crate::partition::state::LastFetch;
-use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, BrokerId, Mono};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,7 +49,7 @@ impl SessionChanges {
             notifier: Arc::default(),
             last_fetch: Arc::default(),
             replicas: (0..partitions).map(|_| None).collect(),
-            to_read: (0..partitions).into_btree(),
+            to_read: (0..partitions).collect(),
         }
     }
 
@@ -108,7 +107,7 @@ impl SessionChanges {
 
     /// Has all partitions read again.
     pub fn invalidate(&mut self) {
-        self.to_read = (0..self.replicas.len()).into_btree();
+        self.to_read = (0..self.replicas.len()).collect();
     }
 
     /// Notifies a consumer of the first change after `seen`. Later ones cost nothing, even if it never returns.

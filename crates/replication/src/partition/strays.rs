@@ -13,7 +13,6 @@ use tokio::time::sleep;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Clones share the paths.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct StrayDirectories(watch::Sender<BTreeSet<PathBuf>>);
 

@@ -188,7 +188,6 @@ impl PartitionTable {
         &self.start_reasons
     }
 
-    #[doc(hidden)]
     pub fn strays(&self) -> &StrayDirectories {
         &self.strays
     }

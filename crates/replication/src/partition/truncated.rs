@@ -2,9 +2,9 @@
 
 use super::deletion::directories::{empty_truncated, remove_truncated};
 use super::table::PartitionTable;
-use common::concurrent::join_all;
 use common::seam::{self, Clock};
 use common::types::{TopicPartition, Uuid, Wall};
+use futures_util::future::join_all;
 use metadata::{Metadata, MetadataImage};
 use std::collections::BTreeMap;
 use std::io;

@@ -1,7 +1,6 @@
 //! Logs ISR changes: one line for all partitions with the same follower and reason.
 
 use crate::partition::state::IsrReason;
-use common::sorting::SharedSort;
 use common::types::BrokerId;
 use std::collections::BTreeMap;
 
@@ -29,7 +28,7 @@ impl IsrLog {
 }
 
 fn line(follower: BrokerId, reason: IsrReason, mut partitions: Vec<String>) -> String {
-    partitions.shared_sort();
+    partitions.sort();
     partitions.dedup();
     let partitions = match partitions.len() {
         ..=MAX_NAMED_PARTITIONS => partitions.join(", "),

@@ -4,7 +4,6 @@
 //! Clients that lose their leader ask for the new one at once, before the controller has elected it. If the response
 //! names the old leader again, most of them stay with it for a second.
 
-use common::btree::IntoBTree;
 use common::types::BrokerId;
 use metadata::image::Brokers;
 use peer::LateBrokers;
@@ -91,7 +90,7 @@ impl LeaderReachability {
 
     /// Brokers that became unreachable or were fenced within [`RECENT_TIME`].
     pub fn recently_gone(&self) -> BTreeSet<BrokerId> {
-        [&self.unreachable, &self.fenced].into_iter().flat_map(|gone| within(RECENT_TIME, gone)).into_btree()
+        [&self.unreachable, &self.fenced].into_iter().flat_map(|gone| within(RECENT_TIME, gone)).collect()
     }
 }
 

@@ -68,7 +68,6 @@ impl LeaderStream {
     }
 
     /// The same. A follower that `serves_consumers` is sent each high watermark at once (KIP-392).
-    #[doc(hidden)]
     pub fn start_for(
         start: &StreamStart,
         serves_consumers: bool,

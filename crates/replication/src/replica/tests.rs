@@ -11,9 +11,10 @@ use super::leader_connection::{LeaderConnection, LeaderConnections};
 use super::*;
 use crate::partition::changes::{ChangeNotifier, Interest};
 use crate::partition::replica::{
-    Acks, FetchedAt, FollowerRead, FollowerReadResult, LeaderAppend, LeaderOffsets, ReadPosition, Replica,
+    Acks, FetchedAt, FollowerRead, FollowerReadResult, LeaderOffsets, ReadPosition, Replica,
 };
 use crate::partition::state::{IsrChange, LagLimits};
+use crate::partition::tests::appends::LeaderAppend;
 use crate::partition::tests::trio::DecidedPartition;
 use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, record, registered, set};
 use bytes::Bytes;

@@ -2,7 +2,6 @@
 
 use super::led_partition::{DeliveredRecords, FetchOutcome, FetchRoom, LedPartition};
 use super::session::{FetchTurn, ShareSession};
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, TopicPartition, Uuid};
 use peer::SessionTurns;
 use replication::partition::changes::ChangeNotifier;
@@ -82,7 +81,7 @@ impl ShareFetch {
     /// Selects and orders the partitions by priority, before any is read.
     pub(super) fn take_turn(&mut self, weight: impl Fn(Uuid) -> Option<u32>, others: &[SessionTurns]) {
         let mut all: BTreeMap<_, _> =
-            self.partitions.drain(..).flatten().map(|led| (led.partition(), led)).into_btree();
+            self.partitions.drain(..).flatten().map(|led| (led.partition(), led)).collect();
         let turn = self.session.turns.lock().next(all.keys().copied(), weight, others);
         self.partitions = turn.partitions.iter().map(|at| all.remove(at)).collect();
         self.takes_turns = true;

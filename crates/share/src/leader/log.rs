@@ -33,7 +33,6 @@ pub trait ShareLog: Send + Sync + 'static {
     fn is_queue_of(&self, group: &str) -> bool;
 
     /// For a queue: the name of the topic, and whether it has or had several groups.
-    #[doc(hidden)]
     fn as_queue(&self) -> Option<(Arc<str>, bool)> {
         None
     }

@@ -38,7 +38,6 @@ mod withheld;
 pub use dead_letters::{DeadLetterTopics, GivenUpRecords};
 pub use fetch::{FetchResult, ShareFetch};
 pub use keyed_reads::OrderResources;
-#[doc(hidden)]
 pub use led_partition::PendingHandout;
 pub use led_partition::{
     DeliveredBatches, DeliveredRecords, FailureCounts, FetchRoom, LeasedPartition, LedPartition,

@@ -5,7 +5,6 @@ use super::log::ShareLog;
 use super::withheld::{QueueReader, RecordChecks};
 use crate::OffsetRange;
 use common::seam::{self, DeletionHold};
-use common::sorting::SharedSort;
 use common::types::Offset;
 use config::ShareGroupSettings;
 use replication::partition::replica::{BatchSelection, Isolation};
@@ -54,7 +53,7 @@ impl ExpiredRecords {
             let checks = RecordChecks { filter: settings.filter.clone(), reader, ..unfiltered };
             skipped.extend(checks.withheld(&read).await.unwanted);
         }
-        skipped.shared_sort_by_key(|range| range.first);
+        skipped.sort_by_key(|range| range.first);
         Some(ExpiredRecords { offsets, skipped })
     }
 }
@@ -72,7 +71,7 @@ fn without_records(mut next: Offset, batches: &[ReadBatch], reads_committed: boo
 
 /// The offsets from `first` on that the ranges cover without a gap.
 fn run_from(first: Offset, mut ranges: Vec<OffsetRange>) -> Option<OffsetRange> {
-    ranges.shared_sort_by_key(|range| range.first);
+    ranges.sort_by_key(|range| range.first);
     let extend =
         |last: Offset, range: &OffsetRange| if range.first <= last + 1 { last.max(range.last) } else { last };
     let last = ranges.iter().fold(first - 1, extend);

@@ -11,7 +11,6 @@ use super::led_partition::LedPartition;
 use super::poll_size::PollSize;
 use super::session_memory::SessionCharge;
 use super::turns::Turns;
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, TopicPartition, Uuid};
 use replication::partition::changes::ChangeNotifier;
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,7 +99,7 @@ impl SessionInner {
 
     fn activate_all(&mut self) {
         let fetched = self.partitions.iter().filter(|(_, partition)| partition.is_fetched);
-        self.active.reset(fetched.map(|(at, _)| *at).into_btree());
+        self.active.reset(fetched.map(|(at, _)| *at).collect());
     }
 }
 

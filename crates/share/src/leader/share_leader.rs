@@ -11,7 +11,6 @@ use super::log::ShareLog;
 use super::session::{FINAL_EPOCH, INITIAL_EPOCH, SESSION_BYTES, ShareSession};
 use super::store::ShareStateStore;
 use crate::ShareStats;
-use common::btree::IntoBTree;
 use common::seam::{self, Clock, SteadyClock};
 use common::types::{ErrorCode, Mono, SharePartitionKey, TopicPartition};
 use config::{ShareGroupDefaults, ShareGroupSettings};
@@ -327,12 +326,7 @@ impl ShareLeader {
     pub fn stats(&self) -> BTreeMap<SharePartitionKey, ShareStats> {
         let groups = self.groups.lock();
         let led = groups.by_name.values().flat_map(|group| group.partitions.values());
-        led.filter_map(|led| Some((led.key().clone(), led.stats()?))).into_btree()
-    }
-
-    #[deprecated = "use `stats`"]
-    pub fn figures(&self) -> BTreeMap<SharePartitionKey, ShareStats> {
-        self.stats()
+        led.filter_map(|led| Some((led.key().clone(), led.stats()?))).collect()
     }
 
     /// The failures since the last call. A partition can occur several times.
@@ -366,7 +360,6 @@ impl ShareLeader {
     }
 
     /// `None` unless the group is ordered, and the partition is loaded.
-    #[doc(hidden)]
     pub fn look_ahead(&self, group: &str, at: TopicPartition) -> Option<crate::LookAheadUsage> {
         self.loaded(group, at)?.look_ahead()
     }
@@ -381,11 +374,6 @@ impl ShareLeader {
     pub fn stats_of(&self, group: &str, at: TopicPartition) -> Option<ShareStats> {
         let groups = self.groups.lock();
         groups.by_name.get(group)?.partitions.get(&at)?.stats()
-    }
-
-    #[deprecated = "use `stats_of`"]
-    pub fn figures_of(&self, group: &str, at: TopicPartition) -> Option<ShareStats> {
-        self.stats_of(group, at)
     }
 
     /// The role of this broker in a partition has changed, or its leader epoch.

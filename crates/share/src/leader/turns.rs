@@ -7,7 +7,6 @@
 //! The sessions of a member on all brokers follow the same clock. A ShareFetch leaves out a lane while another broker
 //! has records of an earlier one, and the member gets those instead.
 
-use common::btree::IntoBTree;
 use common::types::{TopicPartition, Uuid};
 use peer::SessionTurns;
 use std::cmp::Reverse;
@@ -116,7 +115,7 @@ impl Turns {
 
     /// The state for other brokers. `ready` are the topics that have records.
     pub fn report(&self, ready: &BTreeSet<Uuid>) -> SessionTurns {
-        let ids: BTreeSet<LaneId> = ready.iter().map(|topic| self.lane_of(*topic)).into_btree();
+        let ids: BTreeSet<LaneId> = ready.iter().map(|topic| self.lane_of(*topic)).collect();
         let ready = ids.into_iter().filter_map(|id| Some((id, self.lanes.get(&id)?.next_turn)));
         SessionTurns { clock: self.clock, ready: ready.collect() }
     }

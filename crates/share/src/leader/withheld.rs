@@ -5,7 +5,6 @@ use super::log::ShareLog;
 use crate::OffsetRange;
 use bytes::Bytes;
 use common::seam;
-use common::sorting::SharedSort;
 use common::types::Offset;
 use config::ShareFilter;
 use std::ops::Range;
@@ -78,7 +77,7 @@ impl RecordChecks {
                 Err(error) => WithheldRecords { warning: Some(error.to_string()), ..Default::default() },
             };
             withheld.expired.extend(self.expiry.expired_batches(&read));
-            withheld.expired.shared_sort_by_key(|range| range.last);
+            withheld.expired.sort_by_key(|range| range.last);
             withheld
         })
         .await

@@ -430,11 +430,6 @@ impl SharePartition {
         }
     }
 
-    #[deprecated = "use `stats`"]
-    pub fn figures(&self) -> ShareStats {
-        self.stats()
-    }
-
     /// With back-offs or leases, a record can wait for hours. Only the locks of members then count towards the
     /// window, and retries take turns with first attempts.
     fn retries_wait_alone(&self) -> bool {

@@ -2,10 +2,8 @@
 
 use super::stream::Stream;
 use super::tls_stream::{HandshakeError, TlsStream};
-use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::seam::net::TcpStream;
-use common::sorting::SharedSort;
 use common::types::Wall;
 use config::security::{ClientAuth, NameChanges, PrincipalRules, StoreSettings, TlsSettings, TlsVersion};
 use credentials::certificate::distinguished_name;
@@ -117,7 +115,7 @@ fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {
     if provider.cipher_suites.is_empty() {
         return Err(TlsError::CipherSuites(supported.join(", ")));
     }
-    provider.cipher_suites.shared_sort_by_key(|suite| {
+    provider.cipher_suites.sort_by_key(|suite| {
         let name = name(suite.suite());
         (wanted.iter().position(|allowed| *allowed == name), !name.contains("AES_128"))
     });
@@ -333,7 +331,7 @@ fn alternative_names(certificate: &[u8]) -> BTreeSet<String> {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return BTreeSet::new() };
     let names = parsed.subject_alternative_name().ok().flatten();
     names.map_or_else(BTreeSet::new, |names| {
-        names.value.general_names.iter().map(ToString::to_string).into_btree()
+        names.value.general_names.iter().map(ToString::to_string).collect()
     })
 }
 

@@ -26,6 +26,3 @@ pub use server_security::{InvalidSecurity, ReloadError, ServerSecurity};
 pub use stream::{Output, OwnedInput, OwnedOutput, Stream, StreamInput};
 pub use tls_stream::{HandshakeError, is_alert};
 pub use unverified::{HEALTH_CHECK, unverified_tls};
-
-// Released names.
-pub use server_security::{InvalidSecurity as InvalidProtection, ServerSecurity as ListenerProtection};

@@ -107,11 +107,6 @@ impl ServerSecurity {
         Ok(new)
     }
 
-    #[deprecated = "use `with_current_files`"]
-    pub fn with_current_trust(&self, settings: &ListenerSecurity) -> Result<ServerSecurity, TlsError> {
-        self.with_current_files(settings, &mut vec![])
-    }
-
     /// Reads only the TLS stores again. A key store that is no renewal adds its reason to `refusals`, and has no
     /// effect. The result takes effect with [`ServerSecurity::replace`].
     pub fn with_current_files(

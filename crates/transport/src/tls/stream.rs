@@ -127,15 +127,6 @@ impl StreamOutput<'_> {
 }
 
 impl OwnedOutput {
-    /// The TCP socket, for its options. Writing to it would bypass TLS.
-    #[deprecated = "set the options with `Stream::socket`, before the split"]
-    pub fn socket(&self) -> net::Output<'_> {
-        match self {
-            OwnedOutput::Plain(half) => net::owned_output(half),
-            OwnedOutput::Tls(stream) => stream.socket(),
-        }
-    }
-
     pub fn output(&self) -> Output<'_> {
         match self {
             OwnedOutput::Plain(half) => Output::Plain(net::owned_output(half)),

@@ -67,12 +67,10 @@ impl ClientTraffic {
         }
     }
 
-    #[doc(hidden)]
     pub fn mark_as_node(&self) {
         self.is_of_node.store(true, Ordering::Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn is_of_node(&self) -> bool {
         self.is_of_node.load(Ordering::Relaxed)
     }

@@ -10,15 +10,12 @@ pub const MAX_DURATION_MS: u32 = 12 * 60 * 60 * 1000;
 pub const MAX_WAIT_MS: u32 = 20_000;
 /// A bit of the holder in [`LeaseAction::Acquire`]: the response to an earlier request of this holder may have been
 /// lost. An ordered group then returns the same records. Releases before 0.8.0 neither set nor heed it.
-#[doc(hidden)]
 pub const MAY_REPEAT: u64 = 1 << 62;
 /// The header of a record that only one share group of a queue receives, whatever its filter: `TOPIC/GROUP`. A copy of
 /// the record in another topic is for all groups. From `drave.version` 10.
-#[doc(hidden)]
 pub const RECIPIENT: &str = "drave.sqs.recipient";
 
 /// Whether a record is for this group alone, or for another one. `None` if it is for all groups of the topic.
-#[doc(hidden)]
 pub fn is_recipient<'a>(
     (topic, group): (&str, &str),
     headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,

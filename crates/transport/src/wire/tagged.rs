@@ -72,7 +72,6 @@ pub const MAX_PROBLEMS: usize = 100;
 /// Like [`PROBLEMS`], for the nodes that are only controllers. Any broker asks them, since 0.6.0.
 pub const CONTROLLER_PROBLEMS: &str = "controller problems";
 /// A report of the voters that the node cannot reach, since 0.8.0: `[1,3]`. It is `[]` if the node reaches a majority.
-#[doc(hidden)]
 pub const SILENT_MAJORITY: &str = "silent majority";
 /// A report of all replicas with damaged records that the client may see, since 0.5.0: `[["orders",3]]`.
 pub const DAMAGE: &str = "damage";
@@ -117,7 +116,6 @@ pub const TRANSACTION: i32 = 10_020;
 /// response tells for each name whether the client has that permission. Unlike an attempt, it logs no denial.
 pub const PERMISSIONS: i32 = 10_021;
 /// A backup has the coordinators hold back commits, and the leaders name their end offsets.
-#[doc(hidden)]
 pub const BACKUP_INSTANT: i32 = 10_022;
 
 /// A field of ListGroups, without a value, which the response repeats. It then lists only the groups that can be
@@ -158,11 +156,9 @@ pub const SHARE_OUTCOMES: i32 = 10_001;
 pub const SHARE_GIVEN_UP: i32 = 10_002;
 /// Likewise. The response has the group's `PortableProgress`. In a partition of AlterShareGroupOffsets, the field sets
 /// the progress beyond the start offset. From `drave.version` 10.
-#[doc(hidden)]
 pub const SHARE_PROGRESS: i32 = 10_003;
 /// Accompanies [`SHARE_PROGRESS`] in a response: the first and last offset of each run of failed records whose dead
 /// letters do not contain them.
-#[doc(hidden)]
 pub const SHARE_RETAINED: i32 = 10_004;
 
 /// A field of a topic or group in DescribeConfigs, empty in a request. The response has its stored principals in JSON.

@@ -9,7 +9,6 @@ use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use config::StreamsMemberSettings;
 use coordinator::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH, PAUSE_EPOCH};
@@ -141,7 +140,7 @@ fn command(cx: &Context, request: &StreamsGroupHeartbeatRequest) -> Result<Strea
         owned: owned(request),
         process: request.process_id.as_ref().map(string),
         endpoint: endpoint.map(|at| UserEndpoint { host: string(&at.host), port: at.port }),
-        tags: tags.map(|tags| tags.iter().map(|tag| (string(&tag.key), string(&tag.value))).into_btree()),
+        tags: tags.map(|tags| tags.iter().map(|tag| (string(&tag.key), string(&tag.value))).collect()),
         task_offsets: request.task_offsets.as_deref().map(task_offsets),
         task_end_offsets: request.task_end_offsets.as_deref().map(task_offsets),
         shuts_down: request.shutdown_application,

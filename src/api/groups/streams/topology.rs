@@ -2,8 +2,6 @@
 
 use super::Refused;
 use crate::api::groups::{name_of, string};
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use config::is_coordinator_topic;
 use coordinator::group::streams::topology::{self as model, StreamsTopology};
@@ -64,7 +62,7 @@ pub(super) fn command(topology: &Topology) -> Result<StreamsTopology, Refused> {
         }
     }
     let mut subtopologies: Vec<model::Subtopology> = topology.subtopologies.iter().map(converted).collect();
-    subtopologies.shared_sort_by_key(|subtopology| subtopology.id.clone());
+    subtopologies.sort_by_key(|subtopology| subtopology.id.clone());
     Ok(StreamsTopology { epoch: topology.epoch, subtopologies })
 }
 
@@ -98,7 +96,7 @@ fn converted(subtopology: &Subtopology) -> model::Subtopology {
     let names = |names: &[TopicName]| names.iter().map(name_of).collect();
     let sorted = |indexes: &[i16]| {
         let mut indexes = indexes.to_vec();
-        indexes.shared_sort();
+        indexes.sort();
         indexes
     };
     let groups = subtopology.copartition_groups.iter().map(|group| model::CopartitionGroup {
@@ -106,7 +104,7 @@ fn converted(subtopology: &Subtopology) -> model::Subtopology {
         source_regexes: vec![],
         repartition_sources: sorted(&group.repartition_source_topics),
     });
-    let groups: BTreeSet<model::CopartitionGroup> = groups.into_btree();
+    let groups: BTreeSet<model::CopartitionGroup> = groups.collect();
     model::Subtopology {
         id: subtopology.subtopology_id.as_str().into(),
         sources: names(&subtopology.source_topics),

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use client::letter_headers::{copied_fields, own_text};
-use common::btree::IntoBTree;
 use common::types::{LeaderEpoch, Offset, SharePartitionKey};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -22,7 +21,7 @@ pub fn restore(
     epoch: LeaderEpoch,
     wanted: &[(Offset, Offset)],
 ) -> Option<Vec<Bytes>> {
-    let originals: BTreeMap<_, _> = wanted.iter().map(|(offset, letter)| (*letter, *offset)).into_btree();
+    let originals: BTreeMap<_, _> = wanted.iter().map(|(offset, letter)| (*letter, *offset)).collect();
     let (mut restored, mut bytes) = (BTreeMap::new(), 0);
     let first = wanted.first()?.1;
     for entry in BatchCursor::new(letters, 0) {

@@ -87,7 +87,6 @@ impl LogReader {
 
 impl LogCheck {
     /// Omits the active segment, unless it has the markers of earlier records.
-    #[doc(hidden)]
     pub fn of_sealed_segments(self) -> LogCheck {
         LogCheck { wanted_end: self.reader.view().active_base_offset(), ..self }
     }

@@ -42,7 +42,6 @@ impl BatchCompactor {
     }
 
     /// Adds the aborted transactions that the round has found.
-    #[doc(hidden)]
     pub fn all_aborted(&self, listed: Vec<AbortedTxn>) -> Vec<AbortedTxn> {
         AbortedTxn::merged(listed, &self.unlisted)
     }
@@ -60,14 +59,12 @@ impl BatchCompactor {
     }
 
     /// Whether the batches after the end of the round must be indexed too, for the markers of its transactions.
-    #[doc(hidden)]
     pub fn awaits_markers(&self) -> bool {
         self.markers.first_open().is_some()
     }
 
     /// Returns the indexed transactions that were aborted although they were not listed. If there are any, all batches
     /// must be indexed again.
-    #[doc(hidden)]
     pub fn finish_index(&mut self) -> Vec<AbortedTxn> {
         let mut found = std::mem::take(&mut self.markers).take_aborted();
         found.retain(|txn| !txn.is_listed_in(&self.unlisted));

@@ -5,7 +5,6 @@ use crate::terminal::error::CommandError;
 use clap::error::{Error, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use client::AclTarget;
-use common::sorting::SharedSort;
 
 const PREFIX: &str = "prefix";
 
@@ -92,7 +91,7 @@ impl FromArgMatches for AclResources {
     fn from_arg_matches(matches: &ArgMatches) -> Result<AclResources, Error> {
         let mut resources: Vec<(usize, AclResource)> =
             OPTIONS.iter().flat_map(|option| named(matches, option)).collect();
-        resources.shared_sort_by_key(|(position, _)| *position);
+        resources.sort_by_key(|(position, _)| *position);
         for position in matches.indices_of(PREFIX).into_iter().flatten() {
             let before = resources.partition_point(|(of_name, _)| *of_name < position);
             // Before a single name, its meaning is clear too.

@@ -5,7 +5,6 @@ use crate::operations::log_dir::lock;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
 use crate::terminal::progress::Progress;
-use common::btree::IntoBTree;
 use config::METADATA_DIR;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -99,7 +98,7 @@ impl Checkpoints {
     /// The partitions in use, and those that only the checkpoints name.
     fn expected_partitions(&self, found: &[(PartitionName, DirKind)]) -> BTreeSet<PartitionName> {
         let mut names: BTreeSet<_> =
-            self.recovery_points.keys().chain(self.high_watermarks.keys()).cloned().into_btree();
+            self.recovery_points.keys().chain(self.high_watermarks.keys()).cloned().collect();
         // During a deletion or a move, the checkpoints also name directories with a suffix.
         for (name, _) in found {
             names.remove(name);

@@ -6,8 +6,6 @@ use crate::operations::target::SILENT_TIME;
 use crate::terminal::error::CommandError;
 use crate::terminal::progress::Progress;
 use client::{ClientError, ClusterBroker, ClusterClient, QuorumMember};
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use common::types::ErrorCode;
 use config::ClientConfig;
 use std::collections::BTreeSet;
@@ -53,7 +51,7 @@ pub async fn check(
         }
     }
     follow(cluster, &mut reports).await?;
-    reports.shared_sort_by_key(|report| report.node);
+    reports.sort_by_key(|report| report.node);
     Ok(reports)
 }
 
@@ -67,7 +65,7 @@ async fn brokers_of(
         None => cluster.all_topics().await?,
     };
     let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
-    let mut brokers: BTreeSet<i32> = partitions.flat_map(|partition| partition.replicas).into_btree();
+    let mut brokers: BTreeSet<i32> = partitions.flat_map(|partition| partition.replicas).collect();
     if topic.is_none() {
         brokers.extend(cluster.fenced_brokers().await?.iter().map(|broker| broker.id));
         brokers.extend(cluster.brokers.keys());
@@ -86,9 +84,9 @@ async fn check_controllers(
         Err(error) => return vec![unchecked(NO_NODE, format!("cannot list the controllers: {error}"))],
     };
     let nodes: BTreeSet<i32> = if selected.is_empty() {
-        voters.iter().map(|voter| voter.node).into_btree()
+        voters.iter().map(|voter| voter.node).collect()
     } else {
-        selected.iter().copied().into_btree()
+        selected.iter().copied().collect()
     };
     let mut reports = vec![];
     for &node in nodes.difference(brokers) {

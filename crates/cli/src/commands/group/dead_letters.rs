@@ -13,7 +13,6 @@ use crate::terminal::screen::Screen;
 use bytes::Bytes;
 use client::letter_headers::OWN as HEADERS;
 use client::{ClientError, ClusterClient, ConsumedRecord, NamedPartition, OffsetAt};
-use common::btree::btree_map;
 use common::types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -123,7 +122,7 @@ impl DeadLetterReader {
         let end = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::StableEnd).await?;
         let (place, leader) = partition;
         let (start, end) = (start[&place], end[&place]);
-        Ok(DeadLetterReader { leader, end, position: btree_map([(place, start.max(from(end)))]) })
+        Ok(DeadLetterReader { leader, end, position: BTreeMap::from_iter([(place, start.max(from(end)))]) })
     }
 
     /// The next dead letters of a group, perhaps none. `None` at the end.
@@ -237,7 +236,7 @@ async fn records_at(
         if found.contains_key(offset) {
             continue;
         }
-        let mut position = btree_map([(place.clone(), *offset)]);
+        let mut position = BTreeMap::from_iter([(place.clone(), *offset)]);
         match cluster.fetch(partition[0].1, &mut position, Duration::ZERO, false).await {
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}
             read => {

@@ -17,11 +17,10 @@ use crate::terminal::screen::Screen;
 use client::{
     ClusterClient, ConfigOwner, GivenUpList, NamedPartition, OffsetAt, RedriveOutcome, offset_runs,
 };
-use common::btree::btree_set;
 use common::problems::shell_word;
 use common::types::{ErrorCode, Uuid, counted};
 use config::{GroupSetting, MAX_RECEIVES, QUEUE_GROUPS};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -297,7 +296,7 @@ async fn return_new(
                 return_records(cluster, group, topic, (&place, list), &letters, counts).await?;
                 let older =
                     letters.iter().filter(|it| it.is_of(topic) && state_times.has_forgotten(&place, it.time));
-                let older = btree_set(older.map(|letter| letter.offset)).len();
+                let older = BTreeSet::from_iter(older.map(|letter| letter.offset)).len();
                 forgotten += older.saturating_sub((counts.changed - returned_before) as usize);
             }
             if commit_deletes && counts.values().any(|counts| counts.changed > 0) {
@@ -344,7 +343,8 @@ async fn return_records(
     let is_listed = |offset| remaining.as_ref().is_some_and(|list| list.contains(offset) != Some(false));
     let exists = |letter: &&DeadLetter| letter.is_of(topic) || is_listed(letter.offset);
     let offsets = letters.iter().filter(exists).map(|letter| letter.offset);
-    let (all, offsets) = (btree_set(letters.iter().map(|letter| letter.offset)), btree_set(offsets));
+    let (all, offsets) =
+        (BTreeSet::from_iter(letters.iter().map(|letter| letter.offset)), BTreeSet::from_iter(offsets));
     counts.deleted += (all.len() - offsets.len()) as i64;
     if let Some(list) = remaining {
         offsets.iter().for_each(|offset| list.remove(*offset));

@@ -11,7 +11,6 @@ use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use clap::ValueEnum;
 use client::{ClusterClient, ConfigOwner, NamedPartition};
-use common::btree::IntoBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -41,15 +40,15 @@ struct StoppedGroup {
 async fn stopped_group(cluster: &mut ClusterClient, name: &str) -> Result<StoppedGroup, CommandError> {
     let Some(group) = cluster.share_group(name).await? else {
         let group = inactive_group(cluster, name).await?;
-        let partitions = group.committed.keys().cloned().into_btree();
+        let partitions = group.committed.keys().cloned().collect();
         let exists = !group.state.is_empty();
         return Ok(StoppedGroup { partitions, committed: group.committed, exists, is_shared: false });
     };
     refuse_members(name, &group.members)?;
     let offsets = cluster.complete_shared_offsets(name).await?;
-    let partitions = offsets.keys().cloned().into_btree();
+    let partitions = offsets.keys().cloned().collect();
     let started = offsets.into_iter().filter_map(|(place, offsets)| Some((place, offsets.start?)));
-    Ok(StoppedGroup { partitions, committed: started.into_btree(), exists: true, is_shared: true })
+    Ok(StoppedGroup { partitions, committed: started.collect(), exists: true, is_shared: true })
 }
 
 /// The broker refuses a reset or a deletion only while the group has members.
@@ -59,7 +58,7 @@ pub async fn warn_of_sqs_workers(
     group: &str,
 ) -> Result<(), CommandError> {
     let offsets = cluster.shared_offsets(group).await.unwrap_or_default();
-    let leaders = leaders_of(cluster, &offsets.keys().into_btree()).await.unwrap_or_default();
+    let leaders = leaders_of(cluster, &offsets.keys().collect()).await.unwrap_or_default();
     if cluster.has_sqs_workers(&leaders, group).await.unwrap_or(false) {
         screen.warn(format!("warning: group {group} has SQS workers, whose hidden and deleted messages can return: stop them first"))?;
     }
@@ -81,7 +80,7 @@ async fn has_share_settings(cluster: &mut ClusterClient, name: &str) -> Result<b
     };
     let configs = described.iter().flat_map(|(_, configs)| configs);
     let own = configs.filter(|config| config.source.is_own(ConfigOwner::Group, false));
-    Ok(config::has_share_settings(&own.map(|config| (config.name.clone(), String::new())).into_btree()))
+    Ok(config::has_share_settings(&own.map(|config| (config.name.clone(), String::new())).collect()))
 }
 
 /// Whether the offsets are those of a share group. Warns of a new group that the user has not asked for.

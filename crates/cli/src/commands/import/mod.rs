@@ -22,7 +22,6 @@ use crate::terminal::progress::Progress;
 use crate::terminal::screen::confirm;
 use clap::Args;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, NamedPartition};
-use common::btree::IntoBTree;
 use common::types::counted;
 use compare::{ComparedPartition, Comparison, MissingRecords, compare};
 use copy::copy_partition;
@@ -104,9 +103,9 @@ struct Import<'a> {
 impl Import<'_> {
     /// The topics of the directory that exist in the cluster, by name.
     async fn known_topics(&mut self) -> Result<BTreeMap<String, ClusterTopic>, ClientError> {
-        let topics: BTreeSet<&String> = self.partitions.keys().map(|(topic, _)| topic).into_btree();
+        let topics: BTreeSet<&String> = self.partitions.keys().map(|(topic, _)| topic).collect();
         let known = self.cluster.all_topics().await?.into_iter().filter(|topic| topics.contains(&topic.name));
-        Ok(known.map(|topic| (topic.name.clone(), topic)).into_btree())
+        Ok(known.map(|topic| (topic.name.clone(), topic)).collect())
     }
 
     /// Compares each partition with the cluster. Leaves out those that cannot be read.
@@ -154,7 +153,7 @@ impl Import<'_> {
         known: &BTreeMap<String, ClusterTopic>,
         missing: &mut BTreeMap<NamedPartition, MissingRecords>,
     ) -> Result<(), ClientError> {
-        let topics: BTreeSet<String> = missing.keys().map(|(topic, _)| topic.clone()).into_btree();
+        let topics: BTreeSet<String> = missing.keys().map(|(topic, _)| topic.clone()).collect();
         let topics: Vec<String> = topics.into_iter().filter(|topic| known.contains_key(topic)).collect();
         for (topic, settings) in settings::describe(&mut self.cluster, &topics).await? {
             let needed = settings::needed(&settings, &self.files_of(&topic, missing));
@@ -197,7 +196,7 @@ impl Import<'_> {
     ) -> Result<Vec<String>, ClientError> {
         // The last partition of each topic counts.
         let counts: BTreeMap<String, i32> =
-            missing.keys().map(|(topic, index)| (topic.clone(), index + 1)).into_btree();
+            missing.keys().map(|(topic, index)| (topic.clone(), index + 1)).collect();
         let mut created = vec![];
         for (topic, count) in counts {
             let outcome = match known.get(&topic) {

@@ -3,7 +3,6 @@
 use super::partition_files::PartitionFiles;
 use crate::operations::topic_limits::{RecordExtent, TopicLimits};
 use client::{ClientError, ClusterClient, ConfigOwner};
-use common::btree::IntoBTree;
 use config::TopicSetting;
 use std::collections::BTreeMap;
 
@@ -27,7 +26,7 @@ pub async fn describe(
     if !topics.is_empty() {
         for (topic, configs) in cluster.configs(ConfigOwner::Topic, topics).await? {
             let values = configs.into_iter().filter_map(|config| Some((config.name, config.value?)));
-            described.insert(topic, values.into_btree());
+            described.insert(topic, values.collect());
         }
     }
     Ok(described)

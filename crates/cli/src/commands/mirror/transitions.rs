@@ -5,7 +5,6 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::StandardStream;
 use crate::terminal::screen::Screen;
-use common::btree::{IntoBTree, btree_set};
 use common::mirror::*;
 use common::types::counted;
 use std::collections::BTreeSet;
@@ -132,7 +131,7 @@ impl MirrorCommand<'_> {
 
     /// Shows the differences, ages and notes of a report, except those of a plan that is on the screen already.
     fn show_findings(&mut self, report: &MirrorReport, shown: &MirrorReport) -> Result<(), CommandError> {
-        let known = btree_set(&shown.differences);
+        let known = BTreeSet::from_iter(&shown.differences);
         let new = Vec::from_iter(report.differences.iter().filter(|it| !known.contains(it)).cloned());
         if !new.is_empty() {
             let (mut table, rest) = differences::table(&new, self.screen.may_abridge(StandardStream::Error));
@@ -173,7 +172,7 @@ fn consequences(plan: &MirrorReport) -> BTreeSet<String> {
         .iter()
         .filter(|it| it.fails_verification() && it.kind != DifferenceKind::Transaction)
         .map(|it| format!("a mismatch in {} {}", it.kind.name(), it.subject));
-    topics.chain(discards).chain(mismatches).into_btree()
+    topics.chain(discards).chain(mismatches).collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use crate::terminal::progress::Progress;
 use common::mirror::*;
-use common::sorting::SharedSort;
 use common::types::Offset;
 
 impl MirrorCommand<'_> {
@@ -63,7 +62,7 @@ impl MirrorCommand<'_> {
                 next = self.compare_part(from, report).await?;
             }
         }
-        report.differences.shared_sort();
+        report.differences.sort();
         report.differences.dedup();
         Ok(progress.end()?)
     }

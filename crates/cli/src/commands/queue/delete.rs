@@ -7,7 +7,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, QueueInventory, QueueRemoval, redrive_group_name};
-use common::btree::IntoBTree;
 use common::problems::shell_word;
 use common::types::ErrorCode;
 
@@ -39,7 +38,7 @@ pub(super) async fn delete(
     if let Some(note) = cluster.backup_overview().await.and_then(|it| deletion_note(&it, &topics, false)) {
         screen.warn(note)?;
     }
-    screen.bind_consent(deleted.iter().map(|part| format!("the deletion of {}", part.name)).into_btree())?;
+    screen.bind_consent(deleted.iter().map(|part| format!("the deletion of {}", part.name)).collect())?;
     screen.confirm(&format!("Delete queue {queue} with its jobs, as listed?"), yes)?;
     // A person can take any time to answer.
     if prepare(cluster, queue).await?.1 != removal

@@ -6,7 +6,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, visible};
 use crate::terminal::screen::Screen;
 use clap::Args;
-use common::sorting::SharedSort;
 use schema::registry::{MAX_BODY_BYTES, RegistryCode, path_segment};
 use schema::{SchemaReference, SchemaSource, SchemaType, SubjectVersion};
 use serde_json::{Value, json};
@@ -179,9 +178,7 @@ impl SubjectSettingArgs {
             ("config", "compatibilityPolicy", policy),
         ];
         // A read-only subject refuses other changes.
-        changes.shared_sort_by_key(|(.., value)| {
-            value.as_ref().is_some_and(|value| value.starts_with("READONLY"))
-        });
+        changes.sort_by_key(|(.., value)| value.as_ref().is_some_and(|value| value.starts_with("READONLY")));
         for (kind, name, value) in changes {
             match value {
                 Some(value) => drop(

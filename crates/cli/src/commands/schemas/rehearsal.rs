@@ -8,7 +8,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
-use common::btree::IntoBTree;
 use schema::registry::*;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +35,7 @@ pub async fn rehearse(
     let is_drave = retired.is_some() || matches!(registry, RegistryClient::Cluster(_));
     // The same releases list the subjects that have only a mode.
     let unlisted = subjects.iter().filter(|_| retired.is_none()).filter_map(|it| it.subject.clone());
-    let mut copy = RegistryCopy::of(registry, unlisted.into_btree(), is_drave).await?;
+    let mut copy = RegistryCopy::of(registry, unlisted.collect(), is_drave).await?;
     retired.into_iter().flatten().for_each(|(id, guid)| copy.state.apply_retired(id, guid));
     let mut problems = copy.import(subjects);
     // Another registry may accept what Drave lacks, such as contexts.

@@ -4,12 +4,11 @@ use crate::operations::schemas::registry::{RegistryClient, SchemaName, if_found,
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{OutputFormat, Table, stdout, visible};
 use crate::terminal::screen::Screen;
-use common::btree::btree_map;
 use schema::{SchemaType, SubjectVersion};
 use serde_json::{Value, json};
 use similar::algorithms::{Capture, Compact, Replace, myers};
 use similar::{DiffOp, DiffTag, group_diff_ops};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
@@ -24,7 +23,7 @@ pub async fn subjects(registry: &mut RegistryClient<'_>) -> Result<Table, Comman
     // It saves requests, but other registries lack it or cut it short.
     let latest: Vec<SubjectVersion> =
         registry.get("/schemas?latestOnly=true".into()).await.unwrap_or_default();
-    let mut latest = btree_map(latest.into_iter().filter_map(|it| Some((it.subject.clone()?, it))));
+    let mut latest = BTreeMap::from_iter(latest.into_iter().filter_map(|it| Some((it.subject.clone()?, it))));
     let mut table = Table::new(&["subject", "version", "id", "format"]);
     add_settings(registry, None, "Defaults: ", &mut table).await?;
     for name in names {

@@ -2,9 +2,9 @@
 
 use super::export::ExportedSubject;
 use crate::operations::schemas::registry::{setting_of, versions_of};
-use common::btree::btree_set;
 use schema::SubjectVersion;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 pub struct ImportStep {
     /// The part of the file, for messages.
@@ -67,7 +67,7 @@ pub fn place(schema: &SubjectVersion) -> (&str, i32) {
 fn references_first(mut waiting: Vec<&SubjectVersion>) -> Vec<&SubjectVersion> {
     let mut ordered = vec![];
     loop {
-        let (missing, before) = (btree_set(waiting.iter().map(|it| place(it))), ordered.len());
+        let (missing, before) = (BTreeSet::from_iter(waiting.iter().map(|it| place(it))), ordered.len());
         ordered.extend(waiting.extract_if(.., |it| {
             it.references.iter().flatten().all(|it| !missing.contains(&(&it.subject, it.version)))
         }));

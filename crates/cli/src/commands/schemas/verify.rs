@@ -7,7 +7,6 @@ use crate::terminal::output::Table;
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use clap::Args;
-use common::btree::btree_set;
 use schema::{SchemaSource, SubjectVersion};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -179,7 +178,7 @@ impl RegistryComparison<'_> {
             .ask_both(async |it| it.get::<Map<String, Value>>(setting_of("config", subject)).await)
             .await?;
         let configs = configs.map(Option::unwrap_or_default);
-        for key in btree_set(configs.iter().flat_map(Map::keys)) {
+        for key in BTreeSet::from_iter(configs.iter().flat_map(Map::keys)) {
             // A subject's `false` overrides the global setting, so only the global one is the same as none.
             let is_set = |it: &&Value| !it.is_null() && **it != "" && (subject.is_some() || **it != false);
             let shown = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -248,7 +247,7 @@ fn differing_part(own: &SubjectVersion, other: &SubjectVersion) -> Option<[Strin
         let references = references.iter().map(|it| format!("{}={}@{}", it.name, it.subject, it.version));
         [
             format!("format {}", kind.name()),
-            format!("references [{}]", Vec::from_iter(btree_set(references)).join(", ")),
+            format!("references [{}]", Vec::from_iter(BTreeSet::from_iter(references)).join(", ")),
             format!("metadata {}", metadata.unwrap_or_default()),
             format!("rules {}", rule_set.unwrap_or_default()),
             format!("GUID {}", schema.guid.filter(|_| has_guids).unwrap_or_default()),

@@ -10,7 +10,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, NamedPartition};
-use common::sorting::SharedSort;
 use schedule::{DueRecord, SetAsideRecord};
 
 /// Shows the pending and set-aside records, in the order of their due times.
@@ -31,7 +30,7 @@ pub async fn waiting(
             }
         }
     }
-    found.shared_sort();
+    found.sort();
     let mut table = Table::new(&["due", "partition", "offset", "key"]);
     for (DueRecord { due, offset }, partition, key) in found {
         table.push([due.into(), partition.into(), offset.into(), key.into()]);

@@ -5,7 +5,6 @@ use crate::operations::groups::{GroupLagRow, lag};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::tell_apart;
 use client::{ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition};
-use common::sorting::SharedSort;
 
 /// The protocol type of consumers.
 const CONSUMER: &str = "consumer";
@@ -37,7 +36,7 @@ pub async fn offsets(
         Some(owner) => (-(owner.partitions.len() as i64), owner.id.clone()),
         None => (0, String::new()),
     };
-    rows.shared_sort_by_key(order);
+    rows.sort_by_key(order);
     let mut columns = Columns::default();
     if rows.is_empty() {
         return Ok(columns);

@@ -9,7 +9,6 @@ use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::output::warn;
 use client::{ClientError, ClusterClient, ConsumedRecord, GroupMembership, NamedPartition, OffsetAt};
-use common::btree::IntoBTree;
 use common::types::counted;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -225,7 +224,7 @@ impl Consumption<'_> {
         let mut partitions = partitions(self.cluster, self.selection).await?;
         self.partition_count = partitions.len();
         if self.initial.is_empty() {
-            self.initial = partitions.iter().map(|(place, _)| place.clone()).into_btree();
+            self.initial = partitions.iter().map(|(place, _)| place.clone()).collect();
         }
         let mut committed = BTreeMap::new();
         if let Some(member) = &mut self.member {
@@ -308,7 +307,7 @@ impl Consumption<'_> {
 
     /// A partition that was added while the group was stopped has no committed offset, so `--from` applies to it.
     fn report_uncommitted(&self, committed: &BTreeMap<NamedPartition, i64>) {
-        let topics: BTreeSet<_> = committed.keys().map(|(topic, _)| topic).into_btree();
+        let topics: BTreeSet<_> = committed.keys().map(|(topic, _)| topic).collect();
         for (place @ (topic, index), position) in &self.positions {
             let skips = *position > 0 && self.selection.from == Position::End;
             if skips && topics.contains(topic) && !committed.contains_key(place) {
@@ -358,7 +357,7 @@ impl Consumption<'_> {
         }
         let mut records = vec![];
         for (leader, partitions) in &self.leaders {
-            let mut own = partitions.iter().map(|place| (place.clone(), self.positions[place])).into_btree();
+            let mut own = partitions.iter().map(|place| (place.clone(), self.positions[place])).collect();
             let wait = if records.is_empty() { wait } else { Duration::ZERO };
             records.extend(self.cluster.fetch(*leader, &mut own, wait, self.selection.committed).await?);
             // A group must not commit records at the end and beyond: they are not written.

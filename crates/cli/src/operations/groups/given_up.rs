@@ -2,7 +2,6 @@
 
 use crate::terminal::error::CommandError;
 use client::{ClientError, ClusterClient, ConfigOwner, Destination, GivenUpList, NamedPartition};
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Uuid};
 pub use config::DEAD_LETTER_TOPIC;
 use std::collections::BTreeMap;
@@ -51,7 +50,7 @@ impl StateTimes {
         let are_stored = has_level(cluster, OUTCOMES_SINCE).await.unwrap_or_default();
         let states = cluster.complete_shared_offsets(group).await.ok().filter(|_| are_stored);
         StateTimes(states.map(|states| {
-            states.into_iter().filter_map(|(place, state)| Some((place, state.outcomes?.since))).into_btree()
+            states.into_iter().filter_map(|(place, state)| Some((place, state.outcomes?.since))).collect()
         }))
     }
 

@@ -3,7 +3,6 @@
 use super::row::StatusRow;
 use super::{MAX_RESPONSE_TIME, report_if_any};
 use client::{ClientError, ClusterClient, NamedPartition};
-use common::btree::IntoBTree;
 use common::problems::ProblemSubject;
 use std::collections::BTreeSet;
 use tokio::time::timeout;
@@ -48,7 +47,7 @@ fn among_problems(report: &str) -> NodeDamage {
     });
     let omitted = report.lines().nth(tagged::MAX_PROBLEMS).and_then(StatusRow::parse);
     NodeDamage {
-        partitions: partitions.into_btree(),
+        partitions: partitions.collect(),
         is_complete: omitted.is_none_or(|worst| worst.is_warning()),
     }
 }

@@ -5,7 +5,6 @@ use crate::operations::target::{connect_in_parallel, first_cluster};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::node_list;
 use client::{ClientError, ClusterClient, ClusterTopic, DescribedQuorum, Destination, QuorumMember};
-use common::btree::IntoBTree;
 use common::problems::{self, MAX_VOTER_SILENCE, ProblemEvidence, ProblemSubject, named_nodes};
 use common::types::ErrorCode;
 use futures_util::StreamExt;
@@ -83,7 +82,7 @@ impl QuorumHealth {
     /// Kafka and earlier releases do not name their silent voters, so the missing brokers stand in for those.
     pub(super) fn or_lost(self, inventory: &Inventory, absent: &[i32]) -> QuorumHealth {
         let missing: BTreeSet<i32> =
-            inventory.fenced.iter().map(|it| it.id).chain(absent.iter().copied()).into_btree();
+            inventory.fenced.iter().map(|it| it.id).chain(absent.iter().copied()).collect();
         let is_half = 2 * missing.len() >= inventory.serving.len() + inventory.fenced.len();
         match self {
             QuorumHealth::Unanswered { has_majority: false }
@@ -246,7 +245,7 @@ fn replaced_voters(quorum: &DescribedQuorum) -> BTreeSet<i32> {
         quorum.voters.iter().any(is_twin)
             || quorum.observers.iter().any(|other| is_twin(other) && is_ahead(other))
     });
-    replaced.map(|voter| voter.node).into_btree()
+    replaced.map(|voter| voter.node).collect()
 }
 
 fn lost_majority(silent: &[i32], topics: &[ClusterTopic]) -> StatusRow {

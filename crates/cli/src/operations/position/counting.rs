@@ -1,7 +1,6 @@
 //! Counts records by reading them: transaction markers and compaction leave gaps between their offsets.
 
 use client::{ClientError, ClusterClient, NamedPartition, OffsetAt};
-use common::btree::btree_map;
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -94,7 +93,7 @@ impl Counter<'_> {
 
     /// Returns the offsets of the next records, and removes them from the range.
     async fn read(&mut self, range: &mut Range<i64>) -> Result<Vec<i64>, ClientError> {
-        let mut position = btree_map([(self.place.clone(), range.start)]);
+        let mut position = BTreeMap::from_iter([(self.place.clone(), range.start)]);
         let begun = Instant::now();
         while begun.elapsed() < MAX_STALL {
             match self.cluster.fetch(self.leader, &mut position, FETCH_WAIT, self.committed).await {

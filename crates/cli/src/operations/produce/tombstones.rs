@@ -4,8 +4,8 @@ use crate::operations::schedules::{ScheduleRole, schedule_role};
 use crate::operations::topic_limits::TopicLimits;
 use crate::terminal::record_lines::InputRecord;
 use client::{ClientError, ClusterClient, NamedPartition, OffsetAt, partition_of};
-use common::btree::{btree_map, btree_set};
 use common::timing::is_cancellation;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The first and the last records of so many partitions show how producers choose partitions.
@@ -111,8 +111,8 @@ async fn sampled_keys(
     let mut keys = vec![];
     for (at, (place, leader)) in sampled.iter().enumerate() {
         let [start, end] = [&starts, &ends].map(|offsets| offsets.get(place).copied().unwrap_or_default());
-        for offset in btree_set([start, start.max(end - LAST_RECORDS)]) {
-            let mut position = btree_map([(place.clone(), offset)]);
+        for offset in BTreeSet::from_iter([start, start.max(end - LAST_RECORDS)]) {
+            let mut position = BTreeMap::from_iter([(place.clone(), offset)]);
             let records = cluster.fetch(*leader, &mut position, Duration::ZERO, false).await?;
             let with_values = records.into_iter().filter(|record| record.value.is_some());
             keys.extend(with_values.filter_map(|record| Some((at, record.key?.to_vec()))));

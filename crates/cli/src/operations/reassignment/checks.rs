@@ -7,10 +7,9 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::node_list;
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, PartitionMove};
-use common::btree::btree_set;
 use common::types::ErrorCode;
 use config::TopicSetting;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -67,7 +66,7 @@ pub async fn check_undamaged(
     moves: &[PartitionMove],
 ) -> Result<(), CommandError> {
     let mut damage = BTreeMap::new();
-    for node in btree_set(moves.iter().flat_map(|planned| &planned.replicas)) {
+    for node in BTreeSet::from_iter(moves.iter().flat_map(|planned| &planned.replicas)) {
         damage.insert(node, damage_if_known(cluster, screen, *node).await?);
     }
     for PartitionMove { place: place @ (topic, index), replicas } in moves {

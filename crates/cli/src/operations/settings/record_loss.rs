@@ -7,7 +7,6 @@ use crate::operations::topics::records_before;
 use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
 use client::{ClientError, ClusterClient, ConfigOwner, DescribedConfig, OffsetAt};
-use common::btree::IntoBTree;
 use common::seam::Clock;
 use common::types::{ErrorCode, counted};
 use config::{
@@ -180,7 +179,7 @@ impl SettingChanges<'_> {
 impl DeletionRules {
     fn of(value: &dyn Fn(&str) -> Option<String>) -> DeletionRules {
         let keys = TOPIC_KEYS.into_iter().chain([TAKES_DEAD_LETTERS]);
-        let values: Overrides = keys.filter_map(|key| Some((key.to_owned(), value(key)?))).into_btree();
+        let values: Overrides = keys.filter_map(|key| Some((key.to_owned(), value(key)?))).collect();
         let policy = TopicPolicy::of_values(&values);
         let groups = values.get(QUEUE_GROUPS).into_iter().flat_map(|list| list.split(',')).map(str::trim);
         DeletionRules {
@@ -190,7 +189,7 @@ impl DeletionRules {
             allows_compaction: policy.allows(TopicFeature::Compaction),
             inherits_compaction: inherits_compaction(&values),
             is_tiered: policy.has(TopicFeature::Tiering),
-            queue_groups: groups.filter(|group| !group.is_empty()).map(str::to_owned).into_btree(),
+            queue_groups: groups.filter(|group| !group.is_empty()).map(str::to_owned).collect(),
             target: schedule_target(&values).unwrap_or_default().to_owned(),
         }
     }

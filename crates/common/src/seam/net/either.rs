@@ -107,7 +107,6 @@ pub fn listen(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     }
 }
 
-#[doc(hidden)]
 pub fn limit_unsent(stream: &TcpStream, bytes: u32) {
     if let TcpStream::Kernel(stream) = stream {
         kernel::limit_unsent(stream, bytes);

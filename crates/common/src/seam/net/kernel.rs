@@ -69,7 +69,6 @@ pub fn listen(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
 }
 
 /// Lets writes wait while the kernel has so many bytes that it has not sent yet.
-#[doc(hidden)]
 pub fn limit_unsent(stream: &TcpStream, bytes: u32) {
     #[cfg(target_os = "linux")]
     let _ = SockRef::from(stream).set_tcp_notsent_lowat(bytes);

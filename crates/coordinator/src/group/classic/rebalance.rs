@@ -4,7 +4,6 @@ use super::{ClassicGroup, ClassicGroupState, GroupMember, JoinTimer};
 use crate::group::any::Group;
 use crate::group::command::JoinedGroup;
 use crate::group::step::GroupStep;
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -138,7 +137,7 @@ impl ClassicGroup {
         self.state = ClassicGroupState::CompletingRebalance;
         self.is_initial_rebalance = false;
         self.update_subscription();
-        self.unsynced = self.members.keys().cloned().into_btree();
+        self.unsynced = self.members.keys().cloned().collect();
         self.sync_deadline = Some(step.deadline(self.rebalance_timeout()));
         self.reply_to_joins(step);
     }

@@ -12,7 +12,6 @@ use crate::group::command::{Heartbeat, JoinGroup, JoinedGroup, SyncGroup, Synced
 use crate::group::membership::MemberRules;
 use crate::group::subscription::{self, CONSUMER, ConsumerSubscription, NamedPartitions};
 use bytes::Bytes;
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, TopicPartition, millis};
 use metadata::MetadataImage;
 use std::collections::HashSet;
@@ -183,7 +182,7 @@ pub(super) fn with_ids(partitions: &NamedPartitions, image: &MetadataImage) -> P
         let known = list.iter().filter(|partition| topic.partition(**partition).is_some());
         known.map(|&partition| TopicPartition { topic: topic.id, partition })
     });
-    existing.into_btree()
+    existing.collect()
 }
 
 /// The assignment in the version of the member's subscription.

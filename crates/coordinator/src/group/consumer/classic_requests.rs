@@ -11,7 +11,6 @@ use crate::group::records::{GroupEvent, GroupMetadata};
 use crate::group::subscription::CONSUMER;
 use crate::group::timers::{MemberTimer, MemberTimerKind};
 use crate::machine::{StepOutput, Ticket};
-use common::sorting::SharedSort;
 use common::types::{ErrorCode, Now, millis};
 use config::GroupMigration;
 
@@ -156,7 +155,7 @@ impl GroupMachine {
             };
             results.push(LeaveResult { member, instance, error });
         }
-        leaving.shared_sort();
+        leaving.sort();
         leaving.dedup();
         if !leaving.is_empty() {
             draft.remove(&leaving);

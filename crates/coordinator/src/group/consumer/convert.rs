@@ -13,7 +13,6 @@ use crate::group::any::Group;
 use crate::group::classic::{ClassicGroup, ReturningMember};
 use crate::group::membership::MemberRules;
 use crate::group::subscription::{self, ConsumerSubscription};
-use common::btree::IntoBTree;
 use metadata::MetadataImage;
 
 /// No group has this hash, so an epoch starts even if a static member only changes its protocol. During a rebalance,
@@ -54,7 +53,7 @@ impl GroupDraft<'_> {
             let state =
                 if revoking.is_empty() { ReconciliationState::Stable } else { ReconciliationState::Revoking };
             let [assigned, revoking] =
-                [assigned, revoking].map(|set| set.into_iter().map(|at| (at, epoch)).into_btree());
+                [assigned, revoking].map(|set| set.into_iter().map(|at| (at, epoch)).collect());
             let current = CurrentAssignment { epoch, previous_epoch: epoch, state, assigned, revoking };
             self.change(ConsumerGroupChange::Current(id.clone(), Some(current)));
         }
@@ -75,7 +74,7 @@ impl ConsumerProtocolGroup {
         let current = self.current(id);
         // The client reads a partition until it has revoked it.
         let read =
-            current.assigned.iter().chain(&current.revoking).map(|(at, since)| (*at, *since)).into_btree();
+            current.assigned.iter().chain(&current.revoking).map(|(at, since)| (*at, *since)).collect();
         let member = member.as_classic(serialised(&read, metadata, image))?;
         Some(ReturningMember { id: id.to_owned(), epoch: current.epoch, member })
     }

@@ -5,7 +5,6 @@ use super::assignor::{Assignor, assign};
 use super::reconcile::Reconciliation;
 use super::records::*;
 use crate::group::membership::{MemberChange, MemberRules};
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Now, TopicPartition, Uuid};
 use metadata::MetadataImage;
 use std::collections::BTreeSet;
@@ -144,6 +143,6 @@ impl ConsumerProtocolGroup {
         let member = self.members.get(id).cloned().unwrap_or_default();
         let resolved: Arc<ResolvedRegex> = self.regexes.get(&member.regex).cloned().unwrap_or_default();
         let names = member.topics.iter().chain(&resolved.topics);
-        names.filter_map(|name| Some(image.topics.by_name(name)?.id)).into_btree()
+        names.filter_map(|name| Some(image.topics.by_name(name)?.id)).collect()
     }
 }

@@ -5,7 +5,6 @@ use super::records::*;
 use super::{Assignor, ConsumerProtocolGroup, JOIN_EPOCH, PAUSE_EPOCH};
 use crate::group::command::{ConsumerHeartbeat, SessionRenewal};
 use crate::group::membership::{HeartbeatMember, MemberRules};
-use common::btree::IntoBTree;
 use common::types::ErrorCode;
 use metadata::MetadataImage;
 
@@ -28,7 +27,7 @@ impl GroupDraft<'_> {
         let has_news = heartbeat.epoch == JOIN_EPOCH
             || heartbeat.is_full()
             || !current.assigned.keys().eq(before.assigned.keys());
-        Ok(has_news.then(|| current.assigned.keys().copied().into_btree()))
+        Ok(has_news.then(|| current.assigned.keys().copied().collect()))
     }
 
     /// Adds or updates the member. Returns whether its subscription has changed.

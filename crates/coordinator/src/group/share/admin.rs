@@ -11,7 +11,6 @@ use crate::group::any::Group;
 use crate::group::command::DeleteGroupReply;
 use crate::group::machine::{GroupMachine, GroupOutput};
 use crate::machine::{StepOutput, Ticket};
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Now, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,7 +62,7 @@ impl GroupMachine {
         }
         let image = (self.metadata)();
         let mut states = (*found.states).clone();
-        let topics: BTreeSet<Uuid> = alter.start_offsets.keys().map(|at| at.topic).into_btree();
+        let topics: BTreeSet<Uuid> = alter.start_offsets.keys().map(|at| at.topic).collect();
         let existing = topics.iter().filter_map(|topic| image.topics.by_id(*topic));
         existing.for_each(|topic| states.initialize(topic));
         let answer = Box::new(move |outcome| ticket.answer(outcome));
@@ -83,7 +82,7 @@ impl GroupMachine {
             Ok(found) => found,
             Err(error) => return StepOutput::reply(ticket, Err(error)),
         };
-        let topics: BTreeSet<Uuid> = delete.topics.intersection(&found.states.topics()).copied().into_btree();
+        let topics: BTreeSet<Uuid> = delete.topics.intersection(&found.states.topics()).copied().collect();
         if topics.is_empty() {
             return StepOutput::reply(ticket, Ok(topics));
         }
@@ -118,7 +117,7 @@ impl GroupMachine {
         change: AdminChange,
         now: Now,
     ) -> GroupOutput {
-        let delete = topics.iter().flat_map(|topic| found.states.partitions_of(*topic)).into_btree();
+        let delete = topics.iter().flat_map(|topic| found.states.partitions_of(*topic)).collect();
         let mut states = (*found.states).clone();
         topics.iter().for_each(|topic| states.delete(*topic));
         self.change_share_states(group, found, states, AdminChange { delete, ..change }, now)

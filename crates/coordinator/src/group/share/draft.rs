@@ -9,7 +9,6 @@ use crate::group::consumer::JOIN_EPOCH;
 use crate::group::consumer::assignor::Subscriber;
 use crate::group::fields::PartitionSet;
 use crate::group::subscribed::topics_hash;
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, Uuid};
 use config::ShareGroupSettings;
 use metadata::MetadataImage;
@@ -158,7 +157,7 @@ impl ShareDraft<'_> {
         let partitions = self.group.assignable(self.image);
         // The first partitions must not wait because there were none before.
         self.group.assigned_at = (!partitions.is_empty()).then_some(self.now);
-        let prioritized = self.prioritized().map(|topic| topic.id).into_btree();
+        let prioritized = self.prioritized().map(|topic| topic.id).collect();
         for (id, target) in self.group.targets(&partitions, &prioritized, self.image) {
             if self.group.target.get(&id).is_none_or(|previous| **previous != target) {
                 self.change(ShareGroupChange::Target(id, Some(target)));
@@ -177,7 +176,7 @@ impl ShareDraft<'_> {
         // The target may be older than the subscription.
         let topics = self.group.topics_of(id, self.image);
         let target = self.group.target.get(id).into_iter().flat_map(|target| target.iter());
-        let assigned = target.filter(|at| topics.contains(&at.topic)).copied().into_btree();
+        let assigned = target.filter(|at| topics.contains(&at.topic)).copied().collect();
         let previous_epoch = if current.epoch == epoch { current.previous_epoch } else { current.epoch };
         let next = ShareMemberAssignment { epoch, previous_epoch, assigned };
         if next != *current {
@@ -208,15 +207,15 @@ impl ShareHeartbeat {
 impl ShareProtocolGroup {
     /// The partitions that have a state and a subscriber.
     fn assignable(&self, image: &MetadataImage) -> PartitionSet {
-        let subscribed: BTreeSet<Uuid> = self.subscribed.existing(image).map(|topic| topic.id).into_btree();
+        let subscribed: BTreeSet<Uuid> = self.subscribed.existing(image).map(|topic| topic.id).collect();
         let initialized = self.states.assignable(&image.topics).into_iter();
-        initialized.filter(|at| subscribed.contains(&at.topic)).into_btree()
+        initialized.filter(|at| subscribed.contains(&at.topic)).collect()
     }
 
     /// The existing topics to which a member subscribes.
     fn topics_of(&self, id: &str, image: &MetadataImage) -> BTreeSet<Uuid> {
         let names = self.members.get(id).into_iter().flat_map(|member| member.topics.iter());
-        names.filter_map(|name| Some(image.topics.by_name(name)?.id)).into_btree()
+        names.filter_map(|name| Some(image.topics.by_name(name)?.id)).collect()
     }
 
     /// The next target assignment of each member.

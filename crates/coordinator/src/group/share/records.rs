@@ -19,7 +19,6 @@ use crate::group::fields::{
 use crate::group::subscribed::TopicNames;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
-use common::btree::IntoBTree;
 use common::types::Uuid;
 use std::collections::BTreeMap;
 
@@ -213,7 +212,7 @@ fn topics(value: &mut SchemaReader) -> Option<BTreeMap<Uuid, ShareGroupTopic>> {
     for _ in 0..value.array()? {
         let id = value.uuid()?;
         let name = value.string()?;
-        topics.insert(id, ShareGroupTopic { name, partitions: numbers(value)?.into_iter().into_btree() });
+        topics.insert(id, ShareGroupTopic { name, partitions: numbers(value)?.into_iter().collect() });
         value.tags(|_, _| {})?;
     }
     Some(topics)

@@ -6,7 +6,6 @@
 
 use super::command::ShareStateOutcome;
 use crate::group::fields::PartitionSet;
-use common::btree::IntoBTree;
 use common::types::{Offset, TopicPartition, Uuid};
 use metadata::image::{TopicImage, TopicsImage};
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,19 +78,19 @@ impl ShareGroupStates {
     /// The topics for whose partitions the share coordinators may have states.
     pub fn topics(&self) -> BTreeSet<Uuid> {
         let topics = self.initializing.keys().chain(self.initialized.keys());
-        topics.chain(self.deleting.keys()).copied().into_btree()
+        topics.chain(self.deleting.keys()).copied().collect()
     }
 
     /// The partitions of a topic that have a state, or will have one.
     pub fn partitions_of(&self, topic: Uuid) -> PartitionSet {
         let found = [self.initializing.get(&topic), self.initialized.get(&topic)];
-        found.into_iter().flatten().flat_map(|found| found.places(topic)).into_btree()
+        found.into_iter().flatten().flat_map(|found| found.places(topic)).collect()
     }
 
     /// The partitions that can be assigned, if their topic exists.
     pub fn assignable(&self, topics: &TopicsImage) -> PartitionSet {
         let existing = self.initialized.iter().filter(|(id, _)| topics.by_id(**id).is_some());
-        existing.flat_map(|(id, topic)| topic.places(*id)).into_btree()
+        existing.flat_map(|(id, topic)| topic.places(*id)).collect()
     }
 
     /// The partitions that need a state, each with its start offset.
@@ -101,7 +100,7 @@ impl ShareGroupStates {
             let start = self.initialized.contains_key(id).then_some(0);
             topic.places(*id).map(move |at| (at, start))
         });
-        with_start.into_btree()
+        with_start.collect()
     }
 
     /// The partitions whose state is no longer needed.
@@ -113,7 +112,7 @@ impl ShareGroupStates {
             let count = topics.by_id(*id).or_else(deleted).map_or(1, |topic| topic.partition_count());
             (0..count).map(|partition| TopicPartition { topic: *id, partition })
         });
-        partitions.into_btree()
+        partitions.collect()
     }
 
     /// Forgets topics that were deleted.
@@ -125,7 +124,7 @@ impl ShareGroupStates {
 
     /// The states after work for the share coordinators. Topics with failed partitions stay as they are.
     pub fn after(&self, outcome: &ShareStateOutcome) -> ShareGroupStates {
-        let failed: BTreeSet<Uuid> = outcome.failed.keys().map(|at| at.topic).into_btree();
+        let failed: BTreeSet<Uuid> = outcome.failed.keys().map(|at| at.topic).collect();
         let ShareGroupStates { mut initializing, mut initialized, mut deleting } = self.clone();
         initializing.retain(|id, topic| {
             let is_done =
@@ -137,7 +136,7 @@ impl ShareGroupStates {
             }
             !is_done
         });
-        let deleted: BTreeSet<Uuid> = outcome.work.delete.iter().map(|at| at.topic).into_btree();
+        let deleted: BTreeSet<Uuid> = outcome.work.delete.iter().map(|at| at.topic).collect();
         deleted.difference(&failed).for_each(|id| _ = deleting.remove(id));
         ShareGroupStates { initializing, initialized, deleting }
     }

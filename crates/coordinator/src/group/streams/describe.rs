@@ -7,7 +7,6 @@ use super::tasks::{Task, TaskId, TaskRole, TaskSet};
 use crate::group::any::Group;
 use crate::group::consumer::records::FIRST_EPOCH;
 use crate::group::membership::MemberRules;
-use common::btree::IntoBTree;
 use metadata::MetadataImage;
 use metadata::image::TopicImage;
 use std::collections::BTreeMap;
@@ -40,7 +39,7 @@ impl StreamsProtocolGroup {
             let topics = subtopology.inputs().filter_map(|name| image.topics.by_name(name));
             (&*subtopology.id, topics.collect())
         });
-        let inputs: Inputs<'_> = inputs.into_btree();
+        let inputs: Inputs<'_> = inputs.collect();
         let mut endpoints: BTreeMap<&UserEndpoint, TaskSet> = BTreeMap::new();
         for (id, member) in &self.members {
             if let Some(endpoint) = &member.endpoint {

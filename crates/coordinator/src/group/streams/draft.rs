@@ -11,7 +11,6 @@ use crate::group::consumer::reconcile::Reconciliation;
 use crate::group::consumer::records::{FIRST_EPOCH, ReconciliationState};
 use crate::group::consumer::{JOIN_EPOCH, PAUSE_EPOCH};
 use crate::group::membership::{HeartbeatMember, MemberChange, MemberRules};
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Now};
 use config::StreamsGroupSettings;
 use metadata::MetadataImage;
@@ -68,7 +67,7 @@ impl StreamsDraft<'_> {
             || heartbeat.epoch == JOIN_EPOCH
             || runs_others
             || !assigned().eq(before.assigned.keys());
-        Ok(has_news.then(|| assigned().cloned().into_btree()))
+        Ok(has_news.then(|| assigned().cloned().collect()))
     }
 
     /// Refuses tasks that the topology does not have, unless the member got them before its topics changed.

@@ -15,7 +15,6 @@ mod draft;
 mod machine;
 mod plan;
 pub mod records;
-#[doc(hidden)]
 pub mod reported;
 pub mod tasks;
 pub mod topology;
@@ -26,7 +25,6 @@ use super::command::CommitOffsets;
 use super::membership::{ByMember, MemberChange, MemberRecord, MemberRules, Roster, put};
 use super::records::GroupEvent;
 use super::subscribed::pairs_size;
-use common::btree::IntoBTree;
 use common::types::{ErrorCode, Mono, TopicPartition, Wall};
 use plan::TopologyPlan;
 use records::*;
@@ -207,7 +205,7 @@ impl StreamsProtocolGroup {
         let readers = subtopologies.flat_map(|subtopology| {
             subtopology.inputs().map(|topic| (topic.to_owned(), subtopology.id.clone()))
         });
-        self.readers = Arc::new(readers.into_btree());
+        self.readers = Arc::new(readers.collect());
         self.topology = value.clone().map(Arc::new);
         self.volatile.plan = None;
     }

@@ -3,8 +3,6 @@
 use super::command::{StreamsStatus, StreamsStatusCode};
 use super::topology::{CopartitionGroup, InternalTopic, StreamsTopology, Subtopology};
 use crate::group::subscribed::topics_hash;
-use common::btree::IntoBTree;
-use common::sorting::SharedSort;
 use metadata::{MetadataImage, features};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -132,7 +130,7 @@ impl<'a> PartitionCounts<'a> {
             }
         }
         if !missing.is_empty() {
-            missing.shared_sort();
+            missing.sort();
             missing.dedup();
             let detail = format!("Source topics are missing: {}", listed(missing.into_iter()));
             let status = StreamsStatus { code: StreamsStatusCode::MissingSourceTopics, detail };
@@ -166,7 +164,7 @@ impl<'a> PartitionCounts<'a> {
     fn derive_in_order(&mut self, subtopologies: &'a [Subtopology]) {
         let readers = readers(subtopologies);
         let mut is_new = vec![true; subtopologies.len()];
-        let mut visits: BTreeSet<(usize, usize)> = (0..subtopologies.len()).map(|at| (0, at)).into_btree();
+        let mut visits: BTreeSet<(usize, usize)> = (0..subtopologies.len()).map(|at| (0, at)).collect();
         while let Some((pass, at)) = visits.pop_first() {
             let Some(width) = is_new[at].then(|| self.width(&subtopologies[at])).flatten() else { continue };
             is_new[at] = false;

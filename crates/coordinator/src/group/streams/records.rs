@@ -18,7 +18,6 @@ use crate::group::fields::{
 };
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
-use common::btree::IntoBTree;
 use common::types::Wall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -224,7 +223,7 @@ impl StreamsMember {
             } else {
                 None
             },
-            tags: pairs(value)?.into_iter().into_btree(),
+            tags: pairs(value)?.into_iter().collect(),
         })
     }
 }

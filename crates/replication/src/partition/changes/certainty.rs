@@ -7,7 +7,6 @@ use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
 /// A task renews it all the time. So a request sees a pause at once, even if that task has not run yet.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct LeaderCertainty {
     until_ms: AtomicU64,

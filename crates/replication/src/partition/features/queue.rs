@@ -92,7 +92,6 @@ impl<'a> ReplicaQueue<'a> {
     }
 
     /// Whether a group may meet records that are addressed to another one. `None` unless the topic is a queue.
-    #[doc(hidden)]
     pub fn has_recipients(&self) -> Option<bool> {
         self.replica.settings.load().queue.as_ref().map(|queue| queue.has_recipients)
     }

@@ -112,7 +112,6 @@ impl<'a> ReplicaTiering<'a> {
     }
 
     /// Makes the leader upload those segments again whose objects lack aborted transactions of the local log.
-    #[doc(hidden)]
     pub fn compare_aborts(&self) {
         if let Some(tier) = self.tier.get() {
             tier.progress.lock().has_new_aborts = true;

@@ -1,7 +1,6 @@
 //! Extracts a replica's assignment from the metadata.
 
 use crate::partition::state::Assignment;
-use common::btree::IntoBTree;
 use common::mirror::{MirrorState, PartitionMirror};
 use metadata::MetadataImage;
 use metadata::features::{has_format_4, supports_format_5};
@@ -32,7 +31,7 @@ pub(super) fn assignment(
         isr: partition.isr.clone(),
         adding: partition.adding.clone(),
         elr: partition.elr.clone(),
-        epochs: partition.replicas.iter().filter_map(able).into_btree(),
+        epochs: partition.replicas.iter().filter_map(able).collect(),
         restored_in: topic.restored_in(partition.index),
         fences_interrupted: !has_format_4(image),
         cannot_recopy: partition.replica_brokers().filter(|id| !supports_format_5(image, *id)).collect(),

@@ -3,7 +3,6 @@
 use super::SharedSettings;
 use crate::partition::replica::{BackupCopy, ReplicaSettings, target_rules};
 use crate::partition::table::PartitionTable;
-use common::btree::{IntoBTree, btree_set};
 use common::timing::TargetRules;
 use common::types::{Mono, TopicPartition};
 use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
@@ -114,7 +113,7 @@ impl TopicSettings {
             return None;
         }
         let topics = changed.iter().filter(|resource| resource.kind == ResourceKind::Topic);
-        let mut names = btree_set(topics.map(|topic| topic.name.clone()));
+        let mut names = BTreeSet::from_iter(topics.map(|topic| topic.name.clone()));
         // A schedule topic follows the settings of its target, and whether that exists.
         let TopicsDelta { changed, gone } = image.topics.delta_since(&last.topics);
         let created = changed.iter().filter(|topic| last.topics.by_id(topic.id).is_none());
@@ -183,7 +182,7 @@ fn effective(fixed: &BrokerConfig, all: &Overrides, own: &Overrides) -> Option<B
 
 fn durability(set: &Overrides) -> Overrides {
     let durability = set.iter().filter(|(key, _)| DURABILITY_KEYS.contains(&key.as_str()));
-    durability.map(|(key, value)| (key.clone(), value.clone())).into_btree()
+    durability.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 fn settings(broker: &BrokerConfig, overrides: &Overrides) -> ReplicaSettings {

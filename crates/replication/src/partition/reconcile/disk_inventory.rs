@@ -2,7 +2,6 @@
 
 use crate::partition::replica::CheckpointValues;
 use crate::partition::table::PartitionTable;
-use common::btree::IntoBTree;
 use common::types::{BrokerEpoch, Offset};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
@@ -135,7 +134,7 @@ impl DiskInventory {
         let rows = self.checkpoints.iter().flat_map(|(dir, checkpoints)| {
             checkpoints.all().into_iter().flat_map(|offsets| offsets.keys().map(|name| (*dir, name)))
         });
-        rows.filter(|row| !current.contains(row)).map(|(dir, name)| (dir, name.clone())).into_btree()
+        rows.filter(|row| !current.contains(row)).map(|(dir, name)| (dir, name.clone())).collect()
     }
 
     /// Drops the checkpointed offsets of `name`: its log was removed.

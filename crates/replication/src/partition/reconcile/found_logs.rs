@@ -22,7 +22,6 @@ use storage::disk::{DirEntry, Disk, Open, replace_file};
 const PLACEHOLDER: &str = "placeholder";
 
 /// A log that somebody has moved to another log directory of the stopped broker.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Adoption {
     pub at: TopicPartition,
@@ -32,7 +31,6 @@ pub struct Adoption {
 
 /// The differences between the disks and outdated metadata. `None` if there are none, or the controller expects no
 /// report. Blocks.
-#[doc(hidden)]
 pub fn unexpected_logs(reconciler: &Reconciler, image: &MetadataImage) -> Option<ReportLogs> {
     let (broker, dirs) = (reconciler.parts.me, &reconciler.parts.dirs);
     if image.brokers.get(broker).is_some_and(|registration| !registration.is_revoked()) {
@@ -105,7 +103,6 @@ fn identify(
 
 /// The logs to adopt. Their new directories have their checkpoint rows afterwards. Fails if a partition has several
 /// such logs. Blocks.
-#[doc(hidden)]
 pub fn adoptions(reconciler: &mut Reconciler, image: &MetadataImage) -> io::Result<Vec<Adoption>> {
     let mut by_name: BTreeMap<&PartitionName, Vec<&FoundPartition>> = BTreeMap::new();
     reconciler.inventory.found().iter().for_each(|found| by_name.entry(&found.name).or_default().push(found));

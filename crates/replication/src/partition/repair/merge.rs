@@ -10,7 +10,6 @@
 
 use super::attempt::{Attempt, RepairError};
 use super::source::PeerLog;
-use common::btree::IntoBTree;
 use common::types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -140,7 +139,7 @@ fn intersection(own: Vec<RawBatch>, theirs: &[RawBatch]) -> Vec<RawBatch> {
 
 fn union(own: Vec<RawBatch>, theirs: Vec<RawBatch>) -> Vec<RawBatch> {
     let mut all: BTreeMap<Offset, RawBatch> =
-        own.into_iter().map(|own| (own.header.base_offset, own)).into_btree();
+        own.into_iter().map(|own| (own.header.base_offset, own)).collect();
     for batch in theirs {
         if batch.header.count > all.get(&batch.header.base_offset).map_or(0, |own| own.header.count) {
             all.insert(batch.header.base_offset, batch);

@@ -118,7 +118,6 @@ impl ReplicaRepairs {
     }
 
     /// The replicas whose indexes have gained aborted transactions since `time`, by topic and partition.
-    #[doc(hidden)]
     pub fn added_aborts_since(&self, time: Wall) -> Vec<(Arc<str>, i32)> {
         let added = &mut self.state.lock().added_aborts;
         added.retain(|_, at| *at >= time);
@@ -127,7 +126,6 @@ impl ReplicaRepairs {
 
     /// Stores the aborted transactions that an index lacks. That is no sign of a failing disk, so it does not count as
     /// a repair. Blocks.
-    #[doc(hidden)]
     pub fn add_missing_aborts(&self, replica: &Replica) -> Result<(), LogError> {
         if !replica.reader().view().has_missing_aborts() {
             return Ok(());
@@ -154,7 +152,6 @@ impl ReplicaRepairs {
     }
 
     /// The indexes in this log directory are known to be complete: the check after an upgrade has ended.
-    #[doc(hidden)]
     pub fn set_checked(&self, dir: Uuid) {
         self.state.lock().checked_dirs.insert(dir);
     }

@@ -6,7 +6,6 @@ use super::{RepairState, Requests};
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
 use common::seam::Clock;
-use common::sorting::SharedSort;
 use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -130,7 +129,7 @@ impl RepairContext {
         let mut others = vec![];
         if let Some(partition) = image.topics.partition(replica.id()) {
             others.extend(partition.replica_brokers().filter(|id| *id != self.me));
-            others.shared_sort_by_key(|id| !partition.isr.contains(id));
+            others.sort_by_key(|id| !partition.isr.contains(id));
         }
         let is_upgraded = features::has_format_4(&image);
         Attempt {

@@ -82,7 +82,6 @@ pub struct AppendOutcome {
 
 impl AppendOutcome {
     /// For `acks=1`: makes the acknowledgement wait if this broker may have been replaced as the leader.
-    #[doc(hidden)]
     pub fn hold_in_doubt(&mut self, certainty: &LeaderCertainty, now: Mono) {
         if let Some(confirmation) = certainty.doubt(now) {
             self.pending = Some(self.published.clone().wait_for_commit_or(confirmation, self.end));

@@ -44,13 +44,11 @@ impl Replica {
     }
 
     /// The present segments, from which a walk plans its checks.
-    #[doc(hidden)]
     pub fn log_view(&self) -> Arc<LogView> {
         self.reader.view()
     }
 
     /// See [`LogWriter::has_transactions`]. Blocks.
-    #[doc(hidden)]
     pub fn has_transactions(&self) -> bool {
         self.inner.lock().log.has_transactions()
     }

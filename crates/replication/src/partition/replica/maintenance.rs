@@ -344,7 +344,6 @@ impl Replica {
     }
 
     /// The end of the leader's log for the instant of a backup.
-    #[doc(hidden)]
     pub fn cut_for_backup(&self, number: u64, epoch: LeaderEpoch) -> Result<LogCut, ErrorCode> {
         let backup = self.tiering().backup().ok_or(ErrorCode::KafkaStorageError)?;
         self.check_dir()?;
@@ -360,7 +359,6 @@ impl Replica {
 
     /// Whether the uploads since the cut have the records of that instant: a leader truncates nothing, and no cleaner
     /// has let a later record replace one of them.
-    #[doc(hidden)]
     pub fn has_kept_cut(&self, number: u64, epoch: LeaderEpoch) -> Result<bool, ErrorCode> {
         self.check_leader(epoch)?;
         let limit = self.tiering().backup().and_then(|backup| backup.cleaner_limit());
@@ -376,9 +374,5 @@ impl Replica {
     pub fn request_pin(&self, request: PinRequest, goal: Offset) -> Result<Option<PinnedLog>, ErrorCode> {
         self.check_leader(request.epoch)?;
         self.tiering().backup().ok_or(ErrorCode::KafkaStorageError)?.request_pin(request, goal)
-    }
-
-    pub(crate) fn newest_timestamp(&self) -> Option<i64> {
-        self.inner.lock().log.newest_timestamp().ok().flatten()
     }
 }

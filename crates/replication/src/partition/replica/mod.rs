@@ -40,9 +40,6 @@ pub use tiered::Downloads;
 pub use transactions::{MarkerTag, TransactionMarker, UnmarkedTransaction, VerificationGuard};
 pub use unsent::UnsentAppends;
 
-// A released name.
-pub use crate::released::LeaderAppend;
-
 use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOffsets, WakeUps};
 use super::durability::LogDurability;
 use super::faults::ReplicaHealth;

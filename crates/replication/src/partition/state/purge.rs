@@ -25,11 +25,6 @@ impl State {
         self.follower_in(id, epoch).purged_during_copy = Some(0);
     }
 
-    #[deprecated = "a copy of a compacted log starts again in a new leader epoch"]
-    pub fn follower_continues_copy(&mut self, id: BrokerId, epoch: BrokerEpoch) {
-        self.follower_in(id, epoch).purged_during_copy.get_or_insert(0);
-    }
-
     fn follower_in(&mut self, id: BrokerId, epoch: BrokerEpoch) -> &mut FollowerState {
         let known = self.followers.remove(&id).filter(|follower| follower.broker_epoch == epoch);
         self.followers.entry(id).or_insert(known.unwrap_or_else(|| FollowerState::new(epoch)))

@@ -1,5 +1,6 @@
 //! The partitions of a broker on a disk that loses power, fills up and fails.
 
+pub(crate) mod appends;
 mod compaction;
 mod creation;
 mod deletion;
@@ -29,9 +30,10 @@ mod turns;
 
 use super::changes::BackgroundTask;
 use super::reconcile::{PendingDeletion, Reconciler, ReconcilerContext, Role, RoleChange};
-use super::replica::{Acks, ConsumerRead, FollowerRead, Isolation, LeaderAppend, ReadPosition, Replica};
+use super::replica::{Acks, ConsumerRead, FollowerRead, Isolation, ReadPosition, Replica};
 use super::table::PartitionTable;
 use super::{checkpoint, log_maintenance, reconcile};
+use crate::partition::tests::appends::LeaderAppend;
 use bytes::Bytes;
 use common::seam::Clock;
 use common::testing::START;

@@ -1,8 +1,8 @@
 //! Tells the leader which records other replicas still serve from their disks, where they are not compacted.
 
-use common::concurrent::join_all;
 use common::types::{BrokerId, Offset, TopicPartition};
 use futures_util::future::BoxFuture;
+use futures_util::future::join_all;
 use metadata::Metadata;
 use peer::{BrokerConnector, RepairRequest};
 use std::sync::Arc;

@@ -56,7 +56,6 @@ impl Drop for LeasedPartition {
 }
 
 /// Leases whose holder has not received its records yet. Dropping this value releases them.
-#[doc(hidden)]
 pub struct PendingHandout<'a> {
     partition: &'a LeasedPartition,
     /// `None` once the holder has the records.
@@ -148,26 +147,22 @@ impl LeasedPartition {
         Ok(None)
     }
 
-    #[doc(hidden)]
     pub fn is_ordered(&self) -> bool {
         self.0.inner.lock().settings.order_lookahead.is_some()
     }
 
     /// The outcome of the write with all changes of leases so far.
-    #[doc(hidden)]
     pub fn write_leases(&self) -> Result<WriteOutcome, ErrorCode> {
         self.stage(|state| Ok(state.write_leases()))
     }
 
     /// For the records that one request has acquired in an ordered group. `holder` has the name and the number.
-    #[doc(hidden)]
     pub fn hand_out<'a>(&'a self, holder: (&'a str, u64), records: Vec<AcquiredRange>) -> PendingHandout<'a> {
         self.0.change_state(|state, now| state.hand_out(holder, records, now));
         PendingHandout { partition: self, holder: Some(holder) }
     }
 
     /// The records of the holder's earlier request, if their leases are unchanged. These then last for `duration`.
-    #[doc(hidden)]
     pub async fn repeat(
         &self,
         holder: (&str, u64),

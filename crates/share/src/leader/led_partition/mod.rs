@@ -200,11 +200,6 @@ impl LedPartition {
         self.inner.lock().state.loaded().map(SharePartition::stats)
     }
 
-    #[deprecated = "use `stats`"]
-    pub fn figures(&self) -> Option<ShareStats> {
-        self.stats()
-    }
-
     /// The failures since the last call.
     pub fn take_failures(&self) -> FailureCounts {
         let mut inner = self.inner.lock();

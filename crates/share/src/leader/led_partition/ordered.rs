@@ -7,7 +7,6 @@ use crate::leader::session::ShareSession;
 use crate::leader::withheld::WithheldRecords;
 use crate::{Acquisition, OffsetRange, SharePartition};
 use bytes::Bytes;
-use common::sorting::SharedSort;
 use common::types::{ErrorCode, Offset};
 use replication::partition::replica::BatchSelection;
 use storage::batch::RawBatch;
@@ -142,7 +141,7 @@ impl LedPartition {
                 // A record can expire while it waits for its predecessors.
                 let mut withheld = checks.of_bytes(&bytes);
                 withheld.unwanted.extend(found.missing);
-                withheld.unwanted.shared_sort_by_key(|range| range.last);
+                withheld.unwanted.sort_by_key(|range| range.last);
                 (heads[..found.heads].to_vec(), bytes, withheld)
             })
         });

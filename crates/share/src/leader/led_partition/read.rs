@@ -10,7 +10,6 @@ use crate::offsets::overlaps;
 use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange, SharePartition};
 use bytes::Bytes;
 use common::seam;
-use common::sorting::SharedSort;
 use common::types::{ErrorCode, Offset};
 use replication::partition::replica::{BatchSelection, Downloads};
 use std::convert::identity;
@@ -400,7 +399,7 @@ impl PartitionReading<'_> {
         };
         let mut skipped = withheld.unwanted;
         skipped.extend(batches.iter().filter(is_skipped).map(offsets));
-        skipped.shared_sort_by_key(|range| range.last);
+        skipped.sort_by_key(|range| range.last);
         let Some(state) = inner.state.loaded_mut() else { return (vec![], false) };
         let acquisition = Acquisition {
             member: &session.member,

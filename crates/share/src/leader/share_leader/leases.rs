@@ -4,8 +4,8 @@ use super::ShareLeader;
 use crate::leader::led_partition::{LeasedPartition, LedPartition};
 use crate::leader::log::ShareLog;
 use crate::leader::session::ShareSession;
-use common::concurrent::join_all;
 use common::types::{ErrorCode, TopicPartition};
+use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 

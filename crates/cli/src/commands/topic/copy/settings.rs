@@ -9,7 +9,6 @@ use crate::operations::topics::{creatable, create};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, ConsumedRecord, DescribedConfig};
-use common::btree::IntoBTree;
 use common::mirror::TopicSettingRule;
 use common::types::ErrorCode;
 use config::TopicSetting;
@@ -32,7 +31,7 @@ impl SourceSettings {
 
     pub fn limits(&self) -> TopicLimits {
         TopicLimits::new(
-            self.0.iter().filter_map(|each| Some((each.name.clone(), each.value.clone()?))).into_btree(),
+            self.0.iter().filter_map(|each| Some((each.name.clone(), each.value.clone()?))).collect(),
         )
     }
 
@@ -40,7 +39,7 @@ impl SourceSettings {
     fn own(&self) -> BTreeMap<&str, String> {
         let own = self.0.iter().filter(|each| each.source.is_own(ConfigOwner::Topic, false));
         let own = own.filter(|each| !each.name.ends_with(".throttled.replicas"));
-        own.filter_map(|each| Some((&*each.name, each.value.clone()?))).into_btree()
+        own.filter_map(|each| Some((&*each.name, each.value.clone()?))).collect()
     }
 
     fn for_target(&self, is_same_cluster: bool) -> BTreeMap<&str, String> {

@@ -6,7 +6,6 @@
 use super::DeletionReason;
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
-use common::btree::IntoBTree;
 use common::types::{Offset, Uuid};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -82,7 +81,7 @@ impl StartReasons {
         };
         let stored = self.of(dir);
         let _only = stored.writing.lock();
-        let mut rows: StartReasonRows = replicas.iter().filter_map(row).into_btree();
+        let mut rows: StartReasonRows = replicas.iter().filter_map(row).collect();
         // An offline log needs its row when it is opened again.
         for (at, _) in table.offline() {
             let key = (at.topic, at.partition);

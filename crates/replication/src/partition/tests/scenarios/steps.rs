@@ -3,10 +3,9 @@
 use super::world::{Proposal, Wait, World};
 use crate::partition::changes::{AwaitedOffset, BackgroundTask};
 use crate::partition::checkpoint;
-use crate::partition::replica::{
-    Acks, ConsumerRead, Isolation, LeaderAppend, ReadPosition, ReadRecords, Replica,
-};
+use crate::partition::replica::{Acks, ConsumerRead, Isolation, ReadPosition, ReadRecords, Replica};
 use crate::partition::state::LagLimits;
+use crate::partition::tests::appends::LeaderAppend;
 use crate::partition::tests::close;
 use crate::partition::tests::fetch::{self, Answer, Follower, log_of, values};
 use bytes::Bytes;
