@@ -1,7 +1,7 @@
 //! The composition root: the order in which a node starts and stops.
 //!
 //! ```text
-//!  start  directories locked ─► listeners bound ─► metadata quorum
+//!  start  directories locked ─► listeners bound ─► metadata quorum ─► lift, if needed
 //!         ─► registered (fenced) ─► logs open ─► unfenced ─► serving
 //!  stop   partitions handed over ─► quorum handed over ─► listeners closed, responses sent
 //!         ─► groups closed ─► fenced ─► logs closed and marked clean ─► quorum stopped
@@ -41,7 +41,6 @@ use common::seam::{self, Clock, ClockGuard};
 use components::{BrokerComponents, DataLifetime};
 use config::{Loaded, METADATA_DIR};
 use directory_locks::DirectoryLocks;
-use futures_util::future::BoxFuture;
 use metadata_runtime::MetadataRuntime;
 use net::{ConnectionSettings, NodeCheck, Server};
 use registered_broker::RegisteredBroker;
@@ -75,14 +74,13 @@ pub struct View {
 
 impl Broker {
     /// Returns once the node is ready for [`Broker::admit_clients`].
-    pub fn start(loaded: Loaded) -> BoxFuture<'static, Result<Broker, BrokerError>> {
-        // An `async fn` is compiled in each crate that awaits it, together with all that it awaits.
-        Box::pin(Broker::open(loaded, DataLifetime::Durable))
+    pub async fn start(loaded: Loaded) -> Result<Broker, BrokerError> {
+        Broker::open(loaded, DataLifetime::Durable).await
     }
 
     /// Like [`Broker::start`], but never syncs a file. The data must not be used after a restart of the machine.
-    pub fn start_disposable(loaded: Loaded) -> BoxFuture<'static, Result<Broker, BrokerError>> {
-        Box::pin(Broker::open(loaded, DataLifetime::Disposable))
+    pub async fn start_disposable(loaded: Loaded) -> Result<Broker, BrokerError> {
+        Broker::open(loaded, DataLifetime::Disposable).await
     }
 
     async fn open(loaded: Loaded, lifetime: DataLifetime) -> Result<Broker, BrokerError> {
@@ -201,11 +199,7 @@ impl Broker {
     }
 
     /// Stops cleanly: other nodes lead before this one is silent, and the next start has nothing to recover.
-    pub fn stop(self) -> BoxFuture<'static, ()> {
-        Box::pin(self.close())
-    }
-
-    async fn close(self) {
+    pub async fn stop(self) {
         if self.metadata.is_running() {
             self.hand_over().await
         } else {

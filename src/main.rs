@@ -284,12 +284,12 @@ async fn run(loaded: Loaded, dev_task: Option<DevNodeTask>) -> Result<Exit, Stri
     let monitoring = Monitoring::start(&loaded.config, logging::recent).map_err(|error| error.to_string())?;
     monitoring.offer_filtered_log(logging::recent_without_user_actions);
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
-    let start = if dev_task.is_some() { Broker::start_disposable } else { Broker::start };
+    let is_disposable = dev_task.is_some();
     // In a task of its own, because it may block on the disk.
     let broker = tokio::select! {
         started = tokio::spawn(async move {
             log_directories(&loaded.config);
-            start(loaded).await
+            if is_disposable { Broker::start_disposable(loaded).await } else { Broker::start(loaded).await }
         }) => match started {
             Ok(Ok(started)) => started,
             Ok(Err(error)) => return Exit::after(error),

@@ -4,7 +4,7 @@ use crate::services::access::node_security::ListenerSecurityError;
 use common::types::{BrokerId, ErrorCode};
 use config::InvalidSetting;
 use net::BindError;
-use peer::BootstrapError;
+use peer::{BootstrapError, LiftError};
 use raft::StartError;
 use std::io;
 use std::path::PathBuf;
@@ -63,6 +63,8 @@ pub enum MetadataRuntimeError {
     Start(#[from] StartError),
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
+    #[error(transparent)]
+    Lift(#[from] LiftError),
     #[error(transparent)]
     Bind(#[from] BindError),
     #[error(transparent)]

@@ -8,9 +8,8 @@ use super::metadata_thread::{self, MetadataHandles, failure};
 use super::registration::submit_until_decided;
 use super::restore_guard::RestoreGuard;
 use common::seam::Thread;
-use common::types::ErrorCode;
 use config::METADATA_DIR;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use metadata::controller::{DistrustMetadata, FormCluster};
 use metadata::{Metadata, features};
 use peer::Bootstrap;
@@ -20,7 +19,7 @@ use std::time::Duration;
 use storage::kafka_uuid;
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// Longest wait of a stop for the disk. Acknowledged entries are on it already.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -125,13 +124,9 @@ impl MetadataRuntime {
         let known = known_cluster_id(components)?.or(self.configured_id.clone());
         let cluster_id = known.unwrap_or_else(|| kafka_uuid::encode(kafka_uuid::fresh()));
         // The command is idempotent, and returns the id of a cluster that exists.
-        let command = FormCluster {
-            cluster_id,
-            features: features::highest(features::release_0_1()),
-            users: metadata_dir::formatted_users(components)?,
-        };
-        let form = submit_until_decided(&self.handles.metadata, command);
-        let found = self.report_while(form).await.map_err(MetadataRuntimeError::Form)?;
+        let command =
+            FormCluster { cluster_id, features: vec![], users: metadata_dir::formatted_users(components)? };
+        let found = self.report_while(self.form_and_lift(components, command)).await?;
         if let Some(configured) = self.configured_id.clone().filter(|configured| *configured != found) {
             return Err(MetadataRuntimeError::ClusterId { configured, found });
         }
@@ -147,6 +142,19 @@ impl MetadataRuntime {
         metadata_dir::write_cluster_id(components, &found)
     }
 
+    /// Returns the cluster id. A controller that waits for the lift does not answer the command until then.
+    async fn form_and_lift(
+        &self,
+        components: &BrokerComponents,
+        command: FormCluster,
+    ) -> Result<String, MetadataRuntimeError> {
+        let MetadataHandles { metadata, quorum, service, .. } = &self.handles;
+        let form = submit_until_decided(metadata, command).map_err(MetadataRuntimeError::Form);
+        let lift = peer::lift(components.config.node_id, quorum, &service.admin, metadata).err_into();
+        let (cluster_id, ()) = tokio::try_join!(form, lift)?;
+        Ok(cluster_id)
+    }
+
     /// The active controller may not know that it lacks entries. This node has no doubt left if it has led itself.
     async fn report_lost_entries(&self, components: &BrokerComponents) -> Result<(), MetadataRuntimeError> {
         let report = if components.config.roles.broker {
@@ -157,11 +165,9 @@ impl MetadataRuntime {
         let is_needed = self.handles.quorum.confirm_log() && self.restore_guard.knows_of_lost_entries();
         let mut next = is_needed.then_some(report);
         while let Some(command) = next {
-            next = match submit_until_decided(&self.handles.metadata, command).await {
-                // A controller of an earlier release trusts its metadata.
-                Err(ErrorCode::UnsupportedVersion) => None,
-                next => next.map_err(MetadataRuntimeError::Form)?,
-            };
+            next = submit_until_decided(&self.handles.metadata, command)
+                .await
+                .map_err(MetadataRuntimeError::Form)?;
         }
         Ok(())
     }
@@ -170,15 +176,29 @@ impl MetadataRuntime {
     async fn report_while<T>(&self, waiting: impl Future<Output = T>) -> T {
         let mut waiting = pin!(waiting);
         loop {
-            if let Ok(output) = timeout(REPORT_INTERVAL, &mut waiting).await {
-                return output;
+            tokio::select! {
+                biased;
+                output = &mut waiting => return output,
+                () = self.report_later() => {}
             }
-            let requirement = self.restore_guard.election_requirement(self.handles.quorum.is_repairing());
-            tracing::info!(
-                "still waiting for a controller; {requirement}{}",
-                self.handles.client.last_errors()
-            );
         }
+    }
+
+    async fn report_later(&self) {
+        sleep(REPORT_INTERVAL).await;
+        let silent = self.handles.service.admin.silent_majority().await;
+        if silent.is_empty() && features::needs_lift(&self.handles.metadata.image()) && self.has_agreed() {
+            // The lift logs its own reasons.
+            return;
+        }
+        let requirement = self.restore_guard.election_requirement(self.handles.quorum.is_repairing());
+        let silent: String = silent.iter().map(|node| format!("; node {node} does not respond")).collect();
+        let errors = self.handles.client.last_errors();
+        tracing::info!("still waiting for a controller; {requirement}{silent}{errors}");
+    }
+
+    fn has_agreed(&self) -> bool {
+        self.handles.quorum.agreement().now_or_never().is_some()
     }
 
     /// A restarted node may know a leader that it cannot reach.

@@ -10,6 +10,7 @@
 use super::controller::{DistrustMetadata, Inputs};
 use super::controller_env::ControllerEnv;
 use super::decision_batch::{DecisionBatch, RejectedDecision};
+use super::features::needs_lift;
 use super::forward::{CommandOutcome, ErasedCommand, decode_answer};
 use super::image::MetadataImage;
 use super::machine::{APPLIED, PublishedImages};
@@ -20,7 +21,7 @@ use common::types::ErrorCode;
 use raft::{LeaderLog, ProposeError, Quorum, QuorumStatus};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -79,6 +80,8 @@ struct ControllerTask {
     announced: Option<u64>,
     /// Whether the outcome of the last entry is unknown. A majority may be unreachable.
     is_outcome_unknown: bool,
+    /// See [`super::Metadata::permit_lift`].
+    may_lift: Arc<AtomicBool>,
 }
 
 /// Starts the task on the current runtime. It ends when the last sender is dropped.
@@ -86,12 +89,19 @@ pub(super) fn start(
     env: ControllerEnv,
     quorum: Quorum,
     images: PublishedImages,
+    may_lift: Arc<AtomicBool>,
 ) -> mpsc::Sender<PendingCommand> {
     let (sender, commands) = mpsc::channel(MAX_PENDING);
-    let status = quorum.status();
-    let (env, waiting) = (Arc::new(Mutex::new(env)), VecDeque::new());
-    let task =
-        ControllerTask { env, quorum, images, status, waiting, announced: None, is_outcome_unknown: false };
+    let task = ControllerTask {
+        env: Arc::new(Mutex::new(env)),
+        status: quorum.status(),
+        quorum,
+        images,
+        waiting: VecDeque::new(),
+        announced: None,
+        is_outcome_unknown: false,
+        may_lift,
+    };
     seam::spawn(task.run(commands));
     sender
 }
@@ -181,6 +191,9 @@ impl ControllerTask {
         let leads =
             self.status.wait_for(is_settled).await.ok().map(|status| (status.leader_ready, status.term));
         let term = leads.and_then(|(is_ready, term)| is_ready.then_some(term))?;
+        if needs_lift(&self.images.images.load()) && !self.may_lift.load(Ordering::Relaxed) {
+            return None;
+        }
         if self.is_outcome_unknown {
             self.quorum.confirm(term).await.ok()?;
         }
@@ -224,6 +237,9 @@ impl DecidedBatch {
         let (mut batch, mut decided) = (DecisionBatch::new(image.clone(), term), Vec::new());
         if announces {
             batch.announce(env.node);
+        }
+        if needs_lift(&image) {
+            batch.lift(&env.policy.config);
         }
         while !batch.is_full()
             && let Some(mut command) = left.pop_front()

@@ -1,12 +1,12 @@
 //! Decisions that share an entry. Each is based on the results of the previous ones.
 
-use super::controller::Inputs;
+use super::controller::{Inputs, lift_changes};
 use super::controller_env::ControllerEnv;
 use super::image::{Inconsistent, MetadataImage};
 use super::{Change, MetadataEntry};
 use crate::change::{ControllerElected, PartitionChanged, UncleanElection};
-use crate::features::has_format_5;
 use common::types::{BrokerId, TopicPartition, Uuid};
+use config::BrokerConfig;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use thiserror::Error;
@@ -46,6 +46,13 @@ impl DecisionBatch {
         self.entry.changes.push(Change::ControllerElected(ControllerElected { node }));
     }
 
+    /// Raises the cluster to the lowest level at which this release decides.
+    pub fn lift(&mut self, config: &BrokerConfig) {
+        let changes = lift_changes(&self.scratch, config);
+        self.scratch.apply_all(&changes).expect("levels and settings of all brokers contradict no image");
+        self.entry.changes.extend(changes);
+    }
+
     /// Adds the changes that `decide` returns for the image with all previous changes of this batch. Refuses changes
     /// that do not fit into the entry, and changes that contradict the image, as these would stop every node.
     pub fn decide(
@@ -62,13 +69,11 @@ impl DecisionBatch {
             policy: &env.policy,
         };
         let mut changes = decide(&self.scratch, &mut inputs);
-        if has_format_5(&self.scratch) {
-            let topics: BTreeSet<Uuid> =
-                changes.iter().filter_map(|change| uncleanly_elected(change, &self.scratch)).collect();
-            let election = |topic| Change::UncleanElection(UncleanElection { topic, index: inputs.index });
-            // They come first, because the decision may also delete the topic.
-            changes.splice(..0, topics.into_iter().map(election));
-        }
+        let topics: BTreeSet<Uuid> =
+            changes.iter().filter_map(|change| uncleanly_elected(change, &self.scratch)).collect();
+        let election = |topic| Change::UncleanElection(UncleanElection { topic, index: inputs.index });
+        // They come first, because the decision may also delete the topic.
+        changes.splice(..0, topics.into_iter().map(election));
         let bytes = self.bytes + changes.iter().map(Change::encoded_len).sum::<usize>();
         if bytes > MAX_BYTES {
             return Err(RejectedDecision::TooLarge(bytes));
@@ -119,11 +124,9 @@ mod tests {
         Command, CreateTopics, NewTopic, Policy, PreviousShutdown, RegisterBroker, UnfenceBroker,
     };
     use super::*;
-    use crate::change::DRAVE_VERSION;
     use crate::image::MetadataPosition;
     use common::seam::Clock;
     use common::types::BrokerEpoch;
-    use config::BrokerConfig;
 
     fn env() -> ControllerEnv {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10_000 };
@@ -193,11 +196,9 @@ mod tests {
     }
 
     #[test]
-    fn the_election_after_a_machine_crash_is_recorded_from_level_7_on() {
+    fn the_election_after_a_machine_crash_is_recorded() {
         let crash = PreviousShutdown::Unclean(vec![]);
-        for (level, start, expected) in
-            [(7, crash.clone(), Some(6)), (6, crash, None), (7, PreviousShutdown::Clean, None)]
-        {
+        for (start, expected) in [(crash, Some(6)), (PreviousShutdown::Clean, None)] {
             let mut image = MetadataImage::default();
             let mut batch = DecisionBatch::new(Arc::default(), 1);
             decide(&mut batch, register());
@@ -206,7 +207,6 @@ mod tests {
             assert!(apply(&mut image, 5, batch.into_entry().expect("changes")));
             let mut batch = DecisionBatch::new(Arc::new(image.clone()), 1);
             decide(&mut batch, RegisterBroker { incarnation: Uuid::from_u128(99), start, ..register() });
-            batch.decide(&mut env(), |_, _| vec![Change::feature_level(DRAVE_VERSION, level)]).unwrap();
             decide(&mut batch, UnfenceBroker { id: BrokerId(1), epoch: BrokerEpoch(6) });
             assert!(apply(&mut image, 6, batch.into_entry().expect("changes")));
             assert_eq!(image.topics.by_name("t").unwrap().last_unclean_election(), expected);

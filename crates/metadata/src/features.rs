@@ -27,9 +27,12 @@ pub const BUILT_IN: [&str; 2] = [KRAFT_VERSION, "eligible.leader.replicas.versio
 /// The only level of those features.
 pub const BUILT_IN_LEVEL: i16 = 1;
 
-/// The levels of `metadata.version` with which the levels of `drave.version` come, from level 2 on. The constants below
-/// and the rows of settings say what each level adds.
-const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30, 30, 30, 30, 30];
+/// The level of `drave.version` of the previous release, and the lowest at which this release serves.
+pub const OLDEST_LEVEL: i16 = 10;
+/// The level of `drave.version` that this release adds. The previous release does not start with it.
+pub const NEWEST_LEVEL: i16 = 11;
+/// The level of `metadata.version` with which every level of `drave.version` above 1 comes.
+const LIFTED_METADATA_VERSION: i16 = 30;
 
 /// First level of `drave.version` with ACLs and SCRAM users.
 const ACCESS_SINCE: i16 = 2;
@@ -52,8 +55,24 @@ const FORMAT_7_SINCE: i16 = 9;
 /// First level of `drave.version` at which release 0.7.0 does not start.
 const RELEASE_0_8_SINCE: i16 = 10;
 
-/// Whether every node supports transactions. Until then no broker accepts one: 0.1.0 refuses them with
-/// errors that end a producer.
+/// Whether the cluster is formed, and has a level at which this release does not serve.
+pub fn needs_lift(image: &MetadataImage) -> bool {
+    image.cluster_id.is_some() && image.drave_version() < OLDEST_LEVEL
+}
+
+/// The levels that the lift sets. They are those of the previous release, so that a rollback stays possible.
+pub fn lifted_levels(image: &MetadataImage) -> Vec<(&'static str, i16)> {
+    let mut levels = vec![(METADATA_VERSION, LIFTED_METADATA_VERSION), (DRAVE_VERSION, OLDEST_LEVEL)];
+    levels.retain(|(name, level)| image.feature_level(name) < *level);
+    levels
+}
+
+/// Whether a node with these features can run beside this release.
+pub fn supports_oldest_level(supported: &[SupportedFeature]) -> bool {
+    range(supported, DRAVE_VERSION).1 >= OLDEST_LEVEL
+}
+
+/// Whether every node supports transactions.
 pub fn has_transactions(image: &MetadataImage) -> bool {
     image.feature_level(TRANSACTION_VERSION) >= 1
 }
@@ -223,7 +242,7 @@ fn needs(subject: &str, level: i16) -> String {
 
 /// The level of `metadata.version` from which on clusters can have ACLs and SCRAM users.
 pub fn access_control_since() -> i16 {
-    DRAVE_VERSIONS_SINCE[ACCESS_SINCE as usize - 2]
+    LIFTED_METADATA_VERSION
 }
 
 /// The levels that this node supports. No setting changes them.
@@ -252,7 +271,7 @@ fn stored_levels(release: i16) -> Vec<(&'static str, i16)> {
 fn ranges(highest: Vec<(&str, i16)>) -> Vec<SupportedFeature> {
     let min = |name| match name {
         METADATA_VERSION => FIRST,
-        DRAVE_VERSION => 1,
+        DRAVE_VERSION => OLDEST_LEVEL,
         _ => 0,
     };
     highest
@@ -271,21 +290,18 @@ pub fn range(supported: &[SupportedFeature], name: &str) -> (i16, i16) {
     supported.iter().find(|feature| feature.name == name).map_or((0, 0), |feature| (feature.min, feature.max))
 }
 
-/// A finalised level that is not in `supported`.
+/// A finalised level above those in `supported`. Lower ones occur at the start of the log, until the lift.
 pub fn unsupported_level<'a>(
     image: &'a MetadataImage,
     supported: &[SupportedFeature],
 ) -> Option<(&'a str, i16)> {
-    let is_unsupported = |(name, level): &(&String, &i16)| {
-        let (min, max) = range(supported, name);
-        !(min..=max).contains(*level)
-    };
+    let is_unsupported = |(name, level): &(&String, &i16)| **level > range(supported, name).1;
     image.features.iter().find(is_unsupported).map(|(name, level)| (name.as_str(), *level))
 }
 
 /// The level of `drave.version` that comes with a level of `metadata.version`.
 pub fn drave_version_with(metadata_version: i16) -> i16 {
-    1 + DRAVE_VERSIONS_SINCE.iter().filter(|since| **since <= metadata_version).count() as i16
+    if metadata_version >= LIFTED_METADATA_VERSION { NEWEST_LEVEL } else { 1 }
 }
 
 /// The command that asks for these feature levels. `verb` is `upgrade` or `downgrade`.

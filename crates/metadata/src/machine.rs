@@ -149,7 +149,6 @@ impl StateMachine for MetadataMachine {
 #[cfg(test)]
 mod tests {
     use super::super::change::{Change, ProducerIdsAllocated};
-    use super::super::features;
     use super::*;
 
     fn entry(term: u64, predecessor: u64, next: i64) -> Vec<u8> {
@@ -201,7 +200,7 @@ mod tests {
             changes: vec![Change::feature_level("drave.version", 2)],
         };
         let (machine, images) = MetadataMachine::new();
-        let mut machine = machine.supporting(features::release_0_1());
+        let mut machine = machine.supporting(vec![]);
         assert_eq!(machine.apply(at(1, 1), &raised.encode()), REFUSED);
         let expected =
             "the cluster uses drave.version 2, which this release does not support; upgrade this node";
@@ -213,7 +212,7 @@ mod tests {
         let mut snapshot = Vec::new();
         newer.freeze()(&mut snapshot).expect("memory");
         let (machine, _) = MetadataMachine::new();
-        let refused = machine.supporting(features::release_0_1()).restore(at(1, 1), &snapshot);
+        let refused = machine.supporting(vec![]).restore(at(1, 1), &snapshot);
         assert_eq!(refused.expect_err("a reason").0, expected);
     }
 

@@ -13,6 +13,7 @@ use common::types::ErrorCode;
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -33,6 +34,7 @@ pub struct Metadata {
     commands: mpsc::Sender<PendingCommand>,
     status: watch::Receiver<QuorumStatus>,
     channel: Arc<dyn ControllerChannel>,
+    may_lift: Arc<AtomicBool>,
 }
 
 impl Metadata {
@@ -45,7 +47,16 @@ impl Metadata {
         channel: Arc<dyn ControllerChannel>,
     ) -> Metadata {
         let status = quorum.status();
-        Metadata { commands: controller_task::start(env, quorum, images.clone()), images, status, channel }
+        let may_lift = Arc::new(AtomicBool::new(false));
+        let commands = controller_task::start(env, quorum, images.clone(), may_lift.clone());
+        Metadata { images, commands, status, channel, may_lift }
+    }
+
+    /// Tells this node's controller that no release before the previous one is running. In a cluster that
+    /// [needs the lift](super::features::needs_lift), it refuses all commands until then, and begins its next entry
+    /// with the lift.
+    pub fn permit_lift(&self) {
+        self.may_lift.store(true, Ordering::Relaxed);
     }
 
     /// The newest image. Hold it during one decision, so that the decision is based on one state.
@@ -244,7 +255,13 @@ mod tests {
         let (_machine, images) = MetadataMachine::new();
         let (commands, _blocked) = mpsc::channel(1);
         let (_tell, status) = watch::channel(QuorumStatus { leader: Some(0), ..QuorumStatus::default() });
-        let metadata = Metadata { images, commands, status, channel: Arc::new(forward::SingleController) };
+        let metadata = Metadata {
+            images,
+            commands,
+            status,
+            channel: Arc::new(forward::SingleController),
+            may_lift: Arc::default(),
+        };
         for _ in 0..3 {
             let refused = metadata.submit(UnregisterBroker { id: BrokerId(1) }).await;
             assert_eq!(refused, Err(ErrorCode::RequestTimedOut));
@@ -272,7 +289,8 @@ mod tests {
         let (_machine, images) = MetadataMachine::new();
         let (commands, _idle) = mpsc::channel(1);
         let (status_sender, status) = watch::channel(QuorumStatus::default());
-        let metadata = Metadata { images, commands, status, channel: Arc::new(Silent) };
+        let metadata =
+            Metadata { images, commands, status, channel: Arc::new(Silent), may_lift: Arc::default() };
         let begun = Instant::now();
         let waiting = tokio::spawn(async move { metadata.wait_for_image(1, begun + SUBMIT_TIMEOUT).await });
         tokio::task::yield_now().await;
@@ -287,7 +305,8 @@ mod tests {
         let (commands, _idle) = mpsc::channel(1);
         let (status_sender, status) =
             watch::channel(QuorumStatus { leader: Some(1), ..QuorumStatus::default() });
-        let metadata = Metadata { images, commands, status, channel: Arc::new(Silent) };
+        let metadata =
+            Metadata { images, commands, status, channel: Arc::new(Silent), may_lift: Arc::default() };
         let sent = tokio::spawn(async move { metadata.submit(UnregisterBroker { id: BrokerId(1) }).await });
         tokio::task::yield_now().await;
         let replaced = Instant::now();

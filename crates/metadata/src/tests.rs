@@ -1,6 +1,6 @@
 //! [`Metadata`] on real quorums: one member on a disk that loses power, and two members whose network fails.
 
-use super::change::{Change, ConfigSet};
+use super::change::{Change, ClusterFormed, ConfigSet, DRAVE_VERSION, MetadataEntry};
 use super::controller::*;
 use super::image::{ConfigResource, MetadataImage};
 use super::{ControllerEnv, Metadata, MetadataMachine, features};
@@ -341,4 +341,33 @@ async fn a_controller_sends_heartbeats_during_a_long_decision_and_resigns_if_it_
     let elected = successor.wait_for(|status| status.term > term && status.leader_ready);
     tokio::time::timeout(common::testing::hang_limit(), elected).await.expect("a successor").unwrap();
     assert!(begun.elapsed() >= Duration::from_secs(10), "the voter has missed heartbeats");
+}
+
+/// Starts a node whose log has what an earlier release has left: a cluster at this level of `drave.version`.
+async fn node_at_level(level: i16) -> Node {
+    let node = Node::lead(Arc::new(FaultDisk::new(1))).await;
+    let changes = vec![
+        Change::ClusterFormed(ClusterFormed { cluster_id: "old".into() }),
+        Change::feature_level(features::METADATA_VERSION, 29),
+        Change::feature_level(DRAVE_VERSION, level),
+    ];
+    let term = node.quorum.status().borrow().term;
+    let entry = MetadataEntry { term, predecessor: node.metadata.image().last_entry, changes };
+    node.quorum.propose(entry.encode().into()).await.expect("a leader");
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_controller_decides_nothing_before_the_lift_which_names_the_previous_release() {
+    let node = node_at_level(1).await;
+    let before = node.metadata.image();
+    let command = UnregisterBroker { id: BrokerId(7) };
+    assert_eq!(node.metadata.submit_here(command.clone()).await, Err(ErrorCode::NotController));
+    assert_eq!(node.metadata.image(), before);
+
+    node.metadata.permit_lift();
+    assert_eq!(node.metadata.submit_here(command).await, Err(ErrorCode::BrokerIdNotRegistered));
+    let levels =
+        Vec::from_iter(node.metadata.image().features.iter().map(|(name, level)| format!("{name}={level}")));
+    assert_eq!(levels, ["drave.version=10", "metadata.version=30"]);
 }

@@ -1,11 +1,9 @@
 //! Raises and lowers the finalised feature levels, with what every node supports.
 
-use super::member_address::MemberAddress;
 use super::quorum_admin::QuorumAdmin;
-use common::types::{BrokerId, ErrorCode};
-use metadata::change::{DRAVE_VERSION, SupportedFeature};
-use metadata::controller::{ApiError, FeatureUpdate, ItemResult, UpdateDirection, UpdateFeatures};
-use metadata::features::{self, METADATA_VERSION};
+use metadata::change::SupportedFeature;
+use metadata::controller::{FeatureUpdate, ItemResult, UpdateDirection, UpdateFeatures};
+use metadata::features::{self, OLDEST_LEVEL};
 use metadata::{Metadata, MetadataImage};
 use raft::Quorum;
 use std::time::Duration;
@@ -24,37 +22,21 @@ impl QuorumAdmin {
         validate_only: bool,
     ) -> ItemResult<()> {
         let controllers = self.controller_features(&metadata.image().brokers).await;
-        match metadata.submit(UpdateFeatures { updates, validate_only, controllers }).await {
-            Ok(answer) => answer,
-            // 0.1.0 does not know the command.
-            Err(ErrorCode::UnsupportedVersion) => {
-                let leader =
-                    metadata.status().borrow().leader_address().and_then(|at| MemberAddress::parse(at));
-                let node = leader.map_or(BrokerId::NONE, |leader| leader.node);
-                let why =
-                    format!("Controller {node} cannot change feature levels. Upgrade it to this release.");
-                Err(ApiError::new(ErrorCode::InvalidUpdateVersion, why))
-            }
-            Err(code) => Err(code.into()),
-        }
+        metadata.submit(UpdateFeatures { updates, validate_only, controllers }).await?
     }
 }
 
 /// Logs the command that raises the feature levels to those of a new cluster, once all nodes support them. Only the
 /// active controller does, and only once.
 pub async fn report_higher_levels(admin: QuorumAdmin, metadata: Metadata) {
-    // `metadata.version` comes first.
-    let mut newest = features::initial_levels();
-    newest.sort_by_key(|(name, _)| *name == DRAVE_VERSION);
     let higher = |image: &MetadataImage| {
-        let is_behind = |(name, level): &(&str, i16)| image.feature_level(name) < *level;
-        // Raising `metadata.version` raises `drave.version` too.
-        let is_implied = |name: &str| name == DRAVE_VERSION && is_behind(&newest[0]);
-        newest.iter().copied().filter(|level| is_behind(level) && !is_implied(level.0)).collect::<Vec<_>>()
+        let mut levels = features::initial_levels();
+        levels.retain(|(name, level)| image.feature_level(name) < *level);
+        levels
     };
-    let is_formed = |image: &MetadataImage| image.feature_level(METADATA_VERSION) > 0;
+    let is_lifted = |image: &MetadataImage| image.drave_version() >= OLDEST_LEVEL;
     let mut images = metadata.watch();
-    while images.wait_for(|image| is_formed(image) && !higher(image).is_empty()).await.is_ok() {
+    while images.wait_for(|image| is_lifted(image) && !higher(image).is_empty()).await.is_ok() {
         let levels = higher(&metadata.image());
         let upgrade = |(name, level): &(&str, i16)| {
             let name = (*name).to_owned();
@@ -66,8 +48,8 @@ pub async fn report_higher_levels(admin: QuorumAdmin, metadata: Metadata) {
         if leads && admin.update_features(&metadata, upgrades, true).await.is_ok() {
             let command = features::command(&metadata.image(), "upgrade", &levels);
             tracing::info!(
-                "every node supports higher feature levels; once you no longer need to roll back to an \
-                 earlier release, run: {command}"
+                "every node supports higher feature levels; once you no longer need to roll back to the \
+                 previous release, run: {command}"
             );
             return;
         }

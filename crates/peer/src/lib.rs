@@ -53,6 +53,7 @@ mod heartbeat;
 mod last_attempts;
 mod late_brokers;
 mod leader_client;
+mod lift;
 mod lost_voters;
 mod member_address;
 mod membership;
@@ -80,6 +81,7 @@ pub use fetch_progress::{FetchProgress, serve_fetch_progress};
 pub use heartbeat::{DesiredState, HeartbeatSender};
 pub use late_brokers::LateBrokers;
 pub use leader_client::{LeaderCallError, LeaderClient, LeaderRoute, RemoteLeader};
+pub use lift::{LiftError, lift};
 pub use member_address::MemberAddress;
 pub use membership::{LocalMember, MembershipTask};
 pub use node_access::{

@@ -13,9 +13,10 @@ use bytes::Bytes;
 use common::problems::Problem;
 use common::seam::Clock;
 use common::types::{BrokerId, ErrorCode, Uuid};
-use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
+use metadata::change::DRAVE_VERSION;
 use metadata::controller::ControllerFeatures;
+use metadata::features;
 use metadata::image::{Brokers, SupportedFeature};
 use raft::{MemberProgress, ProposeError, Quorum, VotersError};
 use serde::{Deserialize, Serialize};
@@ -49,11 +50,11 @@ enum AdminRequest {
     Remove(ReplicaKey),
     /// Name the supported features. Every member answers, whether or not it leads.
     Features,
-    /// Read the clock. Every member answers. Releases up to 0.4.0 refuse it.
+    /// Read the clock. Every member answers.
     Clock,
-    /// Forget this stopped controller. Releases up to 0.4.0 refuse it.
+    /// Forget this stopped controller.
     Unregister(BrokerId),
-    /// Report the problems. Every member answers. Releases up to 0.5.0 refuse it.
+    /// Report the problems. Every member answers.
     Problems,
 }
 
@@ -174,8 +175,8 @@ impl QuorumAdmin {
     }
 
     /// Checks this node's metadata log and snapshot. Returns what was found and repaired.
-    pub fn check_files(&self) -> BoxFuture<'static, io::Result<Vec<Finding>>> {
-        self.quorum.check_files()
+    pub async fn check_files(&self) -> io::Result<Vec<Finding>> {
+        self.quorum.check_files().await
     }
 
     /// The addresses of brokers and controllers at which this node, `me`, reaches the wrong node.
@@ -228,10 +229,20 @@ impl QuorumAdmin {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// `None` if the member does not answer, or runs 0.1.0.
+    /// `None` if the member does not answer.
     async fn features_of(&self, member: u64) -> Option<Vec<SupportedFeature>> {
         let answer = self.call(member, &encode(&AdminRequest::Features), REQUEST_TIMEOUT).await.ok()?;
         decode::<Result<_, QuorumError>>(&answer)?.ok()
+    }
+
+    /// The highest `drave.version` that a member supports. `None` if it does not answer.
+    pub(super) async fn highest_level_of(&self, member: u64, limit: Duration) -> Option<i16> {
+        let answer = self.call(member, &encode(&AdminRequest::Features), limit).await.ok()?;
+        match decode::<Result<Vec<SupportedFeature>, QuorumError>>(&answer) {
+            Some(Ok(supported)) => Some(features::range(&supported, DRAVE_VERSION).1),
+            // Only 0.1.0 does not know the question.
+            _ => Some(1),
+        }
     }
 
     /// Fails with NOT_LEADER_OR_FOLLOWER if there is no leader within the timeout.

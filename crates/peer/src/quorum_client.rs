@@ -268,7 +268,7 @@ impl MemberClients {
     }
 }
 
-/// Detects the wrong node by the body of its response, which also works with releases up to 0.4.0.
+/// Detects the wrong node by the body of its response.
 fn verify_sender(connection: &PeerClient, key: i16, response: &[u8]) {
     match key {
         RAFT | RAFT_AND_HEARTBEAT | COMMAND | QUORUM_ADMIN if response == [WRONG_MEMBER] => {

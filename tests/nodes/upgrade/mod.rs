@@ -2,7 +2,8 @@
 
 mod aborted_records;
 mod feature_levels;
-mod kafka_4_4;
+mod lift;
 mod mirrors;
 mod releases_page;
 mod rolling;
+mod streams;

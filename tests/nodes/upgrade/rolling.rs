@@ -1,24 +1,18 @@
-//! Rolling upgrades from earlier releases and downgrades, while clients produce and consume.
+//! Rolling upgrades from the previous release and downgrades, while clients produce and consume.
 
-use crate::fixtures::admin::{coordinator, set_password};
-use crate::fixtures::releases::{given_releases, has_queues, has_users, releases, serves};
-use crate::groups::streams_groups::{self, Story};
+use super::feature_levels::level;
+use crate::fixtures::admin::set_password;
+use crate::fixtures::releases::{previous_release, release};
 use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster, DEFAULT_COORDINATORS, DEFAULT_TIMEOUTS};
 use crate::support::process::{run, wait_until};
 use crate::support::survivors::Survivors;
-use crate::support::wire::{Wire, batch, text};
-use kafka_protocol::messages::UpdateFeaturesRequest;
-use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
-use kafka_protocol::protocol::Request;
+use crate::support::wire::{Wire, batch};
 use std::path::Path;
 use std::process::Command;
-use transport::messages::StreamsGroupHeartbeatRequest;
 
 const NODES: [i32; 3] = [1, 2, 3];
 const NO_NEW_TOPICS: (&str, &str) = ("auto.create.topics.enable", "false");
-/// Coordinators move only when their node stops.
-const NO_MOVES: (&str, &str) = ("auto.leader.rebalance.enable", "false");
 /// Clients connect to the listener CLIENTS. Nodes and operators use the others, without a login.
 const ACCESS_CONTROL: [(&str, &str); 4] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -49,25 +43,28 @@ const QUEUE: [&str; 4] = [
     "topic create later --partitions 3 --config drave.schedule.target=jobs",
 ];
 
+/// Release 0.3.0 has formed the cluster, at level 5. The first node with this release lifts it.
 #[test]
 #[ignore = "slow, needs Kafka tools, Python clients, earlier releases"]
-fn rolling_upgrades_and_downgrades_lose_no_record() {
-    for released in releases().into_iter().filter(|released| !has_users(released)) {
-        let settings = [&[NO_NEW_TOPICS][..], &DEFAULT_TIMEOUTS, &DEFAULT_COORDINATORS].concat();
-        let mut cluster = Cluster::running(&released, &[BOTH; 3], &settings);
-        let clients = Survivors::start(&cluster.bootstrap());
-        for (step, program) in steps(&released) {
-            clients.endure(step, || roll(&mut cluster, program));
-        }
-        clients.end();
+fn a_cluster_that_was_never_finalised_loses_no_record_in_upgrades_and_downgrades() {
+    let released = previous_release();
+    let settings = [&[NO_NEW_TOPICS][..], &DEFAULT_TIMEOUTS, &DEFAULT_COORDINATORS].concat();
+    let mut cluster = Cluster::running(&release("0.3.0"), &[BOTH; 3], &settings);
+    roll(&mut cluster, &released);
+    let clients = Survivors::start(&cluster.bootstrap());
+    assert_eq!(level(&mut cluster, 1, "drave.version"), 5);
+    clients.endure("lift", || roll_nodes(&mut cluster, &[1], this_build()));
+    assert_eq!(level(&mut cluster, 1, "drave.version"), 10);
+    for (step, program) in steps(&released) {
+        clients.endure(step, || roll(&mut cluster, program));
     }
+    clients.end();
 }
 
-/// Controllers dial the brokers of earlier releases, and those of earlier releases dial all brokers.
 #[test]
 #[ignore = "slow, needs Python clients, previous release"]
 fn dedicated_controllers_are_upgraded_before_or_after_their_brokers() {
-    let released = given_releases().pop().unwrap();
+    let released = previous_release();
     for order in [[1, 2, 3, 4, 5, 6], [4, 5, 6, 1, 2, 3]] {
         let roles = [[CONTROLLER; 3], [BROKER; 3]].concat();
         let mut cluster = Cluster::running(&released, &roles, &[NO_NEW_TOPICS]);
@@ -90,134 +87,55 @@ fn dedicated_controllers_are_upgraded_before_or_after_their_brokers() {
 #[test]
 #[ignore = "slow, needs Kafka tools, Python clients, previous release"]
 fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
-    for released in given_releases().into_iter().filter(|released| has_users(released)) {
-        let mut cluster = Cluster::prepared(&[BOTH; 3], &[&[NO_NEW_TOPICS], &ACCESS_CONTROL[..]].concat());
-        let listeners = NODES.map(|id| cluster.add_listener(id, "CLIENTS", "SASL_PLAINTEXT"));
-        NODES.iter().for_each(|id| cluster.node(*id).install(&released));
-        cluster.begin();
-        add_user(&mut cluster, "shop");
-        RIGHTS.iter().for_each(|words| _ = drave(&cluster.bootstrap(), words));
-        let clients = Survivors::with_environment(
-            &listeners.join(","),
-            &[("DRAVE_LOGIN", LOGIN), ("DRAVE_CONSUMER_PROTOCOL", "confluent-kafka java")],
-        );
-        for (step, program) in steps(&released) {
-            clients.endure(step, || roll(&mut cluster, program));
-            add_user(&mut cluster, step);
-            check_access(&mut cluster, &listeners);
-        }
-        clients.end();
+    let released = previous_release();
+    let mut cluster = Cluster::prepared(&[BOTH; 3], &[&[NO_NEW_TOPICS], &ACCESS_CONTROL[..]].concat());
+    let listeners = NODES.map(|id| cluster.add_listener(id, "CLIENTS", "SASL_PLAINTEXT"));
+    NODES.iter().for_each(|id| cluster.node(*id).install(&released));
+    cluster.begin();
+    add_user(&mut cluster, "shop");
+    RIGHTS.iter().for_each(|words| _ = drave(&cluster.bootstrap(), words));
+    let clients = Survivors::with_environment(
+        &listeners.join(","),
+        &[("DRAVE_LOGIN", LOGIN), ("DRAVE_CONSUMER_PROTOCOL", "confluent-kafka java")],
+    );
+    for (step, program) in steps(&released) {
+        clients.endure(step, || roll(&mut cluster, program));
+        add_user(&mut cluster, step);
+        check_access(&mut cluster, &listeners);
     }
+    clients.end();
 }
 
 /// Jobs pass through a schedule topic and a queue all the time, also while the new level is finalised and afterwards.
 #[test]
 #[ignore = "needs Python clients, previous release"]
 fn rolling_upgrades_and_downgrades_keep_schedules_queues_and_share_groups() {
-    for released in given_releases().into_iter().filter(|released| has_queues(released)) {
-        let mut cluster =
-            Cluster::running(&released, &[BOTH; 3], &[&[NO_NEW_TOPICS], &FEW_COORDINATORS[..]].concat());
-        let bootstrap = cluster.bootstrap();
-        QUEUE.iter().for_each(|words| _ = drave(&bootstrap, words));
-        let clients = Survivors::of_script("scheduled_jobs.py", vec!["jobs"], &bootstrap, &[]);
-        for (step, program) in steps(&released) {
-            clients.endure(step, || roll(&mut cluster, program));
-        }
-        wait_until("the controller names the new level", || {
-            NODES.iter().any(|id| cluster.node(*id).log().contains("upgrade --feature drave.version=10"))
-        });
-        clients.endure("finalise", || _ = drave(&bootstrap, "feature upgrade --yes"));
-        assert!(drave(&bootstrap, "feature list").contains("drave.version\t10\t"));
-        clients.endure("restart", || roll(&mut cluster, this_build()));
-        clients.end();
-        wait_until("the queue deletes the finished jobs", || {
-            // Takes the jobs whose last acknowledgement has failed.
-            drave(&bootstrap, "consume jobs --share workers --exit");
-            drave(&bootstrap, "consume jobs --from start --exit").is_empty()
-        });
-
-        assert!(cluster.node(1).terminate().success());
-        cluster.node(1).install(&released);
-        cluster.node(1).begin();
-        assert!(!cluster.node(1).await_end().success(), "an earlier release runs at the new level");
+    let released = previous_release();
+    let mut cluster =
+        Cluster::running(&released, &[BOTH; 3], &[&[NO_NEW_TOPICS], &FEW_COORDINATORS[..]].concat());
+    let bootstrap = cluster.bootstrap();
+    QUEUE.iter().for_each(|words| _ = drave(&bootstrap, words));
+    let clients = Survivors::of_script("scheduled_jobs.py", vec!["jobs"], &bootstrap, &[]);
+    for (step, program) in steps(&released) {
+        clients.endure(step, || roll(&mut cluster, program));
     }
-}
-
-/// Share groups leave records in `__consumer_offsets` that releases up to 0.2.0 do not know.
-#[test]
-#[ignore = "needs earlier releases"]
-fn share_groups_end_before_a_downgrade_and_continue_later() {
-    for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
-        let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS]);
-        let bootstrap = cluster.bootstrap();
-        drave(&bootstrap, "topic create jobs --partitions 1");
-        drave_reads(&bootstrap, "produce jobs", b"first\nsecond\nthird\n");
-        drave(&bootstrap, "group seek readers --to 1 --topic jobs --yes");
-
-        roll(&mut cluster, this_build());
-        set_level(&mut cluster, "share.version", 1);
-        drave(&bootstrap, "config set group workers share.auto.offset.reset=earliest");
-        assert_eq!(drave(&bootstrap, "consume jobs --share workers --count 1"), "first\n");
-
-        set_level(&mut cluster, "share.version", 0);
-        roll(&mut cluster, &released);
-        assert!(drave(&bootstrap, "group list").starts_with("readers\t"));
-        assert_eq!(drave(&bootstrap, "consume jobs --group readers --count 1"), "second\n");
-
-        roll(&mut cluster, this_build());
-        set_level(&mut cluster, "share.version", 1);
-        assert_eq!(drave(&bootstrap, "consume jobs --share workers --count 1"), "second\n");
-    }
-}
-
-/// Releases up to 0.2.0 ignore the records of a streams group, but not its committed offsets. So an application can
-/// continue with the classic protocol, and return later.
-#[test]
-#[ignore = "slow, needs earlier releases"]
-fn streams_groups_end_before_a_downgrade_and_continue_later() {
-    for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
-        let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS, NO_MOVES]);
-        let bootstrap = cluster.bootstrap();
-        drave(&bootstrap, "topic create lines --partitions 1");
-        drave_reads(&bootstrap, "produce lines", b"first\nsecond\nthird\n");
-
-        roll(&mut cluster, this_build());
-        set_level(&mut cluster, "streams.version", 1);
-        let mut application = streams_application(&mut cluster);
-        assert_eq!(application.join(), "0/0 1/0");
-        application.commit(1);
-
-        set_level(&mut cluster, "streams.version", 0);
-        roll(&mut cluster, &released);
-        assert!(drave(&bootstrap, "group list").starts_with("counter\t"));
-        assert_eq!(drave(&bootstrap, "consume lines --group counter --count 1"), "second\n");
-
-        roll(&mut cluster, this_build());
-        set_level(&mut cluster, "streams.version", 1);
-        assert_eq!(streams_application(&mut cluster).join(), "0/0 1/0");
-    }
-}
-
-/// An application at its coordinator.
-fn streams_application(cluster: &mut Cluster) -> Story {
-    let node = coordinator(cluster, streams_groups::GROUP, 1, 0);
-    let address = cluster.node(node).address();
-    wait_until("the coordinator has streams groups", || serves(&address, StreamsGroupHeartbeatRequest::KEY));
-    Story::at(&address)
-}
-
-fn set_level(cluster: &mut Cluster, feature: &str, level: i16) {
-    const UPGRADE: i8 = 1;
-    const SAFE_DOWNGRADE: i8 = 2;
-    let update = FeatureUpdateKey::default()
-        .with_feature(text(feature))
-        .with_max_version_level(level)
-        .with_upgrade_type(if level > 0 { UPGRADE } else { SAFE_DOWNGRADE });
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    wait_until("all nodes accept the level", || {
-        let mut wire = Wire::connect(&cluster.node(1).address());
-        wire.call(2, &request).error_code == 0
+    wait_until("the controller names the new level", || {
+        NODES.iter().any(|id| cluster.node(*id).log().contains("upgrade --feature drave.version=11"))
     });
+    clients.endure("finalise", || _ = drave(&bootstrap, "feature upgrade --yes"));
+    assert!(drave(&bootstrap, "feature list").contains("drave.version\t11\t"));
+    clients.endure("restart", || roll(&mut cluster, this_build()));
+    clients.end();
+    wait_until("the queue deletes the finished jobs", || {
+        // Takes the jobs whose last acknowledgement has failed.
+        drave(&bootstrap, "consume jobs --share workers --exit");
+        drave(&bootstrap, "consume jobs --from start --exit").is_empty()
+    });
+
+    assert!(cluster.node(1).terminate().success());
+    cluster.node(1).install(&released);
+    cluster.node(1).begin();
+    assert!(!cluster.node(1).await_end().success(), "the previous release runs at the new level");
 }
 
 /// The names and binaries of the rounds.
@@ -265,11 +183,6 @@ fn check_access(cluster: &mut Cluster, listeners: &[String; 3]) {
 
 /// Runs a command of this build.
 fn drave(bootstrap: &str, words: &str) -> String {
-    drave_reads(bootstrap, words, b"")
-}
-
-/// Runs a command of this build, which reads `input`.
-fn drave_reads(bootstrap: &str, words: &str, input: &[u8]) -> String {
     let mut command = Command::new(this_build());
-    run(command.args(words.split(' ')).env("DRAVE_BOOTSTRAP", bootstrap), input).ok()
+    run(command.args(words.split(' ')).env("DRAVE_BOOTSTRAP", bootstrap), b"").ok()
 }

@@ -86,6 +86,7 @@ pub use reassignments::{AlterReassignments, Reassignment};
 pub use releases::{ConfirmReleases, Released};
 pub use restore_topics::{FinishDeletions, RestoreTopics, TopicToRestore};
 pub use scram_users::{AlterScramUsers, ScramUserChange};
+pub(crate) use update_features::lift_changes;
 pub use update_features::{ControllerFeatures, FeatureUpdate, UpdateDirection, UpdateFeatures};
 
 use super::{Change, MetadataImage};

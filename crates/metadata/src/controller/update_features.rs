@@ -2,15 +2,18 @@
 
 use super::{ApiError, Command, Decision, Inputs, ItemResult};
 use crate::change::{Change, DRAVE_VERSION, SupportedFeature};
-use crate::features::{self, BUILT_IN, BUILT_IN_LEVEL, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION};
+use crate::features::{
+    self, BUILT_IN, BUILT_IN_LEVEL, KRAFT_VERSION, METADATA_VERSION, OLDEST_LEVEL, TRANSACTION_VERSION,
+};
 use crate::image::{BrokerRegistration, MetadataImage};
 use common::types::{BrokerId, ErrorCode};
+use config::BrokerConfig;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Advice about a controller that stands in the way.
-const START: &str = "Upgrade it to this release.";
+/// Below this level of `drave.version`, backups contained only tiered topics.
+const BACKUPS_OF_ALL_TOPICS_SINCE: i16 = 8;
 
 /// Sets the levels of features, all or none. A higher level of `metadata.version` includes one of `drave.version`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,7 +45,7 @@ pub enum UpdateDirection {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ControllerFeatures {
     pub node: BrokerId,
-    /// `None` if it did not report them. It then counts as a node of 0.1.0.
+    /// `None` if it did not report them. It then counts as a node of the previous release.
     pub supported: Option<Vec<SupportedFeature>>,
 }
 
@@ -59,14 +62,19 @@ impl Command for UpdateFeatures {
         }
         let is_new = |update: &&FeatureUpdate| image.feature_level(&update.name) != update.level;
         let updates = updates.iter().filter(is_new).filter(|_| !self.validate_only);
-        let mut changes = Vec::from_iter(updates.clone().map(|it| Change::feature_level(&it.name, it.level)));
-        let has_format_6 =
-            |it: &FeatureUpdate| it.name == DRAVE_VERSION && it.level >= features::FORMAT_6_SINCE;
-        if !features::has_format_6(image) && updates.into_iter().any(has_format_6) {
-            changes.extend(super::object_store::keep_backup_coverage(image, config));
-        }
-        Ok((changes, Ok(())))
+        let changes = updates.map(|update| Change::feature_level(&update.name, update.level));
+        Ok((changes.collect(), Ok(())))
     }
+}
+
+/// The changes that take a cluster to [`OLDEST_LEVEL`].
+pub(crate) fn lift_changes(image: &MetadataImage, config: &BrokerConfig) -> Vec<Change> {
+    let levels = features::lifted_levels(image).into_iter();
+    let mut changes: Vec<Change> = levels.map(|(name, level)| Change::feature_level(name, level)).collect();
+    if image.drave_version() < BACKUPS_OF_ALL_TOPICS_SINCE {
+        changes.extend(super::object_store::keep_backup_coverage(image, config));
+    }
+    changes
 }
 
 /// A command with the state on which it is decided.
@@ -183,12 +191,14 @@ fn unsupported_by(node: &str, supported: &[SupportedFeature], update: &FeatureUp
     }
 }
 
-/// A controller that has not reported its features may have the first release.
+/// A controller that has not reported its features may have the previous release.
 fn unsupported_by_controller(controller: &ControllerFeatures, update: &FeatureUpdate) -> Option<String> {
     let node = format!("Controller {}", controller.node);
     match &controller.supported {
         Some(supported) => unsupported_by(&node, supported, update),
-        None => unsupported_by(&node, &features::release_0_1(), update)
-            .map(|_| format!("{node} has not reported that it supports this version. {START}")),
+        None if update.name == DRAVE_VERSION && update.level > OLDEST_LEVEL => Some(format!(
+            "{node} has not reported that it supports this version. Start it with this release."
+        )),
+        None => None,
     }
 }

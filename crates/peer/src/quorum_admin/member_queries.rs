@@ -92,8 +92,8 @@ impl QuorumAdmin {
         self.problems.get_or_init(|| source);
     }
 
-    /// The problems of the controllers that are not brokers, and the overload of the others. Those that do not answer,
-    /// or run 0.5.0 or an earlier release, are left out.
+    /// The problems of the controllers that are not brokers, and the overload of the others. Those that do not answer
+    /// are left out.
     pub async fn controller_problems(&self, brokers: &Brokers) -> Vec<ReportedProblem> {
         let status = self.quorum.status().borrow().clone();
         let is_fenced = |node| brokers.get(node).is_some_and(|broker| broker.fenced);

@@ -86,8 +86,8 @@ impl ReverseConnections {
         }
     }
 
-    pub fn require(&self, are_required: bool) {
-        self.0.are_required.store(are_required, Ordering::Relaxed);
+    pub fn require(&self) {
+        self.0.are_required.store(true, Ordering::Relaxed);
     }
 
     /// The connection of the process at this address. A copy at another address is not that member.

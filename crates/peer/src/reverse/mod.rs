@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   broker                                         each controller, twice: see `Lane`
-//!     DESCRIBE_NODE, with an offer ─────────────►  releases up to 0.6.0 only describe themselves, and dial the broker
+//!     DESCRIBE_NODE, with an offer ─────────────►
 //!     ◄──────────── the description, and `true`
 //!     ◄──────────── any request of the quorum
 //!     REVERSE, with the response as its body ───►
@@ -22,10 +22,10 @@ pub(super) use accepted::ReverseConnections;
 
 use super::service::PeerService;
 use common::types::Uuid;
+use metadata::MetadataImage;
+use metadata::features::OLDEST_LEVEL;
 use serde::{Deserialize, Serialize};
-
-/// The level of `drave.version` from which all brokers open reverse connections.
-const REQUIRED_SINCE: i16 = 9;
+use std::sync::Arc;
 
 /// Bytes of the largest message on the connection for small ones.
 const MAX_SMALL_MESSAGE: usize = 512;
@@ -51,16 +51,14 @@ pub struct ReverseOffer {
     pub lane: Lane,
 }
 
-/// A broker keeps its reverse connections open. A controller stops dialling brokers once all of them do.
+/// A broker keeps its reverse connections open. Until the lift, a controller also dials brokers, to find
+/// those of older releases.
 pub async fn keep_reverse_connections(service: PeerService) {
     if !service.me.address.is_controller {
         return offered::run(service).await;
     }
-    let mut images = service.metadata.watch();
-    loop {
-        service.client.reverse.require(images.borrow_and_update().drave_version() >= REQUIRED_SINCE);
-        if images.changed().await.is_err() {
-            return;
-        }
+    let is_lifted = |image: &Arc<MetadataImage>| image.drave_version() >= OLDEST_LEVEL;
+    if service.metadata.watch().wait_for(is_lifted).await.is_ok() {
+        service.client.reverse.require();
     }
 }

@@ -70,7 +70,7 @@ impl Broker {
 
 fn controller() -> QuorumClient {
     let client = QuorumClient::new(1, Dialers::default());
-    client.reverse.require(true);
+    client.reverse.require();
     client
 }
 
@@ -174,7 +174,7 @@ async fn a_broker_of_an_earlier_release_is_dialled_until_it_offers_a_connection(
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_joins_without_offering_a_connection_is_dialled() {
     let (reverse, member) = (ReverseConnections::default(), MemberAddress::parse(ADDRESS).unwrap());
-    reverse.require(true);
+    reverse.require();
     reverse.note_join(&member);
     assert!(!reverse.may_be_lacked_by(member.node), "its offer may be on the way");
     advance(accepted::RECONNECT_TIME).await;
