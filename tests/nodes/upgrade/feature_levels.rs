@@ -41,7 +41,7 @@ fn upgrade(finalise: impl FnOnce(&mut Cluster, &str)) {
     }
     let refused = poll(|| Some(raise(&mut cluster)).filter(|answer| answer.error_code == 95));
     let message = refused.expect("a refusal").error_message.unwrap_or_default();
-    assert!(message.contains(&format!("Controller {OLD} ")), "{message:?}");
+    assert!(message.to_lowercase().contains(&format!("controller {OLD} ")), "{message:?}");
     assert!(CONTROLLERS.iter().all(|id| !cluster.node(*id).log().contains(ADVICE)));
 
     replace(&mut cluster, OLD, this_build());

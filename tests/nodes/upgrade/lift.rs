@@ -48,7 +48,8 @@ fn three_stopped_nodes_of_each_release_serve_the_same_data_with_this_one() {
 #[ignore = "needs earlier releases"]
 fn a_broker_that_never_returns_only_delays_the_lift() {
     let released = release("0.3.0");
-    let settings = [AUTHORIZER[0], AUTHORIZER[1], SHORT_SESSION, ("default.replication.factor", "3")];
+    let replicas = [("default.replication.factor", "3"), ("min.insync.replicas", "2")];
+    let settings = [&AUTHORIZER[..], &replicas, &[SHORT_SESSION]].concat();
     let mut cluster = Cluster::running(&released, &[BOTH, BOTH, BOTH, BROKER], &settings);
     let before = fill(&mut cluster, true);
     // Frozen nodes cannot fence each other.
@@ -134,7 +135,7 @@ fn under_a_controller_of_the_previous_release_an_older_registration_has_to_go() 
     cluster.node(2).begin();
     cluster.node(2).await_log("`drave node remove 3`");
     assert_eq!(level(&mut cluster, 1, "drave.version"), 9);
-    User::of(&cluster.node(1).address()).drave("node remove 3 --yes").ok();
+    User::of(&cluster.node(1).address()).drave("node remove 3").ok();
     cluster.node(2).await_ready();
     assert_eq!(level(&mut cluster, 2, "drave.version"), 10);
 }
