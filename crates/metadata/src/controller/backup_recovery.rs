@@ -16,7 +16,6 @@ use super::log_election::{drop_unchecked_reports, wants_log_ends};
 use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::change::{Change, LogEnd, LogEndReport, ProducerIdsAllocated};
-use crate::features::has_format_4;
 use crate::image::{Brokers, MetadataImage, PartitionImage};
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
@@ -86,7 +85,7 @@ impl Command for ReportLostTails {
         let ReportLostTails { broker, broker_epoch, .. } = *self;
         check_epoch(image, broker, broker_epoch)?;
         // The replicas of an unfenced broker may have caught up since the report was sent.
-        if image.brokers.is_alive(broker) || !has_format_4(image) {
+        if image.brokers.is_alive(broker) {
             return Ok((Vec::new(), ()));
         }
         let defaults = DefaultIsrPolicy::new(image, inputs.policy);

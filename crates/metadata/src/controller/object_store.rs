@@ -4,7 +4,6 @@ use super::delete_topics::deletion;
 use super::mirrors::new_epochs;
 use super::{ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewTopic};
 use crate::change::{BackupPauses, Change, ConfigSet, StoreToken, TopicLoad, TopicLoadSet, TopicOrigin};
-use crate::features::{has_format_4, has_format_5, has_format_6, has_format_7};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::ConfigRequester;
 use common::backup_catalog::{BackupCatalog, BackupErasure, BackupEvent};
@@ -26,9 +25,6 @@ impl Command for RenewStoreToken {
     type Answer = Option<Uuid>;
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<Option<Uuid>> {
-        if !has_format_4(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         let known = image.store_tokens.get(&self.broker);
         if self.stored != known.map(|known| known.current) {
             // A write of the current token may still arrive, so it is not replaced before the store has it.
@@ -39,7 +35,7 @@ impl Command for RenewStoreToken {
             (image.store_id().unwrap_or_else(&mut inputs.fresh_id), (inputs.fresh_id)());
         let token = StoreToken { store_id, broker: self.broker, current, previous: self.stored };
         let mut changes = vec![Change::StoreTokenSet(token)];
-        if image.store_id().is_none() && has_format_5(image) {
+        if image.store_id().is_none() {
             changes.extend(edit_backups(image, |catalog| catalog.pins_by_default = true));
         }
         Ok((changes, Some(current)))
@@ -53,9 +49,6 @@ impl Command for RecordLeaseEvent {
     type Answer = ();
 
     fn decide(&self, image: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
-        if !has_format_5(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         let registered = image.brokers.iter().map(|broker| (broker.id, broker.incarnation)).collect();
         Ok((edit_lease(image, |lease| lease.apply(self.0, &registered)), ()))
     }
@@ -74,12 +67,8 @@ impl Command for RecordBackupEvent {
     type Answer = ();
 
     fn decide(&self, image: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
-        if !has_format_5(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
-        // Two brokers can find at the same time that no backup is running. Earlier releases never abandon a rival.
+        // Two brokers can find at the same time that no backup is running.
         if let BackupEvent::Begun(new) = &self.0
-            && has_format_6(image)
             && image.backup_beside(new.broker).is_some()
         {
             return Ok((vec![], ()));
@@ -129,9 +118,6 @@ impl Command for CreateFromBackup {
     type Answer = ItemResult<()>;
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<ItemResult<()>> {
-        if !has_format_4(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         let CreateFromBackup { topic, requester, origin, leader_epoch, validate_only } = self.clone();
         if image.topics.is_kept(origin.topic) {
             return Ok((vec![], Ok(())));
@@ -154,13 +140,13 @@ impl Command for CreateFromBackup {
 /// Begins or ends a restore that writes to the disks. May be repeated.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum LoadTopic {
-    /// Creates the topic read-only.
+    /// Like `BeginVerifying`, with [`TopicLoad::Running`]. Only 0.8.0 sends it, before its cluster is lifted.
     Begin(Box<CreateFromBackup>),
     Finish {
         topic: Uuid,
         has_losses: bool,
     },
-    /// Like `Begin`, with [`TopicLoad::Verifying`]. Needs `drave.version` 9, like the following commands.
+    /// Creates the topic read-only, with [`TopicLoad::Verifying`].
     BeginVerifying(Box<CreateFromBackup>),
     /// Moves on to [`TopicLoad::Salvaging`].
     Salvage(Uuid),
@@ -173,9 +159,6 @@ impl Command for LoadTopic {
     type Answer = ItemResult<()>;
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<ItemResult<()>> {
-        if !has_format_6(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         let set = |topic, load| Change::TopicLoadSet(TopicLoadSet { topic, load });
         let mut begin = |create: &CreateFromBackup, load| {
             let (mut changes, outcome) = create.decide(image, inputs)?;
@@ -184,11 +167,6 @@ impl Command for LoadTopic {
         };
         match *self {
             LoadTopic::Begin(ref create) => begin(create, TopicLoad::Running),
-            LoadTopic::BeginVerifying(_) | LoadTopic::Salvage(_) | LoadTopic::Abandon(_)
-                if !has_format_7(image) =>
-            {
-                Err(ErrorCode::UnsupportedVersion)
-            }
             LoadTopic::BeginVerifying(ref create) => begin(create, TopicLoad::Verifying),
             LoadTopic::Salvage(topic) => {
                 let verifying = image.topics.by_id(topic).filter(|it| it.load == Some(TopicLoad::Verifying));
@@ -218,9 +196,6 @@ impl Command for PauseBackups {
     type Answer = ();
 
     fn decide(&self, image: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
-        if !has_format_6(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         let oldest = image.backups.stored().map(|(_, record)| record.time).min().unwrap_or(i64::MAX);
         let (mut pauses, mut added) = (image.backup_pauses.0.clone(), self.0.clone());
         while let Some(last) = pauses.pop_if(|last| last.end >= added.start) {
@@ -233,7 +208,8 @@ impl Command for PauseBackups {
     }
 }
 
-/// For the upgrade to `drave.version` 8. Uploads cost money, so a cluster that uses a store has to ask for more.
+/// For the entry that lifts a cluster from below `drave.version` 8. Uploads cost money, so a cluster that uses a store
+/// has to ask for more. Without the setting, its backups would also begin to keep deleted records.
 pub(super) fn keep_backup_coverage(image: &MetadataImage, config: &BrokerConfig) -> Option<Change> {
     let resource = ConfigResource::all_brokers();
     let is_chosen = config.is_set(BACKUP_ALL_TOPICS)
@@ -257,12 +233,21 @@ fn with_remedy(mut error: ApiError) -> ApiError {
 mod tests {
     use super::super::Policy;
     use super::*;
-    use crate::change::{BrokerRegistration, DRAVE_VERSION};
+    use crate::change::BrokerRegistration;
     use common::backup_catalog::RunningBackup;
     use common::types::Now;
 
     fn renew(image: &mut MetadataImage, stored: Option<Uuid>) -> Option<Uuid> {
         submit(image, RenewStoreToken { broker: BrokerId(1), stored })
+    }
+
+    /// A cluster that has used its store at `drave.version` 6.
+    fn with_store() -> MetadataImage {
+        let token =
+            StoreToken { store_id: Uuid::max(), broker: BrokerId(1), current: Uuid::max(), previous: None };
+        let mut image = MetadataImage::default();
+        image.apply_all(&[Change::StoreTokenSet(token)]).unwrap();
+        image
     }
 
     fn submit<C: Command>(image: &mut MetadataImage, command: C) -> C::Answer {
@@ -284,7 +269,7 @@ mod tests {
     fn a_backup_does_not_interrupt_that_of_a_live_broker() {
         let mut image = MetadataImage::default();
         let first = BrokerRegistration { fenced: false, ..BrokerRegistration::example(1) };
-        image.apply_all(&[Change::feature_level(DRAVE_VERSION, 8), Change::BrokerRegistered(first)]).unwrap();
+        image.apply_all(&[Change::BrokerRegistered(first)]).unwrap();
         let begun = |number, broker| {
             BackupEvent::Begun(RunningBackup { number, broker: BrokerId(broker), is_pinned: true })
         };
@@ -302,20 +287,33 @@ mod tests {
 
     #[test]
     fn only_a_cluster_without_earlier_backups_pins_by_default() {
-        for level in [6, 7] {
-            let mut image = MetadataImage::default();
-            image.apply_all(&[Change::feature_level(DRAVE_VERSION, level)]).unwrap();
-            let first = renew(&mut image, None);
-            image.apply_all(&[Change::feature_level(DRAVE_VERSION, 7)]).unwrap();
-            renew(&mut image, first);
-            assert_eq!(image.backups.pins_by_default, level == 7);
-        }
+        let mut new = MetadataImage::default();
+        renew(&mut new, None);
+        assert!(new.backups.pins_by_default);
+
+        let mut lifted = with_store();
+        renew(&mut lifted, Some(Uuid::max()));
+        assert!(!lifted.backups.pins_by_default);
+    }
+
+    #[test]
+    fn only_a_cluster_with_a_store_and_without_a_choice_keeps_its_coverage() {
+        let config = BrokerConfig::default();
+        assert_eq!(keep_backup_coverage(&MetadataImage::default(), &config), None);
+
+        let mut image = with_store();
+        let Some(Change::ConfigSet(set)) = keep_backup_coverage(&image, &config) else {
+            panic!("the coverage is not kept");
+        };
+        assert_eq!(set.value, "false");
+
+        image.apply_all(&[Change::ConfigSet(ConfigSet { value: "true".into(), ..set })]).unwrap();
+        assert_eq!(keep_backup_coverage(&image, &config), None);
     }
 
     #[test]
     fn a_copy_of_the_cluster_does_not_know_later_tokens() {
         let mut image = MetadataImage::default();
-        image.apply_all(&[Change::feature_level(DRAVE_VERSION, 6)]).unwrap();
         let first = renew(&mut image, None);
         let mut copy = MetadataImage::default();
         copy.apply_all(&Vec::from_iter(image.to_changes())).unwrap();

@@ -1,20 +1,14 @@
 //! Enables and disables tiered storage for a topic (KIP-405, KIP-950).
 
 use super::{ApiError, ItemResult};
-use crate::features::has_format_4;
 use crate::image::MetadataImage;
 use common::types::ErrorCode;
 use config::{BrokerConfig, Overrides, REMOTE_STORAGE, TopicConfig, TopicFeature, TopicPolicy};
 
 /// Applies `drave.remote.storage.new.topics.enable` to a new topic.
-pub(super) fn add_default(
-    topic: &str,
-    image: &MetadataImage,
-    config: &BrokerConfig,
-    requested: &mut Overrides,
-) {
+pub(super) fn add_default(topic: &str, _: &MetadataImage, config: &BrokerConfig, requested: &mut Overrides) {
     if config.remote_storage.tiers_new_topics
-        && check_enabling(image, config).is_ok()
+        && check_enabling(config).is_ok()
         && TopicPolicy::default().named(topic).allows(TopicFeature::Tiering)
     {
         requested.entry(REMOTE_STORAGE.into()).or_insert_with(|| "true".into());
@@ -24,24 +18,22 @@ pub(super) fn add_default(
 pub(super) fn check_switch(
     old: &TopicConfig,
     new: &TopicConfig,
-    image: &MetadataImage,
+    _: &MetadataImage,
     config: &BrokerConfig,
 ) -> ItemResult<()> {
     match (old.tiering.is_enabled, new.tiering.is_enabled) {
-        (false, true) => check_enabling(image, config),
+        (false, true) => check_enabling(config),
         (true, false) => check_disabling(old, new),
         _ => Ok(()),
     }
 }
 
-fn check_enabling(image: &MetadataImage, config: &BrokerConfig) -> ItemResult<()> {
-    let refusal = if config.remote_storage.url.is_none() {
-        "remote.storage.enable requires an object store: set drave.remote.storage.url on all nodes."
-    } else if !has_format_4(image) {
-        "Tiered storage requires drave.version 6: once all nodes run this release, run `drave feature upgrade`."
-    } else {
+fn check_enabling(config: &BrokerConfig) -> ItemResult<()> {
+    if config.remote_storage.url.is_some() {
         return Ok(());
-    };
+    }
+    let refusal =
+        "remote.storage.enable requires an object store: set drave.remote.storage.url on all nodes.";
     Err(ApiError::new(ErrorCode::InvalidConfig, refusal))
 }
 

@@ -83,17 +83,6 @@ fn an_eligible_replica_that_was_not_restored_leads_without_reports() {
 }
 
 #[test]
-fn the_last_leader_returns_at_earlier_levels() {
-    for (level, options) in [(6, "crashed"), (5, "copied as-of=0")] {
-        let mut world = cluster();
-        world.run(&format!("stored-feature drave.version={level}"));
-        start(&mut world, &[1, 2, 3], options);
-        assert_eq!(partition(&world).leader, Some(BrokerId(3)));
-        assert!(partition(&world).recovery.is_empty());
-    }
-}
-
-#[test]
 fn the_logs_of_a_deleted_topic_are_compared_when_it_returns() {
     let mut world = cluster();
     world.run("delete-topics\n t");
