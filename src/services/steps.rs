@@ -14,7 +14,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 use host::LocalBroker;
 use host::private_call::to_json;
 use host::steps::{
-    BackupStep, InstantAction, InstantStep, MirrorStep, RETRY_INTERVAL, StepHandler, TIMEOUT, UploadProgress,
+    BackupStep, InstantAction, InstantStep, MirrorStep, POLL_INTERVAL, StepHandler, TIMEOUT, UploadProgress,
 };
 use metadata::controller::OFFSETS_TOPIC;
 use replication::partition::replica::{BackupCopy, PinRequest, Replica};
@@ -178,7 +178,7 @@ async fn await_markers<T: Ord, F: Future<Output = Result<BTreeSet<T>, ErrorCode>
         if Instant::now() >= deadline {
             return Err(ErrorCode::RequestTimedOut);
         }
-        sleep(RETRY_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
         let current = committing().await?;
         awaited.retain(|transaction| current.contains(transaction));
     }

@@ -7,14 +7,14 @@ use super::error::{BackupError, BackupResult};
 use common::backup_catalog::{
     BackupCatalog, BackupErasure, BackupEvent, BackupRecord, BackupRetention, BackupStage, RunningBackup,
 };
+use common::retries::RetryBackoff;
 use common::seam::Clock;
 use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid, Wall};
 use host::backup_broker;
 use host::metadata_wait::catch_up;
-use host::steps::{RETRY_INTERVAL, retry_during_failover};
+use host::steps::{POLL_INTERVAL, retry_during_failover};
 use metadata::controller::{PauseBackups, RecordBackupEvent};
-use metadata::features::{has_format_5, has_format_6};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl BackupContext<'_> {
         let retention = self.services.broker.backup_retention();
         let retention = retention.unwrap_or(BackupRetention::uniform(self.store.settings.delete_delay));
         let image = self.services.broker.metadata.image();
-        image.backups.expiry_times_with(retention, &image.backup_pauses.0)
+        image.backups.expiry_times(retention, &image.backup_pauses.0)
     }
 
     fn expiry_time(&self) -> Wall {
@@ -47,27 +47,23 @@ impl BackupContext<'_> {
     }
 }
 
-/// `None` below `drave.version` 7.
 pub(super) async fn begin(
     cx: BackupContext<'_>,
     on_progress: OnBackupProgress<'_>,
-) -> BackupResult<Option<RunningBackup>> {
+) -> BackupResult<RunningBackup> {
     let (broker, deadline) = (&cx.services.broker, Instant::now() + MAX_WAIT);
     retry_during_failover(|| catch_up(&broker.metadata)).await?;
-    if !has_format_5(&broker.metadata.image()) {
-        return Ok(None);
-    }
     loop {
         match running_elsewhere(cx) {
             Some(other) if Instant::now() < deadline => {
                 on_progress(format!("waiting for the backup that broker {} is taking", other.broker));
-                sleep(RETRY_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
             Some(other) => retry_during_failover(|| cx.record(BackupEvent::Abandoned(other.number))).await?,
             None => {
                 adopt(cx).await?;
                 if let Some(running) = retry_during_failover(|| take_number(cx)).await? {
-                    return Ok(Some(running));
+                    return Ok(running);
                 }
             }
         }
@@ -156,8 +152,9 @@ pub(super) async fn adopt(cx: BackupContext<'_>) -> Result<(), TierError> {
 /// Sends requests only if something is due. Never returns.
 pub(super) async fn clean_up(cx: BackupContext<'_>) {
     let started = Clock::wall().unix_ms();
+    let backoff = RetryBackoff::new(POLL_INTERVAL);
     while record_downtime(cx, started).await.is_err() {
-        sleep(RETRY_INTERVAL).await;
+        backoff.wait().await;
     }
     loop {
         sleep(cx.store.settings.task_interval).await;
@@ -174,7 +171,7 @@ async fn record_downtime(cx: BackupContext<'_>, started: i64) -> Result<(), Erro
     let last = image.backups.stored().map(|(_, record)| record.time).find(|time| *time < started);
     let due =
         last.map(|last| last.saturating_add_unsigned(cx.store.settings.backup_interval.as_millis() as u64));
-    match due.filter(|due| *due < started && has_format_6(&image)) {
+    match due.filter(|due| *due < started) {
         Some(due) => metadata.submit(PauseBackups(due..started)).await,
         None => Ok(()),
     }

@@ -1,8 +1,7 @@
 //! The stored form of a backup. Times are in milliseconds since the epoch.
 //!
 //! Format 1 is a [`ClusterBackup`], whose fields are final. In format 2, a [`BackupExtension`] follows it,
-//! and since 0.8.0 a [`BackupInstant`], which earlier releases ignore.
-//! From `drave.version` 9 on, a share state can contain spans of dead letters, which earlier releases fail to decode.
+//! and since 0.8.0 a [`BackupInstant`]. Only clusters below `drave.version` 7 wrote format 1.
 
 use super::abridged;
 use super::access::SavedAccess;
@@ -18,7 +17,6 @@ use coordinator::group::backup::SavedOffset;
 use host::configs;
 use metadata::MetadataImage;
 use metadata::change::{AclBinding, ClientQuota, ScramUser};
-use metadata::features::has_format_5;
 use metadata::image::{ConfigResource, ResourceKind, TopicImage};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +53,7 @@ pub(super) struct ClusterBackup {
     pub share_states: Vec<Vec<(SharePartitionKey, LoadedShareState)>>,
     /// The parts that are as old as in an earlier backup, with the reasons.
     pub gaps: Vec<String>,
-    /// `None` in format 1, which is written below `drave.version` 7.
+    /// `None` in format 1.
     #[serde(skip)]
     pub extension: Option<BackupExtension>,
     /// `None` if a release before 0.8.0 has taken it, or in format 1.
@@ -116,18 +114,17 @@ impl VersionedObject for ClusterBackup {
 }
 
 impl BackupExtension {
-    /// `None` while a broker may be unable to read it.
-    pub fn of(config: &BrokerConfig, image: &MetadataImage, all_topics: bool) -> Option<BackupExtension> {
+    pub fn of(config: &BrokerConfig, image: &MetadataImage, all_topics: bool) -> BackupExtension {
         let [all, own] = [ConfigResource::all_brokers(), ConfigResource::broker(config.node_id)]
             .map(|resource| configs::overrides(image, &resource));
         let mut defaults = saved_defaults(&config.layers_with(&all, &own));
         defaults.extend(all_topics.then(|| (BACKUP_ALL_TOPICS.to_owned(), "true".to_owned())));
-        has_format_5(image).then(|| BackupExtension {
+        BackupExtension {
             activated_acls: image.acls.activated().collect(),
             defaults,
             access: SavedAccess::of(config),
             ..BackupExtension::default()
-        })
+        }
     }
 }
 
@@ -423,10 +420,5 @@ mod tests {
             assert_eq!(read(StoredFields::encode(3, &backup)), None);
             assert_eq!(read(backup.to_stored()), Some(backup));
         }
-    }
-
-    #[test]
-    fn format_2_waits_for_its_feature_level() {
-        assert_eq!(BackupExtension::of(&BrokerConfig::default(), &MetadataImage::default(), false), None);
     }
 }

@@ -11,7 +11,7 @@ mod gaps;
 mod instant;
 mod pinning;
 
-use super::contents::{ClusterBackup, TopicBackup, has_new_records};
+use super::contents::{ClusterBackup, TopicBackup};
 use super::error::{BackupError, BackupResult};
 use super::{BackupContext, abridged, catalog};
 use common::backup_catalog::RunningBackup;
@@ -21,7 +21,7 @@ use config::{Overrides, is_backed_up, is_coordinator_topic, is_queue, schedule_t
 use gaps::{BackupGaps, GapReason, reason_to_give_up};
 use host::metadata_wait::catch_up;
 use host::steps::{BackupStep, StepResult, UploadProgress};
-use host::steps::{RETRY_INTERVAL, retry_during_failover};
+use host::steps::{POLL_INTERVAL, retry_during_failover};
 use instant::InstantFinder;
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
@@ -30,7 +30,7 @@ use schema::registry::SCHEMAS_TOPIC;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tiered::{PartitionHead, PinnedLog, TierError};
+use tiered::{PinnedLog, TierError};
 use tokio::time::{Instant, sleep};
 
 pub(super) type OnBackupProgress<'a> = &'a (dyn Fn(String) + Sync);
@@ -69,8 +69,7 @@ impl Phase {
 struct NewBackup<'a> {
     cx: BackupContext<'a>,
     on_progress: OnBackupProgress<'a>,
-    /// `None` below `drave.version` 7.
-    running: Option<RunningBackup>,
+    running: RunningBackup,
     /// It contains untiered topics too.
     all_topics: bool,
     backup: ClusterBackup,
@@ -112,8 +111,7 @@ async fn begin_and_take(
 ) -> BackupResult<(ClusterBackup, BackupGaps)> {
     let running = catalog::begin(cx, on_progress).await?;
     let (backup, previous, reserved, pinned, gaps) = Default::default();
-    let all_topics =
-        running.is_some() && cx.services.broker.backs_up_all_topics(&cx.services.broker.metadata.image());
+    let all_topics = cx.services.broker.backs_up_all_topics(&cx.services.broker.metadata.image());
     let outcome =
         NewBackup { cx, on_progress, running, all_topics, backup, previous, reserved, pinned, gaps }
             .take(cause)
@@ -157,13 +155,7 @@ impl NewBackup<'_> {
             partitions.retain(|at| self.backup.topics.get(&at.topic).map(Phase::of) == Some(phase));
             self.upload(partitions, false).await?;
         }
-        match self.running {
-            Some(running) => self.commit(running, cause, &image, instant).await?,
-            None => {
-                self.backup.gaps = self.gaps.describe();
-                self.backup.number = store.add_backup(&self.backup).await?;
-            }
-        }
+        self.commit(cause, &image, instant).await?;
         Ok((self.backup, self.gaps))
     }
 
@@ -174,11 +166,9 @@ impl NewBackup<'_> {
     ) -> BackupResult<Arc<MetadataImage>> {
         let step = |partition| BackupStep::ReadOffsets { partition };
         self.backup.offsets = self.read_all(OFFSETS_TOPIC, step, &previous.offsets).await;
-        if self.running.is_some() {
-            // The saved progress may stem from a transaction whose output has no marker yet. A restore would abort it.
-            self.read_all::<()>(TRANSACTIONS_TOPIC, |partition| BackupStep::AwaitMarkers { partition }, &[])
-                .await;
-        }
+        // The saved progress may stem from a transaction whose output has no marker yet. A restore would abort it.
+        self.read_all::<()>(TRANSACTIONS_TOPIC, |partition| BackupStep::AwaitMarkers { partition }, &[])
+            .await;
         let metadata = &self.cx.services.broker.metadata;
         retry_during_failover(|| catch_up(metadata)).await?;
         Ok(metadata.image())
@@ -186,11 +176,10 @@ impl NewBackup<'_> {
 
     /// The partitions of the backup. A topic whose uploads are suspended still has earlier uploads to pin.
     fn covered(&self, image: &MetadataImage) -> Vec<TopicPartition> {
-        let (none, is_included) =
-            (Overrides::new(), if self.running.is_some() { is_backed_up } else { has_new_records });
+        let none = Overrides::new();
         let is_covered = |topic: &TopicImage| {
             let own = image.configs.of(&ConfigResource::topic(&topic.name)).map_or(&none, |own| own);
-            !is_coordinator_topic(&topic.name) && !topic.is_loading() && is_included(own, self.all_topics)
+            !is_coordinator_topic(&topic.name) && !topic.is_loading() && is_backed_up(own, self.all_topics)
         };
         let topics = image.topics.iter().filter(|topic| is_covered(topic));
         topics
@@ -228,17 +217,13 @@ impl NewBackup<'_> {
             let outcomes = self.cx.services.steps.ask_leaders::<UploadProgress>(asked, step).await;
             for (at, outcome) in outcomes {
                 let before = pending.remove(&at).flatten();
-                if let Ok(UploadProgress { goal, remote, pinned, .. }) = &outcome {
+                if let Ok(UploadProgress { remote, pinned, .. }) = &outcome {
                     if pinned.is_some() || before.as_ref().is_none_or(|before| before.remote.end < remote.end)
                     {
                         last_progress = Instant::now();
                     }
                     if let Some(pinned) = pinned {
                         self.pinned.insert(at, *pinned);
-                        continue;
-                    }
-                    if self.running.is_none() && remote.start >= goal.start && remote.end >= goal.end {
-                        self.complete_without_manifest(at, goal.end).await?;
                         continue;
                     }
                 }
@@ -248,7 +233,7 @@ impl NewBackup<'_> {
                 }
             }
             let image = self.cx.services.broker.metadata.image();
-            if self.running.is_some_and(|running| !image.backups.is_running(running.number)) {
+            if !image.backups.is_running(self.running.number) {
                 return Err(BackupError::Superseded);
             }
             // A topic may have been deleted or reconfigured meanwhile.
@@ -260,7 +245,7 @@ impl NewBackup<'_> {
             for at in left.into_keys() {
                 self.add_gap(at, GapReason::UploadsDisabled);
             }
-            sleep(RETRY_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -283,13 +268,8 @@ impl NewBackup<'_> {
         repairs: bool,
     ) -> BackupStep {
         let goal = |at: TopicPartition| pending.get(&at).cloned().flatten().map(|known| known.goal);
-        match self.running {
-            Some(RunningBackup { number, .. }) => {
-                let partitions = led.into_iter().map(|(at, epoch)| (at, epoch, goal(at))).collect();
-                BackupStep::Pin { number, repairs, partitions }
-            }
-            None => BackupStep::Upload(led.into_iter().map(|(at, _)| (at, goal(at))).collect()),
-        }
+        let partitions = led.into_iter().map(|(at, epoch)| (at, epoch, goal(at))).collect();
+        BackupStep::Pin { number: self.running.number, repairs, partitions }
     }
 
     fn describe_wait(&self, pending: &Pending) -> String {
@@ -308,18 +288,6 @@ impl NewBackup<'_> {
             self.backup.topics.get(&at.topic).map_or("", |topic| topic.name.as_str()),
             at.partition
         )
-    }
-
-    async fn complete_without_manifest(&mut self, at: TopicPartition, end: Offset) -> BackupResult<()> {
-        let Some(topic) = self.backup.topics.get_mut(&at.topic) else { return Ok(()) };
-        let phase = Phase::of(topic);
-        let saved = &mut topic.partitions[at.partition as usize];
-        (saved.complete_until, saved.end, saved.head) = (Some(self.backup.time), end, None);
-        if matches!(phase, Phase::Schedules | Phase::Queues) {
-            let stored = self.cx.remote_log(self.cx.store, &topic.name, at).load_head().await?;
-            saved.head = stored.map(|(head, _)| PartitionHead::clone(&head)).filter(|head| head.end() >= end);
-        }
-        Ok(())
     }
 
     /// Ignores an omitted topic.

@@ -16,7 +16,6 @@ use host::acls;
 use host::metadata_wait::catch_up;
 use host::steps::retry_during_failover;
 use metadata::change::{AclResourceType, Operation};
-use metadata::features::has_format_5;
 use metadata::image::AclRequester;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,16 +25,13 @@ use transport::wire::backup::{BackupSummary, EraseOptions, VERSIONS_REMAIN};
 
 /// A running cluster renews its lease every 10 s, and stops writing 34 s after the last renewal.
 const SILENCE_WITH_LEASE: Duration = Duration::from_secs(40);
-/// Below `drave.version` 7, a cluster renews its tokens every five minutes by default.
+/// The store may be shared with a cluster below `drave.version` 7, which renews its tokens every five minutes by default.
 const SILENCE_WITHOUT_LEASE: Duration = Duration::from_mins(11);
 
 /// Returns the store id.
 async fn prepare(cx: BackupContext<'_>, job: &Job) -> BackupResult<Uuid> {
     let metadata = &cx.services.broker.metadata;
     retry_during_failover(|| catch_up(metadata)).await?;
-    if !has_format_5(&metadata.image()) {
-        return Err(BackupError::NeedsLevel { what: "this requires", level: 7 });
-    }
     let id = await_store(cx, job).await?;
     catalog::adopt(cx).await?;
     if cx.store.is_versioned() {

@@ -5,7 +5,6 @@ use common::types::ErrorCode;
 use host::steps::{MayPass, StepError};
 use metadata::change::Operation;
 use metadata::controller::ApiError;
-use metadata::features::format_6_needs;
 use tiered::TierError;
 
 const RESTORE_AGAIN: &str = "to restore it again, delete it first, or use --topic with another name for --as";
@@ -30,8 +29,6 @@ pub(crate) enum BackupError {
     UnusableStore(TierError),
     #[error("--from: {0}")]
     InvalidSource(TierError),
-    #[error("{what} drave.version {level}: once all nodes run this release, run `drave feature upgrade`")]
-    NeedsLevel { what: &'static str, level: i16 },
     #[error("{action} requires the {operation:?} permission on topic {topic:.249}")]
     Forbidden { action: &'static str, operation: Operation, topic: String },
 
@@ -115,8 +112,6 @@ pub(crate) enum BackupError {
     ClusterSettings(Box<BackupError>),
     #[error("topic {0} exists: choose another name with --as")]
     TopicExists(String),
-    #[error("{}", format_6_needs("Restores to the disks"))]
-    CannotLoad,
     #[error(
         "its records were erased from backup {0}; an earlier topic of this name requires --backup or --at"
     )]

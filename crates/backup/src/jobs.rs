@@ -10,7 +10,7 @@ use common::audit::{AuditEvent, AuditOutcome};
 use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use host::steps::RETRY_INTERVAL;
+use host::steps::POLL_INTERVAL;
 use metadata::principals::ConfigRequester;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -127,7 +127,7 @@ impl Job {
         let mut work = std::pin::pin!(work);
         loop {
             self.set_progress(format!("{label}: {}", check.progress()));
-            if let Ok(outcome) = timeout(RETRY_INTERVAL, &mut work).await {
+            if let Ok(outcome) = timeout(POLL_INTERVAL, &mut work).await {
                 return outcome;
             }
         }

@@ -54,7 +54,7 @@ use common::types::{TopicPartition, Uuid, Wall};
 use contents::ClusterBackup;
 use create::BackupCause;
 use deleted_topics::PrunedTopics;
-use futures_util::future::{BoxFuture, FutureExt, join4};
+use futures_util::future::{BoxFuture, join4};
 use host::LocalBroker;
 use host::backup_broker;
 use host::steps::Steps;
@@ -169,24 +169,23 @@ impl BackupContext<'_> {
 }
 
 /// Runs the jobs, takes the periodic backups and applies their retention. Never returns.
-pub fn run<'a>(services: BackupServices<'a>, store: &'a Arc<RemoteStore>) -> BoxFuture<'a, ()> {
+pub async fn run(services: BackupServices<'_>, store: &Arc<RemoteStore>) {
     let cx = BackupContext { services, store };
     join4(run_jobs(services), catalog::clean_up(cx), restore::expire_copies(cx), back_up_periodically(cx))
-        .map(drop)
-        .boxed()
+        .await;
 }
 
 /// Runs only the jobs, for a cluster without a store. Never returns.
-pub fn run_jobs(services: BackupServices<'_>) -> BoxFuture<'_, ()> {
-    services.backups.jobs.run(services).boxed()
+pub async fn run_jobs(services: BackupServices<'_>) {
+    services.backups.jobs.run(services).await;
 }
 
 /// Deletes the objects of deleted topics, as far as no backup needs them.
-pub fn prune_deleted_topics<'a>(
-    services: BackupServices<'a>,
-    store: &'a Arc<RemoteStore>,
-) -> BoxFuture<'a, Result<(), TierError>> {
-    deleted_topics::prune(services, store).boxed()
+pub async fn prune_deleted_topics(
+    services: BackupServices<'_>,
+    store: &Arc<RemoteStore>,
+) -> Result<(), TierError> {
+    deleted_topics::prune(services, store).await
 }
 
 async fn back_up_periodically(cx: BackupContext<'_>) {

@@ -28,7 +28,7 @@ impl BackupServices<'_> {
         self.tiering.store().is_some() && backup_broker(&self.broker.metadata.image()) == Some(self.broker.id)
     }
 
-    /// The catalog outlasts a restart, but is empty below `drave.version` 7.
+    /// The catalog outlasts a restart, but is empty until the first backup after a lift from `drave.version` 6.
     pub fn last_complete_backup(&self) -> Option<Wall> {
         let catalog = self.broker.metadata.image().backups.clone();
         if catalog.last_number == 0 {

@@ -5,8 +5,7 @@ use super::error::{BackupError, BackupResult};
 use super::jobs::Job;
 use common::seam::bucket::BucketError;
 use common::types::Uuid;
-use host::steps::{FAILOVER_TIME, RETRY_INTERVAL, retry_during_failover};
-use metadata::features::{has_format_4, has_format_5};
+use host::steps::{FAILOVER_TIME, POLL_INTERVAL, retry_during_failover};
 use std::future::ready;
 use std::time::Duration;
 use tiered::TierError;
@@ -18,9 +17,6 @@ const MAX_LEASE_WAIT: Duration = Duration::from_secs(150);
 /// Waits until a new cluster has its store id, which needs no access to the store.
 pub(super) async fn await_store_id(cx: BackupContext<'_>) -> BackupResult<Uuid> {
     let metadata = &cx.services.broker.metadata;
-    if !has_format_4(&metadata.image()) {
-        return Err(BackupError::NeedsLevel { what: "backups require", level: 6 });
-    }
     Ok(retry_during_failover(|| ready(metadata.image().store_id().ok_or(TierError::Unchecked))).await?)
 }
 
@@ -37,7 +33,7 @@ pub(super) async fn await_store(cx: BackupContext<'_>, job: &Job) -> BackupResul
         if Instant::now() >= deadline {
             return Err(BackupError::UnusableStore(error));
         }
-        sleep(RETRY_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(id)
 }
@@ -48,7 +44,7 @@ pub(super) async fn await_store_unless_denied(cx: BackupContext<'_>, job: &Job) 
         || matches!(cx.services.tiering.failure(), Some(TierError::Bucket(BucketError::Failed(_))));
     let denied = async {
         while !is_denied() {
-            sleep(RETRY_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -60,9 +56,6 @@ pub(super) async fn await_store_unless_denied(cx: BackupContext<'_>, job: &Job) 
 
 pub(super) async fn take_over(cx: BackupContext<'_>, job: &Job) -> BackupResult<()> {
     let image = cx.services.broker.metadata.image();
-    if !has_format_5(&image) {
-        return Err(BackupError::NeedsLevel { what: "a takeover requires", level: 7 });
-    }
     let lease = &image.store_lease;
     let is_held =
         cx.store.check_writable().is_ok() || lease.with_access.iter().any(|id| image.brokers.is_alive(*id));

@@ -11,7 +11,6 @@ use common::types::{Offset, TopicPartition, Uuid};
 use config::has_internal_name;
 use futures_util::future::try_join_all;
 use host::steps::retry_during_failover;
-use metadata::features::has_format_5;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::sync::Mutex;
@@ -63,7 +62,7 @@ pub(super) async fn verify(
 ) -> BackupResult<()> {
     let (store_id, numbers) = choose_cluster(cx, options).await?;
     let image = cx.services.broker.metadata.image();
-    let is_recorded = cx.own_id() == Some(store_id) && has_format_5(&image);
+    let is_recorded = cx.own_id() == Some(store_id);
     let suspects = if is_recorded { image.backups.corrupt.clone() } else { BTreeSet::new() };
     let (source, check) = (cx.store.of_cluster(store_id), ObjectCheck::new(options.is_deep, suspects));
     let run = Verification { cx, job, store_id, source, is_recorded, check, previous: Mutex::default() };
@@ -80,7 +79,9 @@ pub(super) async fn verify(
     }
     let has_failed = job.report.lock().verified.iter().any(|topic| topic.faults > 0);
     if has_failed && !is_recorded {
-        job.warn("later backups replace corrupt objects only once their own cluster has verified them, with drave.version 7".into());
+        job.warn(
+            "later backups replace corrupt objects only once their own cluster has verified them".into(),
+        );
     } else if has_failed && cx.catalog().corrupt.len() >= MAX_CORRUPT {
         job.warn(format!(
             "the cluster keeps track of only {MAX_CORRUPT} corrupt objects: take a backup, and verify again"

@@ -21,7 +21,7 @@ pub const KEPT_UNPINNED: usize = 3;
 /// Bounds the size of the catalog.
 pub const MAX_CORRUPT: usize = 10_000;
 
-/// Part of the metadata from `drave.version` 7.
+/// Part of the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupCatalog {
     /// A number up to this one that the catalog lacks will never be a backup.
@@ -280,11 +280,6 @@ impl BackupCatalog {
         )
     }
 
-    /// Like [`BackupCatalog::expiry_times_with`], for one retention and no downtime.
-    pub fn expiry_times(&self, retention: Duration) -> BTreeMap<u64, i64> {
-        self.expiry_times_with(BackupRetention::uniform(retention), &[])
-    }
-
     /// The first backup of each period, preferably a complete and pinned one.
     fn first_of_each(&self, period_ms: i64) -> BTreeSet<u64> {
         let mut periods = BTreeMap::new();
@@ -298,7 +293,7 @@ impl BackupCatalog {
 
     /// The time at which each backup expires. It lacks those that remain until a later one replaces them, or for ever.
     /// Backups do not age during the `pauses`, which are in ascending order.
-    pub fn expiry_times_with(&self, retention: BackupRetention, pauses: &[Range<i64>]) -> BTreeMap<u64, i64> {
+    pub fn expiry_times(&self, retention: BackupRetention, pauses: &[Range<i64>]) -> BTreeMap<u64, i64> {
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let latest = self.stored().next().map_or(0, |(number, _)| number);
         let complete = self.stored().find(|(_, record)| record.is_complete).map(|(number, _)| number);
@@ -361,7 +356,7 @@ mod tests {
         add(&mut catalog, 2, complete());
         catalog.apply(BackupEvent::Damaged(2));
         catalog.apply(BackupEvent::ObjectsChecked { corrupt: vec![7], intact: vec![] });
-        assert!(catalog.expiry_times(Duration::ZERO).is_empty());
+        assert!(catalog.expiry_times(BackupRetention::uniform(Duration::ZERO), &[]).is_empty());
         catalog.apply(BackupEvent::Removed(2));
         assert_eq!((catalog.damaged.len(), catalog.corrupt.len()), (0, 1));
         add(&mut catalog, 3, BackupRecord { verified_at: Some(3), ..complete() });
@@ -402,7 +397,7 @@ mod tests {
                 BackupRecord { is_manual: number == 15, is_complete: number < 70, ..complete() },
             );
         }
-        let times = catalog.expiry_times(Duration::from_secs(1000 * 60));
+        let times = catalog.expiry_times(BackupRetention::uniform(Duration::from_secs(1000 * 60)), &[]);
         let minutes = Vec::from_iter(times.into_iter().map(|(number, time)| (number, time / 60_000)));
         assert_eq!(minutes, [(5, 1005), (10, 70), (15, 1015), (70, 130)]);
     }
@@ -414,13 +409,13 @@ mod tests {
         let retention =
             BackupRetention { hourly: Duration::from_mins(100), daily: Duration::from_mins(5000) };
         let minutes = |pauses: &[Range<i64>]| {
-            Vec::from_iter(catalog.expiry_times_with(retention, pauses).values().map(|time| time / 60_000))
+            Vec::from_iter(catalog.expiry_times(retention, pauses).values().map(|time| time / 60_000))
         };
         assert_eq!(minutes(&[]), [5001, 161, 6441]);
         assert_eq!(
             minutes(&[200 * 60_000..210 * 60_000, 1501 * 60_000..9501 * 60_000]),
             [13_011, 161, 14_441]
         );
-        assert!(catalog.expiry_times(Duration::MAX).is_empty());
+        assert!(catalog.expiry_times(BackupRetention::uniform(Duration::MAX), &[]).is_empty());
     }
 }

@@ -15,7 +15,7 @@ pub struct LeaseStamp {
     pub writer: Uuid,
 }
 
-/// Part of the metadata from `drave.version` 7.
+/// Part of the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreLease {
     /// The stamps that the owner object may have, oldest first. Each is recorded before it is written.

@@ -5,7 +5,7 @@ use crate::leader_calls;
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode};
 use kafka_protocol::messages::DescribeClusterRequest;
-use metadata::{MetadataImage, features};
+use metadata::MetadataImage;
 use peer::{LeaderCallError, RemoteLeader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -79,10 +79,7 @@ impl<Request: Payload, Response: Payload> PrivateCall<Request, Response> {
         request: &Request,
         timeout: Duration,
     ) -> Result<Result<Response, ErrorCode>, LeaderCallError> {
-        let PrivateCall { tag, since, .. } = self;
-        if features::lacks_level(&broker.image(), broker.id, since) {
-            return Ok(Err(ErrorCode::UnsupportedVersion));
-        }
+        let tag = self.tag;
         let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, request.to_field());
         let mut response = leader_calls::send(broker, &request, 0, timeout).await?;
         let Some(field) = response.unknown_tagged_fields.remove(&tag) else {

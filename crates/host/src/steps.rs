@@ -4,6 +4,7 @@
 use crate::LocalBroker;
 use crate::private_call::{Encoded, PrivateCall};
 use bytes::Bytes;
+use common::retries::RetryBackoff;
 use common::types::{
     BrokerId, ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition, Uuid,
 };
@@ -14,7 +15,6 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{self, StreamExt};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use metadata::features::{has_format_5, has_format_6};
 use peer::{LeaderCallError, LeaderClient, LeaderRoute, ShareStateClient};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tiered::{PinnedLog, TierError};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout_at};
 use transport::wire::tagged;
 
 pub const STEP_CALL: PrivateCall<BackupStep, Encoded> = PrivateCall::new(tagged::BACKUP_STEP, 6);
@@ -33,7 +33,8 @@ pub const INSTANT_CALL: PrivateCall<InstantStep, Encoded> = PrivateCall::new(tag
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// Covers an election, and the time in which a coordinator loads its state.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(15);
-pub const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// Between two looks at the progress of a job, and before the first retry of a step.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const CONCURRENT_REQUESTS: usize = 32;
 
 /// Sends each step to the broker that can perform it, which may be this one.
@@ -51,9 +52,7 @@ pub trait StepHandler: Send + Sync {
     fn perform(&self, step: BackupStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>>;
 
     /// The response is JSON: a result for each partition.
-    fn perform_for_instant(&self, _: InstantStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>> {
-        Box::pin(ready(Err(ErrorCode::UnsupportedVersion)))
-    }
+    fn perform_for_instant(&self, step: InstantStep) -> BoxFuture<'_, Result<Bytes, ErrorCode>>;
 
     /// Creates `__consumer_offsets` unless it exists.
     fn create_offsets_topic(&self) -> BoxFuture<'_, ()>;
@@ -87,20 +86,20 @@ pub enum BackupStep {
     ReadShareStates {
         partition: i32,
     },
-    /// Each partition with the goal of the previous response, if any.
+    /// Like `Pin`, without a manifest. Only 0.8.0 sends it, for a backup that began before its cluster was lifted.
     Upload(Vec<(TopicPartition, Option<Range<Offset>>)>),
-    /// From `drave.version` 7. Returns the offset from which each log is reserved.
+    /// Returns the offset from which each log is reserved.
     Reserve {
         number: u64,
         partitions: Vec<TopicPartition>,
     },
-    /// Replaces `Upload` from `drave.version` 7.
+    /// Each partition comes with the goal of the previous response, if any.
     Pin {
         number: u64,
         repairs: bool,
         partitions: Vec<(TopicPartition, LeaderEpoch, Option<Range<Offset>>)>,
     },
-    /// From `drave.version` 7. For a partition of `__transaction_state`.
+    /// For a partition of `__transaction_state`.
     AwaitMarkers {
         partition: i32,
     },
@@ -120,9 +119,8 @@ pub enum BackupStep {
         group: String,
         starts: Vec<(TopicPartition, Option<Offset>)>,
     },
-    /// From `drave.version` 7.
     Mirror(MirrorStep),
-    /// From `drave.version` 8. For a broker that leads partitions of the group.
+    /// For a broker that leads partitions of the group.
     ReleaseRecords {
         group: String,
         members: Vec<String>,
@@ -165,7 +163,6 @@ impl From<BackupStep> for AnyStep {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorStep {
-    // Releases before 0.7.0 neither send nor heed `topics`.
     ReadOffsets { partition: i32, topics: Option<BTreeSet<Uuid>> },
     ReadShareStarts { partition: i32 },
     CopyOffsets { group: String, offsets: Vec<SavedOffset> },
@@ -173,7 +170,6 @@ pub enum MirrorStep {
     RememberOffsets { group: String, copies: Vec<(TopicPartition, Option<LastCopy>)> },
     RememberShareStart { key: SharePartitionKey, last_copy: Option<LastCopy> },
     CountShareRecords { key: SharePartitionKey, log_start: Offset },
-    // From `drave.version` 8.
     ReadGivenUp { key: SharePartitionKey },
 }
 
@@ -220,12 +216,13 @@ pub async fn retry_during_failover<T, E: MayPass, F: Future<Output = Result<T, E
     attempt: impl Fn() -> F,
 ) -> Result<T, E> {
     let deadline = Instant::now() + FAILOVER_TIME;
+    let backoff = RetryBackoff::new(POLL_INTERVAL);
     loop {
         match attempt().await {
             Err(error) if error.may_pass() && Instant::now() < deadline => {}
             outcome => return outcome,
         }
-        sleep(RETRY_INTERVAL).await;
+        let _ = timeout_at(deadline, backoff.wait()).await;
     }
 }
 
@@ -274,15 +271,12 @@ impl Steps {
             .await
     }
 
-    /// Omits the partitions whose leader or share coordinator does not respond, and all below `drave.version` 7.
+    /// Omits the partitions whose leader or share coordinator does not respond.
     pub async fn share_counts(
         &self,
         group: &str,
         partitions: Vec<TopicPartition>,
     ) -> BTreeMap<TopicPartition, ShareCounts> {
-        if !has_format_5(&self.broker.metadata.image()) {
-            return BTreeMap::new();
-        }
         let found = stream::iter(partitions).map(async |partition| {
             let key = SharePartitionKey { group: group.to_owned(), partition };
             let (log_start, _) = self.share_state.bounds(key.clone(), None).await.ok()?;
@@ -298,9 +292,6 @@ impl Steps {
         group: &str,
         partitions: Vec<TopicPartition>,
     ) -> BTreeMap<TopicPartition, StepResult<Vec<GivenUpRange>>> {
-        if !has_format_6(&self.broker.metadata.image()) {
-            return BTreeMap::new();
-        }
         let found = stream::iter(partitions).map(async |partition| {
             let key = SharePartitionKey { group: group.to_owned(), partition };
             let step = MirrorStep::ReadGivenUp { key: key.clone() };

@@ -6,7 +6,7 @@ use crate::error::TierError;
 use crate::store::RemoteStore;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::hmac;
-use common::backup_catalog::{BackupErasure, KEPT_UNPINNED};
+use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
 use common::seam::bucket::PutCondition;
 use config::RemoteStorageSettings;
@@ -76,19 +76,6 @@ impl RemoteStore {
         Ok(())
     }
 
-    /// Below `drave.version` 7, a new backup replaces the oldest one. Returns its number.
-    pub async fn add_backup(&self, backup: &impl VersionedObject) -> Result<u64, TierError> {
-        let earlier = self.backup_numbers().await?;
-        let number = RemoteStore::backup_number_after(earlier.last().copied().unwrap_or(0));
-        self.put_backup(number, backup).await?;
-        for old in earlier.into_iter().rev().skip(KEPT_UNPINNED - 1) {
-            if !self.try_delete(ObjectDeletion::OldBackup, &backup_name(old)).await? {
-                break;
-            }
-        }
-        Ok(number)
-    }
-
     pub async fn delete_backup(&self, number: u64) -> Result<(), TierError> {
         self.delete(ObjectDeletion::OldBackup, &backup_name(number)).await
     }
@@ -136,6 +123,7 @@ mod tests {
     use common::types::Uuid;
     use config::{BrokerConfig, Secret};
     use std::sync::Arc;
+    use std::time::Duration;
 
     impl VersionedObject for u8 {
         fn to_stored(&self) -> bytes::Bytes {
@@ -156,31 +144,30 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_stored_backup_replaces_an_old_one() {
+    async fn a_backup_is_stored_only_once_it_has_been_read_back() {
         let bucket = MemoryBucket::default();
         let store = with_key(&bucket, None);
-        store.check(&[]).await.unwrap();
-        for number in 0..5_u8 {
-            store.add_backup(&number).await.unwrap();
-        }
+        store.allow_writes(Duration::MAX);
+        store.put_backup(1, &4_u8).await.unwrap();
         bucket.set_faults(&[BucketFault::DroppedWrite], 1);
-        assert!(store.add_backup(&5_u8).await.is_err());
-        let numbers = store.backup_numbers().await.unwrap();
-        assert_eq!((store.load_backup(numbers[2]).await, numbers.len()), (Ok(4_u8), KEPT_UNPINNED));
+        assert!(store.put_backup(2, &5_u8).await.is_err());
+        assert_eq!(store.backup_numbers().await, Ok(vec![1]));
+        assert_eq!(store.load_backup(1).await, Ok(4_u8));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_hold_lasts_until_it_is_released_or_lapses_and_needs_its_backup() {
         let bucket = MemoryBucket::default();
         let (store, reader) = (with_key(&bucket, None), with_key(&bucket, None));
-        store.check(&[]).await.and(store.put_backup(7, &0_u8).await).unwrap();
+        store.allow_writes(Duration::MAX);
+        store.put_backup(7, &0_u8).await.unwrap();
         let hold = crate::RestoreHold::acquire(&reader, 7).await.unwrap();
         store.delete_backup(7).await.unwrap();
         assert!(store.held_backups(Clock::wall()).await.unwrap().contains(&7));
         hold.release().await.unwrap();
         assert!(bucket.objects().is_empty());
         assert!(crate::RestoreHold::acquire(&reader, 7).await.is_err());
-        let later = Clock::wall().plus(std::time::Duration::from_secs(7200));
+        let later = Clock::wall().plus(Duration::from_secs(7200));
         assert!(store.held_backups(later).await.unwrap().is_empty() && bucket.objects().is_empty());
     }
 

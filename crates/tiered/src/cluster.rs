@@ -82,6 +82,12 @@ impl RemoteStore {
             .await
     }
 
+    /// Replaces this broker's token by one that no metadata knows. The cluster must have the lease.
+    pub async fn revoke_token(&self, me: BrokerId) -> Result<(), TierError> {
+        self.check_writable()?;
+        self.put(&format!("{NODES}/{me}"), encode(&Uuid::new_v4()), PutCondition::Always).await
+    }
+
     /// Fails if the store has none of these partitions, whose first records are remote: the URL is probably wrong.
     pub async fn check_has_any(&self, partitions: &[TopicPartition]) -> Result<(), TierError> {
         for partition in partitions {
@@ -151,20 +157,26 @@ mod tests {
     async fn a_broker_with_an_unknown_token_stops_writing() {
         let bucket = MemoryBucket::default();
         let store = store(&bucket);
-        renew(&store, 1, Some(Uuid::max())).await.and(store.check(&[]).await).unwrap();
+        renew(&store, 1, Some(Uuid::max())).await.unwrap();
+        store.allow_writes(Duration::MAX);
         let before = bucket.objects();
         assert!(matches!(renew(&store, 1, None).await, Err(TierError::OtherCluster(_))));
         assert_eq!((bucket.objects(), store.check_writable()), (before, Err(TierError::Unchecked)));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn writes_wait_until_all_brokers_use_the_store() {
-        let (store, brokers) = (store(&MemoryBucket::default()), [1, 2].map(BrokerId));
+    async fn only_the_holder_of_the_lease_revokes_a_token() {
+        let bucket = MemoryBucket::default();
+        let store = store(&bucket);
         renew(&store, 1, Some(Uuid::max())).await.unwrap();
-        assert_eq!(store.check(&brokers).await, Err(TierError::NotShared(brokers[1])));
-        assert!(store.check_writable().is_err());
-        renew(&store, 2, Some(Uuid::max())).await.unwrap();
-        assert_eq!(store.check(&brokers).await.and(store.check_writable()), Ok(()));
+        let before = bucket.objects();
+        assert_eq!(store.revoke_token(BrokerId(1)).await, Err(TierError::Unchecked));
+        assert_eq!(bucket.objects(), before);
+
+        store.allow_writes(Duration::MAX);
+        store.revoke_token(BrokerId(1)).await.unwrap();
+        let (stored, _) = store.get_decoded::<Uuid>("nodes/1").await.unwrap().unwrap();
+        assert_ne!(stored, Uuid::max());
     }
 
     #[tokio::test(start_paused = true)]
@@ -172,7 +184,7 @@ mod tests {
         let bucket = MemoryBucket::default();
         let (store, topics) = (store(&bucket), [1, 2, 3].map(Uuid::from_u128));
         let heads = topics.map(|topic| format!("{}/0/head", topic_prefix(topic)));
-        store.check(&[]).await.unwrap();
+        store.allow_writes(Duration::MAX);
         for head in &heads {
             store.put(head, Bytes::new(), PutCondition::Always).await.unwrap();
         }

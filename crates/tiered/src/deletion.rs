@@ -224,7 +224,7 @@ mod tests {
         let (bucket, head) = (MemoryBucket::default(), "topics/t/0/head");
         let store = RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage);
         store.set_id(Uuid::max());
-        store.check(&[]).await.unwrap();
+        store.allow_writes(std::time::Duration::MAX);
         store.put(head, "head".into(), PutCondition::Always).await.unwrap();
         for reason in [UnusedSegment, OldBackup, RestoreEnded, HoldEnded, StoreCheck] {
             assert_eq!(store.delete(reason, head).await, Err(TierError::NotDeletable(head.into())));

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DiskCopy {
     /// The objects that were uploaded beyond the last stable offset. Their footers lack the transactions that were
-    /// aborted afterwards. Empty below `drave.version` 9.
+    /// aborted afterwards.
     pub unstable: BTreeSet<ObjectId>,
     /// `compacted_end` is that of the first upload, and `seen_end` the highest of all. `None` unless the copy has
     /// begun as that of a compacted log, and is known never to have been cut.

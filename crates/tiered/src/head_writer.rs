@@ -73,7 +73,7 @@ impl HeadWriter {
         let (local_start, is_foreign) = (local.local_log_start_offset(), head.owner() != log.store.owner());
         let mut next = HeadWriter::successor(log, &head, epoch, local).await?;
         if must_begin_again(&head, &next) {
-            // The leader replaces it before it ends the copy. Followers of release 0.6.0 may rely on it until then.
+            // The leader replaces it before it ends the copy.
             next.copy.get_or_insert_default().cleaner = None;
         }
         if is_foreign && local.log_start_offset < next.log_start {

@@ -96,19 +96,14 @@ struct QuietPeriod {
 }
 
 impl<'a, M: LeaseMetadata> LeaseKeeper<'a, M> {
-    /// A broker that its token has allowed to write continues for one term, so an upgrade causes no pause.
     pub fn new(store: &'a RemoteStore, metadata: &'a M) -> Self {
-        let has_checked_store = store.check_writable().is_ok();
-        if has_checked_store {
-            store.allow_writes(term(store.lease_interval()));
-        }
         LeaseKeeper {
             store,
             unqueued: store.with_own_queue(),
             metadata,
             seen: None,
             quiet: None,
-            has_checked_store,
+            has_checked_store: false,
         }
     }
 

@@ -4,7 +4,7 @@
 //!   clusters/<store id>                  announces a cluster; the id is random, and stored in its metadata
 //!   holds/<store id>/<number>-<random>   a restore, in any cluster, is reading this backup
 //!   <store id>/owner                     the lease, without which a cluster only reads
-//!             /nodes/<id>                a broker's token, which stands in for the lease below `drave.version` 7
+//!             /nodes/<id>                a broker's token, which decides which copy of a cluster gets the first lease
 //!             /topics/<topic id>/<partition>/head      the list of segments; changes only by conditional writes
 //!                                           /<offset>-<leader epoch>-<random>      batches, producer state, footer
 //!                                           /manifest-<number>-<leader epoch>-<random>      a head, as backed up
@@ -30,7 +30,7 @@
 //!    disks, and a log that has already removed some never continues the uploads of another version.
 //! 8. `head` names its owner. After a takeover, a leader keeps only the part of a foreign head that it lacks on disk.
 //!
-//! These rules keep backups restorable, from `drave.version` 7:
+//! These rules keep backups restorable:
 //!
 //! 1. A backup uses a manifest only once `head` pins it. A manifest names only segments of the current `head`, so
 //!    neither a leader's own sweep nor that of a deposed one can race with it.

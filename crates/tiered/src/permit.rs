@@ -17,7 +17,7 @@ pub(crate) struct StorePermit {
 }
 
 impl RemoteStore {
-    pub(crate) fn allow_writes(&self, duration: Duration) {
+    pub fn allow_writes(&self, duration: Duration) {
         self.permit.lock().term = Some((Instant::now(), Clock::wall(), duration));
     }
 
@@ -34,7 +34,7 @@ impl RemoteStore {
         self.permit.lock().takeovers = takeovers.to_vec();
     }
 
-    pub(crate) fn forbid_writes(&self) {
+    pub fn forbid_writes(&self) {
         self.permit.lock().term = None;
     }
 

@@ -348,7 +348,7 @@ mod tests {
         let store =
             RemoteStore::new(Arc::new(MemoryBucket::default()), BrokerConfig::default().remote_storage);
         store.set_id(Uuid::max());
-        store.check(&[]).await.unwrap();
+        store.allow_writes(Duration::MAX);
         let at = TopicPartition { topic: Uuid::max(), partition: 0 };
         let log = RemoteLog::new(store, at, TopicTraffic::default().of("orders"));
         // After DeleteRecords up to offset 3, an upload begins there, and a restore joins it to the backup.

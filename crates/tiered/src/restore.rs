@@ -268,7 +268,7 @@ mod tests {
     async fn plan(bucket: &MemoryBucket, segments: Offset, blocks: Offset) -> PartitionRestore {
         let store = RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage);
         store.set_id(Uuid::max());
-        store.check(&[]).await.unwrap();
+        store.allow_writes(std::time::Duration::MAX);
         let at = TopicPartition { topic: Uuid::max(), partition: 0 };
         let (log, mut head) =
             (RemoteLog::new(store, at, TopicTraffic::default().of("t")), PartitionHead::default());

@@ -203,7 +203,7 @@ mod tests {
         let store =
             RemoteStore::new(Arc::new(MemoryBucket::default()), BrokerConfig::default().remote_storage);
         store.set_id(Uuid::max());
-        store.check(&[]).await.unwrap();
+        store.allow_writes(Duration::MAX);
         store
     }
 

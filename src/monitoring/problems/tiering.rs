@@ -5,7 +5,6 @@ use common::problems::Problem;
 use common::seam::Clock;
 use common::seam::bucket::BucketError;
 use common::types::{BrokerId, Offset};
-use metadata::features::has_format_5;
 use replication::partition::replica::{BackupCopy, Replica};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,7 +72,7 @@ pub(super) fn backup_policy(node: &BrokerContext) -> Vec<Problem> {
             "run `drave backup create`, and check drave.backup.interval.ms",
         )
     });
-    let unpinned = (retention.is_none() && has_format_5(&broker.metadata.image())).then(|| {
+    let unpinned = retention.is_none().then(|| {
         Problem::new(
             "backups have no retention",
             "records that are deleted from a topic, even by mistake, also leave its backups",

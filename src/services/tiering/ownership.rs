@@ -1,22 +1,22 @@
-//! Obtains this broker's right to write to the object store: by its token, and from `drave.version` 7 by the lease.
+//! Obtains this broker's right to write to the object store: the cluster's lease.
 
 use super::Tiering;
 use super::{CHECK_INTERVAL, alive_brokers};
 use crate::services::Services;
+use common::retries::RetryBackoff;
 use common::store_lease::{LeaseEvent, StoreLease};
 use common::types::{BrokerId, Uuid};
-use futures_util::future::join3;
+use futures_util::future::join4;
 use host::LocalBroker;
 use metadata::controller::{RecordLeaseEvent, RenewStoreToken};
-use metadata::features::{has_format_4, has_format_5};
 use replication::partition::tiering::TieringTask;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::kafka_uuid;
 use tiered::{LeaseKeeper, LeaseMetadata, RemoteStore, TierError};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout, timeout_at};
 
-/// The number of task intervals between two renewals of the token, and of the announcement.
+/// The number of task intervals between two renewals of the announcement.
 const RENEWAL_INTERVALS: u32 = 10;
 /// The number of partitions by which a broker recognises its store.
 const SAMPLED_PARTITIONS: usize = 10;
@@ -55,9 +55,10 @@ impl LeaseMetadata for BrokerLease<'_> {
 
 /// Call this after the tasks have stopped. Only a sole broker knows that no other one still writes.
 pub async fn release_lease(services: &Services) {
-    let image = services.broker.metadata.image();
-    let is_sole = has_format_5(&image) && image.brokers.iter().count() == 1;
-    let Some(store) = services.tiering.store.as_ref().filter(|_| is_sole) else { return };
+    let Some(store) = &services.tiering.store else { return };
+    if services.broker.metadata.image().brokers.iter().count() != 1 {
+        return;
+    }
     if !matches!(
         timeout(RELEASE_TIMEOUT, store.release(&services.tiering.lease_metadata(&services.broker))).await,
         Ok(Ok(()) | Err(TierError::Unchecked))
@@ -70,14 +71,21 @@ pub async fn release_lease(services: &Services) {
 
 pub(super) async fn run(services: &Services, store: &Arc<RemoteStore>) {
     services.broker.replicas.caught_up(1).await;
-    // An error means that the node is stopping.
-    let _ = services.broker.metadata.watch().wait_for(|image| has_format_4(image)).await;
-    join3(keep_writable(services, store), share_access(services, store), renew_announcement(services, store))
-        .await;
+    join4(
+        keep_writable(services, store),
+        revoke_token(&services.broker, store),
+        share_access(services, store),
+        renew_announcement(services, store),
+    )
+    .await;
+}
+
+fn store_backoff(store: &RemoteStore) -> RetryBackoff {
+    RetryBackoff::between(CHECK_INTERVAL, store.settings.task_interval.max(CHECK_INTERVAL))
 }
 
 async fn keep_writable(services: &Services, store: &RemoteStore) {
-    let mut backoff = CHECK_INTERVAL;
+    let backoff = store_backoff(store);
     loop {
         let failed = connect(services, store).await;
         services.tiering.check_failure.record(&failed);
@@ -85,8 +93,7 @@ async fn keep_writable(services: &Services, store: &RemoteStore) {
         if failed == Err(TierError::IgnoresConditions) {
             return;
         }
-        let _ = timeout(backoff, services.tiering.was_taken_over.notified()).await;
-        backoff = (2 * backoff).min(store.settings.task_interval).max(CHECK_INTERVAL);
+        let _ = timeout(backoff.interval(), services.tiering.was_taken_over.notified()).await;
     }
 }
 
@@ -94,8 +101,21 @@ async fn next_token(broker: &LocalBroker, stored: Option<Uuid>) -> Result<Option
     broker.metadata.submit(RenewStoreToken { broker: broker.id, stored }).await.map_err(TierError::Controller)
 }
 
-async fn renew_token(broker: &LocalBroker, store: &RemoteStore) -> Result<(), TierError> {
-    store.renew_token(broker.id, |stored| next_token(broker, stored)).await
+/// A copy of this broker's disk from below `drave.version` 7 knows nothing of the lease. With its own release, it writes
+/// to the store as long as its token is there.
+async fn revoke_token(broker: &LocalBroker, store: &RemoteStore) {
+    while store.check_writable().is_err() {
+        sleep(CHECK_INTERVAL).await;
+    }
+    let has_always_used_the_lease = broker.metadata.image().backups.pins_by_default;
+    if has_always_used_the_lease {
+        return;
+    }
+    let backoff = store_backoff(store);
+    // Uploads and backups report an outage.
+    while store.revoke_token(broker.id).await.is_err() {
+        backoff.wait().await;
+    }
 }
 
 /// Returns only with an error.
@@ -112,44 +132,13 @@ async fn connect(services: &Services, store: &RemoteStore) -> Result<(), TierErr
     replicas.retain(|replica| replica.local_log_start() > replica.published_offsets().log_start);
     let sample: Vec<_> = replicas.iter().take(SAMPLED_PARTITIONS).map(|replica| replica.id()).collect();
     store.check_has_any(&sample).await?;
-    // The tokens also decide which cluster gets the first lease.
+    // The tokens decide which cluster gets the first lease.
     if broker.metadata.image().store_lease.stamps.is_empty() {
-        renew_token(broker, store).await?;
+        store.renew_token(broker.id, |stored| next_token(broker, stored)).await?;
     }
     let store_id = kafka_uuid::encode(id);
     tracing::info!(url = store.settings.url.as_deref(), store_id, "using the object store");
-    if !has_format_5(&broker.metadata.image()) {
-        store.register(broker.id).await?;
-        keep_token(services, store).await?;
-    }
     keep_lease(services, store).await
-}
-
-/// Repeats the check whenever the set of brokers changes, until the upgrade is finalised or a copy has taken the store.
-async fn keep_token(
-    Services { broker, tiering, .. }: &Services,
-    store: &RemoteStore,
-) -> Result<(), TierError> {
-    let (mut checked, mut renewed) = (None, Instant::now());
-    loop {
-        let brokers = alive_brokers(&broker.metadata.image());
-        if checked.as_ref() != Some(&brokers) {
-            let outcome = store.check(&brokers).await;
-            tiering.check_failure.record(&outcome);
-            checked = outcome.ok().map(|()| brokers);
-        }
-        // The last renewal shuts out the snapshots that know nothing of the lease.
-        let is_last = has_format_5(&broker.metadata.image());
-        if is_last || renewed.elapsed() >= store.settings.task_interval.saturating_mul(RENEWAL_INTERVALS) {
-            match renew_token(broker, store).await {
-                taken @ Err(TierError::OtherCluster(_)) => return taken,
-                Ok(()) if is_last => return Ok(()),
-                // Uploads and backups report an outage.
-                _ => renewed = Instant::now(),
-            }
-        }
-        sleep(CHECK_INTERVAL).await;
-    }
 }
 
 async fn keep_lease(services: &Services, store: &RemoteStore) -> Result<(), TierError> {
@@ -172,16 +161,14 @@ async fn keep_lease(services: &Services, store: &RemoteStore) -> Result<(), Tier
 async fn share_access(services: &Services, store: &Arc<RemoteStore>) {
     let (Services { broker, tiering, .. }, mut before) = (services, (false, false));
     loop {
-        if has_format_5(&broker.metadata.image()) {
-            // The keeper reports an unavailable controller.
-            let _ = report_access(services, store).await;
-            let image = broker.metadata.image();
-            let missing =
-                alive_brokers(&image).into_iter().find(|id| !image.store_lease.with_access.contains(id));
-            store.set_shared(missing.is_none());
-            let missing = missing.filter(|_| image.store_lease.with_access.contains(&broker.id));
-            tiering.sharing_failure.record(&missing.map_or(Ok(()), |id| Err(TierError::NotShared(id))));
-        }
+        // The keeper reports an unavailable controller.
+        let _ = report_access(services, store).await;
+        let image = broker.metadata.image();
+        let missing =
+            alive_brokers(&image).into_iter().find(|id| !image.store_lease.with_access.contains(id));
+        store.set_shared(missing.is_none());
+        let missing = missing.filter(|_| image.store_lease.with_access.contains(&broker.id));
+        tiering.sharing_failure.record(&missing.map_or(Ok(()), |id| Err(TierError::NotShared(id))));
         let now = (store.check_writable().is_ok(), store.allows_local_removal());
         if now > before {
             broker.tiered_replicas().iter().for_each(|replica| TieringTask::wake(replica, store));

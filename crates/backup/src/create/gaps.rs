@@ -5,7 +5,7 @@ use host::steps::{FAILOVER_TIME, StepError, StepResult, UploadProgress};
 use std::time::Duration;
 
 /// The default `transaction.timeout.ms`, and the time until the coordinator notices it. Untiered logs wait only for
-/// replication, from `drave.version` 9.
+/// replication.
 const TRANSACTION_TIME: Duration = Duration::from_secs(75);
 /// For one segment. Uploads that hang fail much earlier.
 const UPLOAD_TIME: Duration = Duration::from_secs(600);

@@ -15,7 +15,6 @@ use host::metadata_wait::{NO_TOPICS, catch_up};
 use host::steps::{BackupStep, InstantAction, StepError};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use metadata::features::has_backup_instants;
 use metadata::image::ConfigResource;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -32,8 +31,6 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// The reason why a backup is not known to be one instant. It names no topic, because every user of backups sees it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SplitRisk {
-    #[error("drave.version was below 10")]
-    LowLevel,
     #[error("a partition or coordinator was unavailable")]
     Unavailable,
     #[error("commits could not be held back for long enough")]
@@ -74,8 +71,7 @@ pub(super) struct InstantFinder<'a>(pub &'a NewBackup<'a>);
 impl InstantFinder<'_> {
     pub async fn choose(&self) -> Result<ChosenInstant, SplitRisk> {
         let image = self.0.cx.services.broker.metadata.image();
-        let number =
-            self.0.running.filter(|_| has_backup_instants(&image)).ok_or(SplitRisk::LowLevel)?.number;
+        let number = self.0.running.number;
         match self.attempt(number, number).await {
             Err(_) if has_transactions(&image) => sleep(PAUSE).await,
             outcome => return outcome,
@@ -142,7 +138,7 @@ impl InstantFinder<'_> {
             if has_lost_start {
                 return Err(SplitRisk::LostRecords);
             }
-            let action = InstantAction::Confirm(self.0.running.map_or(0, |running| running.number));
+            let action = InstantAction::Confirm(self.0.running.number);
             self.confirm(&image, cuts.keys().copied().collect(), action, SplitRisk::LostRecords).await?;
             Ok(cuts)
         };

@@ -1,4 +1,4 @@
-//! The steps that make a backup own its records, from `drave.version` 7.
+//! The steps that make a backup own its records.
 
 use super::gaps::{GapReason, PinnedPartition};
 use super::instant::{ChosenInstant, InstantFinder, SplitRisk};
@@ -6,17 +6,18 @@ use super::{BackupCause, NewBackup};
 use crate::catalog;
 use crate::contents::{BackupExtension, PartitionBackup, SavedManifest, has_new_records};
 use crate::error::BackupResult;
-use common::backup_catalog::{BackupEvent, BackupRecord, RunningBackup};
+use common::backup_catalog::{BackupEvent, BackupRecord};
+use common::retries::RetryBackoff;
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, Wall, counted};
 use config::schedule_target;
 use host::steps::BackupStep;
-use host::steps::{RETRY_INTERVAL, retry_during_failover};
+use host::steps::{POLL_INTERVAL, retry_during_failover};
 use metadata::MetadataImage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tiered::{IntactManifests, KeptManifest};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// A partition without a reservation makes the backup incomplete only if it has also deleted records.
 const RESERVATION_WAIT: Duration = Duration::from_secs(5);
@@ -25,13 +26,14 @@ const VERIFICATION_INTERVAL: Duration = Duration::from_secs(3600);
 impl NewBackup<'_> {
     /// Makes the leaders keep the records that are deleted from now on.
     pub(super) async fn reserve(&mut self) {
-        let Some(RunningBackup { number, .. }) = self.running else { return };
+        let number = self.running.number;
         let (services, deadline) = (self.cx.services, Instant::now() + RESERVATION_WAIT);
         let step = move |led: Vec<(TopicPartition, LeaderEpoch)>| BackupStep::Reserve {
             number,
             partitions: led.into_iter().map(|(at, _)| at).collect(),
         };
         let mut pending = self.covered(&services.broker.metadata.image());
+        let backoff = RetryBackoff::new(POLL_INTERVAL);
         loop {
             let outcomes = services.steps.ask_leaders::<Offset>(pending.clone(), step).await;
             self.reserved.extend(outcomes.into_iter().filter_map(|(at, start)| Some((at, start.ok()?))));
@@ -39,18 +41,18 @@ impl NewBackup<'_> {
             if pending.is_empty() || Instant::now() >= deadline {
                 return;
             }
-            sleep(RETRY_INTERVAL).await;
+            backoff.wait().await;
         }
     }
 
     /// `image` is the one that the backup has saved.
     pub(super) async fn commit(
         &mut self,
-        running: RunningBackup,
         cause: BackupCause,
         image: &MetadataImage,
         instant: Result<ChosenInstant, SplitRisk>,
     ) -> BackupResult<()> {
+        let running = self.running;
         let is_manual = cause == BackupCause::Manual;
         let verifies = is_manual || self.is_verification_due(image);
         let lost = if verifies { self.verify().await? } else { BTreeSet::new() };
@@ -82,8 +84,7 @@ impl NewBackup<'_> {
         };
         let of_live_topics: u64 = self.pinned.values().map(|pinned| pinned.backup_only_bytes).sum();
         let backup_only_bytes = of_live_topics + services.backups.deleted_topics.bytes();
-        let settings =
-            BackupExtension::of(&services.broker.config, image, self.all_topics).unwrap_or_default();
+        let settings = BackupExtension::of(&services.broker.config, image, self.all_topics);
         self.backup.extension = Some(BackupExtension { record, manifests, backup_only_bytes, ..settings });
         self.backup.number = running.number;
         let mut untiered = BTreeSet::from_iter(self.previous.manifests().map(|(at, _)| at.topic));

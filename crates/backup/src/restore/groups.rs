@@ -11,7 +11,6 @@ use futures_util::future::join_all;
 use host::steps::BackupStep;
 use host::steps::retry_during_failover;
 use metadata::controller::OFFSETS_TOPIC;
-use metadata::features::has_format_7;
 use metadata::image::{ConfigResource, ResourceKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -53,21 +52,6 @@ impl Restore<'_> {
             return Ok(());
         }
         Err(BackupError::ActiveGroups(active))
-    }
-
-    /// A node of release 0.6.0 cannot read spans of dead letters.
-    pub(super) fn check_spans(&self) -> BackupResult<()> {
-        let chosen =
-            self.backup.share_states.iter().flatten().filter(|(key, _)| self.is_chosen(key.partition));
-        let mut ranges =
-            chosen.flat_map(|(_, saved)| &saved.history).flat_map(|it| it.given_up.within(0, Offset::MAX));
-        if !has_format_7(&self.metadata().image()) && ranges.any(|range| range.is_span()) {
-            return Err(BackupError::NeedsLevel {
-                what: "the dead letters in this backup require",
-                level: 9,
-            });
-        }
-        Ok(())
     }
 
     /// Names the groups whose saved progress lies below the restored records.

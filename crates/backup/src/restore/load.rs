@@ -5,12 +5,13 @@ use super::progress::{TopicStage, TransferProgress};
 use crate::error::{BackupError, BackupResult};
 use crate::{BackupServices, PARALLEL_PARTITIONS};
 use bytes::{Bytes, BytesMut};
+use common::retries::RetryBackoff;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use host::LocalBroker;
 use host::private_call::{PrivateCall, WithBatches};
-use host::steps::{FAILOVER_TIME, RETRY_INTERVAL, StepResult, retry_during_failover};
+use host::steps::{FAILOVER_TIME, POLL_INTERVAL, StepResult, retry_during_failover};
 use metadata::MetadataImage;
 use metadata::change::TopicLoad;
 use peer::LeaderRoute;
@@ -152,7 +153,7 @@ impl<'a> TopicLoader<'a> {
             loop {
                 let missing = self.missing.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum();
                 on_progress(transfer.describe(missing, self.sent.load(Ordering::Relaxed)));
-                sleep(RETRY_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let all = self
@@ -198,6 +199,7 @@ impl<'a> TopicLoader<'a> {
     /// Gives up once the log has not grown for the time of a failover.
     async fn load_partition(&self, partition: i32) -> BackupResult<()> {
         let (mut reached, mut failed_since) = (-1, Instant::now());
+        let mut backoff = RetryBackoff::new(POLL_INTERVAL);
         loop {
             let mut position = (LeaderEpoch::NONE, -1);
             let error = match self.send_rest(partition, &mut position).await {
@@ -206,10 +208,11 @@ impl<'a> TopicLoader<'a> {
             };
             if position.1 > reached {
                 (reached, failed_since) = (position.1, Instant::now());
+                backoff.restart();
             } else if failed_since.elapsed() >= FAILOVER_TIME {
                 return Err(BackupError::Stalled { partition, cause: error });
             }
-            sleep(RETRY_INTERVAL).await;
+            backoff.wait().await;
         }
     }
 
@@ -256,8 +259,7 @@ impl<'a> TopicLoader<'a> {
     }
 }
 
-/// Each marker needs the id of its transaction, so a topic keeps the range with which release 0.6.0 may have begun it,
-/// or may continue it.
+/// Each marker needs the id of its transaction, so a restore that began below `drave.version` 9 keeps its range of ids.
 fn first_producer_id(state: TopicLoad) -> i64 {
     if state == TopicLoad::Running { LONG_LIVED_PRODUCER } else { FOREIGN_PRODUCER_IDS }
 }

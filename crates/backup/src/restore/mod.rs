@@ -237,7 +237,6 @@ impl Restore<'_> {
         }
         let credentials = credentials.filter(|_| !is_dry_run);
         if self.options.new_name.is_none() {
-            self.check_spans()?;
             self.check_no_members().await?;
         }
         if let Some(credentials) = &credentials {

@@ -80,7 +80,7 @@ pub(super) fn expected_expiry(backup: &ClusterBackup, numbers: &[u64], now: Wall
     let backups = [(backup.number, backup.record())].into_iter().chain(others).collect();
     let mut catalog = BackupCatalog::default();
     catalog.apply(BackupEvent::Adopted { backups, takeover: None });
-    catalog.expiry_times_with(DEFAULT_BACKUP_RETENTION, &[]).remove(&backup.number).map(Wall::from_unix_ms)
+    catalog.expiry_times(DEFAULT_BACKUP_RETENTION, &[]).remove(&backup.number).map(Wall::from_unix_ms)
 }
 
 /// `None` unless a restore of so many bytes may outlast its backup.

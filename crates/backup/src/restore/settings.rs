@@ -9,7 +9,6 @@ use metadata::controller::{
     AlterClientQuotas, AlterConfigs, AlterScramUsers, ConfigOperation, CreateAcls, KeyChange, QuotaChange,
     ResourceChanges, ScramUserChange,
 };
-use metadata::features::has_format_5;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{self, ConfigRequester};
 
@@ -99,10 +98,9 @@ impl Restore<'_> {
     }
 
     pub(super) async fn restore_acls(&self) -> BackupResult<()> {
-        let can_activate = has_format_5(&self.metadata().image());
         let activated: &[_] = match &self.backup.extension {
-            Some(extension) if can_activate => &extension.activated_acls,
-            _ => &[],
+            Some(extension) => &extension.activated_acls,
+            None => &[],
         };
         for (acls, is_new) in [(&self.backup.acls[..], false), (activated, true)] {
             for some in acls.chunks(ITEMS_PER_COMMAND) {

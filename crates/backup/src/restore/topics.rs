@@ -24,7 +24,6 @@ use config::{
 use futures_util::future::try_join_all;
 use metadata::change::{TopicLoad, TopicOrigin};
 use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
-use metadata::features::{has_format_6, has_format_7};
 use metadata::image::TopicImage;
 use metadata::principals;
 use std::collections::BTreeSet;
@@ -60,6 +59,11 @@ impl TopicPlan<'_> {
     }
 }
 
+/// The state of the topic that an interrupted run has `created`, or else the one in which a new topic begins.
+fn load_state(created: Option<&TopicImage>) -> TopicLoad {
+    created.and_then(|topic| topic.load).unwrap_or(TopicLoad::Verifying)
+}
+
 impl Restore<'_> {
     pub(super) async fn restore_topic(
         &self,
@@ -92,7 +96,8 @@ impl Restore<'_> {
         if self.options.is_dry_run {
             return Ok(());
         }
-        let (state, mut is_damaged) = (self.load_state(source), false);
+        let state = load_state(self.created(source).as_deref());
+        let mut is_damaged = false;
         if state == TopicLoad::Verifying && plan.losses.is_empty() && self.is_loaded(plan) {
             match self.load(plan, stage).await {
                 Err(BackupError::Store(error)) if error.is_lost_object() => is_damaged = true,
@@ -120,13 +125,6 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// The state of the topic that an interrupted run has created, or else the one in which a new topic begins.
-    fn load_state(&self, source: Uuid) -> TopicLoad {
-        let first =
-            if has_format_7(&self.metadata().image()) { TopicLoad::Verifying } else { TopicLoad::Running };
-        self.created(source).and_then(|topic| topic.load).unwrap_or(first)
-    }
-
     /// Whether the records return to the disks.
     fn is_loaded(&self, plan: &TopicPlan<'_>) -> bool {
         let is_empty = plan.losses.is_empty() && plan.partitions.iter().all(|it| it.offsets().end == 0);
@@ -141,9 +139,6 @@ impl Restore<'_> {
         if !self.options.accepts_loss && plan.each_loss().any(|loss| *loss != RestoreLoss::Unpinned) {
             return Err(BackupError::LacksRecords);
         }
-        if self.is_loaded(plan) && !has_format_6(&self.metadata().image()) {
-            return Err(BackupError::CannotLoad);
-        }
         if self.created(plan.command.origin.source).is_none() {
             self.submit(plan.command.clone()).await??;
         }
@@ -153,14 +148,14 @@ impl Restore<'_> {
     /// Creates the topic unless an interrupted run has, and writes its records to the disks.
     async fn load(&self, plan: &TopicPlan<'_>, stage: &TopicStage) -> BackupResult<()> {
         let command = CreateFromBackup { validate_only: false, ..plan.command.clone() };
-        let (mut topic, state) = (command.origin.topic, self.load_state(command.origin.source));
-        if let Some(begun) = self.created(command.origin.source).and_then(|topic| topic.origin.clone()) {
+        let created = self.created(command.origin.source);
+        let state = load_state(created.as_deref());
+        let mut topic = command.origin.topic;
+        if let Some(begun) = created.and_then(|topic| topic.origin.clone()) {
             if *begun != (TopicOrigin { topic: begun.topic, ..command.origin }) {
                 return Err(BackupError::OtherRecordsWritten);
             }
             topic = begun.topic;
-        } else if state == TopicLoad::Running {
-            self.submit(LoadTopic::Begin(Box::new(command))).await??;
         } else {
             self.submit(LoadTopic::BeginVerifying(Box::new(command))).await??;
         }
@@ -383,7 +378,7 @@ impl Restore<'_> {
             self.job
                 .warn(format!("topic {name} is no longer tiered, because this cluster has no object store"));
         }
-        // Release 0.4.0 called such a backup complete.
+        // A backup of release 0.4.0 lists no gap for such a topic.
         let is_older =
             saved.partitions.iter().any(|partition| partition.complete_until != Some(self.backup.time));
         if is_older

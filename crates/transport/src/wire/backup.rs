@@ -1,6 +1,4 @@
 //! The messages of `drave backup`: JSON in [`super::tagged::BACKUP`]. Times are in milliseconds since the epoch.
-//!
-//! Release 0.4.0 rejects later operations and restore options, so an option is sent only if it is used.
 
 use common::types::{Offset, Uuid};
 use serde::{Deserialize, Serialize};
@@ -18,9 +16,9 @@ pub enum BackupRequest {
     Poll {
         job: Uuid,
     },
-    /// Asks which broker should run jobs. Release 0.4.0 rejects it.
+    /// Asks which broker should run jobs.
     FindBroker,
-    /// The response is a [`BackupOverview`], or null without a store or the permission. Release 0.4.0 rejects it.
+    /// The response is a [`BackupOverview`], or null without a store or the permission.
     Overview,
 }
 
@@ -61,7 +59,7 @@ pub enum BackupOperation {
         is_dry_run: bool,
     },
     Erase(EraseOptions),
-    /// Like `List` or `ListAll`, for one cluster or another store. Release 0.5.0 rejects this and the next operation.
+    /// Like `List` or `ListAll`, for one cluster or another store.
     ListFrom {
         from: String,
         is_all: bool,
@@ -153,7 +151,7 @@ pub struct BackupReport {
     pub broker: Option<i32>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verified: Vec<VerifiedTopic>,
-    /// The result of a restore's dry run, from release 0.6.0.
+    /// The result of a restore's dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<RestorePlan>,
 }
@@ -178,7 +176,6 @@ pub struct BackupSummary {
     pub topics: usize,
     pub groups: usize,
     pub is_complete: bool,
-    /// `None` from release 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<BackupDetails>,
 }
@@ -189,7 +186,7 @@ pub struct BackupDetails {
     pub number: u64,
     /// It keeps its records when they are deleted from their topics.
     pub is_pinned: bool,
-    /// The size of its records, most of which backups share. Unknown below `drave.version` 7.
+    /// The size of its records, most of which backups share. A backup in format 1 does not know it.
     pub bytes: Option<u64>,
     /// The size of the records that only backups kept when it was taken.
     pub backup_only_bytes: Option<u64>,
@@ -213,21 +210,4 @@ pub struct RestoredPartition {
     /// It contains all records that were acknowledged before this time.
     pub complete_until: Option<i64>,
     pub last_record: Option<i64>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_without_later_fields_are_those_of_the_first_release_with_backups() {
-        let options = concat!(
-            r#"{"from":null,"topic":null,"new_name":null,"replicas":null,"configs":[],"#,
-            r#""omits_credentials":false,"is_dry_run":false}"#
-        );
-        assert_eq!(serde_json::to_string(&RestoreOptions::default()).unwrap(), options);
-        assert_eq!(serde_json::from_str::<RestoreOptions>(options).unwrap(), RestoreOptions::default());
-        let summary = r#"{"store_id":"a","cluster_id":"b","is_own":true,"time":1,"topics":2,"groups":3,"is_complete":true}"#;
-        assert_eq!(serde_json::from_str::<BackupSummary>(summary).unwrap().details, None);
-    }
 }
