@@ -137,9 +137,18 @@ impl Job {
         self.report.lock().warnings.push(warning);
     }
 
+    /// The job continues, but its command will fail.
+    pub fn fail(&self, failure: String) {
+        self.report.lock().failures.push(failure);
+    }
+
+    pub fn has_failures(&self) -> bool {
+        !self.report.lock().failures.is_empty()
+    }
+
     /// Reports the failure of a part, after which the job continues.
     pub fn check<T>(&self, part: &str, outcome: BackupResult<T>) -> Option<T> {
-        outcome.map_err(|error| self.report.lock().failures.push(format!("{part}: {error}"))).ok()
+        outcome.map_err(|error| self.fail(format!("{part}: {error}"))).ok()
     }
 
     async fn perform(&self, services: BackupServices<'_>) -> BackupResult<()> {

@@ -58,47 +58,39 @@ struct Restore<'a> {
     has_begun_copy: AtomicBool,
 }
 
+/// A topic of the backup, with its id in the original cluster.
+type SavedTopic<'a> = (Uuid, &'a TopicBackup);
+
 pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions) -> BackupResult<()> {
-    let only = (!options.is_dry_run).then(|| cx.services.backups.restoring.try_lock());
-    if let Some(Err(_)) = only {
-        return Err(BackupError::RestoreRunning);
-    }
+    let _only = if options.is_dry_run {
+        None
+    } else {
+        Some(cx.services.backups.restoring.try_lock().map_err(|_| BackupError::RestoreRunning)?)
+    };
     if options.configs.iter().any(|(key, _)| key == REMOTE_STORAGE) {
         return Err(BackupError::ChangesTiering);
     }
-    let (metadata, mut writable) = (&cx.services.broker.metadata, cx.services.tiering.store());
-    if let Some(store) = writable {
-        let own = BackupContext { store, ..cx };
-        await_store_id(own).await?;
-        // A plan needs only read access.
-        if !options.is_dry_run && !await_store_unless_denied(own, job).await? {
-            job.warn(
-                "this cluster may not write to its object store, so it takes no backups: see `drave status`"
-                    .into(),
-            );
-            writable = None;
-        }
-    }
-    retry_during_failover(|| catch_up(metadata)).await?;
+    let writable = await_own_store(cx, job, options).await?;
+    let broker = cx.services.broker;
+    retry_during_failover(|| catch_up(&broker.metadata)).await?;
+
     let chosen = choose_backup(cx, options).await?;
     report_choice(cx, job, options, &chosen);
-    let ChosenBackup { store_id: id, backup, skipped, .. } = chosen;
     if !options.is_dry_run {
-        let (user, source) = (&job.user.principal, kafka_uuid::encode(id));
-        // The plan has an offset for each partition.
-        let (store, options) = (&cx.store.settings.url, RestoreOptions { plan: None, ..options.clone() });
-        tracing::info!(?user, ?store, %source, backup_time = backup.time, ?options, "a restore begins");
+        log_start(cx, job, options, &chosen);
     }
+
+    let is_whole_cluster = options.topic.is_none();
     let defaults =
-        RestoreDefaults::new(&backup, &cx.services.broker.config, &metadata.image(), options.topic.is_none());
+        RestoreDefaults::new(&chosen.backup, &broker.config, &broker.metadata.image(), is_whole_cluster);
     let restore = Restore {
         cx,
         job,
         options,
-        source_id: id,
-        source: cx.store.of_cluster(id),
-        backup,
-        is_fallback: skipped.is_some(),
+        source_id: chosen.store_id,
+        source: cx.store.of_cluster(chosen.store_id),
+        backup: chosen.backup,
+        is_fallback: chosen.skipped.is_some(),
         defaults,
         writable,
         has_begun_copy: AtomicBool::new(false),
@@ -112,70 +104,139 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     }
 }
 
-/// An incomplete backup is restored as far as it goes, but is a failure: it may have the progress of a group without
-/// the records that the group has written.
+/// Returns this cluster's own store, unless it has none or may only read it.
+async fn await_own_store<'a>(
+    cx: BackupContext<'a>,
+    job: &Job,
+    options: &RestoreOptions,
+) -> BackupResult<Option<&'a Arc<RemoteStore>>> {
+    let Some(store) = cx.services.tiering.store() else { return Ok(None) };
+    let own = BackupContext { store, ..cx };
+    await_store_id(own).await?;
+    if options.is_dry_run {
+        // A plan needs only read access.
+        return Ok(Some(store));
+    }
+    let may_write = await_store_unless_denied(own, job).await?;
+    if !may_write {
+        job.warn(
+            "this cluster may not write to its object store, so it takes no backups: see `drave status`"
+                .into(),
+        );
+        return Ok(None);
+    }
+    Ok(Some(store))
+}
+
+fn log_start(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions, chosen: &ChosenBackup) {
+    let user = &job.user.principal;
+    let store = &cx.store.settings.url;
+    let source = kafka_uuid::encode(chosen.store_id);
+    // The plan is too long for the log: it has an offset for each partition.
+    let options = RestoreOptions { plan: None, ..options.clone() };
+    tracing::info!(?user, ?store, %source, backup_time = chosen.backup.time, ?options, "a restore begins");
+}
+
+/// Names the chosen backup, and all that the user may not expect of it.
 fn report_choice(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions, chosen: &ChosenBackup) {
     let ChosenBackup { store_id, backup, is_earlier, skipped } = chosen;
-    let (image, number) = (cx.services.broker.metadata.image(), backup.number);
-    let (mut warnings, mut failures) = (vec![], vec![]);
-    warnings.extend(backup.split_warning());
+    let image = cx.services.broker.metadata.image();
+    let number = backup.number;
+    job.report.lock().backups.push(backup.summary(*store_id, &image));
+    if options.is_dry_run {
+        job.report.lock().plan =
+            Some(RestorePlan { store_id: *store_id, backup: number, ..RestorePlan::default() });
+    }
+
+    if let Some(warning) = backup.split_warning() {
+        job.warn(warning);
+    }
     if *is_earlier {
-        warnings.push(format!("the topic was deleted; backup {number} is the last one that contains it"));
+        job.warn(format!("the topic was deleted; backup {number} is the last one that contains it"));
     }
-    if !backup.record().is_pinned && (options.backup.is_some() || options.at.is_some()) {
-        warnings
-            .push(format!("backup {number} is unpinned, so it may lack records that were deleted after it"));
+    let is_exact = options.backup.is_some() || options.at.is_some();
+    if is_exact && !backup.record().is_pinned {
+        job.warn(format!("backup {number} is unpinned, so it may lack records that were deleted after it"));
     }
-    let lines = if backup.is_complete_for(options.topic.as_deref()) { &mut warnings } else { &mut failures };
-    lines.extend(backup.gaps.iter().map(|gap| format!("backup {number} is incomplete: {gap}")));
+    report_gaps(job, backup, options.topic.as_deref());
     if let Some(later) = skipped {
-        warnings.push(format!(
-            "the later backup {0} is incomplete, so this is the last complete one, with the later uploads that continue \
-             it, which excludes queues and schedule topics; --backup {0} restores the incomplete one",
-            later.number
+        warn_of_fallback(job, backup, later);
+        report_later_additions(job, backup, later, options.topic.as_deref());
+    }
+
+    let Some(topic) = &options.topic else { return };
+    if image.store_id() == Some(*store_id) {
+        return;
+    }
+    if options.from.is_none() && cx.is_own_store() {
+        job.warn(format!("topic {topic} comes from another cluster, {}", kafka_uuid::encode(*store_id)));
+    }
+    let has_registry = backup.topics.values().any(|saved| saved.name == SCHEMAS_TOPIC);
+    if has_registry && topic != SCHEMAS_TOPIC {
+        job.warn(format!(
+            "any schema ids in the records belong to the backup's registry: they are valid here only with its topic \
+             {SCHEMAS_TOPIC}"
         ));
-        if backup.has_cuts() {
-            warnings.push(format!(
-                "the later uploads may split transactions; --backup {number} restores one instant"
-            ));
-        }
-        failures.extend(later_additions(backup, later, options.topic.as_deref()));
     }
-    if let Some(name) = options.topic.as_ref().filter(|_| Some(*store_id) != image.store_id()) {
-        if options.from.is_none() && cx.is_own_store() {
-            warnings
-                .push(format!("topic {name} comes from another cluster, {}", kafka_uuid::encode(*store_id)));
-        }
-        if name != SCHEMAS_TOPIC && backup.topics.values().any(|topic| topic.name == SCHEMAS_TOPIC) {
-            warnings.push(format!("any schema ids in the records belong to the backup's registry: they are valid here only with its topic {SCHEMAS_TOPIC}"));
+}
+
+/// An incomplete backup is restored as far as it goes, but is a failure: it may have the progress of a group without
+/// the records that the group has written. The gaps of other topics than the `only` one are just warnings.
+fn report_gaps(job: &Job, backup: &ClusterBackup, only: Option<&str>) {
+    let is_complete = backup.is_complete_for(only);
+    for gap in &backup.gaps {
+        let line = format!("backup {} is incomplete: {gap}", backup.number);
+        if is_complete {
+            job.warn(line);
+        } else {
+            job.fail(line);
         }
     }
-    let mut report = job.report.lock();
-    report.backups.push(backup.summary(*store_id, &image));
-    report.plan = options.is_dry_run.then(|| RestorePlan {
-        store_id: *store_id,
-        backup: number,
-        ..RestorePlan::default()
-    });
-    report.warnings.extend(warnings);
-    report.failures.extend(failures);
+}
+
+fn warn_of_fallback(job: &Job, backup: &ClusterBackup, later: &ClusterBackup) {
+    job.warn(format!(
+        "the later backup {0} is incomplete, so this is the last complete one, with the later uploads that continue \
+         it, which excludes queues and schedule topics; --backup {0} restores the incomplete one",
+        later.number
+    ));
+    if backup.has_cuts() {
+        let number = backup.number;
+        job.warn(format!("the later uploads may split transactions; --backup {number} restores one instant"));
+    }
 }
 
 /// Names the topics and partitions that only the `later`, incomplete backup has.
-fn later_additions(backup: &ClusterBackup, later: &ClusterBackup, only: Option<&str>) -> Vec<String> {
-    let (mut new, mut grown) = (vec![], vec![]);
-    for (id, topic) in later.topics.iter().filter(|(_, topic)| only.is_none_or(|name| name == topic.name)) {
-        match backup.topics.get(id) {
+fn report_later_additions(job: &Job, backup: &ClusterBackup, later: &ClusterBackup, only: Option<&str>) {
+    let mut new = vec![];
+    let mut grown = vec![];
+    for (id, topic) in topics_of(later, only) {
+        match backup.topics.get(&id) {
             None => new.push(topic.name.clone()),
             Some(saved) if saved.partitions.len() < topic.partitions.len() => grown.push(topic.name.clone()),
             Some(_) => {}
         }
     }
-    let advice = [(new, "", "--topic"), (grown, "all partitions of ", "--topic, --as and --live")];
-    let lines = advice.into_iter().filter(|(names, ..)| !names.is_empty()).map(|(names, part, options)| {
-        format!("only the incomplete backup has {part}{}: restore each with {options}", abridged(&names))
-    });
-    lines.collect()
+    if !new.is_empty() {
+        job.fail(format!("only the incomplete backup has {}: restore each with --topic", abridged(&new)));
+    }
+    if !grown.is_empty() {
+        job.fail(format!(
+            "only the incomplete backup has all partitions of {}: restore each with --topic, --as and --live",
+            abridged(&grown)
+        ));
+    }
+}
+
+/// All topics of a backup, or `only` the one with this name.
+fn topics_of<'a>(backup: &'a ClusterBackup, only: Option<&str>) -> Vec<SavedTopic<'a>> {
+    let mut topics = vec![];
+    for (id, topic) in &backup.topics {
+        if only.is_none_or(|name| name == topic.name) {
+            topics.push((*id, topic));
+        }
+    }
+    topics
 }
 
 impl Restore<'_> {
@@ -184,14 +245,17 @@ impl Restore<'_> {
         self.writable.is_some() && self.cx.is_own_store()
     }
 
+    /// Groups belong to the original names, so a topic with a new name has none.
+    fn includes_groups(&self) -> bool {
+        self.options.new_name.is_none()
+    }
+
     async fn run_with_hold(&self) -> BackupResult<()> {
         let number = self.backup.number;
         let hold = match RestoreHold::acquire(&self.source, number).await {
             Ok(hold) => hold,
-            Err(error) if error.is_lost_object() => {
-                return Err(BackupError::Expired(number));
-            }
-            // Credentials for release 0.4.0 need not cover `holds/`.
+            Err(error) if error.is_lost_object() => return Err(BackupError::Expired(number)),
+            // The credentials may not cover `holds/`, which is outside the clusters' directories.
             Err(error) => {
                 self.job
                     .warn(format!("cannot keep backup {number} from expiring during the restore: {error}"));
@@ -203,9 +267,8 @@ impl Restore<'_> {
             outcome = self.run(None) => outcome,
             never = hold.keep_alive() => match never {},
         };
-        // After a partial restore the hold stays for the next run. It lapses by itself.
-        let is_partial =
-            self.has_begun_copy.load(Ordering::Relaxed) && !self.job.report.lock().failures.is_empty();
+        // The hold of a partial restore stays for the next run. It lapses by itself.
+        let is_partial = self.has_begun_copy.load(Ordering::Relaxed) && self.job.has_failures();
         if !is_partial {
             let _ = hold.release().await;
         }
@@ -214,135 +277,194 @@ impl Restore<'_> {
 
     /// The original cluster may expire the backup meanwhile.
     async fn run_without_hold(&self) -> BackupResult<()> {
-        let (number, numbers) = (self.backup.number, self.source.backup_numbers().await?);
-        self.run(expected_expiry(&self.backup, &numbers, Clock::wall())).await?;
-        let has_failed = !self.job.report.lock().failures.is_empty();
-        if has_failed && self.source.backup_numbers().await.is_ok_and(|left| !left.contains(&number)) {
-            return Err(BackupError::Expired(number));
+        let numbers = self.source.backup_numbers().await?;
+        let expiry = expected_expiry(&self.backup, &numbers, Clock::wall());
+        self.run(expiry).await?;
+        if self.job.has_failures() && self.has_expired().await {
+            return Err(BackupError::Expired(self.backup.number));
         }
         Ok(())
     }
 
+    async fn has_expired(&self) -> bool {
+        self.source.backup_numbers().await.is_ok_and(|left| !left.contains(&self.backup.number))
+    }
+
+    /// `expiry` is the time at which a backup without a hold may expire.
     async fn run(&self, expiry: Option<Wall>) -> BackupResult<()> {
-        let RestoreOptions { topic, is_dry_run, .. } = self.options;
-        let credentials = topic.is_none().then(|| self.check_cluster()).transpose()?;
-        let mut topics = Vec::from_iter(&self.backup.topics);
-        topics.retain(|(_, saved)| topic.as_ref().is_none_or(|name| *name == saved.name));
+        // Only the restore of a whole cluster has credentials.
+        let mut credentials = None;
+        if self.options.topic.is_none() {
+            self.check_cluster()?;
+            self.warn_of_omissions();
+            credentials = Some(self.credentials()?);
+        }
+        let mut topics = topics_of(&self.backup, self.options.topic.as_deref());
         topics.sort_by_key(|(_, saved)| (schedule_target(&saved.configs).is_some(), &saved.name));
         self.review(&topics, credentials.as_ref())?;
-        let sizes = Vec::from_iter(topics.iter().map(|(id, _)| self.bytes_to_restore(**id)));
-        let mut later_bytes = sizes.iter().sum();
-        if let Some(lifetime) = expiry.filter(|_| *is_dry_run).map(|time| time.since(Clock::wall())) {
-            self.job.report.lock().warnings.extend(expiry_warning(self.backup.number, later_bytes, lifetime));
+        if self.options.is_dry_run {
+            self.warn_of_expiry(&topics, expiry);
         }
-        let credentials = credentials.filter(|_| !is_dry_run);
-        if self.options.new_name.is_none() {
+        if self.includes_groups() {
             self.check_no_members().await?;
         }
+        if self.options.is_dry_run {
+            // A dry run only plans and validates each topic.
+            self.restore_topics(&topics, expiry).await;
+            return Ok(());
+        }
+
         if let Some(credentials) = &credentials {
             // Topics must not appear with the wrong default retention, or without their ACLs.
-            self.job.set_progress("restoring settings, users and ACLs".into());
-            self.restore_cluster_settings(credentials).await?;
-            self.restore_users(credentials).await?;
-            self.restore_acls().await?;
-            self.job.check("quotas", self.restore_quotas().await);
+            self.restore_settings_and_access(credentials).await?;
         }
-        for (nth, &(id, saved)) in topics.iter().enumerate() {
-            let label = format!("topic {} ({} of {})", saved.name, nth + 1, topics.len());
-            later_bytes -= sizes[nth];
-            let stage = TopicStage { label, later_bytes, expiry };
-            self.job.check(&format!("topic {}", saved.name), self.restore_topic(*id, saved, &stage).await);
-        }
-        if !is_dry_run && self.options.new_name.is_none() {
+        self.restore_topics(&topics, expiry).await;
+        if self.includes_groups() {
             self.job.set_progress("restoring groups".into());
             self.restore_groups().await;
         }
-        if let Some(store) = self.writable.filter(|_| credentials.is_some()) {
-            // The operator may delete the source next, and this cluster's last backup is that of its empty state.
-            let own = create(BackupContext { store, ..self.cx }, BackupCause::Manual, &|progress| {
-                self.job.set_progress(format!("backing up this cluster: {progress}"))
-            })
-            .await;
-            self.job.check(
-                "the first backup of this cluster",
-                own.and_then(|own| {
-                    own.gaps.into_iter().next().map(BackupError::Incomplete).map_or(Ok(()), Err)
-                }),
-            );
+        if self.options.topic.is_none() {
+            self.job.check("the first backup of this cluster", self.back_up_result().await);
         }
         Ok(())
     }
 
+    /// Checks that the whole backup may be restored here.
+    fn check_cluster(&self) -> BackupResult<()> {
+        let image = self.metadata().image();
+        let mut others = vec![];
+        for topic in image.topics.iter() {
+            let is_restored =
+                topic.origin.as_ref().is_some_and(|origin| self.backup.topics.contains_key(&origin.source));
+            if !is_restored && !has_internal_name(&topic.name) {
+                others.push(topic.name.clone());
+            }
+        }
+        if !others.is_empty() {
+            return Err(BackupError::NotEmpty(others));
+        }
+        let mut origins = image.topics.iter().filter_map(|topic| topic.origin.as_ref());
+        if origins.any(|origin| origin.backup_time != self.backup.time) {
+            return Err(BackupError::MixedBackups);
+        }
+        Ok(())
+    }
+
+    fn warn_of_omissions(&self) {
+        if !self.backup.omitted.is_empty() {
+            self.job.warn(format!("backups do not contain {}", self.backup.omitted.join(", ")));
+        }
+    }
+
+    /// Decrypts the credentials. They are empty if the backup lacks them, or the user omits them.
+    fn credentials(&self) -> BackupResult<SavedCredentials> {
+        if let Some(encrypted) = &self.backup.credentials
+            && !self.options.omits_credentials
+        {
+            return self.cx.store.decrypt(encrypted).ok_or(BackupError::WrongKey);
+        }
+        let names = &self.backup.credential_names;
+        if !names.is_empty() {
+            self.job
+                .warn(format!("these credentials are omitted, and must be set again: {}", names.join(", ")));
+        }
+        Ok(SavedCredentials::default())
+    }
+
     /// Checks the caller's permissions, and reports how the result will differ from the original.
-    fn review(
-        &self,
-        topics: &[(&Uuid, &TopicBackup)],
-        credentials: Option<&SavedCredentials>,
-    ) -> BackupResult<()> {
+    fn review(&self, topics: &[SavedTopic<'_>], credentials: Option<&SavedCredentials>) -> BackupResult<()> {
         let mut new = vec![];
-        for (_, saved) in topics.iter().filter(|(id, _)| self.restored(**id).is_none()) {
-            self.authorize_configs(saved)?;
-            new.push((self.name_of(saved).to_owned(), self.own_configs(saved)));
+        for &(id, saved) in topics {
+            if self.restored(id).is_none() {
+                self.authorize_configs(saved)?;
+                new.push((self.name_of(saved).to_owned(), self.own_configs(saved)));
+            }
         }
         self.warn_of_wider_access();
         if let Some(credentials) = credentials {
             self.list_additions(credentials);
         }
-        let mut warnings = self.defaults.topic_warnings(&new);
-        if self.options.new_name.is_none() {
-            if let Some(name) = &self.options.topic {
-                warnings.extend(related::missing_topics(&self.backup, name, &self.metadata().image()));
-            }
-            let ClusterBackup { offsets, share_states, .. } = &self.backup;
-            warnings.extend(offsets.iter().flatten().next().and(self.defaults.offsets_warning()));
-            warnings.extend(share_states.iter().flatten().next().and(self.defaults.share_warning()));
+        for warning in self.defaults.topic_warnings(&new) {
+            self.job.warn(warning);
         }
-        self.job.report.lock().warnings.extend(warnings);
+        if self.includes_groups() {
+            self.warn_of_missing_topics();
+            self.warn_of_group_defaults();
+        }
         Ok(())
     }
 
-    /// Checks that the whole backup may be restored here, and decrypts its credentials.
-    fn check_cluster(&self) -> BackupResult<SavedCredentials> {
-        let (backup, image) = (&self.backup, self.metadata().image());
-        let is_restored = |topic: &TopicImage| {
-            topic.origin.as_ref().is_some_and(|origin| backup.topics.contains_key(&origin.source))
-        };
-        let others =
-            image.topics.iter().filter(|topic| !has_internal_name(&topic.name) && !is_restored(topic));
-        let others: Vec<_> = others.map(|topic| topic.name.clone()).collect();
-        if !others.is_empty() {
-            return Err(BackupError::NotEmpty(others));
-        }
-        if image
-            .topics
-            .iter()
-            .filter_map(|topic| topic.origin.as_ref())
-            .any(|origin| origin.backup_time != backup.time)
-        {
-            return Err(BackupError::MixedBackups);
-        }
-        if !backup.omitted.is_empty() {
-            self.job.warn(format!("backups do not contain {}", backup.omitted.join(", ")));
-        }
-        let Some(encrypted) = backup.credentials.as_ref().filter(|_| !self.options.omits_credentials) else {
-            if !backup.credential_names.is_empty() {
-                self.job.warn(format!(
-                    "these credentials are omitted, and must be set again: {}",
-                    backup.credential_names.join(", ")
-                ));
-            }
-            return Ok(SavedCredentials::default());
-        };
-        self.cx.store.decrypt(encrypted).ok_or(BackupError::WrongKey)
+    fn warn_of_missing_topics(&self) {
+        let Some(name) = &self.options.topic else { return };
+        let warnings = related::missing_topics(&self.backup, name, &self.metadata().image());
+        self.job.report.lock().warnings.extend(warnings);
     }
 
-    fn bytes_to_restore(&self, source: Uuid) -> u64 {
-        let Some(topic) = self.backup.topics.get(&source).filter(|_| self.restored(source).is_none()) else {
+    fn warn_of_group_defaults(&self) {
+        let has_offsets = self.backup.offsets.iter().any(|groups| !groups.is_empty());
+        if has_offsets && let Some(warning) = self.defaults.offsets_warning() {
+            self.job.warn(warning);
+        }
+        let has_share_groups = self.backup.share_states.iter().any(|states| !states.is_empty());
+        if has_share_groups && let Some(warning) = self.defaults.share_warning() {
+            self.job.warn(warning);
+        }
+    }
+
+    fn warn_of_expiry(&self, topics: &[SavedTopic<'_>], expiry: Option<Wall>) {
+        let Some(expiry) = expiry else { return };
+        let lifetime = expiry.since(Clock::wall());
+        let bytes = topics.iter().map(|&topic| self.bytes_to_restore(topic)).sum();
+        if let Some(warning) = expiry_warning(self.backup.number, bytes, lifetime) {
+            self.job.warn(warning);
+        }
+    }
+
+    async fn restore_settings_and_access(&self, credentials: &SavedCredentials) -> BackupResult<()> {
+        self.job.set_progress("restoring settings, users and ACLs".into());
+        self.restore_cluster_settings(credentials).await?;
+        self.restore_users(credentials).await?;
+        self.restore_acls().await?;
+        self.job.check("quotas", self.restore_quotas().await);
+        Ok(())
+    }
+
+    /// The failure of one topic does not stop the others.
+    async fn restore_topics(&self, topics: &[SavedTopic<'_>], expiry: Option<Wall>) {
+        let sizes: Vec<u64> = topics.iter().map(|&topic| self.bytes_to_restore(topic)).collect();
+        let mut later_bytes = sizes.iter().sum();
+        for (nth, &(id, saved)) in topics.iter().enumerate() {
+            later_bytes -= sizes[nth];
+            let label = format!("topic {} ({} of {})", saved.name, nth + 1, topics.len());
+            let stage = TopicStage { label, later_bytes, expiry };
+            let outcome = self.restore_topic(id, saved, &stage).await;
+            self.job.check(&format!("topic {}", saved.name), outcome);
+        }
+    }
+
+    /// The operator may delete the source next, and this cluster's last backup is that of its empty state.
+    async fn back_up_result(&self) -> BackupResult<()> {
+        let Some(store) = self.writable else { return Ok(()) };
+        let own = BackupContext { store, ..self.cx };
+        let on_progress = |progress| self.job.set_progress(format!("backing up this cluster: {progress}"));
+        let backup = create(own, BackupCause::Manual, &on_progress).await?;
+        match backup.gaps.first() {
+            Some(gap) => Err(BackupError::Incomplete(gap.clone())),
+            None => Ok(()),
+        }
+    }
+
+    fn bytes_to_restore(&self, (id, saved): SavedTopic<'_>) -> u64 {
+        if self.restored(id).is_some() {
             return 0;
-        };
-        let partitions =
-            (0..topic.partitions.len() as i32).map(|partition| TopicPartition { topic: source, partition });
-        partitions.filter_map(|at| Some(self.backup.manifest(at)?.manifest.bytes)).sum()
+        }
+        let mut bytes = 0;
+        for partition in 0..saved.partitions.len() as i32 {
+            if let Some(found) = self.backup.manifest(TopicPartition { topic: id, partition }) {
+                bytes += found.manifest.bytes;
+            }
+        }
+        bytes
     }
 
     fn metadata(&self) -> &Metadata {
@@ -364,8 +486,13 @@ impl Restore<'_> {
 
     /// Like [`Restore::restored`], even if the topic still lacks records.
     fn created(&self, source: Uuid) -> Option<Arc<TopicImage>> {
-        let name = self.name_of(self.backup.topics.get(&source)?);
-        let topic = self.metadata().image().topics.by_name(name)?.clone();
-        (topic.origin.as_ref()?.source == source).then_some(topic)
+        let saved = self.backup.topics.get(&source)?;
+        let image = self.metadata().image();
+        let topic = image.topics.by_name(self.name_of(saved))?;
+        let origin = topic.origin.as_ref()?;
+        if origin.source != source {
+            return None;
+        }
+        Some(topic.clone())
     }
 }
