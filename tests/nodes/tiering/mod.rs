@@ -2,6 +2,7 @@
 
 mod backup_choice;
 mod backups;
+mod first_lease;
 mod restore_points;
 mod streams_backups;
 mod tiered_storage;

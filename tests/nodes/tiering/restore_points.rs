@@ -340,10 +340,9 @@ fn an_upgraded_cluster_keeps_deleted_records_only_once_it_has_a_retention() {
     site.fill("old");
     site.user.drave("backup create").ok();
     let node = site.cluster.node(1);
-    node.terminate();
+    node.kill9();
     node.install(this_build());
     node.restart();
-    site.user.drave("feature upgrade --yes").ok();
     site.fill("new");
     back_up(&site.user);
     assert_eq!(site.segments().len(), 2);

@@ -8,7 +8,7 @@ use crate::fixtures::share::{Member, REJECT, produce};
 use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::{User, documented, shell};
 use crate::support::broker::{Broker, this_build};
-use crate::support::cluster::{BOTH, Cluster};
+use crate::support::cluster::{BROKER, CONTROLLER, Cluster};
 use crate::support::process::{Running, poll, run_long, wait_until};
 use crate::support::s3::S3Server;
 use crate::support::wire::Wire;
@@ -461,15 +461,18 @@ fn an_upgraded_cluster_backs_up_untiered_topics_once_it_opts_in() {
     let store = Store::new();
     let url = store.url();
     // 0.5.0
-    let mut cluster =
-        Cluster::running(&releases()[4], &[BOTH], &[&settings(&url, "")[..], &[MANUAL_BACKUPS]].concat());
+    let mut cluster = Cluster::running(
+        &releases()[4],
+        &[BROKER, CONTROLLER],
+        &[&settings(&url, "")[..], &[MANUAL_BACKUPS]].concat(),
+    );
     let user = User::of(&cluster.bootstrap());
     shell(&user, "drave topic create orders; seq 3 | drave produce orders; drave backup create");
-    let node = cluster.node(1);
-    node.terminate();
-    node.install(this_build());
-    node.restart();
-    user.drave("feature upgrade --yes").ok();
+    for id in [1, 2] {
+        cluster.node(id).terminate();
+        cluster.node(id).install(this_build());
+    }
+    cluster.begin();
     let opt_in = "config set node default drave.backup.all.topics.enable=true";
     assert!(shell(&user, "drave backup create 2>&1; drave backup verify").contains(opt_in));
     assert!(shell(&user, "drave status 2>&1").contains(opt_in));
