@@ -17,7 +17,7 @@ const DAY_MS: i64 = 24 * HOUR_MS;
 /// Bounds the backups of the last hour if the interval is very short.
 const MAX_RECENT: usize = 120;
 /// The number of unpinned backups that never expire. The earlier ones are a fallback for a corrupt object.
-pub const KEPT_UNPINNED: usize = 3;
+pub(crate) const KEPT_UNPINNED: usize = 3;
 /// Bounds the size of the catalog.
 pub const MAX_CORRUPT: usize = 10_000;
 

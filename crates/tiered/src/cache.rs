@@ -111,7 +111,7 @@ impl DownloadCache {
 
     /// The bytes to read ahead in a partition. They double with each call, up to a fair share of the cache, and
     /// of one second at the limited `rate`: reads must not queue behind much read-ahead.
-    pub fn read_ahead_bytes(&self, partition: &str, rate: Option<usize>) -> usize {
+    pub(crate) fn read_ahead_bytes(&self, partition: &str, rate: Option<usize>) -> usize {
         let (now, readers) = (Instant::now(), &mut self.state.lock().readers);
         readers.retain(|_, (time, _)| now < *time + UNREAD_TIME);
         let wanted =

@@ -46,7 +46,7 @@ impl PinnedObjects {
     }
 
     /// All segments count as pinned until this has succeeded.
-    pub async fn read_manifests(&mut self, log: &RemoteLog) -> Result<(), TierError> {
+    pub(crate) async fn read_manifests(&mut self, log: &RemoteLog) -> Result<(), TierError> {
         let unread = Vec::from_iter(self.keeping.keys().copied().filter(|id| !self.read.contains(id)));
         for id in unread {
             let path = log.store.path(&id.name(log.id))?;

@@ -53,7 +53,7 @@ impl HeadPins {
     }
 
     /// The records from `offset` on are being replaced by other ones.
-    pub fn diverge_from(&mut self, offset: Offset) {
+    pub(crate) fn diverge_from(&mut self, offset: Offset) {
         for pin in &mut self.all {
             pin.continued_at.take_if(|end| offset < *end);
         }

@@ -167,7 +167,7 @@ impl Requests {
     }
 
     /// Like [`Requests::attempt`]. Spaces the writes of each name once the store has throttled a repeated write.
-    pub async fn attempt_write(
+    pub(crate) async fn attempt_write(
         &self,
         path: &str,
         limit: TimeLimit,
@@ -189,7 +189,7 @@ impl Requests {
         outcome
     }
 
-    pub fn parallel_limit(&self) -> usize {
+    pub(crate) fn parallel_limit(&self) -> usize {
         PERMITS / self.state.lock().weight
     }
 

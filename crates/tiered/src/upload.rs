@@ -71,7 +71,7 @@ impl<'a> NewObject<'a> {
     }
 
     /// Also waits for the rate limit.
-    pub async fn send_full_parts(&mut self) -> Result<(), TierError> {
+    pub(crate) async fn send_full_parts(&mut self) -> Result<(), TierError> {
         let store = &self.log.store;
         store.copy_limit.admit(self.encoder.buffered() - self.admitted).await;
         while self.encoder.buffered() > self.part_bytes {
