@@ -25,7 +25,7 @@ use transport::wire::backup::{BackupSummary, EraseOptions, VERSIONS_REMAIN};
 
 /// A running cluster renews its lease every 10 s, and stops writing 34 s after the last renewal.
 const SILENCE_WITH_LEASE: Duration = Duration::from_secs(40);
-/// The store may be shared with a cluster below `drave.version` 7, which renews its tokens every five minutes by default.
+/// Another cluster in the store may be below `drave.version` 7. It renews its tokens every five minutes by default.
 const SILENCE_WITHOUT_LEASE: Duration = Duration::from_mins(11);
 
 /// Returns the store id.

@@ -101,8 +101,8 @@ async fn next_token(broker: &LocalBroker, stored: Option<Uuid>) -> Result<Option
     broker.metadata.submit(RenewStoreToken { broker: broker.id, stored }).await.map_err(TierError::Controller)
 }
 
-/// A copy of this broker's disk from below `drave.version` 7 knows nothing of the lease. With its own release, it writes
-/// to the store as long as its token is there.
+/// A copy of this broker's disk from below `drave.version` 7 knows nothing of the lease. With its own release, it
+/// writes to the store as long as its token is there.
 async fn revoke_token(broker: &LocalBroker, store: &RemoteStore) {
     while store.check_writable().is_err() {
         sleep(CHECK_INTERVAL).await;
