@@ -4,6 +4,8 @@
 //!   unverified ─ read ─► verified        any failed check ─► suspect ─ inspection ─► damaged, or unverified again
 //! ```
 //! A reader only raises a suspicion. An inspection of the whole segment determines the damage.
+//!
+//! Bytes stay verified only while they are in the page cache, because the device may return other ones.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use crate::index::AbortedTxn;
 use crate::log::markers::FirstMarkers;
 use crate::log::{DamageEvent, Finding, Offset};
 
-/// More ranges are merged, which costs only a repeated verification.
+/// The most unverified ranges of a segment. Further ones are merged, which costs only a repeated verification.
 const MAX_UNVERIFIED_RANGES: usize = 64;
 /// The number of sequential readers of a segment that continue without an index lookup.
 const MAX_CURSORS: usize = 4;
@@ -34,12 +36,20 @@ pub(crate) struct Damage {
     pub cause: String,
 }
 
+impl Damage {
+    /// Whether the part is between two consecutive batches, so that no record is missing.
+    fn is_stray_bytes(&self) -> bool {
+        self.offsets.is_empty()
+    }
+}
+
 /// The expected content of `.txnindex`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum AbortedIndex {
     /// Kafka or an earlier release wrote the file.
     #[default]
     Unknown,
+    /// The checksum of the file.
     Crc(u32),
     /// The file is damaged, or was derived from a damaged log.
     Invalid,
@@ -56,6 +66,7 @@ pub(crate) struct Traits {
     pub ends_exactly: bool,
     /// Each batch after a gap has an index entry, which confirms its base offset.
     pub indexes_gaps: bool,
+    /// The checksum of the offset index, if it is known.
     pub index_crc: Option<u32>,
     pub aborted: AbortedIndex,
     /// An inspection is due.
@@ -66,10 +77,11 @@ pub(crate) struct Traits {
     pub is_being_replaced: bool,
 }
 
+/// All that this process knows about the files of a segment.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub traits: Traits,
-    /// In the order of the file.
+    /// The damaged parts of the log file, in order.
     pub damage: Vec<Damage>,
     /// Files that the intact batches can replace.
     pub faulty_files: Vec<Finding>,
@@ -79,6 +91,7 @@ pub(crate) struct Health {
     pub first_markers: Option<Arc<FirstMarkers>>,
     /// Bytes in the page cache that this process has neither written nor verified, in order.
     unverified: Vec<Range<u64>>,
+    /// The positions at which verified reads have ended, newest first.
     cursors: Vec<Cursor>,
     pub bypassed: BypassedReads,
 }
@@ -91,6 +104,7 @@ impl Health {
         health
     }
 
+    /// Whether the segment has a known or a suspected fault.
     pub fn needs_repair(&self) -> bool {
         self.traits.is_suspect
             || !self.damage.is_empty()
@@ -100,38 +114,68 @@ impl Health {
 
     /// Whether there is a fault that needs no other replica.
     pub fn needs_rewrite(&self) -> bool {
-        !self.faulty_files.is_empty()
-            || self.damage.iter().any(|damage| damage.offsets.is_empty())
-            || (self.traits.aborted == AbortedIndex::Invalid && self.damage.is_empty())
+        if !self.faulty_files.is_empty() {
+            return true;
+        }
+        if self.damage.iter().any(Damage::is_stray_bytes) {
+            return true;
+        }
+        // The transaction index can be derived only from a log without damage.
+        self.traits.aborted == AbortedIndex::Invalid && self.damage.is_empty()
     }
 
     pub fn damage_at(&self, offset: Offset) -> Option<&Damage> {
         self.damage.iter().find(|damage| damage.offsets.contains(&offset))
     }
 
+    /// Whether this process has written or verified all these bytes. No byte counts while a repair is due.
     pub fn is_verified(&self, bytes: Range<u64>) -> bool {
-        !self.needs_repair()
-            && self.unverified.iter().all(|own| own.end <= bytes.start || bytes.end <= own.start)
+        if self.needs_repair() {
+            return false;
+        }
+        let overlaps = |range: &Range<u64>| range.start < bytes.end && bytes.start < range.end;
+        !self.unverified.iter().any(overlaps)
     }
 
+    /// Marks the bytes as verified.
     pub fn trust(&mut self, bytes: Range<u64>) {
-        let outside =
-            |own: &Range<u64>| [own.start..own.end.min(bytes.start), own.start.max(bytes.end)..own.end];
-        self.unverified = self.unverified.iter().flat_map(outside).filter(|own| !own.is_empty()).collect();
+        let mut remaining = Vec::new();
+        for range in &self.unverified {
+            let before = range.start..range.end.min(bytes.start);
+            if !before.is_empty() {
+                remaining.push(before);
+            }
+            let after = range.start.max(bytes.end)..range.end;
+            if !after.is_empty() {
+                remaining.push(after);
+            }
+        }
+        self.unverified = remaining;
+        self.merge_excess_ranges();
+    }
+
+    /// Merges the first unverified ranges, so that the bytes between them count as unverified again.
+    fn merge_excess_ranges(&mut self) {
         while self.unverified.len() > MAX_UNVERIFIED_RANGES {
-            self.unverified[0].end = self.unverified.remove(1).end;
+            let second = self.unverified.remove(1);
+            self.unverified[0].end = second.end;
         }
     }
 
-    pub fn distrust(&mut self, mut bytes: Range<u64>) {
-        let first = self.unverified.partition_point(|own| own.end < bytes.start);
-        let end = self.unverified.partition_point(|own| own.start <= bytes.end);
-        if !bytes.is_empty() {
-            for own in self.unverified.drain(first..end) {
-                bytes = bytes.start.min(own.start)..bytes.end.max(own.end);
-            }
-            self.unverified.insert(first, bytes);
+    /// Marks the bytes as unverified.
+    pub fn distrust(&mut self, bytes: Range<u64>) {
+        if bytes.is_empty() {
+            return;
         }
+        // One range replaces all that the bytes overlap or touch.
+        let first_touched = self.unverified.partition_point(|range| range.end < bytes.start);
+        let first_beyond = self.unverified.partition_point(|range| range.start <= bytes.end);
+        let mut merged = bytes;
+        for range in self.unverified.drain(first_touched..first_beyond) {
+            merged.start = merged.start.min(range.start);
+            merged.end = merged.end.max(range.end);
+        }
+        self.unverified.insert(first_touched, merged);
     }
 
     /// The position at which a verified read ended with `offset`.
@@ -139,6 +183,7 @@ impl Health {
         self.cursors.iter().find(|cursor| cursor.end_offset == Some(offset)).copied()
     }
 
+    /// Records that a read from the offset `from` has ended at `to`. The oldest cursor makes room.
     pub fn move_cursor(&mut self, from: Offset, to: Cursor) {
         self.cursors.retain(|cursor| cursor.end_offset != Some(from));
         self.cursors.truncate(MAX_CURSORS - 1);
@@ -166,9 +211,10 @@ impl Segment {
         let mut health = self.health.lock();
         health.distrust(0..self.len());
         health.cursors.clear();
-        let is_new = !std::mem::replace(&mut health.traits.is_suspect, true);
+        let was_suspect = health.traits.is_suspect;
+        health.traits.is_suspect = true;
         drop(health);
-        if is_new {
+        if !was_suspect {
             self.dir.report(DamageEvent::NeedsRepair);
         }
     }
@@ -183,40 +229,60 @@ impl Segment {
 
     /// Returns whether the index lacks any of them, and leaves the request for the repair to the caller.
     pub(crate) fn note_aborts_quietly(&self, aborted: &[AbortedTxn]) -> Result<bool, ScanError> {
-        let listed = if aborted.is_empty() { vec![] } else { self.aborted_txns()? };
-        let missing: Vec<_> = aborted.iter().copied().filter(|txn| !txn.is_listed_in(&listed)).collect();
-        if !missing.is_empty() {
-            let mut health = self.health.lock();
-            health.missing_aborts = AbortedTxn::merged(std::mem::take(&mut health.missing_aborts), &missing);
+        if aborted.is_empty() {
+            return Ok(false);
         }
-        Ok(!missing.is_empty())
+        let listed = self.aborted_txns()?;
+        let missing: Vec<_> = aborted.iter().copied().filter(|txn| !txn.is_listed_in(&listed)).collect();
+        if missing.is_empty() {
+            return Ok(false);
+        }
+        let mut health = self.health.lock();
+        let known = std::mem::take(&mut health.missing_aborts);
+        health.missing_aborts = AbortedTxn::merged(known, &missing);
+        Ok(true)
     }
 
     /// Requests an inspection if the error shows new damage.
     pub(crate) fn note_error(&self, error: &ScanError) {
-        if error.is_damage() && !matches!(error, ScanError::AwaitsRepair) && self.check_present().is_ok() {
+        let is_known = matches!(error, ScanError::AwaitsRepair);
+        if is_known || !error.is_damage() {
+            return;
+        }
+        // A segment that was removed during the read is not damaged.
+        if self.check_present().is_ok() {
             self.suspect();
         }
     }
 
     /// Whether the bytes can be used without a checksum.
     pub(crate) fn is_trusted(&self, bytes: Range<u64>) -> bool {
-        // A file that has lost less than a page still has all its pages.
-        let is_whole = || self.file().and_then(|file| file.len()).is_ok_and(|len| len >= bytes.end);
-        self.has_stayed_cached(bytes.clone()) && (bytes.end < self.len() || is_whole())
+        if !self.has_stayed_cached(bytes.clone()) {
+            return false;
+        }
+        if bytes.end < self.len() {
+            return true;
+        }
+        // A file that has lost less than a page still has all its pages, so only its length shows the loss.
+        let Ok(file) = self.file() else { return false };
+        file.len().is_ok_and(|len| len >= bytes.end)
     }
 
     /// Whether the bytes were written or verified, and have not left the page cache since.
     pub(crate) fn has_stayed_cached(&self, bytes: Range<u64>) -> bool {
-        let is_verified = || self.health.lock().is_verified(bytes.clone());
-        // Another reader may have brought the bytes back since the first check.
-        is_verified()
-            && self.file().is_ok_and(|file| self.check_cached(&*file, bytes.clone()))
-            && is_verified()
+        if !self.health.lock().is_verified(bytes.clone()) {
+            return false;
+        }
+        let Ok(file) = self.file() else { return false };
+        if !self.check_cached(&*file, bytes.clone()) {
+            return false;
+        }
+        // Another reader may have missed the bytes since the first check, and brought them back from the device.
+        self.health.lock().is_verified(bytes)
     }
 
-    /// Whether the bytes are in the page cache. If not, a read may bring them and all later ones back from the device:
-    /// readahead stays ahead of a sequential reader, who then sees no further miss.
+    /// Whether the bytes are in the page cache. If not, they and all later bytes become unverified: readahead brings
+    /// the later ones back from the device before a sequential reader sees another miss.
     pub(crate) fn check_cached(&self, file: &dyn File, bytes: Range<u64>) -> bool {
         let is_cached = file.is_cached(bytes.start, (bytes.end - bytes.start) as usize);
         if !is_cached {
