@@ -113,26 +113,16 @@ pub async fn sync_all(services: &Services, partitions: &BTreeSet<NamedPartition>
     })
 }
 
-/// Skips brokers of earlier releases, so that transactions continue during a rolling upgrade.
 async fn sync(services: &Services, at: TopicPartition, partition: &PartitionImage) -> Result<(), ErrorCode> {
     let leader = partition.leader.ok_or(ErrorCode::LeaderNotAvailable)?;
     let leads =
         |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.leader == Some(leader));
-    let (end, isr): (Offset, Vec<BrokerId>) = match services
-        .transaction_calls
-        .send(TransactionCall::CommittedEnd(at, partition.leader_epoch), leader, leads)
-        .await
-    {
-        Err(ErrorCode::UnsupportedVersion) => return Ok(()),
-        committed => committed?,
-    };
+    let call = TransactionCall::CommittedEnd(at, partition.leader_epoch);
+    let (end, isr): (Offset, Vec<BrokerId>) = services.transaction_calls.send(call, leader, leads).await?;
     let syncs = isr.into_iter().map(|member| async move {
         let is_in_sync =
             |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.isr.contains(&member));
-        match services.transaction_calls.send(TransactionCall::Sync(at, end), member, is_in_sync).await {
-            Err(ErrorCode::UnsupportedVersion) => Ok(()),
-            synced => synced,
-        }
+        services.transaction_calls.send::<()>(TransactionCall::Sync(at, end), member, is_in_sync).await
     });
     try_join_all(syncs).await.map(drop)
 }

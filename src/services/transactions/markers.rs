@@ -18,14 +18,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use transport::wire::txn_markers::{self, MarkerTags, TxnMarker};
 
 /// How long a marker may wait for its replicas.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a coordinator waits for a response. It includes [`COMMIT_TIMEOUT`].
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between the first attempts to write a marker.
+/// Between the first attempts of each step that ends a transaction.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Writes a marker to partitions that this broker leads, and waits until it is committed. Returns the outcomes in the
@@ -91,11 +91,16 @@ pub async fn append(
 /// broker coordinates them in `epoch`.
 pub async fn send_markers(services: Arc<Services>, partition: i32, epoch: LeaderEpoch) {
     let mut rounds = JoinSet::new();
-    let (mut again, mut serial) = (false, 0);
+    let mut again = false;
+    let mut serial = 0;
+    // The backoff begins with a failure, not with the wait for the next transaction.
+    let mut backoff = None;
     while services.transactions.coordinates(partition, epoch) {
         match services.transactions.ending(partition, again).await {
             Ok(ending) => {
-                (again, serial) = (false, serial + 1);
+                again = false;
+                serial += 1;
+                backoff = None;
                 let (durable, others): (Vec<_>, Vec<_>) =
                     ending.into_iter().partition(|it| is_durable(&services, &it.partitions));
                 for (ending, syncs) in [(durable, true), (others, false)] {
@@ -106,14 +111,15 @@ pub async fn send_markers(services: Arc<Services>, partition: i32, epoch: Leader
                     }
                 }
             }
-            // The log refused the decision on a transaction, which has not happened then.
-            Err(ErrorCode::CoordinatorNotAvailable) => sleep(RETRY_INTERVAL).await,
-            Err(_) => {
-                // The partition is being loaded. Two rounds must not write the markers of one transaction: the
-                // later one could end the next transaction.
-                rounds.shutdown().await;
-                again = true;
-                sleep(RETRY_INTERVAL).await;
+            Err(code) => {
+                // With `CoordinatorNotAvailable`, the log has refused the decision on a transaction, which has not
+                // happened then. Otherwise the partition is being loaded. Two rounds must not write the markers of one
+                // transaction: the later one could end the next transaction.
+                if code != ErrorCode::CoordinatorNotAvailable {
+                    rounds.shutdown().await;
+                    again = true;
+                }
+                backoff.get_or_insert_with(|| RetryBackoff::new(RETRY_INTERVAL)).wait().await;
             }
         }
         while rounds.try_join_next().is_some() {}
@@ -135,11 +141,12 @@ struct MarkerWriter {
 impl MarkerWriter {
     /// Sends markers until all partitions have theirs.
     async fn finish(self, mut ending: Vec<EndingTransaction>) {
+        let mut images = self.services.broker.metadata.watch();
+        let mut backoff = RetryBackoff::new(RETRY_INTERVAL);
         while self.syncs && sync_state(&self.services, self.partition).await.is_err() {
-            sleep(RETRY_INTERVAL).await;
+            backoff.wait_unless(images.changed()).await;
         }
-        let (mut images, mut backoff) =
-            (self.services.broker.metadata.watch(), RetryBackoff::new(RETRY_INTERVAL));
+        backoff.restart();
         loop {
             images.mark_unchanged();
             let marked = self.send(&ending).await;
@@ -165,11 +172,12 @@ impl MarkerWriter {
     /// Repeats the report until it is in the log, or another broker coordinates the transactions.
     async fn report(&self, marked: Vec<MarkedPartitions>) {
         let coordinates = || self.services.transactions.coordinates(self.partition, self.epoch);
+        let backoff = RetryBackoff::new(RETRY_INTERVAL);
         while !marked.is_empty()
             && coordinates()
             && self.services.transactions.marked(self.partition, marked.clone()).await.is_err()
         {
-            sleep(RETRY_INTERVAL).await;
+            backoff.wait().await;
         }
     }
 

@@ -17,12 +17,7 @@ pub async fn abort(calls: &TransactionCalls, topics: &BTreeSet<String>) -> Resul
     }
     for (broker, partitions) in coordinators(&image)? {
         let call = TransactionCall::AbortInTopics { partitions, topics: topics.clone() };
-        match calls.send::<()>(call, broker, |_| true).await {
-            Err(ErrorCode::UnsupportedVersion) => {
-                tracing::warn!(%broker, "a broker of an earlier release cannot abort transactions; stop their producers")
-            }
-            outcome => outcome?,
-        }
+        calls.send::<()>(call, broker, |_| true).await?;
     }
     Ok(())
 }

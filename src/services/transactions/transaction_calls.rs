@@ -52,8 +52,7 @@ impl LocalTransactions for TransactionCalls {
 }
 
 impl TransactionCalls {
-    /// Sends the request to `broker`, and waits while `is_wanted` holds. Fails with `UnsupportedVersion` if the broker
-    /// runs an earlier release.
+    /// Sends the request to `broker`, and waits while `is_wanted` holds.
     pub async fn send<T: DeserializeOwned>(
         &self,
         call: TransactionCall,

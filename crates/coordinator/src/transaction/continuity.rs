@@ -7,8 +7,8 @@
 
 use super::record::{TransactionRecord, TransactionStatus};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use metadata::MetadataImage;
 use metadata::controller::TRANSACTIONS_TOPIC;
-use metadata::{MetadataImage, features};
 
 /// Which elections affect a producer's open or next transaction. By default, all of them do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,8 +22,7 @@ pub struct Continuity {
 impl Continuity {
     /// For a producer that is known to have no open transaction.
     pub(super) fn begin(image: &MetadataImage) -> Continuity {
-        let since = if features::has_format_5(image) { image.last_entry } else { 0 };
-        Continuity { since, may_lack_partitions: false }
+        Continuity { since: image.last_entry, may_lack_partitions: false }
     }
 
     /// After partitions were added to a transactional id that had this status.

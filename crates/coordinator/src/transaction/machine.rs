@@ -260,7 +260,7 @@ impl TransactionMachine {
     /// Asks for transactions that need markers. There is one such request at a time. It is answered with every
     /// transaction once, after its Prepare record is committed: a marker must not be sent before. With `again`, the
     /// answer includes those of earlier answers.
-    pub fn await_ending(&mut self, again: bool, ticket: Ticket<Vec<EndingTransaction>>) -> Output {
+    pub(crate) fn await_ending(&mut self, again: bool, ticket: Ticket<Vec<EndingTransaction>>) -> Output {
         if again {
             self.announce_all();
         }

@@ -5,8 +5,8 @@ use super::record::NamedPartition;
 use crate::codec::{SchemaReader, SchemaWrite};
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::{LeaderEpoch, Uuid};
+use metadata::MetadataImage;
 use metadata::controller::RecordMissedCommit;
-use metadata::{MetadataImage, features};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A topic from its creation or restore until its deletion.
@@ -24,17 +24,15 @@ impl Incarnation {
     }
 }
 
-/// Each topic as it was when its first partition was added to the transaction.
+/// Each topic as it was when its first partition was added to the transaction. Empty in the records of Kafka, and in
+/// those from below `drave.version` 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionTopics {
     by_name: BTreeMap<String, Incarnation>,
-    /// Below `drave.version` 6 the topics are only in the memory of the coordinator.
-    is_stored: bool,
 }
 
 impl TransactionTopics {
     pub(super) fn add(&mut self, partitions: &BTreeSet<NamedPartition>, image: &MetadataImage) {
-        self.is_stored = features::has_format_4(image);
         for (name, _) in partitions {
             if !self.by_name.contains_key(name) {
                 self.by_name.extend(Incarnation::of(name, image).map(|topic| (name.clone(), topic)));
@@ -50,10 +48,8 @@ impl TransactionTopics {
 
     /// The reports about a committed transaction's topics that were deleted.
     pub fn missed_commits(&self, producer_id: i64, image: &MetadataImage) -> Vec<RecordMissedCommit> {
-        let deleted = self
-            .by_name
-            .iter()
-            .filter(|(name, added)| self.is_stored && Incarnation::of(name, image) != Some(**added));
+        let deleted =
+            self.by_name.iter().filter(|(name, added)| Incarnation::of(name, image) != Some(**added));
         deleted
             .map(|(_, added)| RecordMissedCommit {
                 topic: added.id,
@@ -65,16 +61,17 @@ impl TransactionTopics {
 
     /// The value of the tagged field, if there is one.
     pub(super) fn encode(&self) -> Option<Bytes> {
-        self.is_stored.then(|| {
-            let mut out = BytesMut::new();
-            out.put_i32(self.by_name.len() as i32);
-            for (name, topic) in &self.by_name {
-                out.string(name);
-                out.put_slice(topic.id.as_bytes());
-                out.put_i32(topic.restored_in.0);
-            }
-            out.freeze()
-        })
+        if self.by_name.is_empty() {
+            return None;
+        }
+        let mut out = BytesMut::new();
+        out.put_i32(self.by_name.len() as i32);
+        for (name, topic) in &self.by_name {
+            out.string(name);
+            out.put_slice(topic.id.as_bytes());
+            out.put_i32(topic.restored_in.0);
+        }
+        Some(out.freeze())
     }
 
     pub(super) fn decode(field: Bytes) -> Option<TransactionTopics> {
@@ -86,6 +83,6 @@ impl TransactionTopics {
                 Incarnation { id: field.uuid()?, restored_in: LeaderEpoch(field.i32()?) },
             );
         }
-        Some(TransactionTopics { by_name, is_stored: true })
+        Some(TransactionTopics { by_name })
     }
 }

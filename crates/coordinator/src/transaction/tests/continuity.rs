@@ -3,13 +3,12 @@
 use super::driver::{Driver, FRESH, producer};
 use crate::transaction::command::TransactionAction;
 use common::types::Uuid;
-use metadata::change::{Change, DRAVE_VERSION, TopicCreated, UncleanElection};
+use metadata::change::{Change, TopicCreated, UncleanElection};
 use metadata::controller::TRANSACTIONS_TOPIC as STATE;
 use std::time::Duration;
 
 fn initialised() -> Driver {
     let mut driver = Driver::new();
-    driver.change_metadata(&[Change::feature_level(DRAVE_VERSION, 7)]);
     for (id, name) in (1..).map(Uuid::from_u128).zip([STATE, "plain", "ledger"]) {
         driver.change_metadata(&[Change::TopicCreated(TopicCreated { id, name: name.into() })]);
     }

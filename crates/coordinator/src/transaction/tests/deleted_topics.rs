@@ -3,7 +3,7 @@
 use super::driver::{Driver, FRESH, producer};
 use crate::transaction::command::{TransactionAction, TransactionOutcome};
 use common::types::{ErrorCode, LeaderEpoch, Uuid};
-use metadata::change::{Change, DRAVE_VERSION, DeletionBegun, TopicCreated, TopicRestored};
+use metadata::change::{Change, DeletionBegun, TopicCreated, TopicRestored};
 
 const TOPIC: Uuid = Uuid::from_u128(1);
 const DELETED: Change = Change::DeletionBegun(DeletionBegun { id: TOPIC, at: 0 });
@@ -16,15 +16,10 @@ fn restored(leader_epoch: i32) -> Change {
     Change::TopicRestored(TopicRestored { id: TOPIC, leader_epochs: vec![LeaderEpoch(leader_epoch)] })
 }
 
-/// An open transaction at this `drave.version`, in a topic that was restored before.
-fn open(level: i16) -> Driver {
+/// An open transaction in a topic that was restored before.
+fn open() -> Driver {
     let mut driver = Driver::new();
-    driver.change_metadata(&[
-        Change::feature_level(DRAVE_VERSION, level),
-        created(TOPIC),
-        DELETED,
-        restored(1),
-    ]);
+    driver.change_metadata(&[created(TOPIC), DELETED, restored(1)]);
     driver.init(None);
     driver.add(producer(FRESH, 0), &["a"]);
     driver
@@ -37,10 +32,10 @@ fn a_transaction_that_has_lost_records_can_only_be_aborted() {
         for (bumps_epoch, code) in
             [(true, ErrorCode::TransactionAbortable), (false, ErrorCode::UnknownProducerId)]
         {
-            for (level, fails_over) in [(5, false), (6, false), (6, true)] {
+            for fails_over in [false, true] {
                 let end =
                     |committed| TransactionAction::End { producer, committed, bumps_epoch, fresh_id: None };
-                let mut driver = open(level);
+                let mut driver = open();
                 driver.change_metadata(changes);
                 if fails_over {
                     driver.fail_over();
@@ -61,10 +56,8 @@ fn a_transaction_that_has_lost_records_can_only_be_aborted() {
 
 #[test]
 fn a_restore_before_the_transaction_does_not_affect_it() {
-    for level in [5, 6] {
-        let mut driver = open(level);
-        driver.fail_over();
-        assert_eq!(driver.record().topics.encode().is_some(), level == 6);
-        assert_eq!(driver.end(producer(FRESH, 0), true), TransactionOutcome::Producer(producer(FRESH, 1)));
-    }
+    let mut driver = open();
+    driver.fail_over();
+    assert!(driver.record().topics.encode().is_some());
+    assert_eq!(driver.end(producer(FRESH, 0), true), TransactionOutcome::Producer(producer(FRESH, 1)));
 }
