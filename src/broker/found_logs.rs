@@ -4,8 +4,8 @@ use super::error::BrokerError;
 use super::registration::submit_until_decided;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
+use metadata::Metadata;
 use metadata::controller::{AssignDirectory, ConfirmReleases, Released, ReportLostTails};
-use metadata::{Metadata, features};
 use replication::partition::reconcile::{Adoption, Reconciler, adoptions, unexpected_logs};
 
 /// The commands that wait for the controller at the same time.
@@ -14,11 +14,7 @@ const MAX_IN_FLIGHT: usize = 256;
 /// Before the registration: shows outdated metadata where partitions have moved since.
 pub async fn report(reconciler: &Reconciler, metadata: &Metadata) -> Result<(), BrokerError> {
     let Some(report) = unexpected_logs(reconciler, &metadata.image()) else { return Ok(()) };
-    match submit_until_decided(metadata, report).await {
-        // A controller of an earlier release trusts its assignments.
-        Ok(()) | Err(ErrorCode::UnsupportedVersion) => Ok(()),
-        Err(code) => Err(BrokerError::Refused(code)),
-    }
+    submit_until_decided(metadata, report).await.map_err(BrokerError::Refused)
 }
 
 /// After the registration: adopts the logs that were moved between log directories. They may be older copies, so they
@@ -30,11 +26,9 @@ pub async fn adopt(
     broker_epoch: BrokerEpoch,
 ) -> Result<(), BrokerError> {
     for batch in adoptions(reconciler, &metadata.image())?.chunks(MAX_IN_FLIGHT) {
-        if features::has_format_4(&metadata.image()) {
-            let partitions = batch.iter().map(|log| log.at).collect();
-            let restored = ReportLostTails { broker, broker_epoch, partitions };
-            submit_until_decided(metadata, restored).await.map_err(BrokerError::Refused)?;
-        }
+        let partitions = batch.iter().map(|log| log.at).collect();
+        let restored = ReportLostTails { broker, broker_epoch, partitions };
+        submit_until_decided(metadata, restored).await.map_err(BrokerError::Refused)?;
         let assigned = join_all(batch.iter().map(|log| assign(metadata, broker, broker_epoch, *log))).await;
         assigned.into_iter().collect::<Result<(), _>>().map_err(BrokerError::Refused)?;
         // The former directory has no log now. One that turns up there is not to be deleted.

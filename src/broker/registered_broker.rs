@@ -7,13 +7,13 @@ use super::found_logs;
 use super::hanging_disks::HangingDiskFence;
 use super::metadata_runtime::MetadataRuntime;
 use super::pauses::PauseWatch;
-use super::registration::{RETRY_INTERVAL, Registration, register, submit_until_decided};
+use super::registration::{Registration, register, submit_until_decided};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
 use crate::services::cordon;
-use common::types::{BrokerId, ErrorCode};
+use common::types::BrokerId;
+use metadata::Metadata;
 use metadata::controller::{BeginShutdown, FenceBroker, ReportLostTails, UnfenceBroker};
-use metadata::{Metadata, features};
 use peer::{DesiredState, HeartbeatSender};
 use replication::partition::log_maintenance;
 use std::sync::Arc;
@@ -33,6 +33,7 @@ const REDIRECT_TIME: Duration = Duration::from_millis(200);
 /// Longest wait of a stop for the high watermarks of other leaders. They answer a fetch after
 /// `replica.fetch.wait.max.ms` at the latest.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(1);
+const WATERMARK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub struct RegisteredBroker {
     context: Arc<BrokerContext>,
@@ -150,7 +151,7 @@ impl RegisteredBroker {
     async fn report_lost_tails(&self, metadata: &Metadata) -> Result<(), BrokerError> {
         let lost = self.context.replicas.all().into_iter().filter(|replica| replica.had_lost_tail());
         let mut partitions: Vec<_> = lost.map(|replica| replica.id()).collect();
-        if partitions.is_empty() || !features::has_format_4(&metadata.image()) {
+        if partitions.is_empty() {
             return Ok(());
         }
         partitions.sort();
@@ -182,14 +183,7 @@ impl RegisteredBroker {
         let command = BeginShutdown { id: self.id(), epoch: self.registration.epoch };
         let metadata = metadata.metadata();
         // The command is idempotent.
-        let accepted = async {
-            while let Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) =
-                metadata.submit(command.clone()).await
-            {
-                sleep(RETRY_INTERVAL).await;
-            }
-        };
-        let _ = timeout(HAND_OVER_TIMEOUT, accepted).await;
+        let _ = timeout(HAND_OVER_TIMEOUT, submit_until_decided(&metadata, command)).await;
         if metadata.image().brokers.iter().any(|other| other.id != self.id() && !other.fenced) {
             let learned = timeout(WATERMARK_TIMEOUT, self.high_watermarks_known());
             let _ = tokio::join!(sleep(REDIRECT_TIME), learned);
@@ -210,7 +204,7 @@ impl RegisteredBroker {
             if lagging.is_empty() {
                 return;
             }
-            sleep(RETRY_INTERVAL).await;
+            sleep(WATERMARK_POLL_INTERVAL).await;
         }
     }
 

@@ -14,6 +14,7 @@ use crate::services::leaders::events;
 use crate::services::share_groups::{share_outcomes, share_state, share_stats};
 use crate::services::transactions::hanging_transactions;
 use crate::services::{Services, activity, balancer, cordon, failed_links, queues, scrub, tiering};
+use common::retries::RetryBackoff;
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
@@ -31,9 +32,9 @@ use storage::dirs::LogDirs;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::error::Elapsed;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-/// Between two reports of a failed log directory.
+/// Between the first reports of a failed log directory.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest wait of a stop for the tasks that write to the log directories.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -188,6 +189,7 @@ async fn report_failed_dirs(
     while failures.changed().await.is_ok() {
         let failed = dirs.all().iter().filter(|dir| !dir.is_online());
         let command = DirectoriesFailed { id, epoch, directories: failed.map(|dir| dir.id()).collect() };
+        let backoff = RetryBackoff::new(REPORT_INTERVAL);
         loop {
             match metadata.submit(command.clone()).await {
                 // With a stale epoch, another process is the registered broker.
@@ -196,7 +198,7 @@ async fn report_failed_dirs(
                     tracing::warn!(%code, "failed to report a failed log directory to the controller; retrying")
                 }
             }
-            sleep(REPORT_INTERVAL).await;
+            backoff.wait().await;
         }
     }
 }

@@ -33,11 +33,11 @@ use bytes::Bytes;
 /// Bytes of the header, which precedes the records.
 pub const HEADER_LEN: usize = 61;
 /// Bytes of base offset and length, which `length` does not include.
-pub const PREFIX_LEN: usize = 12;
+pub(crate) const PREFIX_LEN: usize = 12;
 /// First byte that the CRC covers.
 pub const CRC_FROM: usize = 21;
 /// Value of an absent producer id, producer epoch or sequence.
-pub const NO_PRODUCER_ID: i64 = -1;
+pub(crate) const NO_PRODUCER_ID: i64 = -1;
 /// Value of an absent timestamp.
 pub const NO_TIMESTAMP: i64 = -1;
 

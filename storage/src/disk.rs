@@ -26,7 +26,8 @@ mod write_back;
 
 pub(crate) use cached::evict;
 pub use direct::MAX_READ_BYTES as MOST_LOADED;
-pub use durable::{create_dir_durably, create_files, parent, remove_durably, replace_file};
+pub(crate) use durable::create_files;
+pub use durable::{create_dir_durably, parent, remove_durably, replace_file};
 pub(crate) use error::is_unreadable;
 pub use error::{DiskErrorKind, at_path, classify_error, is_damaged, os_code, out_of_descriptors};
 pub use optional::is_unsupported;
@@ -37,12 +38,6 @@ pub use real::RealDisk;
 pub use reserve::{MAX_RESERVED_WRITE, Reserve, ReservingDisk};
 pub use space::{MeasuredSpace, Space, Volume};
 pub use write_back::{DiskShare, WRITE_BACK_CHUNK, WriteBack, WriteBackReport, WritePace, WritePriority};
-
-// The names of 0.1.0.
-pub use {
-    DirEntry as Entry, DiskErrorKind as Verdict, classify_error as verdict, has_refused_read as is_refused,
-    without_blocking as without_waiting,
-};
 
 use bytes::Bytes;
 use std::fmt::Debug;

@@ -129,7 +129,7 @@ impl FileCache {
     }
 
     /// Removes the file at `path` from the cache.
-    pub fn forget_file(&self, path: &Path) {
+    pub(crate) fn forget_file(&self, path: &Path) {
         self.forget(path);
     }
 

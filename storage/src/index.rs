@@ -15,9 +15,6 @@ pub(crate) use blocks::{BLOCK_ENTRIES, IndexExcerpt};
 pub use entry::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
 pub use txn::{Aborted, collect_aborted};
 
-// The name of 0.1.0.
-pub use IndexEntry as Entry;
-
 use std::io::{self, IoSlice};
 
 use thiserror::Error;
@@ -92,7 +89,7 @@ impl<E: IndexEntry> Index<E> {
     }
 
     /// Appends the final entry. If the index is full, it replaces the last one.
-    pub fn push_last(&self, entry: E) {
+    pub(crate) fn push_last(&self, entry: E) {
         let mut state = self.state.write();
         if state.entries.last().is_some_and(|last| !entry.follows(last)) {
             return;
@@ -112,7 +109,7 @@ impl<E: IndexEntry> Index<E> {
     }
 
     /// The last entry of the prefix that `within` accepts.
-    pub fn last_where(&self, within: impl Fn(&E) -> bool) -> Option<E> {
+    pub(crate) fn last_where(&self, within: impl Fn(&E) -> bool) -> Option<E> {
         let state = self.state.read();
         let at = state.entries.partition_point(within);
         state.entries[..at].last().copied()
@@ -279,7 +276,7 @@ pub fn find<E: IndexEntry>(file: &dyn File, base_offset: i64, key: i64) -> Resul
 }
 
 /// Finds the last entry of the prefix of a sealed index file that `within` accepts.
-pub fn find_where<E: IndexEntry>(
+pub(crate) fn find_where<E: IndexEntry>(
     file: &dyn File,
     base_offset: i64,
     within: impl Fn(&E) -> bool,

@@ -12,9 +12,6 @@ pub(crate) use expiry::{Expired, Expiry, Obsolete, SPARED_WRITERS};
 pub use snapshot::SnapshotError;
 pub use state::{BatchMark, ProducerState};
 
-// The names of 0.1.0.
-pub use {AppendDecision as Verdict, AppendOrigin as Origin};
-
 use std::collections::BTreeMap;
 
 use thiserror::Error;
@@ -86,7 +83,7 @@ impl Producers {
     /// Copies the state of producer `id` from `written`, unless it is already present. [`Producers::check`] reads no
     /// other state. Batches that are not written yet can thus be applied to a separate value, which then decides on the
     /// next ones.
-    pub fn copy_producer(&mut self, id: i64, written: &Producers) {
+    pub(crate) fn copy_producer(&mut self, id: i64, written: &Producers) {
         if let Some(state) = written.states.get(&id) {
             self.states.entry(id).or_insert_with(|| state.clone());
         }
@@ -213,7 +210,7 @@ impl Producers {
 
     /// Forgets the producers of the records below `end`, which come from another cluster: this one may assign the same
     /// ids. Markers leave no offset in the state, so theirs are recognised by their time. Schedules keep their ids.
-    pub fn forget_foreign(&mut self, end: i64, last_marker_at: i64) {
+    pub(crate) fn forget_foreign(&mut self, end: i64, last_marker_at: i64) {
         self.states.retain(|id, state| {
             if *id >= LONG_LIVED_PRODUCER || state.txn_first_offset.is_some_and(|first| first < end) {
                 return true;

@@ -137,11 +137,6 @@ impl ExpiryClock {
         let suspect = *self.suspect.insert(steady.unwrap_or(now));
         as_ms(now.mono.since(suspect.mono)) >= Self::JUMP_CONFIRMATION_MS
     }
-
-    /// Whether an unconfirmed jump of the wall clock is being ignored.
-    pub fn ignores_clock_jump(&self) -> bool {
-        self.suspect.is_some()
-    }
 }
 
 #[cfg(test)]

@@ -10,9 +10,6 @@ mod schema_ids;
 
 pub use schema_ids::{SchemaIdCheck, SchemaViolation};
 
-// The names of 0.1.0.
-pub use {InvalidRecords as Invalid, ValidationRules as Rules};
-
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -6,7 +6,7 @@ use super::fetch_connection::FetchConnection;
 use super::peer_client::{PROBE, PeerClient, PeerUnreachable};
 use common::types::BrokerId;
 use config::HostPort;
-use metadata::{Metadata, features};
+use metadata::Metadata;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -39,10 +39,6 @@ impl BrokerConnector {
     /// A connector that shares no connection with this one.
     pub fn separate(&self) -> BrokerConnector {
         BrokerConnector::new(self.metadata.clone(), self.listener.clone(), self.dialer.clone())
-    }
-
-    pub fn supports_format_5(&self, broker: BrokerId) -> bool {
-        features::supports_format_5(&self.metadata.image(), broker)
     }
 
     /// A new connection to the present address of a broker. `None` if the broker is not registered.

@@ -42,8 +42,8 @@ pub struct FetchConnection {
 struct IdleStream {
     input: FrameInput,
     output: OwnedOutput,
-    /// The last requests, whose memory the next ones reuse.
-    requests: BytesMut,
+    /// The last request, whose memory the next one reuses.
+    request: BytesMut,
     next_id: i32,
     /// The id of the next response.
     awaited_id: i32,
@@ -105,19 +105,19 @@ impl FetchConnection {
         Ok(response)
     }
 
-    /// Sends a request for each of `bodies` with one write, on the connection that an earlier
-    /// [`FetchConnection::call`] has opened. [`FetchConnection::receive`] returns their responses in order.
+    /// Sends a request on the connection that an earlier [`FetchConnection::call`] has opened, without waiting for a
+    /// response. [`FetchConnection::receive`] returns the responses in order.
     pub async fn send(
         &mut self,
         key: i16,
         version: i16,
-        bodies: &[&[u8]],
+        body: &[u8],
         idle_timeout: Duration,
     ) -> Result<(), PeerUnreachable> {
         let Some(mut idle) = self.take_valid() else {
             return Err(self.unreachable(&io::ErrorKind::NotConnected.into(), true));
         };
-        let sent = idle.send(key, version, bodies, idle_timeout).await;
+        let sent = idle.send(key, version, body, idle_timeout).await;
         sent.map_err(|error| self.unreachable(&error, false))?;
         self.idle = Some(idle);
         Ok(())
@@ -170,7 +170,7 @@ impl IdleStream {
         IdleStream {
             input,
             output,
-            requests: BytesMut::new(),
+            request: BytesMut::new(),
             next_id: 0,
             awaited_id: 0,
             expires,
@@ -187,25 +187,17 @@ impl IdleStream {
         idle_timeout: Duration,
         on_progress: OnProgress<'_>,
     ) -> io::Result<Bytes> {
-        self.send(key, version, &[body], idle_timeout).await?;
+        self.send(key, version, body, idle_timeout).await?;
         self.receive(idle_timeout, on_progress).await
     }
 
-    async fn send(
-        &mut self,
-        key: i16,
-        version: i16,
-        bodies: &[&[u8]],
-        idle_timeout: Duration,
-    ) -> io::Result<()> {
-        self.requests.clear();
+    async fn send(&mut self, key: i16, version: i16, body: &[u8], idle_timeout: Duration) -> io::Result<()> {
+        self.request.clear();
         let to = self.unverified.as_ref().and_then(|(addressee, _)| addressee.identity());
-        for body in bodies {
-            put_frame(&mut self.requests, key, version, self.next_id, to.as_ref(), body);
-            self.next_id = self.next_id.wrapping_add(1);
-        }
+        put_frame(&mut self.request, key, version, self.next_id, to.as_ref(), body);
+        self.next_id = self.next_id.wrapping_add(1);
         let sent = async {
-            self.output.write_all(&self.requests).await?;
+            self.output.write_all(&self.request).await?;
             self.output.flush().await
         };
         limit(idle_timeout, sent).await

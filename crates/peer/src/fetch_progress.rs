@@ -43,9 +43,9 @@ impl FetchProgress {
         })
     }
 
-    /// Sends the report in the background, unless the leader's release does not know it.
+    /// Sends the report in the background.
     pub fn send(&self, brokers: &BrokerConnector, leader: BrokerId) {
-        let Some(client) = brokers.client(leader).filter(|_| brokers.supports_format_5(leader)) else {
+        let Some(client) = brokers.client(leader) else {
             return;
         };
         let body = encode(self);

@@ -1,4 +1,4 @@
-//! Reads of any replica's log, for the repair of another replica. Since `drave.version` 6.
+//! Reads of any replica's log, for the repair of another replica.
 
 use super::VERSION;
 use super::broker_connector::BrokerConnector;

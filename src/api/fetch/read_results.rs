@@ -260,7 +260,6 @@ impl ReadResults {
                     max_bytes,
                     at_least_one,
                     is_throttled,
-                    copy: None,
                 };
                 read_as_follower(cx, &replica, read)
             }

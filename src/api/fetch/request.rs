@@ -84,7 +84,6 @@ pub(super) fn session_request(request: &FetchRequest, version: i16) -> SessionRe
                 current_leader_epoch: LeaderEpoch(partition.current_leader_epoch),
                 last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
                 log_start: partition.log_start_offset,
-                copy: None,
             };
             ((key.clone(), partition.partition), request)
         })

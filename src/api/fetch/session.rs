@@ -12,12 +12,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 
-// The names of 0.1.0.
-pub use {
-    FetchSession as Session, FetchSessionCache as Sessions, PartitionRequest as Wanted,
-    RequestedPartition as Asking, SentOffsets as Told, SessionMode as Mode, SessionRequest as Asked,
-};
-
 /// When the cache is full, a new session evicts one that has been unused for this long.
 const MIN_EVICTION_AGE: Duration = Duration::from_secs(120);
 /// A follower's session that has been unused for this long is abandoned: a live follower fetches more often.
@@ -50,8 +44,6 @@ pub struct PartitionRequest {
     pub last_fetched_epoch: LeaderEpoch,
     /// The follower's log start offset.
     pub log_start: Offset,
-    /// Has no effect.
-    pub copy: Option<transport::wire::compacted_copy::PartialCopy>,
 }
 
 impl From<PartitionRequest> for replication::partition::replica::ReadPosition {
@@ -451,7 +443,6 @@ mod tests {
             current_leader_epoch: LeaderEpoch::NONE,
             last_fetched_epoch: LeaderEpoch::NONE,
             log_start: -1,
-            copy: None,
         }
     }
 

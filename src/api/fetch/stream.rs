@@ -3,7 +3,7 @@
 use crate::api::context::BrokerContext;
 use common::metrics::{RequestKind, RequestTimer};
 use futures_util::future::BoxFuture;
-use replication::replica::{FollowerConnection, FrameRequest, LeaderStream, TooManyRequests};
+use replication::replica::{FollowerConnection, FrameConfirmation, LeaderStream, UnsentFrames};
 use std::io;
 use std::sync::Arc;
 use transport::wire::replica_fetch;
@@ -33,8 +33,7 @@ pub fn serve_stream(node: Arc<BrokerContext>, client: Arc<ClientInfo>, frame: &R
     };
     let id = frame.header.correlation_id;
     let (serves_consumers, now) = (node.config.fetch.redirects_to_nearest_replica(), node.clock.mono());
-    let Some(stream) = LeaderStream::start_for(&start, serves_consumers, &node.replicas, &node.isr, now)
-    else {
+    let Some(stream) = LeaderStream::start(&start, serves_consumers, &node.replicas, &node.isr, now) else {
         return Outgoing::Now(FrameEncoder::default().end(id).into());
     };
     node.follower_sessions.end(start.session_id);
@@ -56,10 +55,10 @@ impl StreamHandler for ServedStream {
     }
 
     fn receive(&self, frame: &RequestFrame) -> Result<(), &'static str> {
-        let (confirmed, ends) = match (frame.header.api_key, StreamRequest::decode(&frame.body)) {
-            (KEY, Some(StreamRequest::Confirm { frames, ends })) => (Some(frames), ends),
-            (KEY, Some(StreamRequest::Acknowledge(ends))) => (None, ends),
-            _ => return Err(MALFORMED),
+        let (KEY, Some(StreamRequest::Confirm { frames, ends })) =
+            (frame.header.api_key, StreamRequest::decode(&frame.body))
+        else {
+            return Err(MALFORMED);
         };
         if !self.follower.is_permitted() {
             return Err(
@@ -68,11 +67,14 @@ impl StreamHandler for ServedStream {
         }
         let mut timer = RequestTimer::begin(replica_fetch::KEY, replica_fetch::VERSION, frame.received);
         timer.kind = RequestKind::FollowerFetch;
-        let request =
-            FrameRequest { correlation_id: frame.header.correlation_id, timer: timer.park(), confirmed };
+        let confirmation =
+            FrameConfirmation { correlation_id: frame.header.correlation_id, timer: timer.park(), frames };
         let node = &self.follower.node;
-        let accepted = self.stream.acknowledge(&ends, request, &node.isr, node.clock.mono_at(frame.received));
-        accepted.map_err(|TooManyRequests| "too many in-flight requests on a replication stream")
+        let accepted =
+            self.stream.acknowledge(&ends, confirmation, &node.isr, node.clock.mono_at(frame.received));
+        accepted.map_err(
+            |UnsentFrames| "the follower has confirmed more frames of a replication stream than it was sent",
+        )
     }
 
     fn respond(&self, output: Box<dyn FrameOutput>) -> BoxFuture<'_, io::Error> {

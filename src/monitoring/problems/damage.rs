@@ -17,7 +17,6 @@ pub(super) fn damaged_replicas(node: &BrokerContext) -> Vec<Problem> {
     node.replicas.repairs().damaged().iter().map(|replica| damaged_replica(node.id, replica)).collect()
 }
 
-/// The console and the commands of 0.4.0 recognise this problem by the beginning of its summary.
 fn damaged_replica(node: BrokerId, replica: &DamagedReplica) -> Problem {
     let name = format!("{}-{}", replica.topic, replica.id.partition);
     let offsets = at_offsets(&replica.ranges);
@@ -65,10 +64,6 @@ fn consequence_and_remedy(node: BrokerId, replica: &DamagedReplica) -> (&'static
                  partition directories, and skip the records: `{accept} --force`",
                 id_list(nodes)
             ),
-        ),
-        RepairState::NeedsUpgrade => (
-            "this replica cannot serve the records, and cannot be repaired below drave.version 6",
-            "upgrade all nodes, then run `drave feature upgrade`".to_owned(),
         ),
         RepairState::Failed(error) => (
             "the repair has failed, so this replica remains damaged",
@@ -163,7 +158,6 @@ mod tests {
         for (state, command) in [
             (RepairState::Repairing, None),
             (RepairState::Failed("the disk is full".into()), None),
-            (RepairState::NeedsUpgrade, Some("drave feature upgrade")),
             (RepairState::Waiting(vec![BrokerId(2)]), Some("drave partition accept-loss orders 3 --force")),
             (
                 RepairState::Unverified(vec![BrokerId(2)]),

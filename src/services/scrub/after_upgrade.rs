@@ -8,7 +8,6 @@ use crate::services::Services;
 use common::problems::Problem;
 use common::seam;
 use common::types::{Offset, TopicPartition};
-use metadata::features;
 use replication::partition::replica::Replica;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,17 +26,10 @@ struct UpgradeCheck {
 /// Returns when the check has ended, or the directory is offline.
 pub async fn run(services: Arc<Services>, dir: Arc<DirHandle>) {
     let handle = dir.clone();
-    let stored = seam::run_blocking(move || UpgradeProgress::read(&handle)).await;
-    if stored.as_ref().is_some_and(UpgradeProgress::is_final) {
-        services.broker.replicas.repairs().set_checked(dir.id());
-        return;
-    }
-    let (is_resumed, progress) = (stored.is_some(), stored.unwrap_or_default());
+    let stored = seam::run_blocking(move || UpgradeProgress::load(&handle)).await;
+    let is_resumed = stored.is_some();
+    let progress = stored.unwrap_or_default();
     let mut check = UpgradeCheck { services, dir, progress, has_failed: false, saved_at: Instant::now() };
-    if is_resumed {
-        // At once, because the file is valid only for the process after the one that wrote it.
-        check.save().await;
-    }
     if !check.progress.is_done() {
         check.check_logs(is_resumed).await;
         check.services.scrubber.update(&check.dir, |status| status.upgrade = None);
@@ -164,11 +156,8 @@ impl UpgradeCheck {
 
     async fn save(&mut self) {
         self.saved_at = Instant::now();
-        self.progress.allows_downgrade = features::allows_release_0_7(&self.services.broker.metadata.image());
-        let (progress, dir) = (self.progress.clone(), self.dir.clone());
-        if let Err(error) = seam::run_blocking(move || progress.write(&dir)).await {
-            // Full and failed disks are reported by others. A restart repeats some work.
-            tracing::debug!(%error, "failed to save the progress of the check after an upgrade");
-        }
+        let progress = self.progress.clone();
+        let dir = self.dir.clone();
+        seam::run_blocking(move || progress.save(&dir)).await;
     }
 }

@@ -273,9 +273,6 @@ pub fn unrepaired_damage(replica: &Replica, known: &[DamagedReplica]) -> Option<
             CheckState::Waiting,
             format!("the records on out-of-sync nodes cannot be verified: {}", id_list(nodes)),
         ),
-        RepairState::NeedsUpgrade => {
-            (CheckState::Waiting, "a repair from other replicas needs `drave feature upgrade`".into())
-        }
         RepairState::Failed(why) => {
             (CheckState::Damaged, format!("the repair failed and will be retried: {why}"))
         }

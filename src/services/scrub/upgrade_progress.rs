@@ -5,13 +5,12 @@
 //!   BROKER_EPOCH PHASE [TOPIC_ID PARTITION OFFSET]
 //!   TOPIC_ID PARTITION                                 for each transactional log
 //! ```
-//! After a downgrade the check is due again, but release 0.7.0 leaves the file alone. So the file is valid only if its
-//! broker epoch is the one in which the directory was last used. It has `-` there once no downgrade is possible.
+//! `BROKER_EPOCH` is `-`, unless release 0.8.0 wrote the file below `drave.version` 10. Release 0.7.0 could then use the
+//! directory again, and left the file alone. So such a file is valid only if the directory was last used in that epoch.
 
 use super::walk::LogPart;
 use common::types::{Offset, TopicPartition};
 use std::collections::BTreeSet;
-use std::io;
 use storage::dirs::DirHandle;
 use storage::disk::{Disk, FileSlice, Open, replace_file};
 
@@ -25,7 +24,6 @@ pub const PHASES: [(bool, LogPart); 4] =
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpgradeProgress {
-    pub allows_downgrade: bool,
     /// The number of finished [`PHASES`].
     pub phase: usize,
     /// `None` at the beginning of a phase.
@@ -39,31 +37,34 @@ impl UpgradeProgress {
         self.phase >= PHASES.len()
     }
 
-    /// Whether the file never has to be written again.
-    pub fn is_final(&self) -> bool {
-        self.is_done() && !self.allows_downgrade
-    }
-
     /// `None` if the file is missing, unusable or outdated, so that the check begins anew. Blocks.
-    pub fn read(dir: &DirHandle) -> Option<UpgradeProgress> {
+    pub fn load(dir: &DirHandle) -> Option<UpgradeProgress> {
         let read = |disk: &dyn Disk| {
             let file = disk.open(&dir.path().join(NAME), Open::Read)?;
             FileSlice { len: file.len()?.min(MAX_BYTES) as usize, file, at: 0 }.read()
         };
         let bytes = dir.run(|disk| Ok(read(disk).ok())).ok()??;
-        UpgradeProgress::parse(str::from_utf8(&bytes).ok()?, dir.broker_epochs()?.previous)
+        let text = str::from_utf8(&bytes).ok()?;
+        let progress = UpgradeProgress::parse(text, dir.previous_broker_epoch())?;
+        if text != progress.text() {
+            // The file has a broker epoch, which would make it void at the next start.
+            progress.save(dir);
+        }
+        Some(progress)
     }
 
     /// Blocks.
-    pub fn write(&self, dir: &DirHandle) -> io::Result<()> {
-        let text = self.text(dir.broker_epochs().map_or(-1, |epochs| epochs.current));
-        dir.run(|disk| replace_file(disk, &dir.path().join(NAME), text.as_bytes()))
+    pub fn save(&self, dir: &DirHandle) {
+        if let Err(error) = dir.run(|disk| replace_file(disk, &dir.path().join(NAME), self.text().as_bytes()))
+        {
+            // Full and failed disks are reported by others. A restart repeats some work.
+            tracing::debug!(%error, "failed to save the progress of the check after an upgrade");
+        }
     }
 
-    fn text(&self, broker_epoch: i64) -> String {
-        let epoch = if self.allows_downgrade { broker_epoch.to_string() } else { "-".to_owned() };
+    fn text(&self) -> String {
         let next = self.next.map(|(id, offset)| format!(" {} {} {offset}", id.topic, id.partition));
-        let mut lines = format!("{epoch} {}{}\n", self.phase, next.unwrap_or_default());
+        let mut lines = format!("- {}{}\n", self.phase, next.unwrap_or_default());
         if !self.is_done() {
             lines.extend(self.transactional.iter().map(|id| format!("{} {}\n", id.topic, id.partition)));
         }
@@ -84,13 +85,12 @@ impl UpgradeProgress {
             }
             _ => return None,
         };
-        let allows_downgrade = epoch != "-";
-        if allows_downgrade && epoch.parse() != Ok(previous_epoch?) {
+        if epoch != "-" && epoch.parse() != Ok(previous_epoch?) {
             return None;
         }
         let logs = lines.map(|line| line.split_once(' ').and_then(|(topic, partition)| id(topic, partition)));
         let transactional = logs.collect::<Option<Vec<_>>>()?.into_iter().collect();
-        Some(UpgradeProgress { allows_downgrade, phase: phase.parse().ok()?, next, transactional })
+        Some(UpgradeProgress { phase: phase.parse().ok()?, next, transactional })
     }
 }
 
@@ -99,30 +99,29 @@ mod tests {
     use super::*;
     use common::types::Uuid;
 
-    fn unfinished(allows_downgrade: bool) -> UpgradeProgress {
+    fn unfinished() -> UpgradeProgress {
         let id = |partition| TopicPartition { topic: Uuid::from_u128(7), partition };
-        UpgradeProgress {
-            allows_downgrade,
-            phase: 1,
-            next: Some((id(3), 500)),
-            transactional: [id(3), id(4)].into(),
+        UpgradeProgress { phase: 1, next: Some((id(3), 500)), transactional: [id(3), id(4)].into() }
+    }
+
+    #[test]
+    fn progress_is_valid_in_any_later_broker_epoch() {
+        for previous_epoch in [Some(12), None] {
+            assert_eq!(UpgradeProgress::parse(&unfinished().text(), previous_epoch), Some(unfinished()));
         }
     }
 
     #[test]
-    fn progress_is_void_once_another_release_may_have_used_the_directory() {
-        for (allows_downgrade, previous_epoch, is_valid) in
-            [(true, Some(9), true), (true, Some(12), false), (true, None, false), (false, Some(12), true)]
-        {
-            let progress = unfinished(allows_downgrade);
-            let read = UpgradeProgress::parse(&progress.text(9), previous_epoch);
-            assert_eq!(read, is_valid.then_some(progress), "{previous_epoch:?}");
-        }
+    fn progress_with_a_broker_epoch_is_void_once_another_release_may_have_used_the_directory() {
+        let text = format!("{}\n9 4\n", crc32c::crc32c(b"9 4\n"));
+        assert!(UpgradeProgress::parse(&text, Some(9)).unwrap().is_done());
+        assert_eq!(UpgradeProgress::parse(&text, Some(12)), None);
+        assert_eq!(UpgradeProgress::parse(&text, None), None);
     }
 
     #[test]
     fn damaged_progress_is_void() {
-        let text = unfinished(false).text(9);
+        let text = unfinished().text();
         assert!((0..text.len()).all(|len| UpgradeProgress::parse(&text[..len], None).is_none()));
         assert_eq!(UpgradeProgress::parse(&text.replace("\n- 1 ", "\n- 3 "), None), None);
     }

@@ -86,7 +86,7 @@ impl Attributes {
     }
 
     #[must_use]
-    pub fn with_delete_horizon(self, on: bool) -> Self {
+    pub(crate) fn with_delete_horizon(self, on: bool) -> Self {
         self.with(Self::DELETE_HORIZON, on)
     }
 
@@ -218,7 +218,7 @@ impl BatchHeader {
     }
 
     /// The CRC of a batch with this header and `body`.
-    pub fn crc_over(&self, body: &[u8]) -> u32 {
+    pub(crate) fn crc_over(&self, body: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c(&self.encode()[CRC_FROM..]), body)
     }
 }

@@ -30,14 +30,6 @@ pub struct PartitionDir {
     pub kind: DirKind,
 }
 
-/// The broker epochs in which a log directory has been used.
-#[derive(Clone, Copy, Debug)]
-pub struct BrokerEpochs {
-    /// That of the previous process, of any release. `None` if it is unknown.
-    pub previous: Option<i64>,
-    pub current: i64,
-}
-
 /// A locked log directory. After a failure it stays offline until the next start.
 pub struct DirHandle {
     disk: Arc<dyn Disk>,
@@ -47,7 +39,7 @@ pub struct DirHandle {
     meta: Mutex<MetaProperties>,
     failure: OnceLock<String>,
     on_failure: OnFailure,
-    broker_epochs: OnceLock<BrokerEpochs>,
+    previous_broker_epoch: OnceLock<Option<i64>>,
     space: Arc<Space>,
     _lock: Box<dyn Send + Sync>,
 }
@@ -70,7 +62,7 @@ impl DirHandle {
         on_failure: OnFailure,
     ) -> DirHandle {
         let id = meta.directory_id.unwrap_or_default();
-        let (failure, broker_epochs) = Default::default();
+        let (failure, previous_broker_epoch) = Default::default();
         let space = disk.space(&path);
         DirHandle {
             disk,
@@ -79,7 +71,7 @@ impl DirHandle {
             meta: Mutex::new(meta),
             failure,
             on_failure,
-            broker_epochs,
+            previous_broker_epoch,
             space,
             _lock: lock,
         }
@@ -224,15 +216,16 @@ impl DirHandle {
         let _one_writer = self.meta.lock();
         let last = read_text(&*self.disk, &self.path.join(BOOT_FILE)).ok().flatten();
         let previous = last.and_then(|text| text.rsplit(' ').nth(1)?.parse().ok());
-        self.broker_epochs.get_or_init(|| BrokerEpochs { previous, current: broker_epoch });
+        self.previous_broker_epoch.get_or_init(|| previous);
         let text = format!("{boot_id} {broker_epoch}{}", self.identity_suffix()?);
         let written = self.run(|disk| replace_file(disk, &self.path.join(BOOT_FILE), text.as_bytes()));
         written.inspect_err(|_| self.remove_boot_file())
     }
 
-    /// `None` before [`Self::record_boot`].
-    pub fn broker_epochs(&self) -> Option<BrokerEpochs> {
-        self.broker_epochs.get().copied()
+    /// The broker epoch in which the last process used the directory. `None` if it is unknown, and before
+    /// [`Self::record_boot`].
+    pub fn previous_broker_epoch(&self) -> Option<i64> {
+        *self.previous_broker_epoch.get()?
     }
 
     /// The end of the boot file, which identifies this directory and no copy.

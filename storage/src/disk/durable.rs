@@ -26,7 +26,7 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()
 
 /// Creates many files below `root`, which is one file system, as [`replace_file`] would, but with two syncs for all of
 /// them. After an error, none of them exists.
-pub fn create_files(disk: &dyn Disk, root: &Path, files: &[(PathBuf, String)]) -> io::Result<()> {
+pub(crate) fn create_files(disk: &dyn Disk, root: &Path, files: &[(PathBuf, String)]) -> io::Result<()> {
     let tmp = |path: &Path| with_suffix(path, ".tmp");
     let mut write =
         || files.iter().try_for_each(|(path, text)| write(disk, &tmp(path), text.as_bytes()).map(drop));

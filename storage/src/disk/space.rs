@@ -45,7 +45,7 @@ pub struct Space {
 
 impl Volume {
     /// The default of `drave.log.dirs.min.free.bytes`.
-    pub fn default_min_free(&self) -> u64 {
+    pub(crate) fn default_min_free(&self) -> u64 {
         MIN_FREE_BYTES.min(self.total / MIN_FREE_SHARE)
     }
 }

@@ -35,8 +35,6 @@ pub struct LogConfig {
     pub file_delete_delay_ms: u64,
     /// Expiry of the state of producers without an open transaction (`producer.id.expiration.ms`).
     pub producer_id_expiration_ms: u64,
-    /// Producer snapshots contain all batches that may be retried. Off while a downgrade to 0.5.0 is possible.
-    pub has_complete_snapshots: bool,
 }
 
 impl LogConfig {
@@ -76,7 +74,6 @@ impl Default for LogConfig {
             delete_retention_ms: DAY_MS,
             file_delete_delay_ms: 60_000,
             producer_id_expiration_ms: DAY_MS,
-            has_complete_snapshots: true,
         }
     }
 }

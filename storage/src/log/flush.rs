@@ -105,7 +105,7 @@ impl LogWriter {
             return Ok(None);
         }
         self.producers.advance_to(self.log_end_offset);
-        let bytes = self.producers.encode(self.config.has_complete_snapshots);
+        let bytes = self.producers.encode_complete_snapshot();
         let file = self.shared.dir.open_file(&file_name(self.log_end_offset, SNAPSHOT), Open::Create)?;
         file.write_at(&[IoSlice::new(&bytes)], 0)?;
         file.set_len(bytes.len() as u64)?;

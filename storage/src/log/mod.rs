@@ -78,9 +78,6 @@ pub use view::LogView;
 pub use writer::LogWriter;
 pub use wrong_epochs::WrongEpochs;
 
-// The names of 0.1.0.
-pub use {LogCheckpoint as Start, LogRead as Read, ReadEnd as Stop};
-
 /// The offset of a record.
 pub type Offset = i64;
 

@@ -211,7 +211,7 @@ impl ResumePoint {
         self.mark.end_offset
     }
 
-    pub fn bytes_since_index(&self) -> u64 {
+    pub(crate) fn bytes_since_index(&self) -> u64 {
         self.mark.bytes_since_index
     }
 

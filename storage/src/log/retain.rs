@@ -151,7 +151,8 @@ impl LogWriter {
     }
 
     /// The retention time of the last segment with records.
-    pub fn newest_timestamp(&self) -> Result<Option<i64>, LogError> {
+    #[cfg(test)]
+    fn newest_timestamp(&self) -> Result<Option<i64>, LogError> {
         let last = self.segments.iter().rev().find(|segment| !segment.is_empty());
         Ok(last.map(|segment| segment.retention_time()).transpose()?.flatten())
     }

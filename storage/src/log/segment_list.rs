@@ -175,13 +175,13 @@ fn field(value: Option<impl Display>) -> String {
 
 impl Shared {
     /// Makes the list match the published view. Blocks.
-    pub fn store_list(&self) -> io::Result<()> {
+    pub(crate) fn store_list(&self) -> io::Result<()> {
         let _between_syncs = self.between_syncs();
         self.store_list_in_sync()
     }
 
     /// Creates the first list without waiting for the disk. The next sync replaces it, and reports any error.
-    pub fn start_list(&self) {
+    pub(crate) fn start_list(&self) {
         let view = self.view();
         let claim = || self.list_crc.compare_exchange(0, u64::MAX, Ordering::SeqCst, Ordering::SeqCst);
         if view.segments.len() > 1
@@ -193,19 +193,19 @@ impl Shared {
     }
 
     /// The caller excludes other syncs.
-    pub fn store_list_in_sync(&self) -> io::Result<()> {
+    pub(crate) fn store_list_in_sync(&self) -> io::Result<()> {
         self.replace_list(&SegmentList::of(&self.view(), false))
     }
 
     /// Like [`Self::store_list`], after the last append. Also lists the latest timestamp of a large active segment.
-    pub fn store_final_list(&self) -> io::Result<()> {
+    pub(crate) fn store_final_list(&self) -> io::Result<()> {
         let _between_syncs = self.between_syncs();
         self.replace_list(&SegmentList::of(&self.view(), true))
     }
 
     /// Call this before all segments are replaced by a later one. The row of a segment that was truncated earlier would
     /// pass for a missing first segment.
-    pub fn remove_list(&self) -> io::Result<()> {
+    pub(crate) fn remove_list(&self) -> io::Result<()> {
         let _between_syncs = self.between_syncs();
         self.replace_list(&SegmentList::default())
     }

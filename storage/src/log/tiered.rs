@@ -101,7 +101,7 @@ impl LogWriter {
             replace_file(
                 dir.disk(),
                 &dir.join(&file_name(offset, SNAPSHOT)),
-                &start.producers.encode(log.config.has_complete_snapshots),
+                &start.producers.encode_complete_snapshot(),
             )?;
             log.start_segment_at(offset, 0, now)
         })

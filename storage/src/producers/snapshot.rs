@@ -7,8 +7,8 @@
 //! timestamp i64
 //! ```
 //! Kafka's entries contain only the last batch of each producer. Drave appends all batches in flight before it
-//! acknowledges one, so it needs the earlier ones too. Kafka ignores the bytes after its entries, but releases up to
-//! 0.5.0 refuse them.
+//! acknowledges one, so it needs the earlier ones too. Kafka ignores the bytes after its entries. Snapshots of
+//! Kafka and of earlier releases end there.
 
 use std::ops::RangeInclusive;
 
@@ -51,7 +51,7 @@ impl Producers {
         least..=least + count * ((KEPT_BATCHES - 1) * EARLIER_BATCH_LEN) as u64
     }
 
-    /// Encodes the snapshot file, whose name contains [`Producers::end`], as Kafka does. Every release reads it.
+    /// Encodes the snapshot file, whose name contains [`Producers::end`], as Kafka does.
     pub fn encode_snapshot(&self) -> Vec<u8> {
         self.encode(false)
     }
@@ -66,7 +66,7 @@ impl Producers {
         HEAD_LEN + self.states.len() * ENTRY_LEN
     }
 
-    pub(crate) fn encode(&self, is_complete: bool) -> Vec<u8> {
+    fn encode(&self, is_complete: bool) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.snapshot_len());
         out.extend_from_slice(&VERSION.to_be_bytes());
         out.resize(CRC_END, 0);

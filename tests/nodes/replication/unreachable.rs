@@ -1,12 +1,10 @@
 //! A leader whose port for brokers is closed, while it still reaches the controller and serves clients.
 
 use crate::fixtures::admin::place;
-use crate::fixtures::releases::{has_queues, releases};
 use crate::fixtures::user::User;
 use crate::support::cluster::{BOTH, BROKER, Cluster, DEFAULT_LAG};
 use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch};
-use kafka_protocol::messages::MetadataRequest;
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -125,26 +123,4 @@ fn check_handover(roles: [&str; 3]) {
     wait_until("the preferred replica leads again", || leader(&cluster) == preferred);
     assert!(produce(&mut cluster) > acknowledged + 1);
     user.wait_for("status");
-}
-
-/// A controller of an earlier release sends the metadata to the closed port, so the broker cannot learn that it was
-/// replaced.
-#[test]
-#[ignore = "slow, needs earlier releases"]
-fn an_unreachable_broker_without_metadata_turns_its_clients_away() {
-    let (mut cluster, firewalls) = cluster_with_firewalls([BOTH, BROKER, BROKER]);
-    cluster.node(1).install(&releases().into_iter().find(|released| has_queues(released)).unwrap());
-    cluster.begin();
-    let address = cluster.node(2).address();
-    let is_served = |wire: &mut Wire| wire.try_call(12, &MetadataRequest::default()).is_ok();
-    let mut waiting = Wire::connect(&address);
-    wait_until("node 2 serves", || is_served(&mut Wire::connect(&address)));
-
-    firewalls[1].close();
-    assert!(waiting.receive().is_err(), "the connection closes");
-    assert!(!is_served(&mut Wire::connect(&address)));
-    cluster.node(2).await_log(&format!("the controller cannot reach node 2 at {}", firewalls[1].address));
-
-    firewalls[1].open();
-    wait_until("node 2 serves again", || is_served(&mut Wire::connect(&address)));
 }

@@ -83,39 +83,14 @@ fn the_scrubber_repairs_a_follower_that_nobody_reads() {
 
 #[test]
 #[ignore = "needs earlier releases"]
-fn a_damaged_leader_hands_over_to_a_node_of_a_release_without_repair() {
-    let released = release_without_repair();
-    let mut cluster = Cluster::running(&released, &[BOTH; 3], &[("auto.leader.rebalance.enable", "false")]);
-    let user = User::of(&cluster.bootstrap());
-    let ledger = Ledger::create(&mut cluster, TOPIC, &NODES);
-    ledger.append(BATCHES);
-    let node = cluster.node(1);
-    assert!(node.terminate().success());
-    files::damage_record(&ledger.dir(node), DAMAGED);
-    node.install(this_build());
-    node.set("drave.scrub.enable", "false");
-    node.restart();
-    cluster.until_whole();
-    wait_until("the damaged replica leads", || {
-        user.drave("partition elect");
-        leader(&cluster) == 1
-    });
-
-    ledger.read(0..ledger.end());
-    cluster.node(1).await_log(DETECTED);
-    wait_until("another replica leads", || leader(&cluster) > 1);
-    ledger.append(1);
-}
-
-#[test]
-#[ignore = "needs earlier releases"]
 fn segments_that_a_release_without_repair_deletes_or_adds_are_no_damage() {
     let released = release_without_repair();
     let mut cluster = Cluster::running(&released, &[BOTH], &[("log.retention.check.interval.ms", "100")]);
     let user = User::of(&cluster.bootstrap());
     let ledger = Ledger::create(&mut cluster, TOPIC, &[1]);
-    for program in [this_build(), released.as_path()] {
-        restart_with(&mut cluster, program);
+    // Release 0.8.0 writes a segment list, and still allows the downgrade.
+    for program in [releases().remove(7), released] {
+        restart_with(&mut cluster, &program);
         ledger.append(BATCHES);
     }
     let dir = ledger.dir(cluster.node(1));

@@ -70,25 +70,52 @@ fn transactional_logs_heal_first_and_the_check_resumes_after_a_restart() {
 
 #[test]
 #[ignore = "needs earlier releases"]
-fn the_check_runs_once_and_again_after_a_downgrade() {
-    let released = releases().remove(6);
-    let mut cluster = Cluster::running(&released, &[BOTH], &SETTINGS);
+fn the_check_runs_once_for_data_of_release_0_7() {
+    let mut cluster = Cluster::running(&releases()[6], &[BOTH], &SETTINGS);
     let broker = cluster.node(1);
-    let (user, progress_file) = (User::of(&broker.address()), broker.data().join(PROGRESS_FILE));
     pay(broker);
-    for upgrades in 1..=2 {
+    expose_aborted_record(broker);
+    upgrade_with_checks(broker, 1);
+}
+
+#[test]
+#[ignore = "needs earlier releases"]
+fn the_check_of_release_0_8_counts_unless_a_downgrade_has_followed() {
+    for downgrades in [false, true] {
+        let mut cluster = Cluster::running(&releases()[6], &[BOTH], &SETTINGS);
+        let broker = cluster.node(1);
+        pay(broker);
         stop_without_aborts(broker);
+        broker.install(&releases()[7]);
         broker.restart();
-        assert_eq!(user.drave(CONSUME).ok(), "value\nvalue\n");
-        broker.install(this_build());
-        for _ in 0..2 {
-            assert!(broker.terminate().success());
-            let saved = fs::read(&progress_file).ok();
-            broker.restart();
-            wait_until("the progress is saved", || fs::read(&progress_file).ok() != saved);
-            wait_until("the check has ended", || broker.log().matches(CHECKED).count() == upgrades);
-            assert_eq!(user.drave(CONSUME).ok(), "value\n");
+        broker.await_log(CHECKED);
+        if downgrades {
+            expose_aborted_record(broker);
         }
-        broker.install(&released);
+        upgrade_with_checks(broker, if downgrades { 2 } else { 1 });
     }
+}
+
+/// Restarts the node with release 0.7.0 and an incomplete index.
+fn expose_aborted_record(broker: &mut Broker) {
+    stop_without_aborts(broker);
+    broker.install(&releases()[6]);
+    broker.restart();
+    assert_eq!(User::of(&broker.address()).drave(CONSUME).ok(), "value\nvalue\n");
+}
+
+/// Starts this build twice. The node's log then has this number of `checks`, with those of other releases.
+fn upgrade_with_checks(broker: &mut Broker, checks: usize) {
+    let progress_file = broker.data().join(PROGRESS_FILE);
+    let is_done = || fs::read_to_string(&progress_file).is_ok_and(|text| text.ends_with("\n- 4\n"));
+    assert!(broker.terminate().success());
+    broker.install(this_build());
+    for _ in 0..2 {
+        broker.restart();
+        wait_until("the progress is saved", is_done);
+        wait_until("the check has ended", || broker.log().matches(CHECKED).count() >= checks);
+        assert_eq!(User::of(&broker.address()).drave(CONSUME).ok(), "value\n");
+        assert!(broker.terminate().success());
+    }
+    assert_eq!(broker.log().matches(CHECKED).count(), checks);
 }

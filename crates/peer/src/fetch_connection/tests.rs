@@ -69,7 +69,7 @@ async fn a_cancelled_request_leaves_no_response_for_the_next() {
 #[tokio::test]
 async fn requests_of_a_stream_get_their_responses_in_order() {
     let (listener, mut connection) = listen().await;
-    assert!(connection.send(1, 0, &[b"too early"], hang_limit()).await.is_err(), "no call has opened it");
+    assert!(connection.send(1, 0, b"too early", hang_limit()).await.is_err(), "no call has opened it");
     let server = tokio::spawn(async move {
         let mut stream = accept(&listener).await;
         let (id, body) = request(&mut stream).await;
@@ -81,7 +81,8 @@ async fn requests_of_a_stream_get_their_responses_in_order() {
         stream
     });
     connection.call(1, 0, b"begin", hang_limit(), IGNORED).await.unwrap();
-    connection.send(1, 0, &[b"first", b"second"], hang_limit()).await.unwrap();
+    connection.send(1, 0, b"first", hang_limit()).await.unwrap();
+    connection.send(1, 0, b"second", hang_limit()).await.unwrap();
     assert_eq!(&*connection.receive(hang_limit(), IGNORED).await.unwrap(), b"first");
     assert_eq!(&*connection.receive(hang_limit(), IGNORED).await.unwrap(), b"second");
     server.await.unwrap();
@@ -99,7 +100,7 @@ async fn a_stream_does_not_outlast_the_login() {
     connection.call(1, 0, b"begin", hang_limit(), IGNORED).await.unwrap();
     let _stream = server.await.unwrap();
     connection.idle.as_mut().unwrap().expires = Some(Instant::now());
-    assert!(connection.send(1, 0, &[b"too late"], hang_limit()).await.unwrap_err().unsent);
+    assert!(connection.send(1, 0, b"too late", hang_limit()).await.unwrap_err().unsent);
     assert!(connection.idle.is_none());
 }
 
@@ -265,7 +266,7 @@ async fn after_a_long_wait_the_next_read_does_not_block() {
         respond(&mut stream, id, &body).await;
     });
     with_blocking_reads(connection, async |mut connection| {
-        connection.send(1, 0, &[b"late"], hang_limit()).await.unwrap();
+        connection.send(1, 0, b"late", hang_limit()).await.unwrap();
         // This runs only once the read has given up.
         let release = async {
             tokio::time::sleep(MAX_BLOCKING).await;

@@ -3,7 +3,7 @@
 
 /// Positions are offsets or bytes.
 #[derive(Debug, Default)]
-pub struct BacklogMeter {
+pub(crate) struct BacklogMeter {
     /// The smallest lag so far.
     least: Option<u64>,
     lag: u64,
@@ -11,7 +11,7 @@ pub struct BacklogMeter {
 
 impl BacklogMeter {
     /// Whether producers are currently faster than the copy.
-    pub fn is_losing(&self) -> bool {
+    pub(crate) fn is_losing(&self) -> bool {
         self.least.is_some_and(|least| least < self.lag)
     }
 

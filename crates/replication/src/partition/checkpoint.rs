@@ -143,7 +143,7 @@ pub fn write(table: &PartitionTable, dir: &DirHandle, files: &[OffsetFile]) -> i
 }
 
 /// Makes the log start offsets of these replicas durable. Only durable ones are reported to leaders. Blocks.
-pub fn write_starts(table: &PartitionTable, replicas: &[Arc<Replica>]) {
+pub(crate) fn write_starts(table: &PartitionTable, replicas: &[Arc<Replica>]) {
     let start = |replica: &Arc<Replica>| (replica.clone(), replica.published_offsets().log_start);
     let mut starts: Vec<_> = replicas.iter().map(start).collect();
     let dirs = replicas.iter().flat_map(|replica| table.moves().dirs_of(replica));

@@ -67,7 +67,6 @@ fn confirm(metadata: &Metadata, broker: BrokerId, broker_epoch: BrokerEpoch, con
     if !replicas.is_empty() {
         submit(metadata.clone(), ConfirmReleases { broker, broker_epoch, replicas });
     }
-    // A controller of an earlier release rejects this. It still moves the leadership, as the logs have also failed.
     if !missing.is_empty() {
         submit(metadata.clone(), LogsMissing { broker, broker_epoch, logs: missing });
     }

@@ -47,10 +47,5 @@ pub mod truncation;
 
 pub use replica::deletion;
 
-/// The path of 0.3.0.
-pub mod follower_changes {
-    pub use super::session_changes::{FollowerProcess, SessionChanges as FollowerChanges};
-}
-
 #[cfg(test)]
 pub(crate) mod tests;

@@ -5,7 +5,7 @@ use std::panic::resume_unwind;
 use std::thread::Builder;
 
 /// Threads for work that mostly waits for syncs. A file system writes its journal once for all syncs that wait for it.
-pub const SYNCING_THREADS: usize = 64;
+pub(crate) const SYNCING_THREADS: usize = 64;
 
 /// Up to this many items are processed on the calling thread.
 const MAX_SINGLE_THREADED: usize = 8;

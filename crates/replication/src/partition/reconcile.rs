@@ -54,7 +54,6 @@ use common::types::{BrokerEpoch, BrokerId, Mono, Now, TopicPartition, Uuid};
 use config::TopicSettings;
 use disk_inventory::{CheckpointedOffsets, DiskInventory};
 use metadata::MetadataImage;
-use metadata::features::uncounted_replicas;
 use metadata::image::{Brokers, PartitionImage, TopicImage};
 use removal::RemovedPartition;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
@@ -512,7 +511,7 @@ impl Reconciler {
             self.without_role.insert(topic.id);
             return;
         }
-        let role = match replica.assign(assignment, uncounted_replicas(&self.last_image, partition), now) {
+        let role = match replica.apply_assignment(assignment, now) {
             RoleTransition::Leads => Role::Leads(replica.clone()),
             RoleTransition::Follows => Role::follower(&replica, partition),
             RoleTransition::Stays | RoleTransition::Stale => return,

@@ -25,8 +25,10 @@ mod purge;
 mod tests;
 
 pub use contact::StreamContact;
-pub use follower::{FollowerFetch, LastFetch};
-pub use isr::{IsrChange, IsrReason};
+pub use follower::FollowerFetch;
+pub(crate) use follower::LastFetch;
+pub use isr::IsrChange;
+pub(crate) use isr::IsrReason;
 pub use lag::LagLimits;
 
 use common::mirror::{MirrorState, PartitionMirror};
@@ -49,6 +51,8 @@ pub struct Assignment {
     pub isr: Vec<BrokerId>,
     /// The new replicas of a running reassignment.
     pub adding: Vec<BrokerId>,
+    /// Those of them that have never been in sync. The minimum ISR leaves them out.
+    pub first_copies: Vec<BrokerId>,
     /// Replicas outside the ISR that have every committed record, and may be elected (KIP-966).
     pub elr: Vec<BrokerId>,
     /// Broker epochs of the replicas that may be proposed for the ISR: the broker is active, or leads the partition and
@@ -56,13 +60,8 @@ pub struct Assignment {
     pub epochs: BTreeMap<BrokerId, BrokerEpoch>,
     /// The first leader epoch after the last restore of the topic, if it was ever deleted.
     pub restored_in: Option<LeaderEpoch>,
-    /// Whether producers are fenced whose transactions were open at the deletion. Necessary while a coordinator may not
-    /// know of the deletion, and would commit the rest of the transaction.
-    pub fences_interrupted: bool,
-    /// Replicas on brokers of earlier releases, which cannot be told to copy a compacted log again.
-    pub cannot_recopy: Vec<BrokerId>,
-    /// Replicas that only an operator can elect. `None` while a controller may be too old to add one on request.
-    pub blank: Option<Vec<BrokerId>>,
+    /// Replicas that only an operator can elect.
+    pub blank: Vec<BrokerId>,
     /// The producers whose interrupted transactions have committed.
     pub missed_commits: std::sync::Arc<Vec<i64>>,
     /// `None` unless the topic is or was mirrored.
@@ -71,7 +70,7 @@ pub struct Assignment {
 
 /// The effect of a new assignment on this replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RoleTransition {
+pub(crate) enum RoleTransition {
     /// It leads in a new leader epoch.
     Leads,
     /// It follows in a new leader epoch, possibly without a leader.
@@ -105,7 +104,7 @@ pub struct LogOffsets {
 /// The effect of an input.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use = "the caller has to propose the ISR change to the controller"]
-pub struct StateUpdate {
+pub(crate) struct StateUpdate {
     /// The high watermark advanced.
     pub high_watermark: bool,
     /// An ISR change to propose to the controller, once. [`State::isr_answered`] or a new assignment settles it.
@@ -130,8 +129,6 @@ pub struct State {
     extent: LogOffsets,
     high_watermark: Offset,
     min_insync: usize,
-    /// New replicas that have never been in sync. The minimum ISR leaves them out.
-    uncounted: Vec<BrokerId>,
     /// Log end at the start of this leader's epoch. A follower below it may have records that this leader lacks.
     epoch_start: Offset,
     /// The other replicas, as seen in this leader epoch.
@@ -154,12 +151,11 @@ impl State {
             isr: vec![],
             mirror: None,
             adding: vec![],
+            first_copies: vec![],
             elr: vec![],
             epochs: BTreeMap::new(),
             restored_in: None,
-            fences_interrupted: false,
-            cannot_recopy: vec![],
-            blank: None,
+            blank: vec![],
             missed_commits: Default::default(),
         };
         let mut state = State {
@@ -169,7 +165,6 @@ impl State {
             extent,
             high_watermark: checkpointed,
             min_insync: 1,
-            uncounted: vec![],
             epoch_start: extent.log_end,
             followers: BTreeMap::new(),
             pending: None,
@@ -182,17 +177,7 @@ impl State {
     }
 
     /// Applies an assignment from the metadata. A new leader epoch resets the state of all followers.
-    pub fn apply_assignment(&mut self, assignment: Assignment, now: Mono) -> RoleTransition {
-        self.assign(assignment, vec![], now)
-    }
-
-    /// The same with replicas that the minimum ISR leaves out.
-    pub(super) fn assign(
-        &mut self,
-        assignment: Assignment,
-        uncounted: Vec<BrokerId>,
-        now: Mono,
-    ) -> RoleTransition {
+    pub(crate) fn apply_assignment(&mut self, assignment: Assignment, now: Mono) -> RoleTransition {
         let is_decided = |change: &IsrChange| {
             change.leader_epoch < assignment.leader_epoch
                 || change.partition_epoch < assignment.partition_epoch
@@ -208,7 +193,6 @@ impl State {
             self.shared_log.end_epoch(known, assignment.leader_epoch);
         }
         let before = std::mem::replace(&mut self.assignment, assignment);
-        self.uncounted = uncounted;
         self.record_isr_events(&before.isr);
         let transition = if new_epoch {
             self.begin_epoch(now)
@@ -232,7 +216,7 @@ impl State {
         self.assert_invariants();
     }
 
-    pub fn has_resigned(&self) -> bool {
+    pub(crate) fn has_resigned(&self) -> bool {
         self.lifecycle >= Lifecycle::Resigned
     }
 
@@ -270,7 +254,7 @@ impl State {
     }
 
     /// `min.insync.replicas` of the topic, capped at the number of replicas.
-    pub fn set_min_insync(&mut self, min_insync: usize) {
+    pub(crate) fn set_min_insync(&mut self, min_insync: usize) {
         self.min_insync = min_insync;
     }
 
@@ -323,12 +307,12 @@ impl State {
     }
 
     /// Whether the high watermark waits for this follower.
-    pub fn is_waited_for(&self, follower: BrokerId) -> bool {
+    pub(crate) fn is_waited_for(&self, follower: BrokerId) -> bool {
         self.watermark_members().any(|member| member == follower)
     }
 
     /// Whether an ISR change is pending.
-    pub fn has_pending_isr_change(&self) -> bool {
+    pub(crate) fn has_pending_isr_change(&self) -> bool {
         self.pending.is_some()
     }
 
@@ -343,7 +327,7 @@ impl State {
     }
 
     /// Checks that a response from the leader of `epoch` is still valid: this replica follows in that epoch.
-    pub fn check_follower(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+    pub(crate) fn check_follower(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         if self.follows() && self.assignment.leader_epoch == epoch {
             Ok(())
         } else {
@@ -352,7 +336,7 @@ impl State {
     }
 
     /// Checks that the ISR is large enough for an append with `acks=all`.
-    pub fn check_in_sync(&self) -> Result<(), ErrorCode> {
+    pub(crate) fn check_in_sync(&self) -> Result<(), ErrorCode> {
         if self.assignment.isr.len() < self.required_isr() {
             Err(ErrorCode::NotEnoughReplicas)
         } else {
@@ -361,16 +345,16 @@ impl State {
     }
 
     fn required_isr(&self) -> usize {
-        self.min_insync.min(self.assignment.replicas.len() - self.uncounted.len())
+        self.min_insync.min(self.assignment.replicas.len() - self.assignment.first_copies.len())
     }
 
     /// Whether this replica is being copied, and has not been in sync since it was placed.
     pub(super) fn is_blank(&self) -> bool {
-        self.assignment.blank.as_ref().unwrap_or(&self.assignment.adding).contains(&self.me)
+        self.assignment.blank.contains(&self.me)
     }
 
     /// Updates the offsets of this replica's log. True if the high watermark advanced.
-    pub fn promise(&mut self, extent: LogOffsets) -> bool {
+    pub(crate) fn promise(&mut self, extent: LogOffsets) -> bool {
         if extent.log_end > self.extent.log_end {
             self.followers.values_mut().for_each(|follower| follower.set_active(self.extent.log_end));
         }
@@ -381,7 +365,7 @@ impl State {
 
     /// Handles the fetch of a follower. The caller has checked the leader epoch. A registered broker must use the epoch
     /// of its registration: a newer epoch is rejected until the metadata here contains it.
-    pub fn follower_fetched(
+    pub(crate) fn follower_fetched(
         &mut self,
         from: BrokerId,
         fetch: FollowerFetch,
@@ -395,7 +379,7 @@ impl State {
     }
 
     /// Checks that a fetch comes from the current process of a broker with a replica.
-    pub fn check_fetching(&self, from: BrokerId, broker_epoch: BrokerEpoch) -> Result<(), ErrorCode> {
+    pub(crate) fn check_fetching(&self, from: BrokerId, broker_epoch: BrokerEpoch) -> Result<(), ErrorCode> {
         let registered = self.assignment.epochs.get(&from);
         let is_another = registered.is_some_and(|registered| *registered != broker_epoch);
         let is_replaced = self.followers.get(&from).is_some_and(|known| known.broker_epoch > broker_epoch);
@@ -409,7 +393,7 @@ impl State {
     /// Lets a follower omit this partition from its fetches until something changes (KIP-227), if it is in sync and has
     /// every record. Until then `last_fetch`, the time of its fetches of other partitions, counts here too. False if it
     /// has to go on.
-    pub fn set_follower_idle(&mut self, from: BrokerId, last_fetch: &Arc<LastFetch>) -> bool {
+    pub(crate) fn set_follower_idle(&mut self, from: BrokerId, last_fetch: &Arc<LastFetch>) -> bool {
         let is_in_sync = self.leads() && self.is_in_sync(from);
         let log_end = self.extent.log_end;
         let follower = self.followers.get_mut(&from);
@@ -422,14 +406,14 @@ impl State {
     }
 
     /// The follower has to fetch this partition again.
-    pub fn set_follower_active(&mut self, from: BrokerId) {
+    pub(crate) fn set_follower_active(&mut self, from: BrokerId) {
         let log_end = self.extent.log_end;
         self.followers.get_mut(&from).into_iter().for_each(|follower| follower.set_active(log_end));
     }
 
     /// Handles the controller's answer to an ISR change: its new partition epoch or an error. If the error leaves open
     /// whether the change was accepted, the change is proposed again.
-    pub fn isr_answered(
+    pub(crate) fn isr_answered(
         &mut self,
         change: &IsrChange,
         answer: Result<PartitionEpoch, ErrorCode>,
@@ -456,7 +440,7 @@ impl State {
 
     /// Applies the leader's high watermark on a follower, capped at its log end. True if it advanced. The response came
     /// from the leader of the current epoch, which has found no divergence.
-    pub fn apply_leader_high_watermark(&mut self, high_watermark: Offset) -> bool {
+    pub(crate) fn apply_leader_high_watermark(&mut self, high_watermark: Offset) -> bool {
         self.shared_log.fetched();
         let reached = high_watermark.min(self.extent.log_end);
         let moved = !self.leads() && reached > self.high_watermark;
@@ -552,12 +536,12 @@ impl State {
         self.pending = None;
         if partition_epoch > self.assignment.partition_epoch {
             self.assignment.partition_epoch = partition_epoch;
-            let Assignment { isr, elr, .. } = &mut self.assignment;
+            let Assignment { isr, elr, first_copies, .. } = &mut self.assignment;
             // The answer does not contain the ELR. Until the next image, replicas that left the ISR count as eligible.
             let before = std::mem::replace(isr, change.members().collect());
             elr.extend(&before);
             elr.retain(|member| !isr.contains(member));
-            self.uncounted.retain(|member| !isr.contains(member));
+            first_copies.retain(|member| !isr.contains(member));
             self.record_isr_events(&before);
         }
     }

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 
 /// A partition with a replica on this broker.
 #[derive(Clone, Debug)]
-pub enum PartitionSlot {
+pub(crate) enum PartitionSlot {
     Open(Arc<Replica>),
     /// The log could not be opened, or its log directory is missing.
     Offline(OfflinePartition),

@@ -19,7 +19,7 @@ use storage::checkpoint::OffsetFile;
 /// Truncates a follower's log to the end of `epoch`, where the leader reported that it diverges. Returns the log end.
 /// If the follower does not have that epoch, finding the last common one takes several fetches. A compacted log
 /// may have to start again, like [`recopy`]. Fails with POLICY_VIOLATION in a [conflict](Replica::conflict). Blocks.
-pub fn truncate_by_epoch(
+pub(crate) fn truncate_by_epoch(
     table: &PartitionTable,
     replica: &Replica,
     asked: FetchedAt,
@@ -37,7 +37,7 @@ pub fn truncate_by_epoch(
 }
 
 /// Drops all records of a follower, whose log restarts at `offset`: the leader's log starts beyond its end. Blocks.
-pub fn restart_at(
+pub(crate) fn restart_at(
     table: &PartitionTable,
     replica: &Replica,
     asked: FetchedAt,
@@ -63,7 +63,7 @@ pub fn recopy(
 
 /// Asks the controller to make the replica blank, unless it is.
 fn check_blank(table: &PartitionTable, replica: &Replica, asked: FetchedAt) -> Result<(), ErrorCode> {
-    if replica.may_be_emptied() {
+    if replica.is_blank() {
         return Ok(());
     }
     table.recopies.add(replica.id(), asked.epoch);

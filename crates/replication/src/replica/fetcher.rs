@@ -24,6 +24,7 @@ use crate::partition::backlog_meter::BacklogMeter;
 use crate::partition::changes::{ChangeNotifier, Interest, Subscription};
 use crate::partition::replica::{FetchPosition, FetchedAt, Replica};
 use common::fetch_session::{ClientFetchSession, SessionHeader};
+use common::metrics::RepeatedWarning;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, FetchOrder, LeaderEpoch, PartitionTurn, TopicPartition};
 use handover::Handover;
@@ -47,7 +48,6 @@ const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 const MAX_RESPONSE_GRACE: Duration = Duration::from_secs(30);
 /// A follower that has skipped remote records must resume before the leader removes its next segment.
 const MAX_SKIP_BACKOFF: Duration = Duration::from_millis(100);
-const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The leader and the follower handle a response in one piece, during which requests of clients can wait.
 const BALANCER_FETCH_BYTES: i32 = 128 << 10;
 /// Changes never wake a fetcher: it takes the dirty partitions before each request.
@@ -86,7 +86,7 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     /// The leader has answered the last request.
     is_reachable: bool,
     backoff: Backoff,
-    refusal_logged: Option<Instant>,
+    refusal_warning: RepeatedWarning,
     /// The last request was interrupted for a new partition.
     was_interrupted: bool,
     /// Throttled partitions are left out until then.
@@ -144,7 +144,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             checkpoint: None,
             is_reachable: true,
             backoff,
-            refusal_logged: None,
+            refusal_warning: RepeatedWarning::default(),
             was_interrupted: false,
             throttled_until: None,
             next_stream: None,
@@ -425,7 +425,7 @@ impl<L: LeaderConnections> Fetcher<L> {
                 followed.awaits_metadata = false;
                 let end = followed.replica.published_offsets().log_end;
                 followed.has_committed = end >= high_watermark;
-                followed.charge_disk(bytes, || self.context.leaders.accepts_progress(self.leader));
+                followed.charge_disk(bytes);
                 if bytes > 0 && followed.replica.is_balancer_copy() {
                     let [copied, lag] =
                         [end - fetched_at.offset, high_watermark - end].map(|count| count.max(0) as u64);
@@ -465,8 +465,7 @@ impl<L: LeaderConnections> Fetcher<L> {
 
     /// No controller refuses a sole voter, or sees the principal of the inter-broker listener.
     fn log_refusal(&mut self) {
-        if self.refusal_logged.is_none_or(|logged| logged.elapsed() >= REFUSAL_LOG_INTERVAL) {
-            self.refusal_logged = Some(Instant::now());
+        if self.refusal_warning.admit(self.context.clock.mono()) {
             tracing::warn!(
                 "node {} refuses this follower, which lacks the ClusterAction permission on the cluster or does not \
                  use the inter-broker listener; see `drave acl list`",
@@ -525,7 +524,6 @@ impl<L: LeaderConnections> FetcherContext<L> {
             last_epoch: position.last_epoch.0,
             log_start: position.log_start,
             max_bytes: self.settings.fetch_max_bytes,
-            copy: None,
         }
     }
 

@@ -18,11 +18,6 @@ pub trait LeaderConnections: Send + Sync + 'static {
     fn progress_reporter(&self, _to: BrokerId) -> ProgressReporter {
         Box::new(drop)
     }
-
-    /// Whether the leader's release knows progress reports.
-    fn accepts_progress(&self, _leader: BrokerId) -> bool {
-        true
-    }
 }
 
 /// A connection with one request in flight, except for those of a stream.
@@ -43,12 +38,12 @@ pub trait LeaderConnection: Send + Sync + 'static {
         on_progress: OnProgress<'_>,
     ) -> impl Future<Output = Option<Bytes>> + Send;
 
-    /// Sends requests of a stream, without waiting for their responses. Returns false if the connection is closed.
+    /// Sends a request of a stream, without waiting for a response. Returns false if the connection is closed.
     fn send(
         &mut self,
         _key: i16,
         _version: i16,
-        _bodies: &[&[u8]],
+        _body: &[u8],
         _timeout: Duration,
     ) -> impl Future<Output = bool> + Send {
         ready(false)
@@ -83,10 +78,6 @@ impl LeaderConnections for Arc<peer::BrokerConnector> {
         let brokers = self.separate();
         Box::new(move |progress| progress.send(&brokers, to))
     }
-
-    fn accepts_progress(&self, leader: BrokerId) -> bool {
-        self.supports_format_5(leader)
-    }
 }
 
 impl LeaderConnection for peer::FetchConnection {
@@ -107,8 +98,8 @@ impl LeaderConnection for peer::FetchConnection {
         response.inspect_err(|error| tracing::debug!(%error, "a fetch from a leader failed")).ok()
     }
 
-    async fn send(&mut self, key: i16, version: i16, bodies: &[&[u8]], timeout: Duration) -> bool {
-        peer::FetchConnection::send(self, key, version, bodies, timeout).await.is_ok()
+    async fn send(&mut self, key: i16, version: i16, body: &[u8], timeout: Duration) -> bool {
+        peer::FetchConnection::send(self, key, version, body, timeout).await.is_ok()
     }
 
     async fn receive(&mut self, timeout: Duration, on_progress: OnProgress<'_>) -> Option<Bytes> {

@@ -33,17 +33,17 @@ pub struct LeaderReachability {
 
 impl LeaderReachability {
     /// The leader has stopped answering.
-    pub fn set_unreachable(&self, leader: BrokerId) {
+    pub(crate) fn set_unreachable(&self, leader: BrokerId) {
         self.unreachable.lock().insert(leader, Instant::now());
     }
 
-    pub fn set_reachable(&self, leader: BrokerId) {
+    pub(crate) fn set_reachable(&self, leader: BrokerId) {
         self.unreachable.lock().remove(&leader);
         self.reachable_again.notify_waiters();
     }
 
     /// A fetch has failed. Only a probe can tell a failed link from a leader whose disk is slow.
-    pub fn request_probe(&self, leader: BrokerId) {
+    pub(crate) fn request_probe(&self, leader: BrokerId) {
         self.to_probe.lock().insert(leader);
         self.probe_requested.notify_one();
     }

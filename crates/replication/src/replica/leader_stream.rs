@@ -39,7 +39,7 @@ use storage::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 use transport::wire::replica_stream::{StreamAcknowledgement, StreamStart, StreamStartPartition};
 
-pub use flow::{FrameRequest, TooManyRequests};
+pub use flow::{FrameConfirmation, UnsentFrames};
 pub use sender::FollowerConnection;
 
 /// Appended records wake the stream. Other changes are sent with them, or when a frame is due.
@@ -57,18 +57,9 @@ pub struct LeaderStream {
 }
 
 impl LeaderStream {
-    /// `None` if one of the partitions has to be fetched.
+    /// `None` if one of the partitions has to be fetched. A follower that `serves_consumers` is sent each high
+    /// watermark at once (KIP-392).
     pub fn start(
-        start: &StreamStart,
-        table: &PartitionTable,
-        isr: &IsrProposals,
-        now: Mono,
-    ) -> Option<Arc<LeaderStream>> {
-        LeaderStream::start_for(start, false, table, isr, now)
-    }
-
-    /// The same. A follower that `serves_consumers` is sent each high watermark at once (KIP-392).
-    pub fn start_for(
         start: &StreamStart,
         serves_consumers: bool,
         table: &PartitionTable,
@@ -140,7 +131,6 @@ impl LeaderStream {
             max_bytes: 0,
             at_least_one: false,
             is_throttled: false,
-            copy: None,
         };
         let step = replica.begin_stream(&read, now);
         step.isr_change.into_iter().for_each(|change| isr.propose(replica.clone(), change));
@@ -153,15 +143,15 @@ impl LeaderStream {
         Some(())
     }
 
-    /// Records the log ends of the follower, and the frames that it confirms or requests. The stream ends if a log end
-    /// is refused, or the follower left the ISR. [`LeaderStream::send_frames`] must be polled afterwards.
+    /// Records the log ends of the follower, and the frames that it confirms. The stream ends if a log end is
+    /// refused, or the follower left the ISR. [`LeaderStream::send_frames`] must be polled afterwards.
     pub fn acknowledge(
         &self,
         ends: &[StreamAcknowledgement],
-        request: FrameRequest,
+        confirmation: FrameConfirmation,
         isr: &IsrProposals,
         now: Mono,
-    ) -> Result<(), TooManyRequests> {
+    ) -> Result<(), UnsentFrames> {
         self.contact.last_fetch.note(now);
         // Dropped last, so that consumers and producers find all partitions committed, and the stream unlocked.
         let mut wake_ups = WakeUps::default();
@@ -173,7 +163,7 @@ impl LeaderStream {
         {
             sender.end();
         }
-        if let Some(delay) = sender.flow.add_request(request)? {
+        if let Some(delay) = sender.flow.confirm(confirmation)? {
             sender.partitions.records_arrived(delay, now);
         }
         Ok(())
@@ -211,7 +201,7 @@ impl LeaderStream {
                 if let Err(error) = ready!(sender.poll_send(cx)) {
                     return Poll::Ready(error);
                 }
-                // Changes and timeouts wait for the next request, so that a silent follower costs nothing.
+                // Changes and timeouts wait for the next confirmation, so that a silent follower costs nothing.
                 if !sender.may_send() {
                     return Poll::Pending;
                 }

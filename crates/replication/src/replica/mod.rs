@@ -22,4 +22,4 @@ mod tests;
 pub use fetchers::{FetcherContext, Fetchers};
 pub use isr::{AlterIsr, IsrManager, IsrProposals, IsrResponse, ProposalReceiver};
 pub use leader_reachability::LeaderReachability;
-pub use leader_stream::{FollowerConnection, FrameRequest, LeaderStream, TooManyRequests};
+pub use leader_stream::{FollowerConnection, FrameConfirmation, LeaderStream, UnsentFrames};

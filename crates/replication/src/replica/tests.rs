@@ -115,7 +115,6 @@ impl Leader {
             max_bytes: partition.partition_max_bytes as usize,
             at_least_one: true,
             is_throttled: false,
-            copy: None,
         };
         let FollowerReadResult { found, isr_change } = self.replica.read_as_follower(read, self.clock.mono());
         if let Some(change) = isr_change {

@@ -20,10 +20,9 @@ pub enum IntegrityRequest {
     PollCheck { id: Uuid },
     /// Asks the leader for its damage. With `accept`, it also gives up those offsets.
     Loss { topic: Uuid, partition: i32, accept: Option<LossConsent> },
-    /// Ends the hold on deletions. Releases up to 0.5.0 refuse it with INVALID_REQUEST.
+    /// Ends the hold on deletions.
     ConfirmClock,
-    /// If this follower refuses to truncate its log, it has the controller replace the leader. Releases up to 0.6.0
-    /// refuse the request with INVALID_REQUEST.
+    /// If this follower refuses to truncate its log, it has the controller replace the leader.
     ResolveConflict { topic: Uuid, partition: i32 },
 }
 

@@ -38,8 +38,6 @@ pub struct ReplicaFetchTarget {
     pub last_epoch: i32,
     pub log_start: Offset,
     pub max_bytes: i32,
-    /// Has no effect.
-    pub copy: Option<super::compacted_copy::PartialCopy>,
 }
 
 /// A Fetch response to a follower. Unchanged partitions are omitted.
@@ -63,8 +61,6 @@ pub struct ReplicaFetchPartition {
     /// The largest epoch, with its end offset, after which the follower's log diverges from the leader's.
     pub diverging_epoch: Option<(i32, Offset)>,
     pub records: Bytes,
-    /// Has no effect.
-    pub compaction: Option<super::compacted_copy::CompactedRecords>,
 }
 
 impl ReplicaFetchRequest {
@@ -149,7 +145,6 @@ impl ReplicaFetchPartition {
             log_start: data.log_start_offset,
             diverging_epoch: (diverging.end_offset >= 0).then_some((diverging.epoch, diverging.end_offset)),
             records: data.records.unwrap_or_default(),
-            compaction: None,
         }
     }
 }

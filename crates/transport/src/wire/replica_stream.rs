@@ -12,9 +12,6 @@
 //!     append, Confirm these frames ─────────────────►
 //! ```
 //! The frames have consecutive correlation ids, from that of the first confirmation on.
-//!
-//! 0.3.0 and 0.4.0 make no offer of a window, and ignore one. The follower then sends Acknowledge instead of Confirm,
-//! once for each frame that it requests.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{Offset, TopicPartition, Uuid};
@@ -29,21 +26,15 @@ use super::response_stream::BorrowedFrame;
 pub use super::header::REPLICA_STREAM as KEY;
 pub const VERSION: i16 = 0;
 
-/// The frames that a follower requests at a time without a window. It must not grow: leaders conclude from it which
-/// frames have arrived, and from that whether they still lead.
-pub const FRAMES_IN_FLIGHT: usize = 2;
-
 const START: u8 = 0;
 const ACKNOWLEDGE: u8 = 1;
 const CONFIRM: u8 = 2;
 const END: u8 = 0;
 const PARTS: u8 = 1;
 
-/// The body of a response that accepts a start and offers a window: a frame without parts, and one more byte.
-pub const WINDOW_OFFER: &[u8] = &[PARTS, 0, 0, 0, 0, 1];
-
-/// The body of a [`StreamRequest::Acknowledge`] without partitions, which only requests a frame.
-pub const NO_ACKNOWLEDGEMENTS: &[u8] = &[ACKNOWLEDGE, 0, 0, 0, 0];
+/// The body of a response that accepts a start and offers a window: a frame without parts, and one more byte. A
+/// follower of release 0.8.0 confirms frames only if that byte is there.
+pub(crate) const WINDOW_OFFER: &[u8] = &[PARTS, 0, 0, 0, 0, 1];
 
 /// Bytes of a response before its parts, with the length.
 const HEADER_LEN: usize = 4 + 4 + 1 + 1 + 4;
@@ -63,7 +54,7 @@ pub type PerPartition<T> = SmallVec<[T; 1]>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamRequest {
     Start(StreamStart),
-    /// Also asks for one more frame.
+    /// Leaders refuse it.
     Acknowledge(PerPartition<StreamAcknowledgement>),
     /// The follower has appended this many further frames, and still followed afterwards.
     Confirm {
@@ -159,7 +150,7 @@ impl StreamRequest {
 }
 
 /// Appends the body of [`StreamRequest::Acknowledge`] to `buf`.
-pub fn encode_acknowledgements(buf: &mut BytesMut, ends: &[StreamAcknowledgement]) {
+fn encode_acknowledgements(buf: &mut BytesMut, ends: &[StreamAcknowledgement]) {
     buf.put_u8(ACKNOWLEDGE);
     encode_ends(buf, ends);
 }
@@ -234,7 +225,6 @@ impl StreamStart {
                 last_epoch: body.get_i32(),
                 log_start: body.get_i64(),
                 max_bytes: body.get_i32(),
-                copy: None,
             },
             high_watermark: body.get_i64(),
         }));

@@ -20,7 +20,7 @@ pub const RESPONSE_VERSION: i16 = 1;
 const MAX_BYTES: usize = 1 << 20;
 /// The most partitions in a request of a broker, so that it stays below [`MAX_BYTES`] with the longest topic names.
 pub const MAX_PARTITIONS: usize = 2_000;
-/// The tagged field of a marker with its [`MarkerTags`]. Kafka and releases up to 0.5.0 ignore it.
+/// The tagged field of a marker with its [`MarkerTags`]. Kafka ignores it.
 const TAGS: u32 = 10_000;
 
 /// The marker of one transaction, for several partitions.

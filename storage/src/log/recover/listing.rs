@@ -35,7 +35,7 @@ pub struct Listing {
 
 /// An empty file in each directory that Drave created. Kafka ignores it. Its name is durable before the second segment
 /// is created, like all names.
-pub const MARKER_FILE: &str = "drave";
+pub(crate) const MARKER_FILE: &str = "drave";
 
 /// The log files in a partition directory that a start of the node would keep, in the order of their offsets. Only
 /// reads.
@@ -61,7 +61,7 @@ fn swap_end(file: Arc<dyn File>, base: Offset, len: u64) -> Result<Offset, LogEr
 
 impl Listing {
     /// Lists `dir`, removes unneeded files and completes interrupted compactions.
-    pub fn cleaned_up(dir: &Directory) -> Result<Listing, LogError> {
+    pub(crate) fn cleaned_up(dir: &Directory) -> Result<Listing, LogError> {
         let mut listing = Listing::read(dir)?;
         if listing.has_damaged_list() {
             tracing::warn!(dir = %dir.path().display(), "the segment list is damaged, and will be rebuilt");
@@ -103,16 +103,16 @@ impl Listing {
         &self.list
     }
 
-    pub fn list_crc(&self) -> u64 {
+    pub(crate) fn list_crc(&self) -> u64 {
         self.list_crc
     }
 
-    pub fn has_damaged_list(&self) -> bool {
+    pub(crate) fn has_damaged_list(&self) -> bool {
         self.list_crc == u64::MAX
     }
 
     /// Whether compaction was interrupted while it replaced this segment.
-    pub fn has_swap(&self, base: Offset) -> bool {
+    pub(crate) fn has_swap(&self, base: Offset) -> bool {
         self.files.contains_key(&(format!("{LOG}{SWAP}"), base))
     }
 
@@ -135,7 +135,7 @@ impl Listing {
     }
 
     /// The segments with batches, and the last one.
-    pub fn used_segments(&self) -> Vec<(Offset, u64)> {
+    pub(crate) fn used_segments(&self) -> Vec<(Offset, u64)> {
         let mut found = self.segments();
         let last = found.last().copied();
         found.retain(|segment| segment.1 > 0 || Some(*segment) == last);
@@ -198,14 +198,14 @@ impl Listing {
     }
 
     /// Whether both indexes of a segment exist and consist of whole entries.
-    pub fn has_indexes(&self, base: Offset) -> bool {
+    pub(crate) fn has_indexes(&self, base: Offset) -> bool {
         let whole = |kind: &str, size: usize| {
             self.files.get(&(kind.to_owned(), base)).is_some_and(|len| len.is_multiple_of(size as u64))
         };
         whole(OFFSET_INDEX, OffsetEntry::SIZE) && whole(TIME_INDEX, TimeEntry::SIZE)
     }
 
-    pub fn has_index_entries(&self, base: Offset) -> bool {
+    pub(crate) fn has_index_entries(&self, base: Offset) -> bool {
         let len = |kind: &str| self.files.get(&(kind.to_owned(), base)).copied();
         [OFFSET_INDEX, TIME_INDEX, TXN_INDEX].into_iter().any(|kind| len(kind) > Some(0))
     }

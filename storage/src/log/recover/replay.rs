@@ -46,7 +46,7 @@ pub fn replay(
 }
 
 /// Like [`replay`], from a known state.
-pub fn replay_onto(
+pub(crate) fn replay_onto(
     producers: Producers,
     dir: &Directory,
     snapshots: &[Offset],
@@ -83,7 +83,7 @@ pub fn replay_onto(
 }
 
 /// Whether the producer state at the start of the last segment is known.
-pub fn can_replay(dir: &Directory, segments: &[Arc<Segment>]) -> io::Result<bool> {
+pub(crate) fn can_replay(dir: &Directory, segments: &[Arc<Segment>]) -> io::Result<bool> {
     let is_damaged = |pair: &[Arc<Segment>]| pair[0].lacks_records() || pair[0].traits().is_suspect;
     let Some(damaged) = segments.windows(2).rposition(is_damaged) else { return Ok(true) };
     let later = segments[damaged + 1].base_offset()..=segments[segments.len() - 1].base_offset();
@@ -91,7 +91,7 @@ pub fn can_replay(dir: &Directory, segments: &[Arc<Segment>]) -> io::Result<bool
 }
 
 /// The offsets of the producer snapshots, ascending.
-pub fn snapshots_in(dir: &Directory) -> io::Result<Vec<Offset>> {
+pub(crate) fn snapshots_in(dir: &Directory) -> io::Result<Vec<Offset>> {
     let entries = dir.list()?;
     let found = entries.iter().filter_map(|entry| parse_name(&entry.name));
     let mut found: Vec<Offset> = found.filter(|(_, kind)| *kind == SNAPSHOT).map(|(at, _)| at).collect();
@@ -124,7 +124,9 @@ pub fn read_snapshot(dir: &Directory, offset: Offset) -> io::Result<Producers> {
 }
 
 /// Only a control batch is loaded.
-pub fn next_with_marker(batches: &mut Verifier) -> Result<Option<(BatchHeader, Option<EndTxn>)>, ScanError> {
+pub(crate) fn next_with_marker(
+    batches: &mut Verifier,
+) -> Result<Option<(BatchHeader, Option<EndTxn>)>, ScanError> {
     if batches.peek().is_ok_and(|next| next.is_some_and(|header| header.attributes.is_control())) {
         return Ok(batches.next_batch()?.map(|batch| (batch.header, marker_of(&batch))));
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use storage::log::{LogCheckpoint, LogConfig};
+use storage::producers::Producers;
 
 use super::fixture::*;
 
@@ -15,11 +16,7 @@ fn golden() -> PathBuf {
 
 /// A copy of the directory, with the configuration that it was written with.
 fn copied() -> Fixture {
-    let fixture = Fixture::new(LogConfig {
-        index_interval_bytes: 200,
-        has_complete_snapshots: false,
-        ..LogConfig::default()
-    });
+    let fixture = Fixture::new(LogConfig { index_interval_bytes: 200, ..LogConfig::default() });
     fs::create_dir_all(&fixture.dir).unwrap();
     for entry in fs::read_dir(golden()).unwrap() {
         let path = entry.unwrap().path();
@@ -62,6 +59,10 @@ fn closing_a_log_of_kafka_preserves_its_files() {
             if name == "leader-epoch-checkpoint" {
                 // Without the checksum.
                 ours = [ours.trim_ascii_end(), b"\n"].concat();
+            }
+            if name.ends_with(".snapshot") {
+                // Without the earlier batches, which follow Kafka's entries.
+                ours = Producers::decode_snapshot(&ours, END).unwrap().encode_snapshot();
             }
             let theirs = fs::read(golden().join(&name));
             assert_eq!(ours, theirs.unwrap(), "{name} after {start:?}");

@@ -111,15 +111,6 @@ fn a_restart_and_a_crash_keep_the_five_batches_of_a_producer() {
 }
 
 #[test]
-fn snapshots_have_only_the_entries_of_kafka_while_a_downgrade_is_possible() {
-    let fixture = Fixture::new(LogConfig { has_complete_snapshots: false, ..small() });
-    let mut log = fixture.open(CLEAN);
-    (0..2).for_each(|sequence| _ = append(&mut log, from_producer(7, sequence, false), 1));
-    log.close().unwrap();
-    assert_eq!(fs::read(fixture.dir.join("00000000000000000002.snapshot")).unwrap().len(), 10 + 46);
-}
-
-#[test]
 fn resume_points_do_not_outlive_their_batches() {
     let truncated = crashed_log();
     truncated.open(LogCheckpoint { recovery_point: 12, ..CRASHED }).truncate_to(0, at(0)).unwrap();

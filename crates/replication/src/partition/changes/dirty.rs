@@ -131,7 +131,7 @@ impl DirtyByTask {
         &self.sets[task as usize]
     }
 
-    pub fn send_deadlines_to(&self, dir: Uuid, lane: UnboundedSender<(Mono, TopicPartition)>) {
+    pub(crate) fn send_deadlines_to(&self, dir: Uuid, lane: UnboundedSender<(Mono, TopicPartition)>) {
         self.deadlines.lock().insert(dir, lane);
     }
 }
@@ -157,7 +157,7 @@ impl DirtyMarker {
         }
     }
 
-    pub fn request_sync(&self, dir: Uuid, due: Mono) {
+    pub(crate) fn request_sync(&self, dir: Uuid, due: Mono) {
         // Before log maintenance starts, its first round finds the deadline. After it has stopped, the log is closed.
         let _ = self.sets.deadlines.lock().get(&dir).map(|lane| lane.send((due, self.partition)));
     }

@@ -35,7 +35,8 @@ mod wake_ups;
 
 pub use certainty::LeaderCertainty;
 pub use dirty::{BackgroundTask, DirtyByTask, DirtyMarker, DirtyPartitions};
-pub use notifier::{ChangeNotifier, InlineReader};
+pub use notifier::ChangeNotifier;
+pub(crate) use notifier::InlineReader;
 pub use offsets::{AwaitedOffset, PartitionOffsets};
 pub use published::{Interest, OffsetWait, PublishedOffsets, Subscription};
 pub use wake_ups::WakeUps;

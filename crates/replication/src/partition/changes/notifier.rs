@@ -14,13 +14,13 @@ pub struct ChangeNotifier {
 }
 
 /// A reader that the task of an append may run, which takes less time than waking the reader's own task.
-pub trait InlineReader: Send + Sync {
+pub(crate) trait InlineReader: Send + Sync {
     /// Reads the dirty partitions without waiting. Returns false if the reader has to be woken nevertheless.
     fn read_inline(&self) -> bool;
 }
 
 impl ChangeNotifier {
-    pub fn with_inline_reader(reader: Weak<dyn InlineReader>) -> ChangeNotifier {
+    pub(crate) fn with_inline_reader(reader: Weak<dyn InlineReader>) -> ChangeNotifier {
         ChangeNotifier { inline: Some(reader), ..ChangeNotifier::default() }
     }
 
@@ -50,7 +50,7 @@ impl ChangeNotifier {
     }
 
     /// Whether there has been a notification since the last [`ChangeNotifier::take_dirty`].
-    pub fn is_notified(&self) -> bool {
+    pub(crate) fn is_notified(&self) -> bool {
         self.dirty.is_urgent()
     }
 

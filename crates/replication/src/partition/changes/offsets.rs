@@ -50,7 +50,7 @@ impl PartitionOffsets {
     }
 
     /// Checks that this broker leads or follows, for a consumer that may read from followers.
-    pub fn check_reader(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+    pub(crate) fn check_reader(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         state::check_leader(self.leads || self.follows, self.leader_epoch, epoch)
     }
 

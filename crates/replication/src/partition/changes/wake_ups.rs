@@ -40,7 +40,7 @@ impl WakeUps {
     }
 
     /// Runs the readers that allow it on this thread, and wakes the others. The partition must not be locked.
-    pub fn run_inline(mut self) {
+    pub(crate) fn run_inline(mut self) {
         self.0.retain(|wake_up| !matches!(wake_up, WakeUp::Reader(reader) if reader.read_inline()));
     }
 }

@@ -164,9 +164,8 @@ impl<'a> ReplicaTiering<'a> {
 
     /// The offset at which uploads stop: the high watermark of an untiered log, or else the last stable offset.
     pub fn upload_limit(&self) -> Offset {
-        let (settings, offsets) = (self.replica.settings.load(), self.replica.published.current());
-        let passes_open = settings.tier.is_none() && settings.backs_up_open_transactions;
-        if passes_open { offsets.high_watermark } else { offsets.last_stable }
+        let offsets = self.replica.published.current();
+        if self.is_tiered() { offsets.last_stable } else { offsets.high_watermark }
     }
 
     /// `max.compaction.lag.ms` is set, so replaced and deleted values must not stay for ever.

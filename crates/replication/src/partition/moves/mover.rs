@@ -24,8 +24,6 @@ const MAX_STEP_BYTES: u64 = 4 << 20;
 const MIN_STEP_BYTES: u64 = 64 << 10;
 /// Time until a failed attempt is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time until a controller of an earlier release, without [`AssignDirectory`], is asked again.
-const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The parts of the broker that moves use.
 pub struct MoverContext {
@@ -45,8 +43,6 @@ struct MoveTask {
     replica_move: Arc<Move>,
     progress: MoveProgress,
     stop: watch::Receiver<bool>,
-    /// The controller supports [`AssignDirectory`].
-    is_supported: bool,
     backlog: BacklogMeter,
     /// Only of the new directory's disk: a move may be the remedy for a saturated one.
     disk_share: DiskShare,
@@ -71,7 +67,6 @@ pub async fn run(context: MoverContext, mut stop: watch::Receiver<bool>) {
                     stop,
                     backlog: BacklogMeter::default(),
                     disk_share: DiskShare::default(),
-                    is_supported: false,
                 }
                 .run(),
             );
@@ -250,16 +245,6 @@ impl MoveTask {
 
     /// Copies the next part of the log, throttled by `replica.alter.log.dirs.io.max.bytes.per.second`.
     async fn copy(&mut self) {
-        if !self.is_supported {
-            // No partition has this epoch, so the controller changes nothing.
-            let probe =
-                self.context.assignment(&self.replica_move, PartitionEpoch::NONE, self.replica_move.to.id());
-            let answer = self.context.metadata.submit(probe).await;
-            self.is_supported = answer.err() != Some(ErrorCode::UnsupportedVersion);
-            if !self.is_supported {
-                return self.wait(UPGRADE_CHECK_INTERVAL).await;
-            }
-        }
         tokio::select! {
             biased;
             () = disk_turn(&self.disk_share) => {}

@@ -27,7 +27,7 @@ pub(super) fn create_marker(replica: &Replica, dir: &DirHandle) -> io::Result<()
 
 impl Move {
     /// Copies about `max_bytes` at most.
-    pub fn copy_some(&self, env: &LogEnv, max_bytes: u64) -> Result<CopyStep, CopyError> {
+    pub(crate) fn copy_some(&self, env: &LogEnv, max_bytes: u64) -> Result<CopyStep, CopyError> {
         let mut copy = self.copy.lock();
         let copy = match copy.as_mut() {
             Some(copy) => copy,
@@ -62,7 +62,7 @@ impl Move {
     }
 
     /// Deletes the copy. The log stays in its directory.
-    pub fn drop_copy(&self, env: &LogEnv, table: &PartitionTable) -> io::Result<()> {
+    pub(crate) fn drop_copy(&self, env: &LogEnv, table: &PartitionTable) -> io::Result<()> {
         let renamed = self.rename_copy_to_delete();
         self.replica.end_shadow();
         let Some(path) = renamed? else { return Ok(()) };
@@ -72,7 +72,7 @@ impl Move {
     }
 
     /// Renames the directory of the copy, if there is one, to `-delete`. Returns the new path.
-    pub fn rename_copy_to_delete(&self) -> io::Result<Option<PathBuf>> {
+    pub(crate) fn rename_copy_to_delete(&self) -> io::Result<Option<PathBuf>> {
         let mut copy = self.copy.lock();
         let Some(copy) = copy.take() else { return Ok(None) };
         let path = self.to.path().join(self.dir_name(DirKind::Delete));
@@ -83,7 +83,7 @@ impl Move {
     }
 
     /// Removes the `-future` directories of this partition.
-    pub fn remove_markers(&self) {
+    pub(crate) fn remove_markers(&self) {
         let found = self.to.partitions().unwrap_or_default();
         let name = self.name();
         for marker in found.into_iter().filter(|dir| dir.kind == DirKind::Future && dir.partition == name) {

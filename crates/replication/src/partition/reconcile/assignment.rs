@@ -3,7 +3,7 @@
 use crate::partition::state::Assignment;
 use common::mirror::{MirrorState, PartitionMirror};
 use metadata::MetadataImage;
-use metadata::features::{has_format_4, supports_format_5};
+use metadata::features::uncounted_replicas;
 use metadata::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicImage};
 use std::sync::Arc;
 
@@ -30,12 +30,11 @@ pub(super) fn assignment(
         replicas: partition.replica_brokers().collect(),
         isr: partition.isr.clone(),
         adding: partition.adding.clone(),
+        first_copies: uncounted_replicas(image, partition),
         elr: partition.elr.clone(),
         epochs: partition.replicas.iter().filter_map(able).collect(),
         restored_in: topic.restored_in(partition.index),
-        fences_interrupted: !has_format_4(image),
-        cannot_recopy: partition.replica_brokers().filter(|id| !supports_format_5(image, *id)).collect(),
-        blank: has_format_4(image).then(|| partition.blank.clone()),
+        blank: partition.blank.clone(),
         missed_commits: topic.missed_commits.clone(),
         mirror: link.or(load).map(Box::new),
     }

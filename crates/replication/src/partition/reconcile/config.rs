@@ -7,7 +7,7 @@ use common::timing::TargetRules;
 use common::types::{Mono, TopicPartition};
 use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
 use metadata::MetadataImage;
-use metadata::features::{backs_up_all_topics, has_format_4, has_format_6, has_format_7};
+use metadata::features::backs_up_all_topics;
 use metadata::image::{ConfigResource, ResourceKind, TopicsDelta};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -64,12 +64,11 @@ impl TopicSettings {
         if stays_on_disk(topic) {
             settings.keep_on_disk();
         }
-        if let Some(timing) = &mut settings.timing {
-            timing.may_rewrite = has_format_4(image);
-            if let Some(target) = schedule_target(&own) {
-                timing.target = self.rules_of_target(image, target);
-                resolved.sources.entry(target.to_owned()).or_default().insert(topic.to_owned());
-            }
+        if let Some(timing) = &mut settings.timing
+            && let Some(target) = schedule_target(&own)
+        {
+            timing.target = self.rules_of_target(image, target);
+            resolved.sources.entry(target.to_owned()).or_default().insert(topic.to_owned());
         }
         resolved.by_name.entry(topic.to_owned()).or_insert(Arc::new(settings)).clone()
     }
@@ -109,7 +108,7 @@ impl TopicSettings {
     fn forget_changed(&mut self, last: &MetadataImage, image: &MetadataImage) -> Option<BTreeSet<String>> {
         let changed = image.configs.changed_since(&last.configs);
         let own = [ConfigResource::all_brokers(), ConfigResource::broker(self.fixed.node_id)];
-        if last.drave_version() != image.drave_version() || own.iter().any(|layer| changed.contains(layer)) {
+        if own.iter().any(|layer| changed.contains(layer)) {
             return None;
         }
         let topics = changed.iter().filter(|resource| resource.kind == ResourceKind::Topic);
@@ -148,15 +147,13 @@ impl TopicSettings {
         let topic = TopicConfig::resolve(&self.effective, own);
         let mut settings = ReplicaSettings::of(&topic, self.effective.log_maintenance.producer_id_expiration);
         settings.backup_copy = BackupCopy::of(&topic, backs_up_all_topics(image, &self.effective));
-        settings.backs_up_open_transactions = has_format_7(image);
-        settings.log.has_complete_snapshots = has_format_6(image);
         settings
     }
 
     fn rules_of_target(&self, image: &MetadataImage, name: &str) -> Option<TargetRules> {
         image.topics.by_name(name)?;
         let own = image.configs.of(&ConfigResource::topic(name)).cloned().unwrap_or_default();
-        Some(target_rules(&TopicConfig::resolve(&self.effective, &own), has_format_4(image)))
+        Some(target_rules(&TopicConfig::resolve(&self.effective, &own), true))
     }
 }
 

@@ -6,7 +6,6 @@ use crate::partition::truncation::drop_lost_tail;
 use common::types::{LeaderEpoch, Mono, Now, TopicPartition};
 use metadata::MetadataImage;
 use metadata::controller::{ElectionWait, ReportedLog, wants_log_ends};
-use metadata::features::has_format_5;
 use metadata::image::TopicsDelta;
 use std::time::Duration;
 
@@ -100,7 +99,7 @@ impl Reconciler {
     ) -> Vec<(TopicPartition, LeaderEpoch, ElectionWait)> {
         let (me, table) = (self.parts.me, &self.parts.table);
         let overdue = self.elections.iter_mut().filter_map(|(at, election)| {
-            let partition = image.topics.partition(*at).filter(|_| has_format_5(image))?;
+            let partition = image.topics.partition(*at)?;
             election.available_since =
                 image.brokers.is_active(me).then(|| election.available_since.unwrap_or(now));
             let ends_all_waits = election.has_no_eligible_replica

@@ -219,7 +219,7 @@ impl Reconciler {
 
     fn removal_at_startup(&self, dir: &DirHandle, at: TopicPartition, topics: &TopicsImage) -> Removal {
         // A broker epoch is an index of the metadata log.
-        let last_used = dir.broker_epochs().and_then(|epochs| epochs.previous).unwrap_or(0).max(0) as u64;
+        let last_used = dir.previous_broker_epoch().unwrap_or(0).max(0) as u64;
         self.removal_from(dir.id(), at, topics).unless_outdated(at, self.parts.me, topics, last_used)
     }
 

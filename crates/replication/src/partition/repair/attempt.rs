@@ -25,8 +25,6 @@ pub(super) struct Attempt {
     pub clock: Clock,
     /// The other replicas, those in the ISR first.
     pub others: Vec<BrokerId>,
-    /// All nodes serve reads for repairs, and the controller knows of lost tails.
-    pub is_upgraded: bool,
 }
 
 /// The reason why a step has had no result.
@@ -142,7 +140,7 @@ impl Attempt {
 
     /// The fetcher replaces the end of a follower's log, and also finds out where it has diverged.
     async fn drop_lost_tail(&self) {
-        let Some((position, tail)) = self.replica.droppable_tail(self.is_upgraded) else { return };
+        let Some((position, tail)) = self.replica.droppable_tail() else { return };
         let (table, now, start) = (self.table.clone(), self.clock.now(), tail.start);
         let dropped =
             self.blocking(move |replica| truncation::drop_lost_tail(&table, replica, position, start, now));
@@ -158,8 +156,6 @@ impl Attempt {
         let deleted = Offset::MIN..self.replica.published_offsets().log_start;
         let mut state = if offsets.end <= deleted.end || self.others.is_empty() {
             RepairState::Lost
-        } else if !self.is_upgraded {
-            RepairState::NeedsUpgrade
         } else {
             let Some(state) = self.copy_from_any(damaged).await? else { return Ok(None) };
             state

@@ -49,8 +49,6 @@ pub enum RepairState {
     Waiting(Vec<BrokerId>),
     /// Only these out-of-sync replicas store the offsets, and nothing proves that their records belong in this log.
     Unverified(Vec<BrokerId>),
-    /// Nodes of earlier releases cannot serve a repair.
-    NeedsUpgrade,
     /// The attempt is repeated.
     Failed(String),
     /// No replica has the records.
@@ -161,7 +159,7 @@ impl ReplicaRepairs {
     }
 
     /// Counts a damaged file that needed no other replica.
-    pub fn count_rebuilt_file(&self) {
+    pub(crate) fn count_rebuilt_file(&self) {
         let totals = &mut self.state.lock().totals;
         totals.detected += 1;
         totals.repaired += 1;

@@ -5,13 +5,14 @@ use super::source::Peers;
 use super::{RepairState, Requests};
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
+use common::retries::RetryBackoff;
 use common::seam::Clock;
 use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use metadata::Metadata;
 use metadata::controller::{FailedLog, LogsFailed};
-use metadata::{Metadata, features};
 use peer::{BrokerConnector, RepairRefusal, RepairRequest, RepairResponse};
 use std::collections::BTreeMap;
 use std::io;
@@ -45,8 +46,8 @@ pub struct RepairContext {
 }
 
 /// Can be cancelled at any time.
-pub fn run(context: RepairContext) -> BoxFuture<'static, ()> {
-    Box::pin(async { Arc::new(context).serve_requests().await })
+pub async fn run(context: RepairContext) {
+    Arc::new(context).serve_requests().await;
 }
 
 impl Peers for RepairContext {
@@ -104,23 +105,19 @@ impl RepairContext {
     }
 
     async fn repeat_attempts(self: &Arc<Self>, id: TopicPartition, waker: &Notify, turns: &Semaphore) {
-        let (mut state, mut backoff, mut logged) = (RepairState::Repairing, None, vec![]);
+        let mut state = RepairState::Repairing;
+        let mut logged = vec![];
+        let mut backoff = None;
         while let Some(replica) =
             self.table.get(id).ok().filter(|own| own.needs_repair() && own.dir().is_online())
         {
             self.table.repairs().publish(&replica, state.clone());
-            if let Some(backoff) = backoff {
-                sleep(MIN_BACKOFF).await;
-                // A timeout is the normal end of the wait.
-                let _ = timeout(backoff, waker.notified()).await;
+            if let Some(backoff) = &mut backoff {
+                pause(&state, backoff, waker).await;
             }
             let _turn = turns.acquire().await;
             state = self.attempt(replica).run(&mut logged).await;
-            backoff = Some(match (&state, backoff) {
-                (RepairState::Failed(_), _) => FAILURE_BACKOFF,
-                (_, None) => Duration::ZERO,
-                (_, Some(last)) => MAX_BACKOFF.min(last * 3 / 2 + MIN_BACKOFF),
-            });
+            backoff.get_or_insert_with(|| RetryBackoff::between(MIN_BACKOFF, MAX_BACKOFF));
         }
     }
 
@@ -131,15 +128,7 @@ impl RepairContext {
             others.extend(partition.replica_brokers().filter(|id| *id != self.me));
             others.sort_by_key(|id| !partition.isr.contains(id));
         }
-        let is_upgraded = features::has_format_4(&image);
-        Attempt {
-            replica,
-            table: self.table.clone(),
-            peers: self.clone(),
-            clock: self.clock,
-            others,
-            is_upgraded,
-        }
+        Attempt { replica, table: self.table.clone(), peers: self.clone(), clock: self.clock, others }
     }
 
     async fn hand_over_when_needed(&self, id: TopicPartition) {
@@ -177,11 +166,22 @@ impl RepairContext {
     /// A replica verifies everything that it reads for a repair, even bytes that it has written itself.
     async fn warn_leader(&self, id: TopicPartition) -> Option<()> {
         let image = self.metadata.image();
-        let leader = image.topics.partition(id)?.leader.filter(|_| features::has_format_4(&image))?;
+        let leader = image.topics.partition(id)?.leader?;
         let from = self.table.get(id).ok()?.published_offsets().log_end;
         let read = |from| self.read(leader, RepairRequest { partition: id, offsets: from..i64::MAX });
         // Two reads cover the default size of a fetch.
         read(read(from).await.ok()?.end).await.ok().map(drop)
+    }
+}
+
+/// Waits for the attempt after one that has ended in `state`. `waker` shortens the wait.
+async fn pause(state: &RepairState, backoff: &mut RetryBackoff, waker: &Notify) {
+    if matches!(state, RepairState::Failed(_)) {
+        sleep(MIN_BACKOFF).await;
+        // A timeout is the normal end of the wait.
+        let _ = timeout(FAILURE_BACKOFF, waker.notified()).await;
+    } else {
+        backoff.wait_unless(waker.notified()).await;
     }
 }
 

@@ -102,19 +102,15 @@ impl Replica {
         self.health.take_blocked_client() || self.inner.lock().log.lacks_producer_state()
     }
 
-    /// The lost tail that recovery has found, if nobody relies on this replica to have its records. Unless the
-    /// controller `knows_lost_tails`, it never removes such a replica from the ELR.
-    pub(in crate::partition) fn droppable_tail(
-        &self,
-        knows_lost_tails: bool,
-    ) -> Option<(FetchedAt, Range<Offset>)> {
+    /// The lost tail that recovery has found, if nobody relies on this replica to have its records.
+    pub(in crate::partition) fn droppable_tail(&self) -> Option<(FetchedAt, Range<Offset>)> {
         let inner = self.inner.lock();
         let assignment = inner.state.assignment();
-        let is_eligible =
-            assignment.isr.contains(&self.me) || (knows_lost_tails && assignment.elr.contains(&self.me));
-        let tail = self
-            .lost_tail()
-            .filter(|_| self.health.has_unclaimed_tail() && inner.state.follows() && !is_eligible)?;
+        let is_eligible = assignment.isr.contains(&self.me) || assignment.elr.contains(&self.me);
+        if is_eligible || !inner.state.follows() || !self.health.has_unclaimed_tail() {
+            return None;
+        }
+        let tail = self.lost_tail()?;
         Some((FetchedAt { epoch: assignment.leader_epoch, offset: tail.end }, tail))
     }
 

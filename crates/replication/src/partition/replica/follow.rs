@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 
 /// The leader's offsets in a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaderOffsets {
+pub(crate) struct LeaderOffsets {
     pub high_watermark: Offset,
     pub log_start: Offset,
 }
@@ -33,8 +33,6 @@ pub struct FetchPosition {
     pub may_acknowledge: bool,
     /// The checkpoint has the log start.
     pub is_log_start_checkpointed: bool,
-    /// Has no effect.
-    pub copy: Option<transport::wire::compacted_copy::PartialCopy>,
 }
 
 /// The position of a fetch, to check that its response still applies.
@@ -75,7 +73,6 @@ impl Replica {
             log_start: log_start.min(written),
             may_acknowledge,
             is_log_start_checkpointed,
-            copy: None,
         })
     }
 
@@ -110,7 +107,7 @@ impl Replica {
 
     /// Appends the leader's batches unchanged, and applies its offsets. Returns the log end. Fails with
     /// POSITION_OUT_OF_RANGE if the log has to be copied again.
-    pub fn append_fetched(
+    pub(crate) fn append_fetched(
         self: &Arc<Self>,
         fetched_at: FetchedAt,
         records: &Bytes,

@@ -24,8 +24,6 @@ pub struct FollowerRead {
     pub at_least_one: bool,
     /// The leader's throttle is exhausted. Followers that the high watermark waits for are read for anyway (KIP-73).
     pub is_throttled: bool,
-    /// Has no effect.
-    pub copy: Option<transport::wire::compacted_copy::PartialCopy>,
 }
 
 /// The result of a follower's read.
@@ -70,7 +68,7 @@ pub(crate) struct Acknowledged {
 impl Replica {
     /// Checks for followers that lag. Returns an ISR change to propose. The partition stays dirty for this check while
     /// a follower lags.
-    pub fn isr_tick(&self, now: Mono, limits: LagLimits) -> Option<IsrChange> {
+    pub(crate) fn isr_tick(&self, now: Mono, limits: LagLimits) -> Option<IsrChange> {
         let is_busy = self.dir.load().space().write_back().report().was_busy(now);
         let limits = if is_busy { limits.on_busy_disk() } else { limits };
         let mut inner = self.inner.lock();
@@ -82,7 +80,7 @@ impl Replica {
     }
 
     /// The replicas that have left or joined the ISR since the last call.
-    pub fn take_isr_events(&self) -> Vec<(BrokerId, IsrReason)> {
+    pub(crate) fn take_isr_events(&self) -> Vec<(BrokerId, IsrReason)> {
         self.inner.lock().state.take_isr_events()
     }
 
@@ -93,7 +91,7 @@ impl Replica {
 
     /// Makes the partition idle for a follower that is in sync and at the log end: until the next change, each fetch in
     /// `last_fetch` counts as a fetch of this partition. Returns false for any other follower.
-    pub fn set_follower_idle(&self, follower: BrokerId, last_fetch: &Arc<LastFetch>) -> bool {
+    pub(crate) fn set_follower_idle(&self, follower: BrokerId, last_fetch: &Arc<LastFetch>) -> bool {
         self.inner.lock().state.set_follower_idle(follower, last_fetch)
     }
 
@@ -102,12 +100,8 @@ impl Replica {
         self.inner.lock().state.oldest_candidate_fetch()
     }
 
-    /// Ends [`Replica::set_follower_idle`]: the follower must name the partition in its fetches.
-    pub fn set_follower_active(&self, follower: BrokerId) {
-        self.inner.lock().state.set_follower_active(follower);
-    }
-
-    /// The same, unless another session or stream of the follower has taken over from that of `last_fetch`.
+    /// Ends [`Replica::set_follower_idle`]: the follower must name the partition in its fetches. Does nothing if another
+    /// session or stream of the follower has taken over from that of `last_fetch`.
     pub(crate) fn end_idle_time(&self, follower: BrokerId, last_fetch: &Arc<LastFetch>) {
         let state = &mut self.inner.lock().state;
         if state.is_follower_idle_in(follower, last_fetch) {
@@ -116,7 +110,7 @@ impl Replica {
     }
 
     /// Applies the controller's decision on a change. Returns the next change to propose, after a backoff.
-    pub fn isr_answered(
+    pub(crate) fn isr_answered(
         &self,
         change: &IsrChange,
         answer: Result<PartitionEpoch, ErrorCode>,
@@ -143,7 +137,7 @@ impl Replica {
     }
 
     /// Whether the change still waits for a decision.
-    pub fn is_isr_pending(&self, change: &IsrChange) -> bool {
+    pub(crate) fn is_isr_pending(&self, change: &IsrChange) -> bool {
         self.inner.lock().state.is_pending(change)
     }
 

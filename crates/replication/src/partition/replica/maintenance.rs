@@ -285,8 +285,9 @@ impl Replica {
         inner.log.compaction_rules(now.wall).purging_below(inner.state.purge_limit())
     }
 
-    pub(in crate::partition) fn may_be_emptied(&self) -> bool {
-        self.inner.lock().state.may_be_emptied()
+    /// Whether this replica can drop its log without the risk of being elected.
+    pub(in crate::partition) fn is_blank(&self) -> bool {
+        self.inner.lock().state.is_blank()
     }
 
     /// See [`storage::log::LogWriter::indivisible_end`].

@@ -26,7 +26,8 @@ pub use super::faults::LogFault;
 pub use super::features::{AcceptedSchemas, PinRequest, QueueBacklog, TierUsage};
 pub use append::{Acks, AppendOutcome, AppendResults, ProducerAppend, ProducerBatches};
 pub(super) use deletion::Truncation;
-pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
+pub(crate) use follow::LeaderOffsets;
+pub use follow::{FetchPosition, FetchedAt};
 pub(crate) use lead::FollowerEnd;
 pub use lead::{FollowerRead, FollowerReadResult};
 pub use maintenance::CheckpointValues;
@@ -277,7 +278,7 @@ impl Replica {
     }
 
     /// Whether the replication throttle (KIP-73) counts records that this replica fetches.
-    pub fn is_throttled_follower(&self) -> bool {
+    pub(crate) fn is_throttled_follower(&self) -> bool {
         let settings = self.settings.load();
         settings.follower_throttled.include(self.id.partition, self.me)
     }
@@ -289,20 +290,10 @@ impl Replica {
 
     /// Applies an assignment from the metadata. A new leader also syncs the records that recovery has found and that
     /// are not acknowledged yet, without waiting for the next append.
-    pub fn apply_assignment(self: &Arc<Self>, assignment: Assignment, now: Now) -> RoleTransition {
-        self.assign(assignment, vec![], now)
-    }
-
-    /// The same with replicas that the minimum ISR leaves out.
-    pub(super) fn assign(
-        self: &Arc<Self>,
-        assignment: Assignment,
-        uncounted: Vec<BrokerId>,
-        now: Now,
-    ) -> RoleTransition {
+    pub(crate) fn apply_assignment(self: &Arc<Self>, assignment: Assignment, now: Now) -> RoleTransition {
         let mut inner = self.inner.lock();
         let before = inner.state.assignment().isr.len();
-        let turn = inner.state.assign(assignment, uncounted, now.mono);
+        let turn = inner.state.apply_assignment(assignment, now.mono);
         self.count_isr_change(before, &inner);
         if matches!(turn, RoleTransition::Leads | RoleTransition::Follows) {
             inner.verifications = Verifications::default();
@@ -359,7 +350,7 @@ impl Replica {
 
     /// Lowers `min.insync.replicas` to the configured value. The role must be at least as new: another leader could
     /// lack records that are committed here with fewer replicas.
-    pub fn lower_min_insync(&self) {
+    pub(crate) fn lower_min_insync(&self) {
         let min_insync = self.settings.load().min_insync;
         let mut inner = self.inner.lock();
         if inner.state.min_insync() != min_insync {

@@ -61,8 +61,6 @@ pub struct ReadRecords {
     pub seen: PartitionOffsets,
     /// Set while the records are downloaded from the object store.
     pub awaited: Option<Downloads>,
-    /// Has no effect.
-    pub compaction: Option<transport::wire::compacted_copy::CompactedRecords>,
 }
 
 impl ReadRecords {
@@ -81,7 +79,6 @@ impl ReadRecords {
             stop: ReadEnd::Range,
             seen: *offsets,
             awaited: None,
-            compaction: None,
         }
     }
 }

@@ -41,9 +41,6 @@ pub struct ReplicaSettings {
     /// `None` without `remote.storage.enable`.
     pub tier: Option<TierSettings>,
     pub backup_copy: BackupCopy,
-    /// The copy of an untiered log may pass the last stable offset. Release 0.6.0 would serve such objects once the
-    /// topic is tiered, and with them aborted records.
-    pub backs_up_open_transactions: bool,
     /// Replicas that replication throttles limit (KIP-73), as leaders and as followers.
     pub leader_throttled: ThrottledReplicas,
     pub follower_throttled: ThrottledReplicas,
@@ -79,7 +76,7 @@ impl ReplicaSettings {
     pub fn of(topic: &TopicConfig, producer_id_expiration: Duration) -> ReplicaSettings {
         let policy = TopicPolicy::of(topic);
         let (is_schedule, has_ttl) = (policy.has(TopicFeature::Schedule), topic.has_record_ttl);
-        let timing = TimingRules { is_schedule, has_ttl, may_rewrite: false, target: None };
+        let timing = TimingRules { is_schedule, has_ttl, may_rewrite: true, target: None };
         ReplicaSettings {
             log: log_config(topic, &policy, producer_id_expiration),
             rules: rules(topic),
@@ -108,7 +105,6 @@ impl ReplicaSettings {
                 }),
             }),
             backup_copy: BackupCopy::of(topic, false),
-            backs_up_open_transactions: false,
             leader_throttled: topic.leader_throttled_replicas.clone(),
             follower_throttled: topic.follower_throttled_replicas.clone(),
         }
@@ -148,7 +144,6 @@ fn log_config(topic: &TopicConfig, policy: &TopicPolicy, producer_id_expiration:
         delete_retention_ms: positive(topic.delete_retention_ms),
         file_delete_delay_ms: positive(topic.file_delete_delay_ms),
         producer_id_expiration_ms: producer_id_expiration.as_millis() as u64,
-        has_complete_snapshots: false,
     }
 }
 

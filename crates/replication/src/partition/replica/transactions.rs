@@ -31,7 +31,7 @@ pub struct TransactionMarker {
     pub coordinator_epoch: LeaderEpoch,
     /// The marker has the epoch after that of the transaction (KIP-890, `transaction.version` 2).
     pub bumps_epoch: bool,
-    /// `None` from administrators, and from coordinators up to release 0.5.0.
+    /// `None` from administrators.
     pub tag: Option<MarkerTag>,
 }
 
@@ -220,13 +220,11 @@ impl Replica {
             inner.state.assignment().restored_in.max(inner.promotion().map(|(_, epoch)| epoch));
         let Some(interrupted_in) = interrupted_in.filter(|_| !inner.is_read_only()) else { return };
         let leader_epoch = inner.state.assignment().leader_epoch;
-        let fences = inner.state.assignment().fences_interrupted;
         for (id, state) in inner.transactions_before(interrupted_in) {
-            let producer = (id, state.epoch.saturating_add(fences.into()));
             let has_committed = inner.state.assignment().missed_commits.contains(&id);
             let outcome = if has_committed { Outcome::Commit } else { Outcome::Abort };
             let end = EndTxn { outcome, coordinator_epoch: state.coordinator_epoch.max(LeaderEpoch(0)) };
-            match inner.log.append_marker(producer, end, fences, leader_epoch, now) {
+            match inner.log.append_marker((id, state.epoch), end, false, leader_epoch, now) {
                 Ok(appended) => inner.durability.appended(appended.bytes, now),
                 Err(error) => {
                     let AppendRejected { code, .. } = self.rejection(inner, error);

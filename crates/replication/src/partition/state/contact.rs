@@ -73,7 +73,7 @@ impl State {
     }
 
     /// The follower's last position came from this stream. It is idle if it has every record.
-    pub fn set_follower_stream(&mut self, from: BrokerId, stream: &Arc<StreamContact>) {
+    pub(crate) fn set_follower_stream(&mut self, from: BrokerId, stream: &Arc<StreamContact>) {
         self.set_follower_idle(from, &stream.last_fetch);
         if let Some(follower) = self.followers.get_mut(&from) {
             follower.stream = Some(stream.clone());

@@ -9,7 +9,7 @@ use storage::sync::AtomicU64;
 
 /// The time of a follower's last fetch, shared by its partitions. Fetches omit idle partitions (KIP-227).
 #[derive(Debug, Default)]
-pub struct LastFetch(AtomicU64);
+pub(crate) struct LastFetch(AtomicU64);
 
 impl LastFetch {
     pub fn note(&self, now: Mono) {

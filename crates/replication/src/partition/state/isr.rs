@@ -23,7 +23,7 @@ pub struct IsrChange {
 
 /// The reason why a replica has left or joined the ISR. `lag` has the rules for the first three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum IsrReason {
+pub(crate) enum IsrReason {
     Silent,
     Lagging,
     Slower,
@@ -56,11 +56,11 @@ impl PendingIsrChange {
 
 impl State {
     /// The replicas that have left or joined the ISR under this leader since the last call.
-    pub fn take_isr_events(&mut self) -> Vec<(BrokerId, IsrReason)> {
+    pub(crate) fn take_isr_events(&mut self) -> Vec<(BrokerId, IsrReason)> {
         std::mem::take(&mut self.isr_events)
     }
 
-    pub fn has_isr_events(&self) -> bool {
+    pub(crate) fn has_isr_events(&self) -> bool {
         !self.isr_events.is_empty()
     }
 

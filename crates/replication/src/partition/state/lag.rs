@@ -58,7 +58,7 @@ impl LagLimits {
 
     /// The limits while the leader's own disk is busy. All requests in flight queue at the slowest of equal disks, and
     /// the producers would gain little without it.
-    pub fn on_busy_disk(self) -> LagLimits {
+    pub(crate) fn on_busy_disk(self) -> LagLimits {
         LagLimits { slower: Duration::MAX, ..self }
     }
 
@@ -66,7 +66,7 @@ impl LagLimits {
         LagLimits { silence: self.silence.max(self.needed), lag: self.lag.max(self.needed), ..self }
     }
 
-    pub fn check_interval(self) -> Duration {
+    pub(crate) fn check_interval(self) -> Duration {
         (self.silence / 3).clamp(Duration::from_millis(1), MAX_CHECK_INTERVAL)
     }
 }
@@ -94,7 +94,7 @@ impl LogEndHistory {
 
 impl State {
     /// Checks for followers that have to leave the ISR.
-    pub fn isr_tick(&mut self, now: Mono, limits: LagLimits) -> StateUpdate {
+    pub(crate) fn isr_tick(&mut self, now: Mono, limits: LagLimits) -> StateUpdate {
         if !self.leads() {
             return StateUpdate::default();
         }
@@ -106,7 +106,7 @@ impl State {
 
     /// Whether [`State::isr_tick`] may have an effect without other input: this replica leads, and a follower that is
     /// in the ISR, or that the high watermark waits for, has not reached the log end.
-    pub fn has_lagging_follower(&self) -> bool {
+    pub(crate) fn has_lagging_follower(&self) -> bool {
         let at_end = |follower: &FollowerState| follower.is_at_end(self.extent.log_end);
         let lacks = |member: &BrokerId| *member != self.me && !self.followers.get(member).is_some_and(at_end);
         let waited_for = |follower: &FollowerState| follower.is_keeping_up && !at_end(follower);

@@ -15,13 +15,13 @@ impl State {
         let Assignment { epochs, blank, .. } = &self.assignment;
         let needed_by = |id: &BrokerId| {
             let fetched = self.followers.get(id).and_then(|follower| follower.acknowledged);
-            fetched.map(|fetch| fetch.offset).or_else(|| blank.as_ref()?.contains(id).then_some(0))
+            fetched.map(|fetch| fetch.offset).or_else(|| blank.contains(id).then_some(0))
         };
         epochs.keys().filter(|id| **id != self.me).filter_map(needed_by).min().unwrap_or(Offset::MAX)
     }
 
     /// Call this after [`State::check_fetching`].
-    pub fn follower_starts_empty(&mut self, id: BrokerId, epoch: BrokerEpoch) {
+    pub(crate) fn follower_starts_empty(&mut self, id: BrokerId, epoch: BrokerEpoch) {
         self.follower_in(id, epoch).purged_during_copy = Some(0);
     }
 
@@ -30,13 +30,8 @@ impl State {
         self.followers.entry(id).or_insert(known.unwrap_or_else(|| FollowerState::new(epoch)))
     }
 
-    /// Whether this replica can drop its log without the risk of being elected.
-    pub fn may_be_emptied(&self) -> bool {
-        self.assignment.blank.as_ref().is_none_or(|blank| blank.contains(&self.me))
-    }
-
     /// Call this under the same lock as the replacement of the segments.
-    pub fn purged_below(&mut self, end: Offset) {
+    pub(crate) fn purged_below(&mut self, end: Offset) {
         for purged in self.followers.values_mut().filter_map(|follower| follower.purged_during_copy.as_mut())
         {
             *purged = end.max(*purged);
@@ -44,11 +39,11 @@ impl State {
     }
 
     /// The lowest offset from which a follower can continue. `purged_end` is that of this log, an upper bound.
-    pub fn first_safe_offset(&self, id: BrokerId, epoch: BrokerEpoch, purged_end: Offset) -> Offset {
+    pub(crate) fn first_safe_offset(&self, id: BrokerId, epoch: BrokerEpoch, purged_end: Offset) -> Offset {
         let is_proposed = self.pending.as_ref().is_some_and(|pending| pending.members.contains(&id));
         // A replica that may be elected has every committed record, and must never be emptied.
         let is_eligible = is_proposed || self.is_in_sync(id) || self.assignment.elr.contains(&id);
-        if is_eligible || self.assignment.cannot_recopy.contains(&id) {
+        if is_eligible {
             return 0;
         }
         let known = self.followers.get(&id).filter(|follower| follower.broker_epoch == epoch);

@@ -20,12 +20,11 @@ fn assigned(leader: i32, epoch: i32, partition_epoch: i32, isr: &[i32]) -> Assig
         isr: isr.iter().copied().map(BrokerId).collect(),
         mirror: None,
         adding: vec![],
+        first_copies: vec![],
         elr: vec![],
         epochs: [(1, 11), (2, 12), (3, 13)].map(registered).into(),
         restored_in: None,
-        fences_interrupted: false,
-        cannot_recopy: vec![],
-        blank: None,
+        blank: vec![],
         missed_commits: Default::default(),
     }
 }
@@ -76,7 +75,8 @@ fn a_leader_knows_when_all_candidates_have_fetched() {
 fn a_first_copy_counts_for_the_minimum_isr_as_soon_as_it_has_joined() {
     let mut state = State::new(BrokerId(1), 0, LogOffsets::default());
     state.set_min_insync(2);
-    state.assign(assigned(1, 0, 0, &[1]), vec![BrokerId(2), BrokerId(3)], time(0));
+    let first_copies = vec![BrokerId(2), BrokerId(3)];
+    state.apply_assignment(Assignment { first_copies, ..assigned(1, 0, 0, &[1]) }, time(0));
     assert!(append_to(&mut state, 5) && state.check_in_sync().is_ok());
     let joins = fetch(&mut state, 2, 5, 0).isr_change.unwrap();
     let _ = state.isr_answered(&joins, Ok(PartitionEpoch(1)));

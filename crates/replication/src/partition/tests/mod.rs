@@ -187,7 +187,6 @@ pub(crate) fn first_read() -> FollowerRead {
         max_bytes: 100,
         at_least_one: true,
         is_throttled: false,
-        copy: None,
     }
 }
 

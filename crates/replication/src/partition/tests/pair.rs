@@ -127,7 +127,6 @@ fn fetches_with_another_leader_epoch_are_rejected() {
             max_bytes: 100,
             at_least_one: true,
             is_throttled: false,
-            copy: None,
         };
         let FollowerReadResult { found, isr_change } = replica.read_as_follower(read, NOW.mono);
         assert_eq!(found.map(|found| found.seen.log_end), expected, "{current_epoch}");
@@ -270,7 +269,6 @@ fn a_leader_that_shuts_down_still_proposes_isr_changes() {
         max_bytes: 100,
         at_least_one: true,
         is_throttled: false,
-        copy: None,
     };
     let isr_change = life.replica(TOPIC).read_as_follower(read, NOW.mono).isr_change;
     assert_eq!(isr_change.map(|change| change.isr), Some([(1, 1), (2, 2)].map(registered).into()));

@@ -89,7 +89,6 @@ impl Brokers {
         changes.extend(self.changes.iter().cloned());
         for broker in image.brokers.iter() {
             let mut broker = image::BrokerRegistration::clone(broker);
-            broker.features = metadata::features::supported(&BrokerConfig::default());
             broker.fenced = fenced == Some(broker.id.0);
             changes.push(Change::BrokerRegistered(broker));
         }
@@ -109,11 +108,11 @@ impl Brokers {
     }
 
     /// Enough rounds to remove a marker.
-    fn compact(&self) {
+    fn compact(&mut self) {
         self.compact_on(&[self.leader]);
     }
 
-    fn compact_on(&self, ids: &[i32]) {
+    fn compact_on(&mut self, ids: &[i32]) {
         for _ in 0..4 {
             self.put("tick", Some(b""));
             for id in ids {
@@ -132,7 +131,17 @@ impl Brokers {
         }
     }
 
-    fn fetch(&self, id: i32) -> Offset {
+    /// A follower that has to copy the log again becomes blank first, as it does after its report to the controller.
+    fn fetch(&mut self, id: i32) -> Offset {
+        let fetched = self.try_fetch(id);
+        if fetched != Err(ErrorCode::PositionOutOfRange) {
+            return fetched.unwrap();
+        }
+        let mut image = MetadataImage::clone(&self.image(None));
+        let mut partition = PartitionImage::clone(image.topics.by_id(TOPIC).unwrap().partition(0).unwrap());
+        partition.blank = vec![BrokerId(id)];
+        image.apply_all(&[Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition })]).unwrap();
+        self.lives[id as usize - 1].reconciler.reconcile(Arc::new(image), NOW);
         self.try_fetch(id).unwrap()
     }
 
@@ -145,7 +154,7 @@ impl Brokers {
         act(table, replica, answer, NOW).unwrap()
     }
 
-    fn catch_up(&self, id: i32) {
+    fn catch_up(&mut self, id: i32) {
         let end = self.replica(self.leader).published_offsets().log_end;
         assert!((0..30).any(|_| self.fetch(id) == end), "the copy does not end");
     }
@@ -185,7 +194,7 @@ fn lagging(fenced: Option<i32>) -> Brokers {
 
 #[test]
 fn tombstones_wait_for_a_throttled_follower() {
-    let brokers = lagging(None);
+    let mut brokers = lagging(None);
     brokers.catch_up(3);
     assert_eq!(brokers.history(3), [true, false]);
 }
@@ -206,7 +215,6 @@ fn a_follower_that_has_missed_a_tombstone_copies_the_log_again_from_any_leader()
 #[test]
 fn a_follower_keeps_its_log_until_it_cannot_be_elected() {
     let mut brokers = lagging(Some(3));
-    brokers.changes.push(Change::feature_level(metadata::change::DRAVE_VERSION, 6));
     brokers.assign(None);
     assert_eq!((brokers.try_fetch(3), brokers.history(3)), (Err(ErrorCode::PositionOutOfRange), vec![true]));
     let image = brokers.image(None);
@@ -297,7 +305,7 @@ fn a_copy_in_another_log_directory_has_the_purged_end() {
 
 /// Broker 1 has purged a tombstone after the records of `fill`, and broker 2 has copied the result.
 fn purged_after(fill: impl Fn(&Brokers)) -> Brokers {
-    let brokers = Brokers::new();
+    let mut brokers = Brokers::new();
     fill(&brokers);
     brokers.put("other", None);
     brokers.compact();
@@ -357,7 +365,6 @@ fn a_copy_that_ends_within_transactions_leaves_none_open() {
 #[test]
 fn all_replicas_keep_their_tombstones_during_a_copy_to_a_live_broker() {
     let mut brokers = Brokers::new();
-    brokers.changes.push(Change::feature_level(metadata::change::DRAVE_VERSION, 6));
     brokers.make_blank(3);
     brokers.put("gone", None);
     for (fenced, kept) in [(None, 1), (Some(3), 0)] {
@@ -369,7 +376,7 @@ fn all_replicas_keep_their_tombstones_during_a_copy_to_a_live_broker() {
 
 /// Broker 2 has only the first value of `gone`. Broker 1 has replaced it, and has compacted its log.
 fn replaced_on_the_leader() -> Brokers {
-    let brokers = Brokers::new();
+    let mut brokers = Brokers::new();
     brokers.put("gone", Some(b"old"));
     brokers.put("kept", Some(b"value"));
     brokers.catch_up(2);

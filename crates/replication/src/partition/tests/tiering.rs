@@ -372,11 +372,6 @@ async fn a_new_follower_copies_only_the_local_part_and_knows_the_producers() {
 #[tokio::test(start_paused = true)]
 async fn a_new_follower_takes_five_batches_of_a_producer_from_the_store() {
     let (_, mut leader, mut follower) = pair().await;
-    let mut image = MetadataImage::clone(&led_by(1, 0, ""));
-    image.features.insert_mut(metadata::change::DRAVE_VERSION.into(), 8);
-    for node in [&mut leader, &mut follower] {
-        node.life.reconciler.reconcile(Arc::new(image.clone()), NOW);
-    }
     for base_sequence in 0..6 {
         let mut batch =
             BatchBuilder::new(Compression::NONE).producer(ProducerFields { id: 7, epoch: 0, base_sequence });

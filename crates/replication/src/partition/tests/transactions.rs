@@ -152,10 +152,7 @@ fn a_restore_aborts_the_transactions_that_were_open_at_the_deletion() {
     let mut changes = [deleted_for_now(), restored()].concat();
     life.reconciler.reconcile(image(3, &changes), NOW);
     let replica = life.replica(TOPIC);
-    assert_eq!(
-        (last_stable(&replica), send(&replica, 0, 1, None)),
-        (2, Err(ErrorCode::InvalidProducerEpoch))
-    );
+    assert_eq!((last_stable(&replica), send(&replica, 0, 1, None)), (2, Err(ErrorCode::InvalidTxnState)));
 
     // A later transaction goes on after an election.
     send(&replica, 1, 0, verify(&replica, 1, 0).unwrap()).unwrap();
@@ -175,12 +172,11 @@ fn readers_begin_behind_deleted_records_of_an_open_transaction() {
 }
 
 #[test]
-fn a_restore_fences_no_producer_once_coordinators_know_of_deletions() {
+fn a_restore_fences_no_producer() {
     let mut life = led(&Arc::new(FaultDisk::new(1)), 0);
     let replica = life.replica(TOPIC);
     send(&replica, 0, 0, verify(&replica, 0, 0).unwrap()).unwrap();
-    let level = vec![Change::feature_level(metadata::change::DRAVE_VERSION, 6)];
-    life.reconciler.reconcile(image(2, &[level, deleted_for_now(), restored()].concat()), NOW);
+    life.reconciler.reconcile(image(2, &[deleted_for_now(), restored()].concat()), NOW);
     assert_eq!((last_stable(&replica), send(&replica, 0, 1, None)), (2, Err(ErrorCode::InvalidTxnState)));
     assert_eq!(send(&replica, 0, 1, verify(&replica, 0, 1).unwrap()), Ok(2));
 }

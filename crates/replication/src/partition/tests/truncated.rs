@@ -114,7 +114,7 @@ fn leaderless() -> Arc<MetadataImage> {
     let mut partition = PartitionImage::clone(image.topics.by_id(TOPIC).unwrap().partition(0).unwrap());
     partition.last_known_leader = partition.leader.take();
     let changed = Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition });
-    image.apply_all(&[changed, Change::feature_level(DRAVE_VERSION, 7)]).unwrap();
+    image.apply_all(&[changed, Change::feature_level(DRAVE_VERSION, 10)]).unwrap();
     Arc::new(image)
 }
 

@@ -18,11 +18,10 @@ const STREAM_DELAY: Duration = Duration::from_secs(2);
 const MAX_DISK_SILENCE: Duration = Duration::from_secs(2);
 
 impl FollowedPartition {
-    /// A leader that accepts no progress reports would remove a waiting replica from the ISR.
-    pub(super) fn charge_disk(&self, bytes: usize, accepts_progress: impl FnOnce() -> bool) {
+    pub(super) fn charge_disk(&self, bytes: usize) {
         if !self.has_committed && !self.replica.is_in_sync() {
             self.replica.charge(&self.disk_share, WritePriority::Background, bytes);
-        } else if bytes > 0 && accepts_progress() {
+        } else if bytes > 0 {
             self.replica.charge(&self.disk_share, WritePriority::InSyncReplica, bytes);
         }
     }

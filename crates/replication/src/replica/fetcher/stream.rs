@@ -18,9 +18,8 @@ use storage::disk::WritePriority;
 use tokio::time::Instant;
 use transport::wire::replica_fetch::ReplicaFetchTarget;
 use transport::wire::replica_stream::{
-    FRAMES_IN_FLIGHT, KEY, NO_ACKNOWLEDGEMENTS, StreamAcknowledgement, StreamFrame, StreamPart,
-    StreamRequest, StreamStart, StreamStartPartition, VERSION, WINDOW_OFFER, encode_acknowledgements,
-    encode_confirmation,
+    KEY, StreamAcknowledgement, StreamFrame, StreamPart, StreamRequest, StreamStart, StreamStartPartition,
+    VERSION, encode_confirmation,
 };
 
 /// The time between two attempts to start a stream doubles within these limits, until a stream outlasts the longer one.
@@ -73,11 +72,8 @@ impl<L: LeaderConnections> Fetcher<L> {
         let timeout = self.context.settings.fetch_wait_max + RESPONSE_GRACE;
         let response =
             connection.call(KEY, VERSION, StreamRequest::Start(start).encode(), timeout, &|| ()).await;
-        let has_window = response.as_ref().is_some_and(|body| body.starts_with(WINDOW_OFFER));
         let end = match response.and_then(StreamFrame::decode) {
-            Some(StreamFrame::Parts(_)) => {
-                self.receive(connection, &mut partitions, has_window, timeout).await
-            }
+            Some(StreamFrame::Parts(_)) => self.receive(connection, &mut partitions, timeout).await,
             Some(StreamFrame::End) => {
                 self.connection = Some(connection);
                 return;
@@ -126,30 +122,22 @@ impl<L: LeaderConnections> Fetcher<L> {
         &mut self,
         mut connection: L::Connection,
         partitions: &mut [ReceivedPartition],
-        has_window: bool,
         timeout: Duration,
     ) -> StreamEnd {
         let mut ends = vec![];
         let mut request = BytesMut::new();
-        let mut frames = if has_window { 0 } else { FRAMES_IN_FLIGHT };
+        let mut frames = 0;
         let mut has_synced = false;
         loop {
             request.clear();
-            if has_window {
-                encode_confirmation(&mut request, frames as u32, &ends);
-            } else {
-                encode_acknowledgements(&mut request, &ends);
-            }
+            encode_confirmation(&mut request, frames, &ends);
             ends.clear();
-            let mut requests = [NO_ACKNOWLEDGEMENTS; FRAMES_IN_FLIGHT];
-            requests[0] = &request;
-            let count = if has_window { 1 } else { frames };
-            if !connection.send(KEY, VERSION, &requests[..count], timeout).await {
+            if !connection.send(KEY, VERSION, &request, timeout).await {
                 return StreamEnd::Fetch;
             }
             frames = 0;
             // Frames that have arrived together are acknowledged together, with one packet.
-            while frames == 0 || (has_window || frames < FRAMES_IN_FLIGHT) && connection.has_response() {
+            while frames == 0 || connection.has_response() {
                 if let Err(end) = self.receive_frame(&mut connection, partitions, timeout).await {
                     return end;
                 }
@@ -209,8 +197,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         // The partitions of a fetcher share their log directory.
         let Some(part) = parts.first() else { return Some(()) };
         let dir = partitions[part.number as usize].replica.dir();
-        let takes_turns = dir.space().write_back().is_rationed(WritePriority::InSyncReplica)
-            && self.context.leaders.accepts_progress(self.leader);
+        let takes_turns = dir.space().write_back().is_rationed(WritePriority::InSyncReplica);
         (!takes_turns).then_some(())
     }
 

@@ -27,7 +27,7 @@ pub(super) struct FrameSender {
     /// The next frame is sent even if it is empty.
     is_due: bool,
     has_ended: bool,
-    /// The end was sent to a follower that does not request each frame.
+    /// The end was sent.
     is_closed: bool,
     /// An error of [`FrameSender::send_inline`], until the task of the connection takes it.
     failure: Option<io::Error>,
@@ -120,7 +120,7 @@ impl FrameSender {
         };
         (self.is_flushed, self.is_due) = (false, false);
         self.has_ended |= !(connection.is_permitted)();
-        self.is_closed = self.has_ended && self.flow.has_window();
+        self.is_closed = self.has_ended;
         let id = self.flow.send(self.encoder.record_bytes(), *clock);
         connection.output.send(if self.has_ended { self.encoder.end(id) } else { self.encoder.parts(id) })?;
         self.encoder.clear();

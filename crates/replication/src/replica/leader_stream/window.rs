@@ -16,12 +16,13 @@ mod tests;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
-use transport::wire::replica_stream::FRAMES_IN_FLIGHT;
 
 /// Below this round trip, further frames cost more processor time than they save in waiting.
 const LONG_LINK: Duration = Duration::from_micros(500);
 /// Bounds the rate of frames, and thus their cost, whatever the distance.
 const FRAME_INTERVAL: Duration = Duration::from_micros(125);
+/// The window of a short link.
+const MIN_FRAMES: usize = 2;
 const MAX_FRAMES: usize = 4096;
 /// Keeps the link busy while a node waits for a processor.
 const QUEUE_TIME: Duration = Duration::from_millis(20);
@@ -91,7 +92,7 @@ impl StreamWindow {
     pub fn is_open(&self, now: Instant) -> bool {
         let Some(last) = self.in_flight.back() else { return true };
         let frames = self.in_flight.len();
-        if self.is_probing || frames < FRAMES_IN_FLIGHT {
+        if self.is_probing || frames < MIN_FRAMES {
             return !self.is_probing;
         }
         if self.round_trip < LONG_LINK || self.bytes_in_flight >= self.max_bytes() || frames >= MAX_FRAMES {
@@ -114,7 +115,7 @@ impl StreamWindow {
 
     fn max_bytes(&self) -> usize {
         let delivered = self.periods[0].max_delivered.max(self.periods[1].max_delivered);
-        delivered.clamp(MIN_BYTES.min(self.max_frame_bytes / 10), FRAMES_IN_FLIGHT * self.max_frame_bytes)
+        delivered.clamp(MIN_BYTES.min(self.max_frame_bytes / 10), MIN_FRAMES * self.max_frame_bytes)
     }
 
     /// `bytes` are those of the frame's records.

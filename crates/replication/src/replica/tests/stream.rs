@@ -29,6 +29,7 @@ struct OpenStream {
     task: Mutex<BoxFuture<'static, io::Error>>,
     /// The socket does not take the rest of the last frame.
     is_socket_full: Arc<AtomicBool>,
+    unconfirmed: u32,
 }
 
 struct ChannelOutput {
@@ -49,37 +50,25 @@ impl FrameOutput for ChannelOutput {
 impl OpenStream {
     fn start(leader: &StreamingLeader, start: &StreamStart, now: Mono) -> Option<OpenStream> {
         let Leader { isr, clock, .. } = leader.leader.clone();
-        let stream = LeaderStream::start(start, &leader.table, &isr, now)?;
+        let stream = LeaderStream::start(start, false, &leader.table, &isr, now)?;
         let (sender, frames) = unbounded_channel();
         let is_socket_full = Arc::<AtomicBool>::default();
         let output = Box::new(ChannelOutput { frames: sender, is_socket_full: is_socket_full.clone() });
         let connection = FollowerConnection { output, is_permitted: Box::new(|| true) };
         let sending = stream.clone();
         let task = Mutex::new(async move { sending.send_frames(connection, clock).await }.boxed());
-        Some(OpenStream { stream, isr, frames, task, is_socket_full })
+        Some(OpenStream { stream, isr, frames, task, is_socket_full, unconfirmed: 0 })
     }
 
-    /// Also requests a frame.
-    fn try_acknowledge(&self, ends: &[StreamAcknowledgement], now: Mono) -> Result<(), TooManyRequests> {
-        self.request(None, ends, now)
-    }
-
-    fn confirm(&self, frames: u32, ends: &[StreamAcknowledgement], now: Mono) -> Result<(), TooManyRequests> {
-        self.request(Some(frames), ends, now)
-    }
-
-    fn request(
-        &self,
-        confirmed: Option<u32>,
-        ends: &[StreamAcknowledgement],
-        now: Mono,
-    ) -> Result<(), TooManyRequests> {
+    fn confirm(&self, frames: u32, ends: &[StreamAcknowledgement], now: Mono) -> Result<(), UnsentFrames> {
         let timer = RequestTimer::begin(replica_stream::KEY, 0, tokio::time::Instant::now()).park();
-        self.stream.acknowledge(ends, FrameRequest { correlation_id: 0, timer, confirmed }, &self.isr, now)
+        self.stream.acknowledge(ends, FrameConfirmation { correlation_id: 0, timer, frames }, &self.isr, now)
     }
 
-    fn acknowledge(&self, ends: &[StreamAcknowledgement], now: Mono) {
-        self.try_acknowledge(ends, now).unwrap();
+    /// Also confirms the frames that [`OpenStream::response`] has returned.
+    fn acknowledge(&mut self, ends: &[StreamAcknowledgement], now: Mono) {
+        let frames = std::mem::take(&mut self.unconfirmed);
+        self.confirm(frames, ends, now).unwrap();
     }
 
     async fn receive(&mut self) -> Bytes {
@@ -90,20 +79,21 @@ impl OpenStream {
         }
     }
 
-    /// The response to an earlier request. `None` at the end of the stream.
+    /// The next frame. `None` at the end of the stream.
     async fn response(&mut self) -> Option<Vec<StreamPart<Bytes>>> {
+        self.unconfirmed += 1;
         parts_of(self.receive().await)
     }
 
-    /// Requests a frame without acknowledging anything.
+    /// Confirms the earlier frames without acknowledging their records, and returns the next one.
     async fn next_frame(&mut self) -> Option<Vec<StreamPart<Bytes>>> {
         self.acknowledge(&[], NOW.mono);
         self.response().await
     }
 
-    /// Requests frames, and lets the task wait for records.
-    fn request_frames(&mut self, count: usize) {
-        (0..count).for_each(|_| self.acknowledge(&[], NOW.mono));
+    /// Opens the window, and lets the task wait for records.
+    fn open_window(&mut self) {
+        self.acknowledge(&[], NOW.mono);
         assert!(self.receive().now_or_never().is_none());
     }
 
@@ -133,7 +123,6 @@ struct StreamingLeader {
     starts: Arc<AtomicUsize>,
     /// Writes of acknowledgements.
     writes: Arc<AtomicUsize>,
-    has_window: bool,
 }
 
 struct StreamingConnection {
@@ -146,19 +135,7 @@ impl StreamingLeader {
         let (leader, inbox) = lead(life);
         let (has_streamed, fetched, fetches, starts, writes) = Default::default();
         let table = life.table.clone();
-        (
-            StreamingLeader {
-                leader,
-                table,
-                has_streamed,
-                fetched,
-                fetches,
-                starts,
-                writes,
-                has_window: true,
-            },
-            inbox,
-        )
+        (StreamingLeader { leader, table, has_streamed, fetched, fetches, starts, writes }, inbox)
     }
 
     fn follow(&self, life: &mut BrokerProcess) -> Fetchers<StreamingLeader> {
@@ -217,24 +194,18 @@ impl LeaderConnection for StreamingConnection {
         self.to.starts.fetch_add(1, Ordering::Relaxed);
         let mut encoder = FrameEncoder::default();
         let response = match self.stream {
-            Some(_) if self.to.has_window => encoder.window_offer(0),
-            Some(_) => encoder.parts(0),
+            Some(_) => encoder.window_offer(0),
             None => encoder.end(0),
         };
         Some(body_of(response.into()))
     }
 
-    async fn send(&mut self, _key: i16, _version: i16, bodies: &[&[u8]], _timeout: Duration) -> bool {
+    async fn send(&mut self, _key: i16, _version: i16, body: &[u8], _timeout: Duration) -> bool {
         self.to.writes.fetch_add(1, Ordering::Relaxed);
-        for body in bodies {
-            let (confirmed, ends) = match StreamRequest::decode(body) {
-                Some(StreamRequest::Confirm { frames, ends }) => (Some(frames), ends),
-                Some(StreamRequest::Acknowledge(ends)) => (None, ends),
-                _ => panic!("no ends"),
-            };
-            assert_eq!(confirmed.is_some(), self.to.has_window);
-            self.stream.as_ref().unwrap().request(confirmed, &ends, self.to.leader.clock.mono()).unwrap();
-        }
+        let Some(StreamRequest::Confirm { frames, ends }) = StreamRequest::decode(body) else {
+            panic!("no confirmation")
+        };
+        self.stream.as_ref().unwrap().confirm(frames, &ends, self.to.leader.clock.mono()).unwrap();
         true
     }
 
@@ -257,14 +228,8 @@ fn start(leader: &StreamingLeader, epoch: i32, now: Mono) -> Option<OpenStream> 
 }
 
 fn start_request(epoch: i32) -> StreamStart {
-    let target = ReplicaFetchTarget {
-        leader_epoch: epoch,
-        offset: 0,
-        last_epoch: -1,
-        log_start: 0,
-        max_bytes: 1000,
-        copy: None,
-    };
+    let target =
+        ReplicaFetchTarget { leader_epoch: epoch, offset: 0, last_epoch: -1, log_start: 0, max_bytes: 1000 };
     let at = TopicPartition { topic: TOPIC, partition: 0 };
     StreamStart {
         replica: 2,
@@ -378,7 +343,7 @@ async fn a_follower_outside_the_isr_fetches() {
     assert!(start(&leader, 0, NOW.mono).is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_acknowledgements_raise_the_high_watermark() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
@@ -398,7 +363,7 @@ async fn only_acknowledgements_raise_the_high_watermark() {
 }
 
 /// Records are appended before each acknowledgement, and two frames are under way.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_stays_in_the_isr_under_constant_load() {
     const LAG: Duration = Duration::from_millis(100);
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
@@ -406,22 +371,23 @@ async fn a_follower_stays_in_the_isr_under_constant_load() {
     let replica = &leader.leader.replica;
     let append = || replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    stream.open_window();
     for _ in 0..2 {
         append();
-        assert!(stream.next_frame().await.is_some());
+        assert!(stream.response().await.is_some());
     }
     let mut now = NOW.mono;
     for log_end in 1..10 {
         append();
         now = now.plus(LAG / 3);
-        stream.acknowledge(&end(log_end), now);
+        stream.confirm(1, &end(log_end), now).unwrap();
         assert!(stream.response().await.is_some());
         assert_eq!(replica.isr_tick(now, LagLimits::both(LAG)), None);
     }
 }
 
 /// The later one may have come on a new connection.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_delayed_acknowledgement_does_not_take_back_a_later_one() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
@@ -442,7 +408,7 @@ async fn a_delayed_acknowledgement_does_not_take_back_a_later_one() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_acknowledgement_counts_only_in_its_leader_epoch() {
     let truths = [truth(1, 0, &[1, 2]), truth(1, 1, &[1, 2])];
     let mut life = broker(1, &truths[..1]);
@@ -456,7 +422,7 @@ async fn an_acknowledgement_counts_only_in_its_leader_epoch() {
     assert_eq!(stream.next_frame().await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_follower_acknowledges_nothing_for_its_earlier_process() {
     let restarted = DecidedPartition {
         partition_epoch: PartitionEpoch(1),
@@ -476,7 +442,7 @@ async fn a_restarted_follower_acknowledges_nothing_for_its_earlier_process() {
 
 /// A broker that was fenced for a moment returns to the ISR with a fetch. No record has to come first: producers that
 /// need this replica may get NOT_ENOUGH_REPLICAS until then.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_of_the_isr_ends_the_stream_of_a_follower_outside() {
     let decided = |partition_epoch, isr: &[i32]| DecidedPartition { partition_epoch, ..truth(1, 0, isr) };
     let mut life = broker(1, &[truth(1, 0, &[1, 2, 3])]);
@@ -515,8 +481,12 @@ async fn a_producer_that_waits_for_followers_sends_its_records_itself() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    stream.request_frames(3);
-    for value in ["first", "small", &"large".repeat(2000), "not requested"] {
+    stream.open_window();
+    for value in ["first", "small"] {
+        leader.append(value, Acks::All);
+    }
+    stream.confirm(1, &[], NOW.mono).unwrap();
+    for value in [&"large".repeat(2000), "beyond the window"] {
         leader.append(value, Acks::All);
     }
     let frames = stream.sent_inline();
@@ -526,7 +496,8 @@ async fn a_producer_that_waits_for_followers_sends_its_records_itself() {
         "only a small batch is copied, once the log has a reader"
     );
     let mut frames: Vec<_> = frames.into_iter().map(|frame| parts_of(body_of(frame))).collect();
-    frames.push(stream.next_frame().await);
+    stream.confirm(2, &[], NOW.mono).unwrap();
+    frames.push(stream.response().await);
     for (offset, parts) in (0..).zip(frames) {
         let stored = leader.leader.replica.read_as_coordinator(offset, offset + 1, 1).unwrap().unwrap();
         let part = &parts.unwrap()[0];
@@ -539,7 +510,7 @@ async fn the_batch_of_a_producer_does_not_overtake_earlier_ones() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    stream.request_frames(2);
+    stream.open_window();
     leader.append("first", Acks::Leader);
     assert!(stream.sent_inline().is_empty(), "the response does not wait for the frame");
     leader.append("second", Acks::All);
@@ -552,7 +523,7 @@ async fn records_wait_in_the_log_while_the_socket_is_full() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    stream.request_frames(2);
+    stream.open_window();
     stream.is_socket_full.store(true, Ordering::Relaxed);
     for value in ["first", "second"] {
         leader.append(value, Acks::All);
@@ -563,16 +534,8 @@ async fn records_wait_in_the_log_while_the_socket_is_full() {
     assert_eq!(stream.response().await.unwrap()[0].log_end, 1);
 }
 
-#[tokio::test]
-async fn the_requests_of_a_follower_are_limited() {
-    let life = broker(1, &[truth(1, 0, &[1, 2])]);
-    let (leader, _inbox) = StreamingLeader::new(&life);
-    let stream = start(&leader, 0, NOW.mono).unwrap();
-    assert_eq!((0..100).try_for_each(|_| stream.try_acknowledge(&[], NOW.mono)), Err(TooManyRequests));
-}
-
 /// One partition under three numbers stands for three partitions.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn partitions_take_turns_in_full_frames() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
@@ -589,7 +552,7 @@ async fn partitions_take_turns_in_full_frames() {
 }
 
 /// Every batch exceeds the limit of the second of three busy partitions.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_oversized_batch_opens_the_next_frame() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
@@ -611,12 +574,12 @@ async fn an_oversized_batch_opens_the_next_frame() {
     assert_eq!(firsts, [0, 1, 1, 1]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_that_waits_for_its_turn_is_not_silent() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let start =
-        StreamStart { max_bytes: 1, partitions: start_request(0).partitions.repeat(9), ..start_request(0) };
+        StreamStart { max_bytes: 1, partitions: start_request(0).partitions.repeat(10), ..start_request(0) };
     let mut stream = OpenStream::start(&leader, &start, NOW.mono).unwrap();
     leader.append("value", Acks::Leader);
     let after = |seconds| NOW.mono.plus(Duration::from_secs(seconds));
@@ -626,7 +589,7 @@ async fn a_follower_that_waits_for_its_turn_is_not_silent() {
         stream.response().await.unwrap();
         assert_eq!(check(after(second)), None);
     }
-    assert!(check(after(17)).is_some(), "it has stopped requesting frames");
+    assert!(check(after(17)).is_some(), "it has stopped confirming frames");
 }
 
 #[tokio::test(start_paused = true)]
@@ -634,7 +597,7 @@ async fn a_frame_that_a_producer_cannot_send_ends_the_connection() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    stream.request_frames(1);
+    stream.open_window();
     stream.frames.close();
     leader.append("value", Acks::All);
     let error = stream.task.get_mut().now_or_never();
@@ -652,7 +615,7 @@ impl Wake for WokenFlag {
 
 /// The follower chooses the interval of empty frames.
 #[tokio::test(start_paused = true)]
-async fn a_stream_without_a_request_is_not_woken() {
+async fn a_stream_without_a_confirmation_is_not_woken() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
@@ -662,23 +625,4 @@ async fn a_stream_without_a_request_is_not_woken() {
     leader.append("value", Acks::Leader);
     tokio::time::advance(Duration::from_secs(1)).await;
     assert!(!woken.0.load(Ordering::Relaxed));
-}
-
-/// As a follower of 0.3.0 or 0.4.0, which does not say which frames it has received.
-#[tokio::test(start_paused = true)]
-async fn the_second_request_after_that_of_a_frame_proves_its_arrival() {
-    let life = broker(1, &[truth(1, 0, &[1, 2])]);
-    let (leader, _inbox) = StreamingLeader::new(&life);
-    assert!(leader.leader.replica.candidate_streams().is_none());
-    let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    for _ in 0..2 {
-        stream.next_frame().await.unwrap();
-    }
-    let contact = leader.leader.replica.candidate_streams().unwrap().remove(0);
-    let mut proof = contact.prove(leader.leader.clock).boxed();
-    for _ in 0..3 {
-        assert!(tokio::time::timeout(Duration::from_secs(1), &mut proof).await.is_err());
-        stream.next_frame().await.unwrap();
-    }
-    assert!(proof.now_or_never().is_some());
 }

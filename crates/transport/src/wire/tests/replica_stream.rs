@@ -28,7 +28,6 @@ fn start() -> StreamRequest {
         last_epoch: 4,
         log_start: 9,
         max_bytes: 1 << 20,
-        copy: None,
     };
     let partitions = vec![StreamStartPartition { at, target, high_watermark: 69_999 }];
     let (max_wait_ms, max_bytes) = (500, 10 << 20);
@@ -40,11 +39,6 @@ fn start() -> StreamRequest {
         max_bytes,
         partitions,
     })
-}
-
-fn acknowledge() -> StreamRequest {
-    let one = StreamAcknowledgement { number: 1, log_end: 70_001, log_start: 9 };
-    StreamRequest::Acknowledge(vec![one, StreamAcknowledgement { number: 300, ..one }].into())
 }
 
 fn confirm() -> StreamRequest {
@@ -68,7 +62,7 @@ fn encoded_parts() -> Bytes {
 /// Nodes of different releases exchange them during an upgrade.
 #[test]
 fn messages_are_those_of_each_release() {
-    for (name, request) in [("start", start()), ("acknowledge", acknowledge()), ("confirm", confirm())] {
+    for (name, request) in [("start", start()), ("confirm", confirm())] {
         let pinned = private_message(&format!("request.replica_stream.{name}"));
         assert_eq!(request.encode(), pinned[REQUEST_HEADER..], "{name}");
         assert_eq!(StreamRequest::decode(&pinned[REQUEST_HEADER..]), Some(request), "{name}");
@@ -82,7 +76,7 @@ fn messages_are_those_of_each_release() {
 }
 
 #[test]
-fn earlier_releases_take_the_offer_of_a_window_for_an_empty_frame() {
+fn the_offer_of_a_window_is_an_empty_frame() {
     let offer = private_message("response.replica_stream.window_offer");
     assert_eq!(FrameEncoder::default().window_offer(CORRELATION_ID).memory, offer);
     assert_eq!(
@@ -92,13 +86,8 @@ fn earlier_releases_take_the_offer_of_a_window_for_an_empty_frame() {
 }
 
 #[test]
-fn the_request_for_a_frame_alone_acknowledges_nothing() {
-    assert_eq!(StreamRequest::Acknowledge(PerPartition::new()).encode(), NO_ACKNOWLEDGEMENTS);
-}
-
-#[test]
 fn malformed_messages_are_refused() {
-    for request in [start().encode(), acknowledge().encode(), confirm().encode()] {
+    for request in [start().encode(), confirm().encode()] {
         assert!((0..request.len()).all(|len| StreamRequest::decode(&request[..len]).is_none()));
     }
     let frame = encoded_parts().slice(RESPONSE_HEADER..);

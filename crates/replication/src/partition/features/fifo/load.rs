@@ -5,7 +5,6 @@ use crate::partition::replica::{Isolation, Replica};
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, Now, Offset, Wall};
-use futures_util::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;
 use storage::batch::{BatchCursor, CursorEntry, StoredBatch, TimestampType};
@@ -15,45 +14,43 @@ const READ_BYTES: u64 = 1 << 20;
 
 /// Loads the ids of a FIFO queue that this broker leads, unless it has them. They count towards `budget`, but may
 /// exceed it: none is forgotten early.
-pub fn load_fifo_ids<'a>(
-    replica: &'a Arc<Replica>,
-    budget: &'a Arc<FifoIdBudget>,
+pub async fn load_fifo_ids(
+    replica: &Arc<Replica>,
+    budget: &Arc<FifoIdBudget>,
     now: Now,
-) -> BoxFuture<'a, Result<(), ErrorCode>> {
-    Box::pin(async move {
-        let fifo = replica.fifo();
-        let _turn = fifo.state().loading.lock().await;
-        // Outdated ids are dropped here, so the log gains no further id until the new ones are installed.
-        if fifo.is_loaded() {
-            return Ok(());
+) -> Result<(), ErrorCode> {
+    let fifo = replica.fifo();
+    let _turn = fifo.state().loading.lock().await;
+    // Outdated ids are dropped here, so the log gains no further id until the new ones are installed.
+    if fifo.is_loaded() {
+        return Ok(());
+    }
+    let (epoch, settings) = fifo.term()?;
+    let offsets = replica.published_offsets();
+    let since = now.wall.minus(WINDOW).unix_ms();
+    let mut ids = RecentIds::new(settings.is_by_key, budget.clone());
+    let mut from = None;
+    // Records above the high watermark count too: this leader is going to commit them.
+    while from.is_none_or(|from| from < offsets.log_end) {
+        let (replica, mut downloads) = (replica.clone(), replica.downloads());
+        let step;
+        (ids, step) = seam::run_blocking(move || {
+            let step = match from {
+                Some(from) => replay(&replica, from..offsets.log_end, &mut ids, now),
+                None => replica.at_time(since, Isolation::ReadUncommitted).map(|found| {
+                    found.map_or(offsets.high_watermark, |it| it.offset.min(offsets.high_watermark))
+                }),
+            };
+            (ids, step)
+        })
+        .await;
+        match (step, &mut downloads) {
+            (Err(ErrorCode::OffsetMovedToTieredStorage), Some(downloads)) => downloads.progress().await,
+            (next, _) => from = Some(next?),
         }
-        let (epoch, settings) = fifo.term()?;
-        let offsets = replica.published_offsets();
-        let since = now.wall.minus(WINDOW).unix_ms();
-        let mut ids = RecentIds::new(settings.is_by_key, budget.clone());
-        let mut from = None;
-        // Records above the high watermark count too: this leader is going to commit them.
-        while from.is_none_or(|from| from < offsets.log_end) {
-            let (replica, mut downloads) = (replica.clone(), replica.downloads());
-            let step;
-            (ids, step) = seam::run_blocking(move || {
-                let step = match from {
-                    Some(from) => replay(&replica, from..offsets.log_end, &mut ids, now),
-                    None => replica.at_time(since, Isolation::ReadUncommitted).map(|found| {
-                        found.map_or(offsets.high_watermark, |it| it.offset.min(offsets.high_watermark))
-                    }),
-                };
-                (ids, step)
-            })
-            .await;
-            match (step, &mut downloads) {
-                (Err(ErrorCode::OffsetMovedToTieredStorage), Some(downloads)) => downloads.progress().await,
-                (next, _) => from = Some(next?),
-            }
-        }
-        fifo.state().kept.lock().loaded = Some(LoadedIds { epoch, ids });
-        if fifo.is_loaded() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
-    })
+    }
+    fifo.state().kept.lock().loaded = Some(LoadedIds { epoch, ids });
+    if fifo.is_loaded() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
 /// Remembers the ids in one read, and returns the offset after it. Blocks.

@@ -62,7 +62,6 @@ impl Replicas {
             peers: Arc::new(self.0.iter().map(Node::replica).collect::<Vec<_>>()),
             clock: Clock::start(),
             others: (1..=3).filter(|id| *id != self.0[nth].id).map(BrokerId).collect(),
-            is_upgraded: true,
         };
         attempt.run(&mut vec![]).await
     }

@@ -68,7 +68,7 @@ impl Removal {
 }
 
 /// Removes a `-delete` directory, or the `-future` directory of a move that has ended. Blocks.
-pub fn remove_marked(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+pub(crate) fn remove_marked(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match path.file_name().and_then(|name| PartitionName::parse(name.to_str()?)) {
         Some((_, DirKind::Delete | DirKind::Future)) => disk.remove(path),
         Some((_, DirKind::Current | DirKind::Stray)) | None => {
@@ -79,12 +79,12 @@ pub fn remove_marked(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 }
 
 /// Removes a directory that the caller has just created, and in which no log was opened. Blocks.
-pub fn undo_creation(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+pub(crate) fn undo_creation(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.remove(path)
 }
 
 /// Removes the expired or replaced copy of truncated records. Blocks.
-pub fn remove_truncated(disk: &dyn Disk, range: &TruncatedRange) -> io::Result<()> {
+pub(crate) fn remove_truncated(disk: &dyn Disk, range: &TruncatedRange) -> io::Result<()> {
     disk.remove(&range.path)?;
     if range.state != CopyState::Missing {
         DeletionReason::TruncatedCopy.count();
@@ -93,6 +93,6 @@ pub fn remove_truncated(disk: &dyn Disk, range: &TruncatedRange) -> io::Result<(
 }
 
 /// Frees the space of such a copy on a nearly full disk. Its range is still reported. Blocks.
-pub fn empty_truncated(disk: &dyn Disk, range: &mut TruncatedRange) -> io::Result<()> {
+pub(crate) fn empty_truncated(disk: &dyn Disk, range: &mut TruncatedRange) -> io::Result<()> {
     range.delete_batches(disk).inspect(|()| DeletionReason::TruncatedCopy.count())
 }

@@ -236,7 +236,7 @@ impl Replica {
                 let offset = deletion.log_end.ok_or(ErrorCode::OffsetOutOfRange)?;
                 inner.check_position(FetchedAt { epoch, offset })
             }
-            Guard::NotElectable => require(inner.state.may_be_emptied(), ErrorCode::PositionOutOfRange),
+            Guard::NotElectable => require(inner.state.is_blank(), ErrorCode::PositionOutOfRange),
             Guard::NoShadow => inner.check_no_shadow(),
             Guard::NoCompaction => {
                 require(!self.retention_awaits_compaction(), ErrorCode::OperationNotAttempted)
@@ -394,7 +394,7 @@ impl Replica {
 
     /// Deletes the files of segments that were removed at least `file.delete.delay.ms` ago. Blocks, but not under the
     /// partition's lock.
-    pub fn delete_old_files(&self, now: Now) -> io::Result<()> {
+    pub(crate) fn delete_old_files(&self, now: Now) -> io::Result<()> {
         let old = self.inner.lock().log.take_old_files(now);
         old.unlink().inspect_err(|error| {
             self.dir.load().handle_error(error);

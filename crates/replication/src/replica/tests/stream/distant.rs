@@ -51,6 +51,7 @@ async fn confirmations_that_were_under_way_are_no_proof_of_leadership() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let Leader { replica, clock, .. } = leader.leader.clone();
+    assert!(replica.candidate_streams().is_none());
     let mut stream = start_distant(&leader, 1).await;
     for _ in 0..50 {
         leader.append("value", Acks::All);
@@ -89,7 +90,7 @@ async fn only_frames_that_were_sent_can_be_confirmed() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let stream = start_distant(&leader, 1).await;
-    assert_eq!(stream.confirm(1, &[], NOW.mono), Err(TooManyRequests));
+    assert_eq!(stream.confirm(1, &[], NOW.mono), Err(UnsentFrames));
 }
 
 /// The frames have records of other partitions, as far as the acknowledgements tell.
@@ -120,20 +121,6 @@ async fn a_full_frame_has_some_room_for_partitions_without_a_backlog() {
     leader.append(&"a".repeat(32_000), Acks::Leader);
     let parts: Vec<_> = sent(&mut stream).into_iter().map(|parts| parts.unwrap().len()).collect();
     assert_eq!(parts, [10, 2]);
-}
-
-#[tokio::test]
-async fn a_follower_requests_each_frame_from_a_leader_of_an_earlier_release() {
-    let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1, 2])]));
-    let (mut leader, _inbox) = StreamingLeader::new(&life);
-    leader.has_window = false;
-    let _fetchers = leader.follow(&mut follower);
-    until(|| leader.has_streamed.load(Ordering::Relaxed)).await;
-    let fetches = leader.fetches.load(Ordering::Relaxed);
-    for _ in 0..20 {
-        leader.append_and_commit().await;
-    }
-    assert_eq!(leader.fetches.load(Ordering::Relaxed), fetches);
 }
 
 #[tokio::test]

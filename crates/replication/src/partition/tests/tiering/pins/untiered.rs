@@ -25,7 +25,7 @@ impl BackedUp {
         let own = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let topic = config::TopicConfig::resolve(&BrokerConfig::default(), &own);
         let mut settings = ReplicaSettings::of(&topic, HOUR);
-        (settings.backup_copy, settings.backs_up_open_transactions) = (backup_copy, true);
+        settings.backup_copy = backup_copy;
         for node in [&self.leader, &self.other] {
             node.replica.configure(Arc::new(settings.clone()));
         }
@@ -296,17 +296,6 @@ async fn an_open_transaction_delays_no_backup_and_is_aborted_until_one_has_its_m
     cluster.leader.replica.append_marker(commit, None, NOW).unwrap();
     let manifest = cluster.back_up(4).await;
     assert_eq!((manifest.end, cluster.plan(manifest).await.aborted), (11, vec![]));
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_open_transaction_is_uploaded_while_an_earlier_release_may_lead() {
-    let mut cluster = BackedUp::start().await;
-    let topic = config::TopicConfig::resolve(&BrokerConfig::default(), &Default::default());
-    let settings =
-        ReplicaSettings { backup_copy: BackupCopy::Maintained, ..ReplicaSettings::of(&topic, HOUR) };
-    cluster.leader.replica.configure(Arc::new(settings));
-    cluster.leader.begin_transaction();
-    assert_eq!((cluster.try_back_up(1, 100).await, cluster.live_segments().await), (false, vec![]));
 }
 
 #[tokio::test(start_paused = true)]
