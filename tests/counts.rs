@@ -29,6 +29,9 @@ const TOPIC: &str = "counted";
 /// Counted requests. The broker's background work disappears among them.
 const COUNTED: usize = 2_000;
 const RUNS: usize = 3;
+/// Allocations are counted in many short runs, so that one of them is free of background work and cache misses.
+const SHORT_RUN: usize = 300;
+const SHORT_RUNS: usize = 20;
 /// Requests before those, so that one-time initialisation is not counted.
 const WARM_UP: usize = 300;
 /// Maximum system calls of the broker's background work per second, for each name. The slower a machine, the more of
@@ -201,10 +204,34 @@ impl Client {
         }
     }
 
+    /// Has the broker cache and verify the records that the fetches read. The kernel may evict them at any time, and
+    /// small fetches then keep taking the more expensive path that verifies them.
+    fn cache_first_records(&mut self) {
+        // The first read of cold records bypasses the page cache.
+        for _ in 0..2 {
+            self.wire.socket.write_all(&fetch_up_to(256 << 10)).unwrap();
+            self.wire.receive().unwrap();
+        }
+    }
+
+    /// Allocations of one request to a broker in this process.
+    fn allocations(&mut self, kind: &RequestKind) -> f64 {
+        self.ask(kind, WARM_UP);
+        let mut fewest = usize::MAX;
+        for _ in 0..SHORT_RUNS {
+            self.cache_first_records();
+            let before = ALLOCATIONS.load(Ordering::Relaxed);
+            self.ask(kind, SHORT_RUN);
+            fewest = fewest.min(ALLOCATIONS.load(Ordering::Relaxed) - before);
+        }
+        fewest as f64 / SHORT_RUN as f64
+    }
+
     /// Cost of one request, from the minimum of several runs, because the broker does other work too.
     fn each(&mut self, kind: &RequestKind, mut count: impl FnMut() -> isize) -> f64 {
         self.ask(kind, WARM_UP);
         let run = |_| {
+            self.cache_first_records();
             let before = count();
             self.ask(kind, COUNTED);
             count() - before
@@ -278,8 +305,7 @@ fn a_request_allocates_at_most_its_limit() {
     let mut client = Client::of(&format!("127.0.0.1:{}", port.number()));
     let mut found = Measurements::default();
     for kind in KINDS {
-        let each = client.each(kind, || ALLOCATIONS.load(Ordering::Relaxed) as isize);
-        found.add(kind, "allocations", each, kind.allocations);
+        found.add(kind, "allocations", client.allocations(kind), kind.allocations);
     }
     runtime.block_on(node.stop());
     found.check();
@@ -322,6 +348,7 @@ fn a_request_makes_at_most_its_limit_of_system_calls() {
     let mut found = Measurements::default();
     for kind in KINDS {
         client.ask(kind, WARM_UP);
+        client.cache_first_records();
         let begun = Instant::now();
         let calls = calls_while(&broker, || client.ask(kind, COUNTED));
         let background = begun.elapsed().as_secs_f64() * BACKGROUND;
