@@ -341,7 +341,7 @@ async fn piggybacked_heartbeats_keep_their_bytes() {
 }
 
 /// Node 5 with the member id 7, the only voter of its quorum.
-async fn service() -> (PeerService, mpsc::Receiver<PeerEvent>) {
+pub(super) async fn service() -> (PeerService, mpsc::Receiver<PeerEvent>) {
     let address = MemberAddress { node: BrokerId(5), directory: Uuid::from_u128(0xd5), ..member(true) };
     let disk: Arc<dyn Disk> = Arc::new(FaultDisk::new(1));
     let settings = QuorumSettings { executor: DiskExecutor::Inline, ..QuorumSettings::new(7, "/meta") };
@@ -398,9 +398,9 @@ async fn serve(service: &PeerService, request: &str) -> Bytes {
 #[tokio::test(start_paused = true)]
 async fn pinned_requests_are_served() {
     let (service, _events) = service().await;
-    // The late brokers follow the outcome. Nodes of 0.1.0 ignore them.
+    // The late brokers follow the outcome.
     let outcome = private_message("response.heartbeat.yes");
-    let response = serve(&service, "heartbeat").await;
+    let response = serve(&service, "heartbeat.with_member").await;
     assert!(response[4..].starts_with(&outcome[4..]), "{response:?}");
     assert_eq!(serve(&service, "found_cluster").await, private_message("response.found_cluster.no"));
     let described: NodeDescription =

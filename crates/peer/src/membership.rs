@@ -35,7 +35,8 @@ const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The same for an observer whose node has joined with another directory.
 const REPLACED_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The level of `drave.version` from which addresses may have several listeners.
+/// The level of `drave.version` from which stored addresses may have several listeners. This task runs before the lift,
+/// while the former release must still be able to read the log.
 const LISTENERS_SINCE: i16 = 2;
 
 /// This node as a member of the quorum.
@@ -129,6 +130,7 @@ pub struct MembershipTask {
     configured: Vec<(Option<BrokerId>, HostPort)>,
     /// Members of other clusters that were reported in the log.
     reported_strangers: BTreeSet<u64>,
+    started: Instant,
     /// In this term the leader reaches this node by an alias, which is kept.
     alias_term: Option<u64>,
     /// The last report of a majority that lost its metadata.
@@ -175,17 +177,17 @@ impl MembershipTask {
         metadata: Metadata,
         client: QuorumClient,
     ) -> MembershipTask {
-        let (reported_strangers, alias_term, lost, first_seen) = Default::default();
         MembershipTask {
             me,
             quorum,
             metadata,
             client,
             configured,
-            reported_strangers,
-            alias_term,
-            lost,
-            first_seen,
+            reported_strangers: BTreeSet::new(),
+            started: Instant::now(),
+            alias_term: None,
+            lost: None,
+            first_seen: BTreeMap::new(),
         }
     }
 
@@ -246,12 +248,8 @@ impl MembershipTask {
                 tracing::debug!(?moved, %address, "changed the address of this controller");
             }
             Step::Join(leader) => {
-                if self.join(leader, &self.me).await == Some(JoinQuorumResponse::IsElsewhere) {
-                    self.alias_term = Some(status.term);
-                    if let Some(address) = self.alias(status) {
-                        self.join(leader, &LocalMember { address, ..self.me.clone() }).await;
-                    }
-                }
+                let is_contacted = self.started.elapsed() > self.quorum.other_leader_silence();
+                self.report_address(leader, status, is_contacted).await;
             }
             Step::FindLeader => {
                 self.alias_term = None;
@@ -259,6 +257,24 @@ impl MembershipTask {
                     self.join(&leader, &self.me).await;
                 }
             }
+        }
+    }
+
+    /// Asks the leader to store the present address. `is_contacted` is whether a leader had already reached this
+    /// process.
+    async fn report_address(&mut self, leader: &str, status: &QuorumStatus, is_contacted: bool) {
+        let response = self.join(leader, &self.me).await;
+        // The refusal alone proves no alias: for a few seconds, the leader also counts the last response of this node's
+        // previous process.
+        if response != Some(JoinQuorumResponse::IsElsewhere) || !is_contacted {
+            return;
+        }
+        let Some(address) = self.alias(status) else { return };
+        if status.address(self.me.member) == Some(&address.to_string()) {
+            self.alias_term = Some(status.term);
+        } else {
+            // The listeners have changed. The next step follows from the stored result.
+            self.join(leader, &LocalMember { address, ..self.me.clone() }).await;
         }
     }
 
@@ -400,7 +416,10 @@ fn expired(members: &[MemberProgress], unheard: impl Fn(u64) -> Duration) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer_client::tests::{request, respond};
     use common::types::Uuid;
+    use tokio::net::TcpListener;
+    use tokio::sync::mpsc;
 
     fn me() -> LocalMember {
         let at = HostPort { host: "h".into(), port: 1 };
@@ -455,6 +474,43 @@ mod tests {
             Step::FindLeader,
             "it led before its restart, and knows no other leader"
         );
+    }
+
+    /// Starts a leader that refuses every join. Returns its address, and the addresses in the requests.
+    async fn refusing_leader() -> (String, mpsc::UnboundedReceiver<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("2@{}", listener.local_addr().unwrap());
+        let (sender, asked) = mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            loop {
+                let (id, body) = request(&mut stream).await;
+                sender.send(decode::<JoinQuorumRequest>(&body).unwrap().address).unwrap();
+                respond(&mut stream, id, &encode(&JoinQuorumResponse::IsElsewhere)).await;
+            }
+        });
+        (address, asked)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_address_is_reported_again_unless_the_leader_reaches_the_member_by_an_alias() {
+        // A blocking task keeps the paused clock from advancing to the timeout of a request.
+        let (_running, ended) = std::sync::mpsc::channel::<()>();
+        let (service, _events) = crate::golden::service().await;
+        tokio::task::spawn_blocking(move || ended.recv());
+        let mut task = MembershipTask::new(me(), vec![], service.quorum, service.metadata, service.client);
+        let (leader, mut asked) = refusing_leader().await;
+        let status = status(Some(2), &[(1, "1@old:1"), (2, &leader)]);
+        let step = Step::Join(leader.clone());
+        for _ in 0..2 {
+            task.perform(&step, &status).await;
+            assert_eq!(asked.try_recv().as_deref(), Ok("1@h:1"));
+        }
+
+        task.report_address(&leader, &status, true).await;
+        assert_eq!(asked.try_recv().as_deref(), Ok("1@h:1"));
+        task.perform(&step, &status).await;
+        assert!(asked.is_empty(), "the alias stays for this term");
     }
 
     #[test]
