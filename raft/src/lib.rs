@@ -59,10 +59,3 @@ pub use status::{QuorumState, QuorumStatus};
 pub use store::{DIVERGED, LOST_ENTRIES, REPAIR_GUARD, accept_loss, check_files, log_owner};
 pub use transport::{NoPeers, PeerMember, Transport, Unreachable};
 pub use voters::{MemberProgress, QuorumProgress, VotersError};
-
-// The names of 0.1.0.
-pub use {
-    DiskExecutor as Lane, DiskPace as Pace, FrozenState as Frozen, LogPosition as At,
-    MemberProgress as Follower, NoPeers as Alone, PeerMember as Peer, QuorumProgress as Progress,
-    QuorumSettings as Settings, QuorumState as State, QuorumStatus as Status, StateMachine as Machine,
-};

@@ -221,7 +221,7 @@ impl PeerNetwork {
     }
 }
 
-/// Asks whether the receiver misses the leader. Members of earlier releases see a pre-vote that they cannot grant.
+/// Asks whether the receiver misses the leader, in the form of a pre-vote that Raft cannot grant.
 fn leader_query(member: u64) -> VoteRequest<Types> {
     VoteRequest { leadership_transfer: true, ..probe(member) }
 }

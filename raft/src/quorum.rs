@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt};
 use openraft::errors::{self, ClientWriteError, Fatal, ForwardReason, RaftError};
 use openraft::{Config, LinearizerOption, ReadPolicy};
 use storage::disk::Disk;
 use storage::log::Finding;
+use tokio::spawn;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,7 +25,6 @@ use crate::network::{Addresses, PeerNetwork};
 use crate::receiver::{Incoming, handle, leads};
 use crate::resumption::{self, LeaderLog};
 use crate::round_trips::RoundTrips;
-use crate::runtime::spawn;
 use crate::scrubber::WalScrubber;
 use crate::settings::{QuorumSettings, openraft_config};
 use crate::snapshot::Snapshots;
@@ -115,30 +114,11 @@ impl Quorum {
     /// Opens the log in `settings.dir`, restores `machine` from the newest snapshot, and joins the quorum of that log.
     /// With an empty log it waits for [`Quorum::initialize`] or for a leader's request. Runs on the tokio runtime of
     /// the caller.
-    pub fn start(
+    pub async fn start(
         settings: QuorumSettings,
         disk: Arc<dyn Disk>,
         machine: Box<dyn StateMachine>,
         transport: impl Transport,
-    ) -> BoxFuture<'static, Result<Quorum, StartError>> {
-        Quorum::start_boxed(settings, disk, machine, Arc::new(transport))
-    }
-
-    /// Neither generic nor `async`: otherwise each calling crate would compile openraft again.
-    fn start_boxed(
-        settings: QuorumSettings,
-        disk: Arc<dyn Disk>,
-        machine: Box<dyn StateMachine>,
-        transport: Arc<dyn Transport>,
-    ) -> BoxFuture<'static, Result<Quorum, StartError>> {
-        Quorum::run(settings, disk, machine, transport).boxed()
-    }
-
-    async fn run(
-        settings: QuorumSettings,
-        disk: Arc<dyn Disk>,
-        machine: Box<dyn StateMachine>,
-        transport: Arc<dyn Transport>,
     ) -> Result<Quorum, StartError> {
         let config =
             openraft_config(&settings).validate().map_err(|e| StartError::Settings(e.to_string()))?;
@@ -149,7 +129,7 @@ impl Quorum {
         let candidates = Candidates::default();
         let incoming = Arc::new(Incoming::new(candidates.clone(), store.clone(), settings.clone()));
         let network = PeerNetwork {
-            transport,
+            transport: Arc::new(transport),
             executor: settings.executor.clone(),
             forced_elections: ForcedElections::default(),
             addresses: addresses.clone(),
@@ -265,9 +245,8 @@ impl Quorum {
     }
 
     /// Checks the log and the snapshot now, as this member does daily. Returns what was found and repaired.
-    pub fn check_files(&self) -> BoxFuture<'static, io::Result<Vec<Finding>>> {
-        let scrubber = self.scrubber.clone();
-        async move { scrubber.check().await }.boxed()
+    pub async fn check_files(&self) -> io::Result<Vec<Finding>> {
+        self.scrubber.check().await
     }
 
     /// Why the last check of the files, or its repair, failed.
@@ -440,9 +419,10 @@ impl Quorum {
 
     /// Handles a request of another member, for the transport. `None` if there is no response: the connection should be
     /// closed.
-    pub fn answer(&self, request: Bytes) -> BoxFuture<'static, Option<Bytes>> {
-        let (raft, incoming) = (self.raft.clone(), self.incoming.clone());
-        async move { handle(&raft, &incoming, request).await }.boxed()
+    pub fn answer(&self, request: Bytes) -> impl Future<Output = Option<Bytes>> + Send + use<> {
+        let raft = self.raft.clone();
+        let incoming = self.incoming.clone();
+        async move { handle(&raft, &incoming, request).await }
     }
 
     /// Time since the last request of a leader, or since the start; zero while this member leads.

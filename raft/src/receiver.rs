@@ -8,6 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
+use tokio::spawn;
 use tokio::sync::watch;
 
 use crate::applier::Applier;
@@ -19,7 +20,6 @@ use crate::message::{Request, Response, SnapshotChunk, is_implausible};
 use crate::network::is_leader_query;
 use crate::reachability::LeaderProbes;
 use crate::resumption::is_intact_query;
-use crate::runtime::spawn;
 use crate::settings::QuorumSettings;
 use crate::snapshot::Data;
 use crate::store::Store;

@@ -56,8 +56,8 @@ pub(crate) async fn are_enough_intact(network: &PeerNetwork, status: &QuorumStat
     answers.into_iter().filter(|is_intact| *is_intact == Some(true)).count() * 2 >= status.voters.len()
 }
 
-/// Asks whether the receiver has all entries that it has acknowledged. Members of earlier releases see a pre-vote that
-/// they cannot grant.
+/// Asks whether the receiver has all entries that it has acknowledged, in the form of a pre-vote that Raft cannot
+/// grant.
 pub(crate) fn is_intact_query(vote: &VoteRequest<Types>) -> bool {
     vote.vote.leader_id.term == 0 && vote.last_log_id.is_some()
 }

@@ -3,18 +3,11 @@
 use std::future::Future;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
-use tokio::task::JoinHandle;
 
 /// Longer than a vote or a heartbeat takes on the slowest link.
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Unlike `tokio::spawn`, this compiles tokio's task code only once for each type of output.
-pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn(task.boxed())
-}
 
 /// Tokio with another [`AsyncRuntime::timeout`].
 #[derive(Debug)]
@@ -38,7 +31,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        spawn(future)
+        TokioRuntime::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -25,7 +25,6 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use futures_util::future::{BoxFuture, FutureExt};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use storage::disk::{Disk, remove_durably, replace_file};
@@ -164,14 +163,15 @@ impl Store {
     }
 
     /// Submits `work` at once, to run between two writes. Its error fails the log.
-    fn with_wal<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Wal) -> io::Result<T> + Send + 'static,
-    ) -> BoxFuture<'static, io::Result<T>> {
+    fn with_wal<T, W>(&self, work: W) -> impl Future<Output = io::Result<T>> + use<T, W>
+    where
+        T: Send + 'static,
+        W: FnOnce(&mut Wal) -> io::Result<T> + Send + 'static,
+    {
         let (sender, receiver) = oneshot::channel();
         let job = move |wal: &mut Wal| work(wal).map(|result| drop(sender.send(result)));
         self.shared.writer.submit(WalJob::Run(Box::new(job)));
-        async move { receiver.await.map_err(|_| io::Error::other("the log writer has stopped")) }.boxed()
+        async move { receiver.await.map_err(|_| io::Error::other("the log writer has stopped")) }
     }
 
     async fn write(&self, record: WalRecord) -> io::Result<()> {

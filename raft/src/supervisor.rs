@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{Fatal, RaftError};
 use openraft::{ChangeMembers, ServerState};
+use tokio::spawn;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::applier::{Applier, at};
 use crate::elections::ForcedElections;
 use crate::network::Addresses;
-use crate::runtime::spawn;
 use crate::settings::QuorumSettings;
 use crate::status::{QuorumState, QuorumStatus};
 use crate::store::Store;

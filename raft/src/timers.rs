@@ -14,12 +14,12 @@ use std::sync::Arc;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use tokio::spawn;
 
 use crate::applier::Applier;
 use crate::keep_alive::KeepAlive;
 use crate::network::PeerNetwork;
 use crate::receiver::Incoming;
-use crate::runtime::spawn;
 use crate::settings::QuorumSettings;
 use crate::types::{Membership, Types};
 

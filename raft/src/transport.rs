@@ -26,7 +26,7 @@ pub trait Transport: Send + Sync + 'static {
         limit: Duration,
     ) -> BoxFuture<'a, Result<Bytes, Unreachable>>;
 
-    /// Whether a member is known to understand keep-alives. Members of earlier releases do not.
+    /// Whether keep-alives may replace most of the heartbeats to a member.
     fn accepts_keep_alives(&self, _member: u64) -> bool {
         false
     }

@@ -9,6 +9,7 @@
 
 use super::registration::RETRY_INTERVAL;
 use crate::api::BrokerContext;
+use common::retries::RetryBackoff;
 use common::types::Mono;
 use host::metadata_wait::catch_up;
 use peer::{DesiredState, HeartbeatSender};
@@ -17,7 +18,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// The default session timeout. The controller's own setting counts, so a longer one here proves nothing.
 const MAX_SESSION: Duration = Duration::from_millis(350);
@@ -70,12 +71,13 @@ impl PauseWatch {
     async fn confirm(&mut self) {
         let metadata = self.node.metadata.clone();
         let term = || metadata.status().borrow().term;
+        let backoff = RetryBackoff::new(RETRY_INTERVAL);
         loop {
             let before = term();
             if self.heartbeats.send().await && catch_up(&metadata).await.is_ok() && term() == before {
                 return self.node.replicas.roles_assigned(metadata.image().applied.index).await;
             }
-            sleep(RETRY_INTERVAL).await;
+            backoff.wait().await;
         }
     }
 }

@@ -138,6 +138,8 @@ impl RequestHandler for RequestGate {
                     return self.serve_broker(peer, frame).await;
                 }
                 return if self.controller.is_peer(&peer) && peer.permits_requests() {
+                    // This node leads if it is a voter that has lost its role as a controller.
+                    self.controller.quorum.node_access().note_permitted(&peer, &frame);
                     self.peers.serve(peer, frame)
                 } else {
                     self.refuse(&peer, &frame)

@@ -4,12 +4,11 @@ use super::Broker;
 use super::registration::RETRY_INTERVAL;
 use crate::api::Node;
 use crate::services::topics::auto_create::internal_topic;
+use common::retries::RetryBackoff;
 use common::types::{BrokerId, ErrorCode};
-use futures_util::future::BoxFuture;
 use host::LocalBroker;
 use metadata::MetadataImage;
 use metadata::controller::{CreateTopics, NewTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use tokio::time::sleep;
 
 /// The node that creates the topics.
 const CREATOR: BrokerId = BrokerId(1);
@@ -17,16 +16,9 @@ const CREATOR: BrokerId = BrokerId(1);
 impl Broker {
     /// Returns the cluster id once `topics` and the coordinators' topics exist, and this node is in sync. Missing
     /// topics are created once `nodes` brokers serve, so that each replica starts in the ISR. The error is a message.
-    pub fn await_topics(
-        &self,
-        nodes: usize,
-        topics: Vec<NewTopic>,
-    ) -> BoxFuture<'static, Result<String, String>> {
-        let node = self.node();
-        Box::pin(async move {
-            let Node::Broker(context) = node else { return Err("this node is not a broker".into()) };
-            prepare(&context.services.broker, nodes, topics).await
-        })
+    pub async fn await_topics(&self, nodes: usize, topics: Vec<NewTopic>) -> Result<String, String> {
+        let Node::Broker(context) = self.node() else { return Err("this node is not a broker".into()) };
+        prepare(&context.services.broker, nodes, topics).await
     }
 }
 
@@ -60,10 +52,11 @@ fn is_in_sync(image: &MetadataImage, id: BrokerId) -> bool {
 }
 
 async fn create(broker: &LocalBroker, topics: &[NewTopic]) -> Result<(), String> {
+    let backoff = RetryBackoff::new(RETRY_INTERVAL);
     let outcomes = loop {
         let command = CreateTopics { topics: topics.to_vec(), validate_only: false, requester: None };
         match broker.metadata.submit(command).await {
-            Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => sleep(RETRY_INTERVAL).await,
+            Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => backoff.wait().await,
             outcomes => break outcomes.map_err(|code| format!("cannot create the topics: {code}"))?,
         }
     };

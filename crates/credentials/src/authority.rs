@@ -11,7 +11,7 @@ use x509_parser::prelude::*;
 
 /// Why a certificate may not sign others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoAuthority {
+pub(crate) enum NoAuthority {
     #[error("its basicConstraints extension does not specify CA:TRUE")]
     NotCa,
     #[error("its keyUsage extension does not include keyCertSign")]
@@ -64,8 +64,7 @@ pub(crate) fn is_authority(der: &CertificateDer<'_>) -> bool {
     X509Certificate::from_der(der).is_ok_and(|(_, parsed)| check_authority(&parsed).is_ok())
 }
 
-/// Logs the trusted certificates that may not sign others. Earlier releases accepted certificates that they have
-/// signed.
+/// Logs the trusted certificates that may not sign others, because their owner may expect them to.
 pub fn report_own_certificates(security: &SecurityConfig) {
     for store in security.trust_stores() {
         // An unreadable store has stopped the start, or the change.

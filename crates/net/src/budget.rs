@@ -74,7 +74,7 @@ impl MemoryBudget {
     }
 
     /// Raises `charge` to `bytes` if there is room now.
-    pub fn try_raise(&self, charge: &mut Charge, bytes: usize) -> bool {
+    pub(crate) fn try_raise(&self, charge: &mut Charge, bytes: usize) -> bool {
         let units = bytes.div_ceil(UNIT) as u32;
         let more = units.saturating_sub(charge.units);
         if more == 0 || charge.overdrawn.is_some() {

@@ -1,6 +1,4 @@
 //! Listeners and connections: read request frames and write responses. This crate does not know the APIs.
-//!
-//! Nothing here is generic over the handler. Otherwise the server's crate would compile it, optimised for size.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

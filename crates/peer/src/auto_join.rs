@@ -8,14 +8,16 @@
 
 use super::member_address::MemberAddress;
 use super::quorum_admin::{QuorumAdmin, ReplicaKey};
+use common::retries::RetryBackoff;
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// Time for a change. The leader waits until the new voter has caught up.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// After a change that failed.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// The shortest and the longest pause after a change that failed.
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum VoterChange {
@@ -27,6 +29,7 @@ enum VoterChange {
 pub async fn keep_vote(me: MemberAddress, quorum: Quorum, admin: QuorumAdmin) {
     let mut status = quorum.status();
     let mut last_failure = String::new();
+    let mut backoff = None;
     loop {
         let is_due = |status: &QuorumStatus| has_ended(status) || next_change(&me, status).is_some();
         let Ok(change) = status.wait_for(is_due).await.map(|status| next_change(&me, &status)) else {
@@ -47,17 +50,18 @@ pub async fn keep_vote(me: MemberAddress, quorum: Quorum, admin: QuorumAdmin) {
                 tracing::info!("metadata directory {directory} of this controller {done}");
                 // The response can arrive before the change itself.
                 let has_arrived = |status: &QuorumStatus| next_change(&me, status) != change;
-                let _ = timeout(RETRY_INTERVAL, status.wait_for(has_arrived)).await;
+                let _ = timeout(MIN_PAUSE, status.wait_for(has_arrived)).await;
+                backoff = None;
                 continue;
             }
-            // The same refusal can return for as long as an old node leads.
+            // The same refusal can return for a long time.
             Err(error) if error.why != last_failure => {
                 tracing::warn!("cannot add or remove directory {directory} as a voter yet: {}", error.why);
                 last_failure = error.why;
             }
             Err(_) => {}
         }
-        sleep(RETRY_INTERVAL).await;
+        backoff.get_or_insert_with(|| RetryBackoff::between(MIN_PAUSE, MAX_PAUSE)).wait().await;
     }
 }
 

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broker_of_another_release_closes_the_connection() {
+    async fn a_closed_connection_fails_the_introduction() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (stream, accepted) = tokio::join!(common::seam::net::connect(address), listener.accept());

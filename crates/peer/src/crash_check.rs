@@ -19,8 +19,7 @@ use common::seam;
 use common::types::{BrokerEpoch, BrokerId};
 use config::HostPort;
 use futures_util::FutureExt;
-use futures_util::future::join_all;
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{join, join_all};
 use metadata::Metadata;
 use metadata::image::BrokerRegistration;
 use raft::{LogPosition, Quorum};
@@ -101,19 +100,19 @@ impl CrashCheck {
         &self,
         broker: &BrokerRegistration,
         limit: Duration,
-    ) -> Option<BoxFuture<'static, bool>> {
+    ) -> Option<impl Future<Output = bool> + use<>> {
         let (client, members) = (self.client.clone(), self.members(broker.id));
         if !members.is_empty() && members.iter().all(|member| member.is_controller) {
             let crashed = async move {
                 let alive = members.iter().map(async |member| client.dial(&member.to_string(), limit).await);
                 !join_all(alive).await.contains(&true)
             };
-            return Some(crashed.boxed());
+            return Some(crashed.left_future());
         }
         let probe =
             self.ports.get(&(broker.id, broker.epoch))?.as_ref().filter(|probe| probe.task.is_finished())?;
         let port = client.broker_client(broker.id, probe.at.clone());
-        Some(has_broker_crashed(client, members, port, limit).boxed())
+        Some(has_broker_crashed(client, members, port, limit).right_future())
     }
 }
 

@@ -18,7 +18,6 @@ use super::member_address::MemberAddress;
 use super::quorum_client::QuorumClient;
 use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, Mono};
-use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use metadata::broker_sessions::{BrokerSessions, HeartbeatSource};
@@ -238,7 +237,7 @@ impl FailureDetector {
         &self,
         crashes: &CrashCheck,
         (broker, epoch): (BrokerId, BrokerEpoch),
-    ) -> Option<BoxFuture<'static, Option<FailedDial>>> {
+    ) -> Option<impl Future<Output = Option<FailedDial>> + use<>> {
         let image = self.metadata.image();
         let known = serving(&image, broker, epoch).filter(|_| broker != self.node)?;
         if self.client.confirmed.may_be_of_original(epoch) {
@@ -248,7 +247,7 @@ impl FailureDetector {
         }
         let (limit, begun) = (CONNECT_TIMEOUT + self.source(broker).round_trip, Instant::now());
         let failure = move || FailedDial { broker, epoch, has_timed_out: begun.elapsed() >= limit };
-        Some(crashes.has_crashed(known, limit)?.map(move |has_crashed| has_crashed.then(failure)).boxed())
+        Some(crashes.has_crashed(known, limit)?.map(move |has_crashed| has_crashed.then(failure)))
     }
 
     fn fence_crashed(

@@ -6,6 +6,7 @@ use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
 use super::message::{HeartbeatRequest, HeartbeatResponse, decode_heartbeat_response, encode_heartbeat};
 use super::quorum_client::QuorumClient;
+use common::retries::RetryBackoff;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use metadata::Metadata;
 use metadata::controller::{FenceBroker, UnfenceBroker};
@@ -13,7 +14,7 @@ use raft::Quorum;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// Between two heartbeats of the active controller to itself. They only unfence its broker if necessary.
 const OWN_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,8 +64,9 @@ impl HeartbeatSender {
     /// Returns after the first accepted heartbeat. From then on the leader notices when this broker's connection
     /// closes.
     pub async fn first_accepted(mut self) -> HeartbeatSender {
+        let backoff = RetryBackoff::between(RETRY_INTERVAL, self.interval.max(RETRY_INTERVAL));
         while !self.send().await {
-            sleep(RETRY_INTERVAL).await;
+            backoff.wait().await;
         }
         self
     }

@@ -19,7 +19,7 @@ pub struct MemberAddress {
     /// The node may become a voter. A node that is only a broker is always an observer.
     pub is_controller: bool,
     /// All listeners for other nodes by name, if there are several. Nodes may use other ones while a cluster moves to
-    /// another security protocol. Releases with level 1 of `drave.version` cannot read addresses with listeners.
+    /// another security protocol.
     pub listeners: Vec<(String, HostPort)>,
 }
 
@@ -43,7 +43,7 @@ impl MemberAddress {
         text.split_once('@')?.0.parse().ok()
     }
 
-    /// The directory is optional: logs of older releases have none.
+    /// The directory is optional: old entries of the metadata log have none.
     pub fn parse(text: &str) -> Option<MemberAddress> {
         let mut parts = text.split(';');
         let (node, rest) = parts.next()?.split_once('@')?;
@@ -75,7 +75,7 @@ impl MemberAddress {
     }
 
     /// Whether both addresses name the same process: no other one can listen at a common host and port.
-    pub fn shares_listener(&self, other: &MemberAddress) -> bool {
+    pub(crate) fn shares_listener(&self, other: &MemberAddress) -> bool {
         self.node == other.node
             && self.directory == other.directory
             && self.endpoints().any(|ours| other.endpoints().any(|theirs| ours == theirs))

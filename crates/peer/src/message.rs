@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// A node describes itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DescribeNodeRequest {
+pub(crate) struct DescribeNodeRequest {
     pub node: BrokerId,
     /// The id in the quorum, which belongs to the metadata directory.
     pub member: u64,
@@ -17,20 +17,20 @@ pub struct DescribeNodeRequest {
     pub cluster_id: Option<String>,
 }
 
-/// Follows a [`DescribeNodeRequest`]. Its answer follows the [`NodeDescription`]. Releases up to 0.6.0 ignore it.
+/// Follows a [`DescribeNodeRequest`]. Its answer follows the [`NodeDescription`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum DescribeExtension {
+pub(crate) enum DescribeExtension {
     /// Asks for the addresses of the members that the receiver calls: see [`super::restored_copy`].
     Addresses,
     /// See [`super::reverse`].
     Reverse(ReverseOffer),
-    /// Asks for the principals of both nodes: see [`super::node_access`]. Release 0.7.0 ignores it too.
+    /// Asks for the principals of both nodes: see [`super::node_access`].
     Introduction,
 }
 
 /// The state of a node and its view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeDescription {
+pub(crate) struct NodeDescription {
     pub node: BrokerId,
     pub member: u64,
     /// The id of the metadata directory.
@@ -53,7 +53,7 @@ pub struct HeartbeatRequest {
 
 /// A node asks to be a member of the quorum at this address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JoinQuorumRequest {
+pub(crate) struct JoinQuorumRequest {
     pub member: u64,
     /// Format: [`super::MemberAddress`], which shows whether the node may vote.
     pub address: String,
@@ -61,7 +61,7 @@ pub struct JoinQuorumRequest {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum JoinQuorumResponse {
+pub(crate) enum JoinQuorumResponse {
     Yes,
     /// The receiver does not lead the quorum, or is busy with another change of its members.
     NotNow,
@@ -97,38 +97,37 @@ pub enum HeartbeatResponse {
     NotLeader,
 }
 
-pub fn decode_describe_request(request: &[u8]) -> Option<(DescribeNodeRequest, Option<DescribeExtension>)> {
+pub(crate) fn decode_describe_request(
+    request: &[u8],
+) -> Option<(DescribeNodeRequest, Option<DescribeExtension>)> {
     let (request, extension) = postcard::take_from_bytes(request).ok()?;
     Some((request, decode(extension)))
 }
 
 /// The description, and the answer to a [`DescribeExtension`] if the node knows it.
-pub fn decode_description<T: DeserializeOwned>(response: &[u8]) -> Option<(NodeDescription, Option<T>)> {
+pub(crate) fn decode_description<T: DeserializeOwned>(
+    response: &[u8],
+) -> Option<(NodeDescription, Option<T>)> {
     let (description, answer) = postcard::take_from_bytes(response).ok()?;
     Some((description, decode(answer)))
 }
 
-/// Encodes a heartbeat with the member id of its node, which subscribes to [`super::piggyback`]. Nodes of earlier
-/// releases read only the heartbeat.
-pub fn encode_heartbeat(heartbeat: HeartbeatRequest, member: u64) -> Bytes {
+/// Encodes a heartbeat with the member id of its node, which subscribes to [`super::piggyback`].
+pub(crate) fn encode_heartbeat(heartbeat: HeartbeatRequest, member: u64) -> Bytes {
     encode(&(heartbeat, member))
 }
 
-/// Nodes of earlier releases send no member id.
-pub fn decode_heartbeat(request: &[u8]) -> Option<(HeartbeatRequest, Option<u64>)> {
-    let (heartbeat, member) = postcard::take_from_bytes(request).ok()?;
-    Some((heartbeat, decode(member)))
+pub(crate) fn decode_heartbeat(request: &[u8]) -> Option<(HeartbeatRequest, u64)> {
+    decode(request)
 }
 
-/// Encodes the response to a heartbeat, with the brokers whose heartbeats are late. Nodes of 0.1.0 read only the
-/// outcome.
-pub fn encode_heartbeat_response(outcome: HeartbeatResponse, late: &[BrokerId]) -> Bytes {
+/// Encodes the response to a heartbeat, with the brokers whose heartbeats are late.
+pub(crate) fn encode_heartbeat_response(outcome: HeartbeatResponse, late: &[BrokerId]) -> Bytes {
     encode(&(outcome, late))
 }
 
-/// Nodes of 0.1.0 name no late brokers.
-pub fn decode_heartbeat_response(response: &[u8]) -> Option<(HeartbeatResponse, Vec<BrokerId>)> {
-    decode(response).or_else(|| Some((decode(response)?, vec![])))
+pub(crate) fn decode_heartbeat_response(response: &[u8]) -> Option<(HeartbeatResponse, Vec<BrokerId>)> {
+    decode(response)
 }
 
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
@@ -145,16 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_of_earlier_releases_understand_heartbeats() {
-        let heartbeat = HeartbeatRequest { broker: BrokerId(3), epoch: BrokerEpoch(300) };
-        let request = encode_heartbeat(heartbeat, 70_000);
-        assert_eq!(decode(&request), Some(heartbeat));
-        assert_eq!(decode_heartbeat(&request), Some((heartbeat, Some(70_000))));
-        assert_eq!(decode_heartbeat(&encode(&heartbeat)), Some((heartbeat, None)));
-    }
-
-    #[test]
-    fn nodes_of_earlier_releases_ignore_the_extension_of_a_request() {
+    fn the_extension_follows_the_request_and_is_optional() {
         let request =
             DescribeNodeRequest { node: BrokerId(3), member: 7, address: "3@h:1".into(), cluster_id: None };
         let extended = encode(&(&request, DescribeExtension::Addresses));
@@ -164,15 +154,10 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_0_1_0_understand_heartbeat_responses() {
-        for outcome in [HeartbeatResponse::Yes, HeartbeatResponse::NotLeader] {
-            let response = encode_heartbeat_response(outcome, &[BrokerId(3), BrokerId(300)]);
-            assert_eq!(decode(&response), Some(outcome));
-            assert_eq!(
-                decode_heartbeat_response(&response),
-                Some((outcome, vec![BrokerId(3), BrokerId(300)]))
-            );
-            assert_eq!(decode_heartbeat_response(&encode(&outcome)), Some((outcome, vec![])));
-        }
+    fn the_late_brokers_follow_the_outcome_of_a_heartbeat() {
+        let late = vec![BrokerId(3), BrokerId(300)];
+        let response = encode_heartbeat_response(HeartbeatResponse::NotLeader, &late);
+        assert_eq!(*response, [1, 2, 6, 0xd8, 4]);
+        assert_eq!(decode_heartbeat_response(&response), Some((HeartbeatResponse::NotLeader, late)));
     }
 }

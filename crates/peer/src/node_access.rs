@@ -18,7 +18,8 @@ use super::member_address::MemberAddress;
 use super::message::{DescribeNodeRequest, HeartbeatRequest, JoinQuorumRequest, decode, encode};
 use super::{DESCRIBE_NODE, HEARTBEAT, JOIN_QUORUM};
 use bytes::Bytes;
-use common::types::BrokerId;
+use common::metrics::RepeatedWarning;
+use common::types::{BrokerId, Mono};
 use introduction::KnownVoters;
 use raft::{PeerMember, QuorumStatus};
 use serde::{Deserialize, Serialize};
@@ -33,8 +34,6 @@ use transport::wire::{ClientInfo, RequestFrame};
 
 /// A refused node asks again within this time, or it has stopped.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(5);
-/// Between two log lines about the same refusal. A node repeats its requests many times in each second.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Any user can claim many node ids. Further refusals count as one for each principal and address.
 const MAX_REFUSALS: usize = 256;
 /// Begins the body of a refusal. It is no valid varint, so that no release takes it for another response.
@@ -92,6 +91,8 @@ pub struct NodeAccess(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
+    /// The origin of [`NodeAccess::now`].
+    origin: OnceLock<Instant>,
     authorizer: OnceLock<Authorizer>,
     senders: Mutex<Senders>,
     voters: Mutex<KnownVoters>,
@@ -99,7 +100,7 @@ struct Shared {
     permitted: Notify,
     /// Set while the active controller refuses the heartbeats of this node.
     own_refusal: watch::Sender<Option<NodeRefusal>>,
-    own_refusal_logged: Mutex<Option<Instant>>,
+    own_refusal_warning: Mutex<RepeatedWarning>,
 }
 
 struct Authorizer {
@@ -113,14 +114,14 @@ struct Senders {
     /// The principal of each node's last request that an ACL permitted.
     nodes: BTreeMap<BrokerId, PeerPrincipal>,
     /// With the node that the sender claims to be.
-    refused: BTreeMap<(BrokerId, PeerPrincipal), RefusalTimes>,
-    /// Controllers of releases up to 0.7.0 send no request until they miss the leader.
-    may_be_silent: bool,
+    refused: BTreeMap<(BrokerId, PeerPrincipal), RefusedSender>,
 }
 
-struct RefusalTimes {
-    last: Instant,
-    logged: Instant,
+#[derive(Default)]
+struct RefusedSender {
+    last: Mono,
+    /// A node repeats its requests many times in each second.
+    warning: RepeatedWarning,
 }
 
 impl fmt::Debug for NodeAccess {
@@ -132,8 +133,11 @@ impl fmt::Debug for NodeAccess {
 impl NodeAccess {
     /// The first call counts.
     pub fn enforce(&self, permits: NodePermission, status: watch::Receiver<QuorumStatus>) {
-        self.0.senders.lock().may_be_silent = true;
         self.0.authorizer.get_or_init(|| Authorizer { permits, status });
+    }
+
+    fn now(&self) -> Mono {
+        Mono::default().plus(self.0.origin.get_or_init(Instant::now).elapsed())
     }
 
     /// Whether the peer has the permission.
@@ -159,21 +163,26 @@ impl NodeAccess {
     /// Decides on a request of the quorum at a controller listener.
     pub fn check(&self, peer: &ClientInfo, frame: &RequestFrame) -> Result<(), NodeRefusal> {
         let Some(authorizer) = self.0.authorizer.get() else { return Ok(()) };
-        let node = claimed_node(frame);
         if self.permits(peer) {
-            node.into_iter().for_each(|node| self.note_permitted(node, peer));
+            self.note_permitted(peer, frame);
             return Ok(());
         }
         let is_heartbeat = frame.header.api_key == HEARTBEAT;
         if !is_heartbeat && (self.is_voter(peer) || introduction::is_request(frame)) {
             return Ok(());
         }
+        let node = claimed_node(frame);
         let is_voter =
             authorizer.status.borrow().voters.values().any(|at| MemberAddress::node_of(at) == node);
         Err(NodeRefusal { sender: PeerPrincipal::of(peer), is_voter })
     }
 
-    fn note_permitted(&self, node: BrokerId, peer: &ClientInfo) {
+    /// Remembers the principal of a node whose request an ACL has permitted. From then on, it may receive metadata.
+    pub fn note_permitted(&self, peer: &ClientInfo, frame: &RequestFrame) {
+        if self.0.authorizer.get().is_none() {
+            return;
+        }
+        let Some(node) = claimed_node(frame) else { return };
         let mut senders = self.0.senders.lock();
         if senders.nodes.get(&node).is_none_or(|known| !known.is(peer)) {
             senders.nodes.insert(node, PeerPrincipal::of(peer));
@@ -183,16 +192,16 @@ impl NodeAccess {
 
     /// Remembers that a request in the name of `node` was refused, at any listener. Returns whether to log that.
     pub fn note_refused(&self, peer: &ClientInfo, node: Option<BrokerId>) -> bool {
-        let (now, refused) = (Instant::now(), &mut self.0.senders.lock().refused);
-        refused.retain(|_, times| now - times.last < REFUSAL_LIFETIME);
+        let now = self.now();
+        let refused = &mut self.0.senders.lock().refused;
+        refused.retain(|_, sender| now.since(sender.last) < REFUSAL_LIFETIME);
         let mut key = (node.unwrap_or(BrokerId::NONE), PeerPrincipal::of(peer));
         if refused.len() >= MAX_REFUSALS && !refused.contains_key(&key) {
             key.0 = BrokerId::NONE;
         }
-        let logged =
-            refused.get(&key).map(|times| times.logged).filter(|logged| now - *logged < LOG_INTERVAL);
-        refused.insert(key, RefusalTimes { last: now, logged: logged.unwrap_or(now) });
-        logged.is_none()
+        let sender = refused.entry(key).or_default();
+        sender.last = now;
+        sender.warning.admit(now)
     }
 
     /// The running nodes that lack the permission. A node that has never had it here is what its sender claims to be.
@@ -200,9 +209,9 @@ impl NodeAccess {
         let Some(authorizer) = self.0.authorizer.get() else { return BTreeMap::new() };
         let mut found = BTreeMap::new();
         let senders = self.0.senders.lock();
-        for ((node, sender), times) in &senders.refused {
+        for ((node, sender), refused) in &senders.refused {
             let is_plausible = senders.nodes.get(node).is_none_or(|known| !self.permits_principal(known));
-            if *node != BrokerId::NONE && is_plausible && times.last.elapsed() < REFUSAL_LIFETIME {
+            if *node != BrokerId::NONE && is_plausible && self.now().since(refused.last) < REFUSAL_LIFETIME {
                 let is_known = senders.nodes.get(node) == Some(sender);
                 if is_known || !found.contains_key(node) {
                     found.insert(*node, sender.clone());
@@ -232,11 +241,7 @@ impl NodeAccess {
             return true;
         }
         let Some(node) = MemberAddress::node_of(&member.address) else { return false };
-        let senders = self.0.senders.lock();
-        match senders.nodes.get(&node) {
-            Some(known) => self.permits_principal(known),
-            None => senders.may_be_silent && !senders.refused.keys().any(|(refused, _)| *refused == node),
-        }
+        self.0.senders.lock().nodes.get(&node).is_some_and(|known| self.permits_principal(known))
     }
 
     /// Waits at most `limit` until this node may send metadata to a member. After a failure, openraft would pause
@@ -276,9 +281,7 @@ impl NodeAccess {
         if self.0.authorizer.get().and_then(active).is_some_and(|active| active != by) {
             return;
         }
-        let mut logged = self.0.own_refusal_logged.lock();
-        if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-            *logged = Some(Instant::now());
+        if self.0.own_refusal_warning.lock().admit(self.now()) {
             tracing::warn!(
                 "a controller refuses this node: {refusal}; grant the permission with `drave acl add`, or stop the \
                  node"

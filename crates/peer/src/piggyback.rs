@@ -7,8 +7,7 @@
 //!     the Raft response, marked as a heartbeat ───────►  extends the session
 //! ```
 //!
-//! Nodes of earlier releases send no member id and ignore one, so they never get such a request. A subscription ends
-//! with the first request that brings no heartbeat: the member may have started again with an earlier release.
+//! A subscription ends with the first request that brings no heartbeat, because the member's broker may have stopped.
 
 use super::failure_detector::PeerEvent;
 use super::late_brokers::LateBrokers;
@@ -109,7 +108,6 @@ impl Transport for QuorumTransport {
         self.send(to, request, limit).boxed()
     }
 
-    /// Every node that subscribes understands keep-alives.
     fn accepts_keep_alives(&self, member: u64) -> bool {
         self.heartbeat_of(member).is_some()
     }
@@ -257,7 +255,7 @@ mod tests {
         }
     }
 
-    /// The broker has stopped, or the member runs an earlier release again.
+    /// The broker has stopped.
     #[tokio::test]
     async fn a_subscription_ends_with_a_request_that_brings_no_heartbeat() {
         for reaction in [Reaction::NoHeartbeat, Reaction::Close] {

@@ -194,7 +194,7 @@ async fn ask(
     let request = encode(&(bootstrap.me.describe_request(cluster_id.clone()), DescribeExtension::Addresses));
     let response = client.call(address, DESCRIBE_NODE, request, REQUEST_TIMEOUT).await;
     let (controller, confirmed) = decode_description(&response.ok()?)?;
-    // Releases up to 0.6.0 call all stored addresses.
+    // A controller that names no addresses calls all stored ones. This node must reach it to notice its old release.
     let all = || controller.voters.iter().map(|(_, at)| at).chain(addresses(status)).cloned().collect();
     let is_same = cluster_id.is_none() || controller.cluster_id == cluster_id;
     (controller.has_log && is_same).then(|| (controller.member, confirmed.unwrap_or_else(all)))

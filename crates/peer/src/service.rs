@@ -213,7 +213,7 @@ impl PeerService {
         });
     }
 
-    fn heartbeat(&self, peer: &Arc<ClientInfo>, heartbeat: HeartbeatRequest, member: Option<u64>) -> Bytes {
+    fn heartbeat(&self, peer: &Arc<ClientInfo>, heartbeat: HeartbeatRequest, member: u64) -> Bytes {
         if !self.quorum.status().borrow().is_leader() {
             return encode_heartbeat_response(HeartbeatResponse::NotLeader, &[]);
         }
@@ -223,7 +223,7 @@ impl PeerService {
         let _ = self.events.try_send(PeerEvent::Heartbeat { broker, epoch });
         // An earlier process of the broker must not take over the subscription.
         let is_current = self.metadata.image().brokers.get(broker).is_some_and(|known| known.epoch == epoch);
-        if let Some(member) = member.filter(|_| is_current) {
+        if is_current {
             self.transport.subscribe(member, heartbeat, peer);
         }
         encode_heartbeat_response(HeartbeatResponse::Yes, &self.late.get())
@@ -238,8 +238,8 @@ impl PeerService {
         hold: Option<Hold>,
     ) -> impl Future<Output = Option<Bytes>> + use<> {
         self.note_identity(peer, PeerIdentity::Member(from));
-        let mut answer = self.quorum.answer(message);
-        // A keep-alive needs no task.
+        let mut answer = Box::pin(self.quorum.answer(message));
+        // A keep-alive needs no task. Any other answer moves to one after its first poll.
         if let Some(answer) = (&mut answer).now_or_never() {
             return ready(answer).left_future();
         }
@@ -358,7 +358,7 @@ fn run_concurrently<W>(work: W) -> impl Future<Output = Option<Bytes>> + use<W>
 where
     W: Future<Output = Option<Bytes>> + Send + 'static,
 {
-    tokio::spawn(work.boxed()).map(|body| body.ok().flatten())
+    tokio::spawn(work).map(|body| body.ok().flatten())
 }
 
 /// A frame with a flexible header (v1).

@@ -22,7 +22,7 @@ type Lookup = dyn Fn(&HostPort) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 type LookupResult = Option<Result<Vec<SocketAddr>, Arc<io::Error>>>;
 
 /// The cache of this process.
-pub static RESOLVER: LazyLock<Resolver> = LazyLock::new(Resolver::default);
+pub(crate) static RESOLVER: LazyLock<Resolver> = LazyLock::new(Resolver::default);
 
 #[derive(Clone)]
 pub struct Resolver {
@@ -50,7 +50,7 @@ impl Default for Resolver {
 }
 
 impl Resolver {
-    pub fn with_lookup(
+    pub(crate) fn with_lookup(
         lookup: impl Fn(&HostPort) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
     ) -> Resolver {
         Resolver { lookup: Arc::new(lookup), cached: Arc::default() }

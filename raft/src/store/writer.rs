@@ -4,11 +4,11 @@ use std::io;
 use std::sync::mpsc;
 
 use parking_lot::Mutex;
+use tokio::spawn;
 use tokio::sync::mpsc as tasks;
 
 use super::record::WalRecord;
 use super::wal::Wal;
-use crate::runtime::spawn;
 use crate::settings::{DiskExecutor, DiskPace};
 use crate::types::LogId;
 

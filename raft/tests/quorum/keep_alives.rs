@@ -50,7 +50,7 @@ async fn keep_alives_replace_two_of_three_heartbeats() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_of_an_earlier_release_gets_only_heartbeats() {
+async fn all_members_get_heartbeats_unless_all_accept_keep_alives() {
     let (trio, leader) = start(&[]).await;
     trio.net.accept_keep_alives(&[leader, leader % 3 + 1]);
     assert_eq!(count_keep_alives(&trio, &[1, 2, 3]).await, 0);

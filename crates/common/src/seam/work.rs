@@ -2,47 +2,19 @@
 
 use super::catch_panic;
 use super::dedicated::parent_runtime;
-use std::any::Any;
 use std::io;
-use std::marker::PhantomData;
 use std::panic::resume_unwind;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use storage::disk::without_blocking;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 
-/// Spawns a background task. Unlike `tokio::spawn`, this does not compile tokio's task code again for each future.
-pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-    fn spawn_boxed(task: Pin<Box<dyn Future<Output = ()> + Send>>) -> JoinHandle<()> {
-        tokio::spawn(task)
-    }
-    spawn_boxed(Box::pin(task))
-}
-
-/// Like a [`JoinHandle`]. The task does not know `T`, so tokio's code for it is compiled only once.
-pub struct BlockingHandle<T>(JoinHandle<AnyResult>, PhantomData<fn() -> T>);
-
-type AnyResult = Box<dyn Any + Send>;
-
-impl<T: 'static> Future for BlockingHandle<T> {
-    type Output = Result<T, JoinError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0)
-            .poll(cx)
-            .map_ok(|done| *done.downcast().unwrap_or_else(|_| unreachable!("the work returns a T")))
-    }
-}
+/// The result of [`blocking`] or [`background`] work.
+pub type BlockingHandle<T> = JoinHandle<T>;
 
 /// Runs blocking work on a separate thread.
 pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> BlockingHandle<T> {
-    BlockingHandle(spawn_blocking(Box::new(|| Box::new(work()))), PhantomData)
-}
-
-fn spawn_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
     #[cfg(feature = "simulation")]
     if let Some(host) = super::simulation::host() {
         let turn = host.data_turn();

@@ -10,7 +10,7 @@ const MAPPED_PREFIX: u8 = 96;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclHost {
-    /// `*`, or an address in canonical form (RFC 5952). Every release matches it.
+    /// `*`, or an address in canonical form (RFC 5952).
     Literal,
     /// A CIDR range, or another spelling of an address. Up to release 0.4.0, it matched no client.
     Range(HostRange),

@@ -112,7 +112,7 @@ async fn any_node_may_answer_for_a_bootstrap_server() {
 }
 
 #[tokio::test]
-async fn the_wrong_member_of_an_earlier_release_loses_its_connection() {
+async fn the_wrong_member_loses_its_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("2@{}", listener.local_addr().unwrap());
     tokio::spawn(async move {

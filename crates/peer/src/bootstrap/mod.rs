@@ -168,7 +168,7 @@ impl Bootstrap {
                 (reported, reported_errors) = (report, (errors, Instant::now()));
                 backoff.restart();
             }
-            sleep(backoff.interval()).await;
+            backoff.wait().await;
         }
         Ok(false)
     }

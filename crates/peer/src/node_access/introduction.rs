@@ -32,8 +32,6 @@ use std::time::Duration;
 use tokio::time::timeout;
 use transport::wire::{ClientInfo, RequestFrame};
 
-/// The level of `drave.version` from which all controllers introduce themselves.
-const REQUIRED_SINCE: i16 = 10;
 /// Between two rounds of introductions.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The same while the leader or a voter is missing. A restarted voter knows the others before it can win an election.
@@ -144,7 +142,6 @@ pub async fn keep_voters_known(service: PeerService, configured: Vec<(Option<Bro
             return;
         }
         let (round, is_complete) = introduce_to_all(&service, &now, &configured).await;
-        access.0.senders.lock().may_be_silent = service.metadata.image().drave_version() < REQUIRED_SINCE;
         access.0.voters.lock().update(&status.borrow().clone(), &round);
         let is_urgent = round.is_leader_silent || !is_complete;
         let has_changed = |later: &QuorumStatus| {
@@ -196,7 +193,7 @@ async fn introduce_to_all(
     (round, responding == status.voters.keys().filter(|voter| **voter != me).count())
 }
 
-/// Releases up to 0.7.0 only describe themselves.
+/// The introduction is optional, because an older controller counts as responding until this node has noticed it.
 async fn introduce(
     service: &PeerService,
     address: String,

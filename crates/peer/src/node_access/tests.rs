@@ -74,6 +74,7 @@ impl Controller {
 #[test]
 fn requests_and_metadata_follow_the_permission() {
     let controller = Controller::new(&["n4"]);
+    assert!(controller.serves("n4", &heartbeat(4)));
     for (granted, is_member) in [(&["n4"][..], true), (&[], false), (&["n4"], true)] {
         controller.grant(granted);
         assert_eq!(controller.access.may_receive(&member(4)), is_member);
@@ -142,12 +143,11 @@ fn a_false_claim_neither_stops_a_node_nor_takes_its_name() {
 }
 
 #[test]
-fn an_unknown_observer_gets_metadata_only_if_it_may_run_an_earlier_release() {
-    let controller = Controller::new(&[]);
-    assert!(!controller.serves("n4", &heartbeat(4)));
-    assert_eq!([4, 5].map(|node| controller.access.may_receive(&member(node))), [false, true]);
-    controller.access.0.senders.lock().may_be_silent = false;
-    assert!(!controller.access.may_receive(&member(5)));
+fn an_observer_gets_no_metadata_before_it_has_shown_its_permission() {
+    let controller = Controller::new(&["n4"]);
+    assert!(!controller.access.may_receive(&member(4)));
+    controller.access.note_permitted(&peer("n4"), &heartbeat(4));
+    assert!(controller.access.may_receive(&member(4)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,12 +172,11 @@ async fn many_claims_of_one_user_fill_neither_the_memory_nor_the_log() {
 
 #[tokio::test]
 async fn a_node_ignores_the_refusal_of_a_controller_that_may_be_behind() {
-    let (access, refusal) = (Controller::new(&[]).access, refusal());
-    let is_logged = |by| {
-        access.log_own_refusal(BrokerId(by), &refusal);
-        access.0.own_refusal_logged.lock().is_some()
-    };
-    assert_eq!([2, 1].map(is_logged), [false, true]);
+    for (by, is_logged) in [(2, false), (1, true)] {
+        let access = Controller::new(&[]).access;
+        access.log_own_refusal(BrokerId(by), &refusal());
+        assert_eq!(access.0.own_refusal_warning.lock().admit(access.now()), !is_logged);
+    }
 }
 
 fn refusal() -> NodeRefusal {

@@ -91,7 +91,7 @@ impl TlsStream {
     }
 
     /// The peer's certificate, if it has sent one.
-    pub fn peer_certificate(&self) -> Option<CertificateDer<'static>> {
+    pub(crate) fn peer_certificate(&self) -> Option<CertificateDer<'static>> {
         let session = self.session.lock();
         session.tls.peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())
     }
@@ -185,7 +185,7 @@ impl TlsStream {
     }
 
     /// Tells the peer that no more data follows.
-    pub fn poll_close(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_close(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.session.lock().tls.send_close_notify();
         self.poll_flush(cx)
     }

@@ -73,7 +73,7 @@ impl BoundedBody {
     }
 
     /// The metadata of a large cluster consists mostly of numbers, so only lengths are limited.
-    pub fn of_response(body: Bytes, reading: Reading) -> BoundedBody {
+    pub(crate) fn of_response(body: Bytes, reading: Reading) -> BoundedBody {
         BoundedBody { numbers: usize::MAX, ..BoundedBody::new(body, true, reading) }
     }
 
@@ -85,7 +85,7 @@ impl BoundedBody {
     }
 
     /// Whether the body exceeded its number limit, which ends it early.
-    pub fn has_too_many_numbers(&self) -> bool {
+    pub(crate) fn has_too_many_numbers(&self) -> bool {
         self.numbers == 0
     }
 

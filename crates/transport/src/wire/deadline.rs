@@ -4,7 +4,7 @@
 //! Nodes share no clock, so a deadline counts the milliseconds since the receiver accepted the connection:
 //!
 //! ```text
-//!   request, negative correlation id ─►    releases up to 0.5.0 execute it
+//!   request, negative correlation id ─►
 //!                                    ◄─    refusal, with the age of the connection
 //!   request, deadline                ─►    executed, or refused in the same way if it is late
 //! ```

@@ -9,7 +9,7 @@ use super::varint::put_varint;
 use common::types::{Offset, Uuid};
 
 /// The tagged field of a response that offers a stream. Kafka does not use it.
-pub const STREAM_TAG: u32 = 10_000;
+pub(crate) const STREAM_TAG: u32 = 10_000;
 
 /// A Fetch response.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub struct FetchReply {
     pub topics: Vec<TopicReply>,
     /// The addresses of the leaders in `current_leader` (KIP-951); sent from version 16.
     pub endpoints: Vec<Endpoint>,
-    /// The follower may continue with a [`replica_stream`](super::replica_stream). Nodes of earlier releases ignore it.
+    /// The follower may continue with a [`replica_stream`](super::replica_stream).
     pub offers_stream: bool,
 }
 

@@ -2,7 +2,6 @@
 //!
 //! In a request, it names the node for which the request is meant. Any other node does not execute the request, and
 //! responds with its own identity in the same field, and without a body. The check therefore needs no round trip.
-//! Releases up to 0.4.0 skip the field.
 
 use super::ResponseFrame;
 use super::header::{find_tagged_field, header_version};

@@ -13,13 +13,13 @@ use std::time::Duration;
 /// First version after which tokens have a header.
 const HANDSHAKE_VERSION: i16 = 1;
 /// First version with the lifetime of the login. All releases of Drave have it, and Kafka since 2.2.
-pub const AUTHENTICATE_VERSION: i16 = 1;
+pub(crate) const AUTHENTICATE_VERSION: i16 = 1;
 /// Every broker has this version of ApiVersions. Before the login, it answers only one such request.
 const VERSIONS_VERSION: i16 = 0;
 
 /// The answer to a token.
 #[derive(Debug, Default)]
-pub struct LoginAnswer {
+pub(crate) struct LoginAnswer {
     pub token: Bytes,
     /// `None` if the login does not end.
     pub lifetime: Option<Duration>,
@@ -40,7 +40,7 @@ pub fn authenticate(token: Vec<u8>, version: i16) -> Bytes {
 }
 
 /// Returns the version of SaslAuthenticate to use. The error is a message.
-pub fn read_versions(response: Bytes) -> Result<i16, String> {
+pub(crate) fn read_versions(response: Bytes) -> Result<i16, String> {
     let answer: ApiVersionsResponse = read(response, VERSIONS_VERSION)?;
     let negotiate = |key: ApiKey, oldest: i16, newest: i16| {
         let offered = answer.api_keys.iter().find(|api| api.api_key == key as i16);
@@ -56,7 +56,7 @@ pub fn read_versions(response: Bytes) -> Result<i16, String> {
 }
 
 /// The error is a message.
-pub fn read_handshake(response: Bytes) -> Result<(), String> {
+pub(crate) fn read_handshake(response: Bytes) -> Result<(), String> {
     let answer: SaslHandshakeResponse = read(response, HANDSHAKE_VERSION)?;
     match answer.error_code {
         0 => Ok(()),
@@ -71,7 +71,7 @@ pub fn read_handshake(response: Bytes) -> Result<(), String> {
 }
 
 /// The error is a message.
-pub fn read_authenticate(response: Bytes, version: i16) -> Result<LoginAnswer, String> {
+pub(crate) fn read_authenticate(response: Bytes, version: i16) -> Result<LoginAnswer, String> {
     let answer: SaslAuthenticateResponse = read(response, version)?;
     if answer.error_code != 0 {
         return Err(answer

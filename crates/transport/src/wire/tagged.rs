@@ -1,4 +1,4 @@
-//! Tagged fields that Drave adds to public messages. Kafka and earlier releases ignore them.
+//! Tagged fields that Drave adds to public messages. Kafka ignores them.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 /// of them, or -1.
 pub const RECORD_TIMES: i32 = 10_000;
 /// A field of a partition in ListOffsets. In a request it has the name of a share group, in the response the
-/// number of records that the group has in flight and, since 0.6.0, whether it has workers with leases (1 or 0).
+/// number of records that the group has in flight and whether it has workers with leases (1 or 0).
 pub const IN_FLIGHT: i32 = 10_001;
 /// A field of a partition in ListOffsets, without a value. The response repeats it if the topic is a schedule topic.
 pub const IS_SCHEDULE: i32 = 10_002;
@@ -17,7 +17,7 @@ pub const START_REASON: i32 = 10_003;
 /// that its leader remembers, and of duplicates that this broker has dropped.
 pub const FIFO_COUNTS: i32 = 10_010;
 /// A field of a partition in Produce, empty in a request: the leader of a FIFO queue drops the duplicates in the batch.
-/// The response has the [`super::deduplication::StoredMessage`] of each record. From `drave.version` 9.
+/// The response has the [`super::deduplication::StoredMessage`] of each record.
 pub const DEDUPLICATE: i32 = 10_000;
 /// A field of a log directory in the response to DescribeLogDirs: the bytes that records of clients leave free.
 pub const MIN_FREE_BYTES: i32 = 10_000;
@@ -49,7 +49,7 @@ pub const PROGRESS: i32 = 10_001;
 
 // The private calls, which are fields of DescribeCluster. The table in `src/api/private_calls.rs` has their types.
 
-/// The request has the number of clients to list, the busiest first, and since 0.8.0 a 1 to omit other nodes. Each line
+/// The request has the number of clients to list, the busiest first, and a 1 to omit other nodes. Each line
 /// of the response has the requests, received and sent bytes of a second, the address, principal, client id and
 /// software, with tabs between them.
 pub const CLIENTS: i32 = 10_000;
@@ -63,19 +63,18 @@ pub const METRICS: &str = "metrics";
 /// A report of the newest log lines.
 pub const LOG: &str = "log";
 /// A report of the problems that the client may see. Each line has `problem` or [`WARNING`], the problem, its
-/// consequence, its remedy, its kind, since 0.5.0 its subject in JSON, and since 0.8.0 its observation in JSON, with
-/// tabs between them.
+/// consequence, its remedy, its kind, and its subject and observation in JSON, with tabs between them.
 pub const PROBLEMS: &str = "problems";
 pub const WARNING: &str = "warning";
 /// The most problems that this report lists. One more line counts the others, and has their worst severity.
 pub const MAX_PROBLEMS: usize = 100;
-/// Like [`PROBLEMS`], for the nodes that are only controllers. Any broker asks them, since 0.6.0.
+/// Like [`PROBLEMS`], for the nodes that are only controllers. Any broker asks them.
 pub const CONTROLLER_PROBLEMS: &str = "controller problems";
-/// A report of the voters that the node cannot reach, since 0.8.0: `[1,3]`. It is `[]` if the node reaches a majority.
+/// A report of the voters that the node cannot reach: `[1,3]`. It is `[]` if the node reaches a majority.
 pub const SILENT_MAJORITY: &str = "silent majority";
-/// A report of all replicas with damaged records that the client may see, since 0.5.0: `[["orders",3]]`.
+/// A report of all replicas with damaged records that the client may see: `[["orders",3]]`.
 pub const DAMAGE: &str = "damage";
-/// A report of a fingerprint of `delegation.token.secret.key`, since 0.7.0. It is empty if the node has no key, and
+/// A report of a fingerprint of `delegation.token.secret.key`. It is empty if the node has no key, and
 /// absent if the client lacks Alter on the cluster.
 pub const TOKEN_KEY: &str = "token key";
 /// The request is empty, and the response has the id of the responding node.
@@ -125,8 +124,8 @@ pub const BACKUP_INSTANT: i32 = 10_022;
 pub const UNUSED: i32 = 10_000;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
-/// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and
-/// earlier releases create nothing. In the response, the field confirms the restore.
+/// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka
+/// creates nothing. In the response, the field confirms the restore.
 pub const RESTORE: i32 = 10_000;
 /// A field of a topic in CreateTopics, beside [`RESTORE`]: a newer topic of this name is deleted.
 pub const REPLACE: i32 = 10_001;
@@ -138,11 +137,11 @@ pub const REDRIVEN: i32 = 10_000;
 /// offset of each run of dead-lettered records that can return.
 pub const GIVEN_UP: i32 = 10_001;
 /// Likewise: the first offset, the last offset and the number of such records for each range in which they are not
-/// listed one by one. From `drave.version` 9.
+/// listed one by one.
 pub const GIVEN_UP_SPANS: i32 = 10_002;
 
 /// Reserved: release 0.5.0 sends it for a partition in a follower's Fetch and in its response.
-pub const COMPACTED_COPY: i32 = 10_000;
+pub(crate) const COMPACTED_COPY: i32 = 10_000;
 
 /// A field of a group in DescribeShareGroupOffsets, empty in a request. In the response, each partition has it: the
 /// numbers of redriven records below the log start offset, of waiting records with a failed delivery, and of
@@ -152,10 +151,10 @@ pub const SHARE_COUNTS: i32 = 10_000;
 /// of its `ShareOutcomes`, if any are stored.
 pub const SHARE_OUTCOMES: i32 = 10_001;
 /// Likewise. The response has the records that the group has given up, with the places of their dead letters, in the
-/// form in which the share coordinator stores them. From `drave.version` 8.
+/// form in which the share coordinator stores them.
 pub const SHARE_GIVEN_UP: i32 = 10_002;
 /// Likewise. The response has the group's `PortableProgress`. In a partition of AlterShareGroupOffsets, the field sets
-/// the progress beyond the start offset. From `drave.version` 10.
+/// the progress beyond the start offset.
 pub const SHARE_PROGRESS: i32 = 10_003;
 /// Accompanies [`SHARE_PROGRESS`] in a response: the first and last offset of each run of failed records whose dead
 /// letters do not contain them.

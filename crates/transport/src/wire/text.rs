@@ -30,7 +30,7 @@ const WITH_BYTES: [ApiKey; 9] = [
 
 /// The fields that were changed during decoding.
 #[derive(Default)]
-pub struct Repairs {
+pub(crate) struct Repairs {
     /// The original bytes, by the address of their replacement.
     originals: HashMap<usize, Bytes>,
 }
@@ -61,7 +61,7 @@ impl Repairs {
 }
 
 /// Whether requests of this API have fields of type `bytes`.
-pub const fn has_bytes(api_key: i16) -> bool {
+pub(crate) const fn has_bytes(api_key: i16) -> bool {
     let mut at = 0;
     while at < WITH_BYTES.len() {
         if WITH_BYTES[at] as i16 == api_key {
@@ -74,7 +74,7 @@ pub const fn has_bytes(api_key: i16) -> bool {
 
 /// Decodes text as Java does, with U+FFFD for each malformed sequence. For Java, a surrogate encoded in three bytes is
 /// one malformed sequence; for Rust it is three.
-pub fn replace_malformed(bytes: &[u8]) -> String {
+pub(crate) fn replace_malformed(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     let mut rest_of_surrogate = 0;
     for chunk in bytes.utf8_chunks() {

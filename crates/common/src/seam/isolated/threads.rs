@@ -126,12 +126,12 @@ impl DiskThreads {
     }
 
     /// The same for a call that can take minutes on a healthy disk.
-    pub fn wait_long<T>(&self, call: &PendingCall<T>) -> io::Result<T> {
+    pub(crate) fn wait_long<T>(&self, call: &PendingCall<T>) -> io::Result<T> {
         self.finish(call, MAX_CALL_TICKS)
     }
 
     /// Waits for a signal from a call that is still running.
-    pub fn wait_for_signal(&self, signal: &Receiver<()>) -> io::Result<()> {
+    pub(crate) fn wait_for_signal(&self, signal: &Receiver<()>) -> io::Result<()> {
         self.receive(signal, MAX_SILENT_TICKS)
     }
 
@@ -183,7 +183,7 @@ fn serve(assignments: Receiver<Assignment>) {
 }
 
 /// Runs `wait`. If this is a request thread, another one takes over its other tasks.
-pub fn leave_runtime(wait: &mut dyn FnMut()) {
+pub(crate) fn leave_runtime(wait: &mut dyn FnMut()) {
     if Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
         crate::seam::workers::end_turn();
         tokio::task::block_in_place(wait);
