@@ -22,7 +22,6 @@ pub use expiry::expire_records;
 use fifo::ObservedFifo;
 use futures_util::future::join_all;
 use metadata::controller::SHARE_STATE_TOPIC;
-use metadata::features::has_queue_fan_out;
 use mistakes::QueueMistakes;
 pub(crate) use offsets::is_queue_of;
 pub use offsets::{start_in_queue, start_listed_groups};
@@ -160,7 +159,7 @@ pub async fn delete_finished_records(services: Arc<Services>) {
 /// The leader of a queue's first partition reports them, if it serves SQS.
 fn name_collisions(services: &Services) -> Vec<Problem> {
     let image = services.broker.metadata.image();
-    if services.broker.config.monitoring.sqs_listeners.0.is_empty() || !has_queue_fan_out(&image) {
+    if services.broker.config.monitoring.sqs_listeners.0.is_empty() {
         return vec![];
     }
     let first = led_queues(services).into_iter().filter(|replica| replica.id().partition == 0);

@@ -11,9 +11,7 @@ mod tests;
 mod text;
 
 pub use mistakes::{TimingMistake, acceptable_due};
-pub use rules::{
-    CheckedBatch, RecordFault, TargetRules, TimingError, TimingRules, max_encoded_size, max_header_size,
-};
+pub use rules::{CheckedBatch, RecordFault, TargetRules, TimingError, TimingRules, max_encoded_size};
 
 use std::str::FromStr;
 use std::time::Duration;

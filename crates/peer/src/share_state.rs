@@ -12,28 +12,29 @@ use super::leader_client::{LeaderClient, LeaderRoute};
 use super::message::{decode, encode};
 use super::service::{reply, reply_later};
 use super::{SHARE_STATE, VERSION};
+use common::retries::RetryBackoff;
 use common::types::{
     BrokerId, ErrorCode, LeaderEpoch, LoadedShareState, Offset, QueueProgress, ShareLeases, ShareOutcomes,
     SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
 };
 use futures_util::future::BoxFuture;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use metadata::{Metadata, MetadataImage, features};
+use metadata::{Metadata, MetadataImage};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use transport::wire::{Outgoing, RequestFrame};
 
 /// No attempt begins later than this after the request.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a broker waits for a coordinator. It must replicate a record first.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-const FIRST_BACKOFF: Duration = Duration::from_millis(10);
-const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A request about one share partition. The client repeats it if it gets no response, so that the coordinator can
 /// receive it twice, or late.
+///
+/// Variants are numbered by their position, so a placeholder remains of each one that no node sends any more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ShareStateRequest {
     Initialize {
@@ -41,10 +42,12 @@ pub enum ShareStateRequest {
         state_epoch: i32,
         start_offset: Option<Offset>,
     },
+    /// A placeholder.
     Read {
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
     },
+    /// Only release 0.8.0 sends it.
     Write {
         key: SharePartitionKey,
         state: ShareState,
@@ -55,35 +58,35 @@ pub enum ShareStateRequest {
     Summary {
         key: SharePartitionKey,
     },
-    /// Since `drave.version` 5.
+    /// Only release 0.8.0 sends it.
     Replace {
         key: SharePartitionKey,
         state: ShareState,
     },
-    /// Asks for the progress of a share group. Since `drave.version` 5.
+    /// A placeholder.
     Finished {
         key: SharePartitionKey,
     },
-    /// Asks the group coordinator for the progress of a consumer group. Since `drave.version` 5.
+    /// A placeholder.
     Committed {
         key: SharePartitionKey,
     },
-    /// `Read` with the history. Brokers serve this and the following requests from release 0.4.0 on.
+    /// Reads the state with its history, and fences earlier leaders.
     Load {
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
     },
-    /// `Write` or `Replace` with changes of the history. Since `drave.version` 6.
+    /// Only release 0.8.0 sends it.
     Save {
         key: SharePartitionKey,
         change: ShareStateChange,
     },
-    /// `Finished` with the leader epoch and the retained records.
+    /// Asks for the progress of a share group.
     ShareProgress {
         key: SharePartitionKey,
         log_start: Offset,
     },
-    /// `Committed` with the leader epoch.
+    /// Asks the group coordinator for the progress of a consumer group.
     ConsumerProgress {
         key: SharePartitionKey,
     },
@@ -98,7 +101,7 @@ pub enum ShareStateRequest {
         first: Offset,
         last: Offset,
     },
-    /// `Save` with the totals that include the change. Since `drave.version` 7, like the following request.
+    /// Only release 0.8.0 sends it.
     SaveCounted {
         key: SharePartitionKey,
         change: ShareStateChange,
@@ -107,7 +110,7 @@ pub enum ShareStateRequest {
     Outcomes {
         key: SharePartitionKey,
     },
-    /// `Save` with the leases of its records. Since `drave.version` 9, like the following request.
+    /// Saves a change, with the totals that include it and the leases of its records.
     SaveLeased {
         key: SharePartitionKey,
         change: ShareStateChange,
@@ -121,13 +124,13 @@ pub enum ShareStateRequest {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ShareStateResponse {
-    /// To `Initialize`, `Write` and `Delete`.
+    /// To `Initialize`, `Delete` and all writes.
     Done,
+    /// A placeholder.
     State(ShareState),
     /// `None` if there is no state.
     Summary(Option<ShareStateSummary>),
-    /// To `Finished` and `Committed`: the group has finished all records below this offset. `None` if it has no
-    /// progress in the partition.
+    /// A placeholder.
     Progress(Option<Offset>),
     Loaded(LoadedShareState),
     QueueProgress(Option<QueueProgress>),
@@ -189,20 +192,9 @@ impl ShareStateRequest {
     /// `None` if the request is for the leader of the partition.
     fn coordinator_topic(&self) -> Option<&'static str> {
         match self {
-            Self::Committed { .. } | Self::ConsumerProgress { .. } => Some(OFFSETS_TOPIC),
+            Self::ConsumerProgress { .. } => Some(OFFSETS_TOPIC),
             Self::Bounds { .. } | Self::DeadLetters { .. } => None,
             _ => Some(SHARE_STATE_TOPIC),
-        }
-    }
-
-    /// The closest request that release 0.3.0 serves.
-    fn for_release_0_3(&self) -> Option<ShareStateRequest> {
-        match self.clone() {
-            Self::Load { key, leader_epoch } => Some(Self::Read { key, leader_epoch }),
-            Self::ShareProgress { key, .. } => Some(Self::Finished { key }),
-            Self::ConsumerProgress { key } => Some(Self::Committed { key }),
-            Self::Save { .. } | Self::Bounds { .. } | Self::DeadLetters { .. } => None,
-            request => Some(request),
         }
     }
 }
@@ -243,7 +235,6 @@ impl ShareStateClient {
         leader_epoch: LeaderEpoch,
     ) -> Result<LoadedShareState, ErrorCode> {
         match self.call(ShareStateRequest::Load { key, leader_epoch }).await? {
-            ShareStateResponse::State(state) => Ok(LoadedShareState { state, history: None }),
             ShareStateResponse::Loaded(loaded) => Ok(loaded),
             _ => Err(ErrorCode::UnknownServerError),
         }
@@ -273,41 +264,10 @@ impl ShareStateClient {
     /// Saves changes of the state. The caller waits for the response before it writes to the same share partition
     /// again.
     pub async fn write(&self, key: SharePartitionKey, change: ShareStateChange) -> Result<(), ErrorCode> {
-        let request = if !change.given_up.is_empty() {
-            ShareStateRequest::Save { key, change }
-        } else if change.replaces {
-            ShareStateRequest::Replace { key, state: change.state }
-        } else {
-            ShareStateRequest::Write { key, state: change.state }
-        };
-        self.call(request).await.map(|_| ())
+        self.write_leased(key, change, None, ShareLeases::default()).await
     }
 
-    /// Like [`ShareStateClient::write`], and stores `outcomes` too if the cluster can.
-    pub async fn write_counted(
-        &self,
-        key: SharePartitionKey,
-        change: ShareStateChange,
-        outcomes: ShareOutcomes,
-    ) -> Result<(), ErrorCode> {
-        if !self.stores_outcomes() {
-            return self.write(key, change).await;
-        }
-        self.call(ShareStateRequest::SaveCounted { key, change, outcomes }).await.map(|_| ())
-    }
-
-    /// `None` if none are stored, as always below `drave.version` 7.
-    pub async fn outcomes(&self, key: SharePartitionKey) -> Result<Option<ShareOutcomes>, ErrorCode> {
-        if !self.stores_outcomes() {
-            return Ok(None);
-        }
-        match self.call(ShareStateRequest::Outcomes { key }).await? {
-            ShareStateResponse::Outcomes(outcomes) => Ok(outcomes),
-            _ => Err(ErrorCode::UnknownServerError),
-        }
-    }
-
-    /// Like [`ShareStateClient::write`], and stores `outcomes` and `leases` too if the cluster can.
+    /// Like [`ShareStateClient::write`], and stores `outcomes` and `leases` too. `None` keeps the stored outcomes.
     pub async fn write_leased(
         &self,
         key: SharePartitionKey,
@@ -315,45 +275,22 @@ impl ShareStateClient {
         outcomes: Option<ShareOutcomes>,
         leases: ShareLeases,
     ) -> Result<(), ErrorCode> {
-        if leases != ShareLeases::default() && self.stores_leases() {
-            return self
-                .call(ShareStateRequest::SaveLeased { key, change, outcomes, leases })
-                .await
-                .map(|_| ());
-        }
-        match outcomes {
-            Some(outcomes) => self.write_counted(key, change, outcomes).await,
-            None => self.write(key, change).await,
-        }
+        self.call(ShareStateRequest::SaveLeased { key, change, outcomes, leases }).await.map(|_| ())
     }
 
-    /// There are none below `drave.version` 9.
-    pub async fn leases(&self, key: SharePartitionKey) -> Result<ShareLeases, ErrorCode> {
-        if !self.stores_leases() {
-            return Ok(ShareLeases::default());
-        }
-        match self.call(ShareStateRequest::Leases { key }).await? {
-            ShareStateResponse::Leases(leases) => Ok(leases),
+    /// `None` if none are stored.
+    pub async fn outcomes(&self, key: SharePartitionKey) -> Result<Option<ShareOutcomes>, ErrorCode> {
+        match self.call(ShareStateRequest::Outcomes { key }).await? {
+            ShareStateResponse::Outcomes(outcomes) => Ok(outcomes),
             _ => Err(ErrorCode::UnknownServerError),
         }
     }
 
-    pub fn stores_leases(&self) -> bool {
-        features::has_format_7(&self.metadata.peek())
-    }
-
-    fn stores_outcomes(&self) -> bool {
-        features::has_format_5(&self.metadata.peek())
-    }
-
-    /// Whether every coordinator stores the records that a group has given up.
-    pub fn stores_history(&self) -> bool {
-        features::has_format_4(&self.metadata.peek())
-    }
-
-    /// Whether every node can read spans of dead letters among those records.
-    pub fn stores_spans(&self) -> bool {
-        features::has_format_7(&self.metadata.peek())
+    pub async fn leases(&self, key: SharePartitionKey) -> Result<ShareLeases, ErrorCode> {
+        match self.call(ShareStateRequest::Leases { key }).await? {
+            ShareStateResponse::Leases(leases) => Ok(leases),
+            _ => Err(ErrorCode::UnknownServerError),
+        }
     }
 
     pub async fn delete(&self, key: SharePartitionKey) -> Result<(), ErrorCode> {
@@ -383,12 +320,8 @@ impl ShareStateClient {
             if self.metadata.image().topics.by_name(topic).is_none() {
                 continue;
             }
-            let progress = match self.call(request).await? {
-                ShareStateResponse::QueueProgress(progress) => progress,
-                ShareStateResponse::Progress(offset) => {
-                    offset.map(|finished| QueueProgress { finished, epoch: None, retained: None })
-                }
-                _ => return Err(ErrorCode::UnknownServerError),
+            let ShareStateResponse::QueueProgress(progress) = self.call(request).await? else {
+                return Err(ErrorCode::UnknownServerError);
             };
             if progress.is_some() {
                 return Ok(progress);
@@ -398,7 +331,7 @@ impl ShareStateClient {
     }
 
     /// The log start offset of a partition, and the end offset of `epoch` or of the log. A client waits for this, so
-    /// there is only one attempt. Fails with UNSUPPORTED_VERSION if the leader runs release 0.3.0.
+    /// there is only one attempt.
     pub async fn bounds(
         &self,
         key: SharePartitionKey,
@@ -425,15 +358,14 @@ impl ShareStateClient {
 
     async fn call(&self, request: ShareStateRequest) -> ShareStateResult {
         let last_attempt = Instant::now() + RETRY_TIMEOUT;
-        let mut backoff = FIRST_BACKOFF;
+        let backoff = RetryBackoff::between(Duration::from_millis(10), Duration::from_millis(200));
         loop {
             let result = self.attempt(&request).await;
             let may_succeed = result.as_ref().is_err_and(|code| is_temporary(*code));
-            if !may_succeed || Instant::now() + backoff > last_attempt {
+            if !may_succeed || Instant::now() + backoff.interval() > last_attempt {
                 return result;
             }
-            sleep(backoff).await;
-            backoff = MAX_BACKOFF.min(2 * backoff);
+            backoff.wait().await;
         }
     }
 
@@ -448,11 +380,7 @@ impl ShareStateClient {
             LeaderRoute::Local => return self.local.clone().handle(request.clone()).await,
             LeaderRoute::Remote(coordinator) => coordinator,
         };
-        let body = if features::supports_format_4(&self.metadata.image(), coordinator.id) {
-            encode(request)
-        } else {
-            encode(&request.for_release_0_3().ok_or(ErrorCode::UnsupportedVersion)?)
-        };
+        let body = encode(request);
         let response = coordinator.call(SHARE_STATE, VERSION, &body, RESPONSE_TIMEOUT).await;
         decode(&response.map_err(|_| unavailable)?).unwrap_or(Err(ErrorCode::UnknownServerError))
     }

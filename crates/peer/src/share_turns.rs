@@ -1,5 +1,5 @@
 //! Priorities of a share group across brokers. A member fetches from each leader separately, so a leader has to ask the
-//! others which topics they have records of. Since `drave.version` 6.
+//! others which topics they have records of.
 
 use super::VERSION;
 use super::broker_connector::BrokerConnector;
@@ -7,7 +7,7 @@ use super::message::{decode, encode};
 use super::service::reply;
 use common::types::{BrokerId, Uuid};
 use futures_util::future::join_all;
-use metadata::{MetadataImage, features};
+use metadata::MetadataImage;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use transport::wire::header::SHARE_TURNS;
@@ -35,9 +35,6 @@ pub struct ShareTurnsClient {
 
 impl ShareTurnsClient {
     pub async fn ask(&self, image: &MetadataImage, group: &str, member: &str) -> Vec<SessionTurns> {
-        if !features::has_format_4(image) {
-            return vec![];
-        }
         let body = &encode(&(group, member));
         let others = image.brokers.alive().filter(|broker| broker.id != self.me);
         let calls: Vec<_> = others.map(|broker| self.call(broker.id, body)).collect();

@@ -76,12 +76,9 @@ impl RecordCopies {
             batch,
             count: 0,
         };
-        // If a leader of release 0.3.0 repeats the batch, it adds the scheduling headers, and the batch must still fit.
-        let mut reserved = HEADER_LEN;
         for (at, record) in waiting {
             if let Some(record) = record {
-                reserved += record.removed_bytes;
-                let fits = copies.count == 0 || reserved + copies.batch.len() + record.size() <= max_bytes;
+                let fits = copies.count == 0 || HEADER_LEN + copies.batch.len() + record.size() <= max_bytes;
                 if !fits || !add(&mut copies.batch, *at, record) {
                     break;
                 }

@@ -2,7 +2,7 @@
 
 use super::content::RecordContent;
 use super::record::DueRecord;
-use common::timing::{DELIVER_AT, acceptable_due, is_due_header, max_encoded_size, max_header_size};
+use common::timing::{DELIVER_AT, acceptable_due, is_due_header, max_encoded_size};
 use storage::batch::{BatchHeader, Header, Record};
 use storage::compress::Codec;
 
@@ -24,8 +24,6 @@ pub struct PendingRecord {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// An upper bound for the bytes of the scheduling headers that it had.
-    pub(super) removed_bytes: usize,
 }
 
 /// A record that the target has rejected.
@@ -61,17 +59,11 @@ impl PendingRecord {
         value: Option<&[u8]>,
         stored_headers: impl Iterator<Item = Header<'a>>,
     ) -> PendingRecord {
-        let (mut headers, mut removed_bytes) = (vec![], max_encoded_size(None, None, std::iter::empty()));
-        for (name, value) in stored_headers {
-            if is_due_header(name) {
-                removed_bytes += max_header_size((name, value));
-            } else {
-                headers.push((name.to_vec(), value.map(<[u8]>::to_vec)));
-            }
-        }
+        let kept = stored_headers.filter(|(name, _)| !is_due_header(name));
+        let headers = kept.map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec))).collect();
         let (key, value) = (key.map(<[u8]>::to_vec), value.map(<[u8]>::to_vec));
         let codec = batch.attributes.codec().unwrap_or_default();
-        PendingRecord { timestamp, codec, key, value, headers, removed_bytes }
+        PendingRecord { timestamp, codec, key, value, headers }
     }
 
     pub fn headers(&self) -> impl Iterator<Item = Header<'_>> + Clone {

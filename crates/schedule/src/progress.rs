@@ -45,7 +45,7 @@ impl ScheduleProgress {
         self.batch_replacing(&[], now)
     }
 
-    /// Also lists records that no longer count. Releases up to 0.5.0 ignore the list.
+    /// Also lists records that no longer count.
     pub(super) fn batch_replacing(&self, replaced: &[DueRecord], now: Wall) -> Result<Prepared, BuildError> {
         let mut batch = BatchBuilder::new(Compression::NONE).control();
         let mut value = postcard::to_stdvec(self).expect("a vector has room");

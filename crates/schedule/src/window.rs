@@ -1,6 +1,4 @@
 //! The records that were read ahead, by offset.
-//!
-//! Work for each record must not be generic over the host: it would be compiled with the broker's package, for size.
 
 use super::copies::LoadedRecord;
 use super::pending::PendingRecord;

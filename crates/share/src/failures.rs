@@ -120,8 +120,6 @@ impl Failures {
     pub fn limit(&mut self, has_dead_letter_topic: bool, start: Offset) {
         if !has_dead_letter_topic {
             self.merge(MAX_RANGES_WITHOUT_LETTERS, self.log_start, start);
-        } else if !self.stores_spans() {
-            self.merge(MAX_RANGES, self.log_start, start);
         } else if self.index.range_count() > MAX_RANGES && !self.is_packing() {
             // Only ranges that a queue retains anyway, because of an earlier record without a copy.
             let retained = self.index.within(self.log_start, Offset::MAX).find(GivenUpRange::is_retained);
@@ -210,10 +208,10 @@ mod tests {
     }
 
     #[test]
-    fn with_spans_only_ranges_after_a_retained_record_are_merged() {
+    fn only_ranges_after_a_retained_record_are_merged() {
         let count = MAX_RANGES as i64 + 10;
         let mut failures = copied(count);
-        failures.enable_spans(IndexSizes { ranges: usize::MAX / 2, ..IndexSizes::USUAL });
+        failures.set_sizes(IndexSizes { ranges: usize::MAX / 2, ..IndexSizes::USUAL });
         failures.limit(true, 0);
         assert_eq!(failures.index.range_count() as i64, count);
         failures.set(OffsetRange::single(15).with_source(Some(RedriveSource::Retained)));

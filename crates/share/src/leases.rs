@@ -45,8 +45,6 @@ pub struct Leases {
     pub retry_duration: Option<Duration>,
     /// The writes tell the next leader to wait for the last one.
     pub is_in_use: bool,
-    /// Writes have left out the leases, because the cluster could not store them.
-    pub are_unstored: bool,
     /// The time of the next write for the leases alone.
     pub write_at: Option<Mono>,
     /// For the unfinished records that have had a lease.

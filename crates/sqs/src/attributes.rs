@@ -101,8 +101,7 @@ fn unknown(name: &str) -> SqsError {
 }
 
 impl QueueAttributes {
-    /// The group settings for a queue whose size limit is `present_size`. An unchanged limit is left out, so that it
-    /// needs no feature level.
+    /// The group settings for a queue whose size limit is `present_size`. An unchanged limit is left out.
     pub fn settings(&self, present_size: usize) -> Vec<(&'static str, String)> {
         let numbers =
             self.numbers.iter().filter(|(_, key, value)| (*key, *value) != (MAX_SIZE, present_size));

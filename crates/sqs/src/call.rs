@@ -8,18 +8,19 @@ use crate::producer::SqsProducers;
 use crate::queue::{ACCOUNT, SqsQueue, name_in_url};
 use crate::request::{SqsAction, SqsRequest, required};
 use client::{ClientError, ClusterClient};
+use common::retries::RetryBackoff;
 use common::seam;
 use common::types::ErrorCode;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use serde::Serialize;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// Longer than a change of the leader takes. The SDKs give up after a few quick attempts.
 const RETRY_TIME: Duration = Duration::from_secs(15);
@@ -40,6 +41,8 @@ pub struct SqsCall<'a> {
     /// The scheme and the host that the client has used.
     pub endpoint: (&'static str, &'a str),
     pub begun: Instant,
+    /// Begins with the first failure.
+    pub backoff: OnceLock<RetryBackoff>,
     pub admin_turns: &'a Arc<Semaphore>,
     pub producers: &'a Arc<SqsProducers>,
 }
@@ -150,7 +153,7 @@ impl SqsCall<'_> {
 
     /// Pauses after an error that can pass. Starts the group if it has no offset, as the heartbeat of a member would.
     pub async fn recover(&self, queue: &SqsQueue, error: &ClientError) -> SqsResult<()> {
-        sleep(RETRY_INTERVAL).await;
+        self.backoff.get_or_init(retry_backoff).wait().await;
         let queue = queue.renewed(&self.image())?;
         if error.code() != Some(ErrorCode::GroupIdNotFound) {
             return Ok(());
@@ -187,6 +190,11 @@ impl SqsCall<'_> {
         });
         outcome.await.unwrap_or_else(|_| Err(timed_out()))
     }
+}
+
+/// A client waits for each attempt, so the interval stays short.
+pub fn retry_backoff() -> RetryBackoff {
+    RetryBackoff::between(RETRY_INTERVAL, 4 * RETRY_INTERVAL)
 }
 
 pub fn timed_out() -> SqsError {

@@ -10,7 +10,6 @@ use common::types::Uuid;
 use config::{ListChange, QUEUE_GROUPS, TopicSetting};
 use metadata::MetadataImage;
 use metadata::change::Operation;
-use metadata::features::has_queue_fan_out;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -26,8 +25,7 @@ pub struct ProvenQueues {
 
 /// Whether only a group can have this name as a queue. A topic's name always wins.
 pub fn may_name_group(image: &MetadataImage, name: &str) -> bool {
-    has_queue_fan_out(image)
-        && image.topics.by_name(name).is_none()
+    image.topics.by_name(name).is_none()
         && name.split('.').all(is_plain_name)
         && image.configs.queues_listing(name).next().is_some()
 }

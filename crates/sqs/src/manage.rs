@@ -1,7 +1,7 @@
 //! CreateQueue, ListQueues, ListDeadLetterSourceQueues, PurgeQueue and DeleteQueue.
 
 use crate::attributes::{self, QueueAttributes, max_batch_bytes};
-use crate::call::{RETRY_INTERVAL, SqsCall, SqsReply, reply};
+use crate::call::{SqsCall, SqsReply, reply, retry_backoff};
 use crate::error::{SqsCode, SqsResult};
 use crate::fan_out;
 use crate::message::MAX_BYTES;
@@ -17,7 +17,6 @@ use common::types::ErrorCode;
 use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET, TopicSetting};
 use metadata::MetadataImage;
 use metadata::change::Operation;
-use metadata::features::has_portable_progress;
 use metadata::image::{ConfigResource, TopicImage};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,9 +106,10 @@ async fn create_missing(call: &SqsCall<'_>, name: &str, settings: Vec<QueueSetti
         ..QueueSpec::default()
     };
     call.administer(async move |cluster| {
+        let backoff = retry_backoff();
         // Several workers often create their queue at the same time.
         while !try_create(cluster, &spec, &settings, is_listed_elsewhere).await? {
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            backoff.wait().await;
         }
         Ok(cluster
             .retry_for_new_topic(async |it| QueuePlan::start_group(it, &spec.topic, &spec.group).await)
@@ -338,7 +338,7 @@ pub async fn delete(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
         call.require_on_group(Operation::Delete, &queue.group)?;
         call.require_on_group(Operation::AlterConfigs, &queue.group)?;
     }
-    let may_save = is_last && has_portable_progress(&image) && call.user().may_configure(queue.topic_name());
+    let may_save = is_last && call.user().may_configure(queue.topic_name());
     call.administer(async move |cluster| {
         let inventory = if is_last { inventory_without_claims(&image, &queue) } else { inventory_of(&image) };
         let mut removal =

@@ -18,7 +18,6 @@ use common::types::{TopicPartition, Uuid, Wall};
 use config::{GroupSetting, ORDER_BY_KEY, SHARE_ORDER};
 use md5::{Digest, Md5};
 use metadata::MetadataImage;
-use metadata::features::has_format_7;
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::pin::pin;
@@ -105,14 +104,17 @@ fn random_holder() -> u64 {
 /// In an ordered queue, the requests of one user with the same `ReceiveRequestAttemptId` have the same holder.
 fn holder_of(call: &SqsCall<'_>, queue: &SqsQueue, request: &SqsRequest) -> SqsResult<u64> {
     let id = request.receive_request_attempt_id.as_deref().filter(|id| !id.is_empty());
-    let Some(id) = id.filter(|_| has_stored_leases(&call.image(), queue)) else { return Ok(random_holder()) };
+    let Some(id) = id else { return Ok(random_holder()) };
+    if !has_stored_leases(queue) {
+        return Ok(random_holder());
+    }
     let input = serde_json::to_vec(&(call.user().audited(None).principal, id)).map_err(|_| unreadable())?;
     Ok(Uuid::from_bytes(Md5::digest(input).into()).as_u64_pair().1 | MAY_REPEAT)
 }
 
 /// Whether a leader stores a lease before it responds, so that a lost response would hide its messages.
-fn has_stored_leases(image: &MetadataImage, queue: &SqsQueue) -> bool {
-    has_format_7(image) && queue.text(SHARE_ORDER) == ORDER_BY_KEY
+fn has_stored_leases(queue: &SqsQueue) -> bool {
+    queue.text(SHARE_ORDER) == ORDER_BY_KEY
 }
 
 /// Hides messages for a move task, without waiting for any.
@@ -204,9 +206,7 @@ impl Poll<'_> {
             return found;
         }
         let attempt = self.acquire(only, self.max_records).await;
-        if matches!(attempt, Attempt::Partial(_) | Attempt::Failed(_))
-            && has_stored_leases(&self.call.image(), &self.queue)
-        {
+        if matches!(attempt, Attempt::Partial(_) | Attempt::Failed(_)) && has_stored_leases(&self.queue) {
             self.holder |= MAY_REPEAT;
         }
         attempt

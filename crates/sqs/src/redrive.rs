@@ -1,6 +1,6 @@
 //! The attribute `RedrivePolicy`, which makes another queue the dead-letter topic of a queue's group.
 
-use crate::call::{RETRY_INTERVAL, SqsCall};
+use crate::call::{SqsCall, retry_backoff};
 use crate::error::{SqsCode, SqsResult};
 use crate::queue::{SqsQueue, arn_of, name_in, share_groups};
 use client::{ClusterClient, QueuePlan, sqs_dead_letter_name};
@@ -100,8 +100,9 @@ pub async fn own_dead_letter_topic(
     queue: &str,
 ) -> SqsResult<(&'static str, String)> {
     let name = sqs_dead_letter_name(queue);
+    let backoff = retry_backoff();
     while !QueuePlan::dead_letter_topic(cluster, queue, &name).await?.apply(cluster).await? {
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        backoff.wait().await;
     }
     Ok((DEAD_LETTER_TOPIC, name))
 }

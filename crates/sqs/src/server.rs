@@ -25,7 +25,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use metadata::features;
 use net::budget::{Charge, MemoryBudget};
 use net::{ForeignConnection, ForeignProtocol};
 use serde_json::json;
@@ -197,9 +196,6 @@ impl Connection<'_> {
         let origin = broker.audited_address(remote, &head.headers);
         let user = self.identify(&*broker, origin, head, &body).await?;
         self.socket.request_admitted(ACTION_TIMEOUT);
-        if !features::has_format_6(&broker.metadata().peek()) {
-            return Err(SqsCode::UnsupportedOperation.because(features::format_6_needs("SQS requests")));
-        }
         let request = request::parse(&body)?;
         drop(body);
         let new_caller = || SqsCaller::new(&*broker, remote, user, &server.idle_room);
@@ -214,6 +210,7 @@ impl Connection<'_> {
             has_logged_denial: false.into(),
             endpoint: (scheme, header(head, "host")),
             begun: Instant::now(),
+            backoff: Default::default(),
             admin_turns: &server.admin_turns,
             producers: &server.producers,
         };

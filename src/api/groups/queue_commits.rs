@@ -60,12 +60,7 @@ async fn reset_if_invalid(
     epoch: LeaderEpoch,
     commit: &mut CommitPartition,
 ) -> Result<(), ErrorCode> {
-    let (start, end) = match node.services.share_state.bounds(key.clone(), Some(epoch)).await {
-        Ok(bounds) => bounds,
-        // The leader runs release 0.3.0.
-        Err(ErrorCode::UnsupportedVersion) => return Ok(()),
-        Err(_) => return Err(RETRY),
-    };
+    let (start, end) = node.services.share_state.bounds(key.clone(), Some(epoch)).await.map_err(|_| RETRY)?;
     let CommitPartition { partition, offset, .. } = *commit;
     if offset > end {
         // The consumer may have read from a new leader that this broker does not know yet.

@@ -60,8 +60,6 @@ async fn check(
             let current = node.metadata.image().topics.partition(partition).map(|known| known.leader_epoch);
             valid_offset(found.offset, start, end, epoch.is_some() && epoch < current)
         }
-        // A leader of release 0.3.0. Its log begins at 0 unless the group was added later.
-        Err(ErrorCode::UnsupportedVersion) => found.offset.max(0),
         // The consumer validates an offset with an epoch itself (KIP-320), and only tools ask for all offsets.
         Err(_) if (found.offset >= 0 && found.leader_epoch.known().is_some()) || fetch.topics.is_none() => {
             found.offset

@@ -140,7 +140,6 @@ async fn describe(
             .map(|topic| topic_response(topic, &summaries, &ends, &counts, &outcomes, &given_up)),
     );
     if group.unknown_tagged_fields.contains_key(&SHARE_PROGRESS)
-        && features::has_portable_progress(&cx.image())
         && let Err(code) = Box::pin(add_progress(cx, &id, &mut topics)).await
     {
         return failed(id, code);
@@ -347,7 +346,7 @@ fn requested_progress(
         let Some(id) = image.topics.by_name(&topic.topic_name).map(|it| it.id) else { continue };
         for partition in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
             let Some(field) = partition.unknown_tagged_fields.get(&SHARE_PROGRESS) else { continue };
-            if !features::has_portable_progress(image) || field.len() > MAX_PROGRESS_BYTES {
+            if field.len() > MAX_PROGRESS_BYTES {
                 return Err(ErrorCode::InvalidRequest);
             }
             let progress = PortableProgress::decode(field).ok_or(ErrorCode::InvalidRequest)?;

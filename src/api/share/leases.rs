@@ -14,7 +14,7 @@ use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
 use host::private_call::WithBatches;
 use metadata::change::Operation;
-use metadata::{MetadataImage, features};
+use metadata::features;
 use replication::partition::replica::Replica;
 use serde_json::json;
 use share::AcquireMode;
@@ -66,7 +66,7 @@ pub(in crate::api) async fn serve(
         LeaseAction::Change(changes) => {
             let partition =
                 open(cx, group, replicas).await.into_iter().next().ok_or(ErrorCode::InvalidRequest)??;
-            response.errors = change(cx, &partition, changes).await?;
+            response.errors = change(&partition, changes).await?;
         }
         LeaseAction::Count => {
             open(cx, group, replicas)
@@ -102,7 +102,7 @@ pub(in crate::api) async fn serve(
 /// Requires the permissions of a member, or for counts those of DescribeShareGroupOffsets.
 fn admit(cx: &Context, request: &LeaseRequest) -> CallResult<Vec<Result<Arc<Replica>, ErrorCode>>> {
     let image = cx.image();
-    if !features::has_share_groups(&image) || !features::has_format_6(&image) {
+    if !features::has_share_groups(&image) {
         return Err(CallError::Failed(
             ErrorCode::UnsupportedVersion,
             Some("run drave feature upgrade".into()),
@@ -184,13 +184,12 @@ fn scheduled(cx: &Context, at: TopicPartition, end: Offset) -> Result<(i64, i64)
 
 /// Whether a holder learns of a lease only once it is stored. Otherwise a new leader could hand out the next record of
 /// its key, or the same one.
-fn confirms_leases(image: &MetadataImage, partition: &LeasedPartition) -> bool {
-    features::has_format_7(image) && partition.is_ordered()
+fn confirms_leases(partition: &LeasedPartition) -> bool {
+    partition.is_ordered()
 }
 
 /// All acceptances become part of one write.
 async fn change(
-    cx: &Context,
     partition: &LeasedPartition,
     changes: Vec<(LeaseReceipt, LeaseChange)>,
 ) -> Result<Vec<i16>, ErrorCode> {
@@ -212,7 +211,7 @@ async fn change(
                         LeaderEpoch(epoch),
                         lease_duration(ms)?,
                     )?;
-                    let is_written = ms > 0 && confirms_leases(&cx.image(), partition);
+                    let is_written = ms > 0 && confirms_leases(partition);
                     is_written.then(|| partition.write_leases()).transpose()
                 }
             }
@@ -237,7 +236,6 @@ async fn stored(written: WriteOutcome) -> Result<(), ErrorCode> {
 
 /// The records of one response.
 struct Acquisition {
-    image: Arc<MetadataImage>,
     holder: u64,
     may_repeat: bool,
     duration: Duration,
@@ -273,7 +271,6 @@ impl Acquisition {
         let records = if is_throttled { 0 } else { max_records.min(MAX_RECORDS) as i32 };
         let (may_repeat, holder) = (holder & MAY_REPEAT != 0, holder & !MAY_REPEAT);
         Ok(Acquisition {
-            image: cx.image(),
             holder,
             may_repeat,
             duration,
@@ -303,7 +300,7 @@ impl Acquisition {
         }
         for (partition, taken) in all.iter_mut().flatten() {
             taken.error = self.read(partition, &mut taken.records).await.err();
-            if !taken.records.is_empty() && confirms_leases(&self.image, partition) {
+            if !taken.records.is_empty() && confirms_leases(partition) {
                 let ranges = taken.records.iter().flat_map(|(it, _)| it.acquired.iter().copied());
                 taken.handout = taken.write.is_none().then(|| partition.hand_out(holder, ranges.collect()));
                 // Without a state, the partition has ended, which the dropped sender reports.
@@ -325,7 +322,7 @@ impl Acquisition {
     ) -> Result<TakenRecords<'a>, ErrorCode> {
         let mut taken = TakenRecords::default();
         if self.may_repeat
-            && confirms_leases(&self.image, partition)
+            && confirms_leases(partition)
             && let Some(delivered) = Box::pin(partition.repeat(holder, self.duration)).await?
         {
             self.room.records = 0;

@@ -172,9 +172,6 @@ impl StagedAcknowledgements {
             let (_, topic) = current.get_or_insert_with(|| (at.topic, readable_topic(cx, &image, at.topic)));
             let replica = led_replica(cx, topic.as_ref().map_err(|code| *code)?, at.partition)?;
             if let Some(request) = Redrive::of(acknowledgements) {
-                if !features::has_redrive(&image) {
-                    return Err(ErrorCode::UnsupportedVersion);
-                }
                 redrives
                     .extend(begin_redrive(cx, &session.group, &replica, &request).map(|change| (at, change)));
                 let led = cx.node.services.share_leader.open_partition(session, replica)?;

@@ -5,7 +5,6 @@ use crate::services::share_groups::dead_letters::{count_span, letters_key};
 use common::problems::{Problem, abridged, shell_word};
 use common::types::{ErrorCode, GivenUpRange, Offset, SharePartitionKey, TopicPartition, counted};
 use metadata::MetadataImage;
-use metadata::features::has_format_7;
 use metadata::image::ConfigResource;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +45,7 @@ pub async fn recover_merged_ranges(services: Arc<Services>) {
     loop {
         sleep_until(services.broker.clock.next_tick(RECOVERY_INTERVAL)).await;
         let (image, tried_before) = (services.broker.metadata.image(), std::mem::take(&mut tried));
-        for queue in services.queues.observe().into_iter().filter(|_| has_format_7(&image)) {
+        for queue in services.queues.observe() {
             if let Some(((offset, group), topic)) = queue.retained.zip(image.topics.by_name(&queue.topic))
                 && let at = (TopicPartition { topic: topic.id, partition: queue.partition })
                 && let Ok(replica) = services.broker.replicas.get(at)

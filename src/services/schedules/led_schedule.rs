@@ -4,13 +4,13 @@ use super::{ScheduleContext, target_of};
 use crate::services::leaders::internal_producer::AppendFailure;
 use bytes::Bytes;
 use common::quota::disk_turn;
+use common::retries::RetryBackoff;
 use common::seam;
 use common::timing::TimingMistake;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall, counted};
 use host::configs;
 use host::copy_permission::CopySetting;
 use metadata::MetadataImage;
-use metadata::features::{has_format_4, has_format_6};
 use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{Replica, target_rules};
 use schedule::{
@@ -24,14 +24,12 @@ use storage::producers::LONG_LIVED_PRODUCER;
 use storage::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// The time for which `drave status` warns of a producer's mistake.
 const MISTAKE_NOTICE: Duration = Duration::from_hours(1);
-/// The back-off while a change of leader may be under way. It is the default of producers (`retry.backoff.ms`).
-const SHORT_BACKOFF: Duration = Duration::from_millis(100);
-const LONG_BACKOFF: Duration = Duration::from_secs(1);
-const LONG_BACKOFF_AFTER: Duration = Duration::from_secs(15);
+/// The first back-off, while a change of leader may be under way. It is the default of producers (`retry.backoff.ms`).
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 /// The duration of failures from which on they are reported.
 const STOPPED_AFTER: Duration = Duration::from_secs(1);
 
@@ -77,12 +75,19 @@ pub struct LedSchedule {
 #[derive(Default)]
 struct Status {
     stats: ScheduleStats,
-    /// The time of the first failure since the last success.
-    failing_since: Option<Mono>,
+    /// `None` after a success.
+    outage: Option<Outage>,
     /// The reason of the last failure, once the failures have lasted for [`STOPPED_AFTER`].
     stopped_by: Option<String>,
     /// The target by the metadata up to this entry.
     target: Option<(u64, ScheduleTarget)>,
+}
+
+/// The failures since the last success.
+#[derive(Clone, Copy)]
+struct Outage {
+    since: Mono,
+    backoff: RetryBackoff,
 }
 
 impl LedSchedule {
@@ -232,7 +237,8 @@ impl LedSchedule {
 
     fn clear_failures(&self) {
         let mut status = self.status.lock();
-        (status.failing_since, status.stopped_by) = (None, None);
+        status.outage = None;
+        status.stopped_by = None;
     }
 }
 
@@ -244,10 +250,7 @@ impl ScheduleHost for LedSchedule {
     }
 
     fn ignored_jump(&self) -> Duration {
-        let jump = self.context.clock.ignored_jump();
-        // An earlier release would deliver both a replaced record and its copy.
-        let may_replace = !jump.is_zero() && has_format_6(&self.context.producer.broker.metadata.image());
-        if may_replace { jump } else { Duration::ZERO }
+        self.context.clock.ignored_jump()
     }
 
     fn timestamp(&self) -> Wall {
@@ -335,7 +338,7 @@ impl ScheduleHost for LedSchedule {
         let config = configs::effective(&broker.config, &image);
         let target = ScheduleTarget {
             partition,
-            rules: target_rules(&configs::of_topic(&config, &image, &self.target), has_format_4(&image)),
+            rules: target_rules(&configs::of_topic(&config, &image, &self.target), true),
             max_records: configs::of_topic(&config, &image, self.replica.topic()).schedule_max_batch_records,
         };
         self.status.lock().target = Some((image.last_entry, target));
@@ -364,11 +367,14 @@ impl ScheduleHost for LedSchedule {
     async fn back_off(&self, reason: &str) -> Result<(), ErrorCode> {
         self.check_leader()?;
         let now = self.now().mono;
-        let failing = now.since(*self.status.lock().failing_since.get_or_insert(now));
-        if failing >= STOPPED_AFTER && self.status.lock().stopped_by.replace(reason.to_owned()).is_none() {
+        let begin = || Outage { since: now, backoff: RetryBackoff::new(FIRST_BACKOFF) };
+        let outage = *self.status.lock().outage.get_or_insert_with(begin);
+        if now.since(outage.since) >= STOPPED_AFTER
+            && self.status.lock().stopped_by.replace(reason.to_owned()).is_none()
+        {
             tracing::warn!("delivery of records from {} is overdue: {reason}", self.replica.name());
         }
-        sleep(if failing < LONG_BACKOFF_AFTER { SHORT_BACKOFF } else { LONG_BACKOFF }).await;
+        outage.backoff.wait().await;
         self.check_leader()
     }
 

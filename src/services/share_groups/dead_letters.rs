@@ -207,12 +207,11 @@ impl DeadLetterProducer {
         epoch: LeaderEpoch,
         offset: Offset,
     ) -> Result<(), ErrorCode> {
-        match self.leaders.bounds(letters, Some(epoch)).await {
-            Ok((_, end)) if end <= offset => Err(ErrorCode::FencedLeaderEpoch),
-            // While a broker runs release 0.3.0, the positions of dead letters are not stored.
-            Ok(_) | Err(ErrorCode::UnsupportedVersion) => Ok(()),
-            Err(code) => Err(code),
+        let (_, end) = self.leaders.bounds(letters, Some(epoch)).await?;
+        if end <= offset {
+            return Err(ErrorCode::FencedLeaderEpoch);
         }
+        Ok(())
     }
 
     /// The partition for the dead letters of a share partition, by the present settings.

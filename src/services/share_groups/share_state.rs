@@ -15,7 +15,6 @@ use futures_util::future::{BoxFuture, FutureExt};
 use host::LocalBroker;
 use host::metadata_wait::catch_up;
 use metadata::controller::SHARE_STATE_TOPIC;
-use metadata::features;
 use peer::{ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult};
 use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{BatchSelection, Isolation, Replica};
@@ -64,10 +63,9 @@ impl LocalShareCoordinator {
         }))
     }
 
-    /// The present leader epoch of a partition, if every node can store it with a seek.
+    /// The present leader epoch of a partition, which is stored with a seek.
     fn seek_epoch(&self, at: TopicPartition) -> Option<LeaderEpoch> {
-        let image = self.broker.metadata.image();
-        Some(image.topics.partition(at)?.leader_epoch).filter(|_| features::has_format_4(&image))
+        Some(self.broker.metadata.image().topics.partition(at)?.leader_epoch)
     }
 
     fn bounds(&self, at: TopicPartition, epoch: Option<LeaderEpoch>) -> ShareStateResult {
@@ -131,10 +129,6 @@ impl ShareStateHandler for LocalShareCoordinator {
                     let seek_epoch = self.seek_epoch(key.partition);
                     coordinator.initialize(key, state_epoch, start_offset, seek_epoch).await.map(done)
                 }
-                ShareStateRequest::Read { key, leader_epoch } => coordinator
-                    .read(key, leader_epoch)
-                    .await
-                    .map(|loaded| ShareStateResponse::State(loaded.state)),
                 ShareStateRequest::Load { key, leader_epoch } => {
                     coordinator.read(key, leader_epoch).await.map(ShareStateResponse::Loaded)
                 }
@@ -159,8 +153,6 @@ impl ShareStateHandler for LocalShareCoordinator {
                 ShareStateRequest::Summary { key } => {
                     coordinator.summary(key).await.map(ShareStateResponse::Summary)
                 }
-                ShareStateRequest::Finished { key } => coordinator.progress(key, 0).await.map(finished),
-                ShareStateRequest::Committed { key } => self.committed(key).await.map(finished),
                 ShareStateRequest::ShareProgress { key, log_start } => {
                     coordinator.progress(key, log_start).await.map(ShareStateResponse::QueueProgress)
                 }
@@ -171,6 +163,9 @@ impl ShareStateHandler for LocalShareCoordinator {
                 ShareStateRequest::DeadLetters { key, first, last } => {
                     self.dead_letters(key.partition, first, last).await.map(ShareStateResponse::Batches)
                 }
+                ShareStateRequest::Read { .. }
+                | ShareStateRequest::Finished { .. }
+                | ShareStateRequest::Committed { .. } => Err(ErrorCode::InvalidRequest),
             }
         }
         .boxed()
@@ -187,11 +182,6 @@ impl ShareStateHandler for LocalShareCoordinator {
 
 fn done(_: ()) -> ShareStateResponse {
     ShareStateResponse::Done
-}
-
-/// The response to a broker of release 0.3.0.
-fn finished(progress: Option<QueueProgress>) -> ShareStateResponse {
-    ShareStateResponse::Progress(progress.map(|progress| progress.finished))
 }
 
 /// Deletes the outdated records of the partitions of `__share_group_state` that this broker leads, until it stops. The

@@ -6,7 +6,6 @@ use common::types::{ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPart
 use coordinator::group::share::command::{ShareStateOutcome, ShareStateWork};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
-use metadata::features::has_format_6;
 use std::collections::BTreeSet;
 use std::future::ready;
 use std::sync::Arc;
@@ -53,7 +52,7 @@ async fn release_records(services: Arc<Services>, group: String, members: Vec<St
     let partitions = states.iter().flat_map(|states| states.assignable(&image.topics));
     let leaders = BTreeSet::from_iter(partitions.filter_map(|at| image.topics.partition(at)?.leader));
     let (services, group, members) = (&services, &group, &members);
-    let releases = leaders.into_iter().filter(|_| has_format_6(&image)).map(async |leader| {
+    let releases = leaders.into_iter().map(async |leader| {
         if let Err(error) = services.steps.release_records(leader, group, members).await {
             tracing::warn!(group, %leader, %error, "the records of an expired member stay locked until their locks expire");
         }

@@ -1,11 +1,9 @@
 //! `drave queue create`
 
 use super::share_commands::{start_member, work};
-use crate::fixtures::releases::releases;
 use crate::fixtures::share::{Member, REJECT, produce};
 use crate::fixtures::user::User;
-use crate::support::broker::this_build;
-use crate::support::cluster::{BOTH, Cluster};
+use crate::support::cluster::Cluster;
 use crate::support::process::{Output, wait_until};
 use std::collections::BTreeSet;
 
@@ -233,34 +231,6 @@ fn options_that_rule_out_a_fifo_queue_make_a_standard_one_of_that_name() {
     let user = User::of(&cluster.bootstrap());
     prints(&user, "queue create wide.fifo --group wide --partitions 2", &["wide.fifo is a standard queue"]);
     assert_eq!(user.drave("topic show wide.fifo").ok().lines().count(), 2);
-}
-
-#[test]
-#[ignore = "needs earlier releases"]
-fn an_upgraded_cluster_gets_what_its_feature_level_allows() {
-    // Release 0.3.0 has level 5.
-    let mut cluster = Cluster::running(&releases()[2], &[BOTH], &[]);
-    cluster.node(1).install(this_build());
-    cluster.node(1).restart();
-    let user = User::of(&cluster.bootstrap());
-    user.refused(CREATE, "needs drave.version 6, but the cluster has 5");
-
-    user.await_success("feature upgrade drave.version=6 --yes");
-    user.await_text("feature list", "drave.version\t6");
-    user.refused(&format!("{CREATE} --order key"), "drave.version 7");
-    prints(&user, CREATE, &["Created topic jobs.", "can receive more than max.poll.records"]);
-
-    user.await_success("feature upgrade drave.version=7 --yes");
-    user.await_text("feature list", "drave.version\t7");
-    prints(&user, CREATE, &["drave.share.record.limit.enable true set"]);
-    user.refused(&format!("{CREATE} --retry-for 6h"), "drave.version 8");
-    prints(&user, "queue create old.fifo --group old", &["old.fifo is a standard queue"]);
-    assert!(user.drave("status").ok().contains("the feature levels are lower"));
-    prints(
-        &user,
-        "queue create mails --group mailers",
-        &["read_committed set", "--lock 30m after drave feature"],
-    );
 }
 
 #[test]

@@ -25,7 +25,6 @@ pub struct TimingRules {
     pub is_schedule: bool,
     /// `drave.record.ttl.enable`
     pub has_ttl: bool,
-    /// False during an upgrade: a broker of release 0.3.0 would accept the same record with another meaning.
     pub may_rewrite: bool,
     /// `None` unless the topic is a schedule whose target exists.
     pub target: Option<TargetRules>,
@@ -37,7 +36,6 @@ pub struct TargetRules {
     pub validation: ValidationRules,
     /// `drave.record.ttl.enable`
     pub has_ttl: bool,
-    /// As [`TimingRules::may_rewrite`].
     pub may_rewrite: bool,
 }
 
@@ -50,11 +48,6 @@ pub enum RecordFault {
          2030-01-31T08:00:00Z"
     )]
     Instant(String),
-    #[error(
-        "header {0} requires drave.version 6: run `drave feature upgrade`, or specify the time in a single \
-         header, in whole milliseconds"
-    )]
-    NeedsUpgrade(String),
     #[error(
         "header drave.deliver.at is between 1970 and 1973, so it is probably in seconds: use Unix epoch \
          milliseconds, or 0 for immediate delivery"
@@ -156,10 +149,10 @@ impl TimingRules {
     ) -> Result<Vec<Rewrite<'a>>, RecordFault> {
         let mut rewrites = vec![];
         if self.is_schedule {
-            rewrites.extend(rewrite(DUE_HEADERS, &headers, self.may_rewrite)?);
+            rewrites.extend(rewrite(DUE_HEADERS, &headers)?);
         }
         if self.has_ttl {
-            rewrites.extend(rewrite(&[TTL], &headers, self.may_rewrite)?);
+            rewrites.extend(rewrite(&[TTL], &headers)?);
         }
         Ok(rewrites)
     }
@@ -192,7 +185,7 @@ impl TargetRules {
             return Err(RecordFault::NoKey);
         }
         if self.has_ttl {
-            rewrite(&[TTL], &headers, self.may_rewrite)?;
+            rewrite(&[TTL], &headers)?;
         }
         let limit = self.validation.max_message_bytes;
         if HEADER_LEN + max_encoded_size(key, value, headers.clone()) <= limit {
@@ -222,7 +215,7 @@ pub fn max_encoded_size<'a>(
 
 /// A header's part of [`max_encoded_size`].
 #[inline]
-pub fn max_header_size((name, value): Header<'_>) -> usize {
+fn max_header_size((name, value): Header<'_>) -> usize {
     OVERHEAD + name.len() + value.map_or(0, <[u8]>::len)
 }
 
@@ -230,7 +223,6 @@ pub fn max_header_size((name, value): Header<'_>) -> usize {
 fn rewrite<'a>(
     names: &'static [&'static [u8]],
     headers: &(impl Iterator<Item = Header<'a>> + Clone),
-    is_allowed: bool,
 ) -> Result<Option<Rewrite<'a>>, RecordFault> {
     let matching = headers.clone().filter(|(name, _)| names.contains(name));
     let Some((earlier, (name, value))) = matching.enumerate().last() else { return Ok(None) };
@@ -247,10 +239,7 @@ fn rewrite<'a>(
     };
     let stored = stored_header(names, headers).map(|(name, value)| (name, stored_number(value)));
     if stored == Some((name, Some(ms as u64))) {
-        Ok(None)
-    } else if is_allowed {
-        Ok(Some(Rewrite { replaces: names, name, ms: ms.to_string() }))
-    } else {
-        Err(RecordFault::NeedsUpgrade(quoted()))
+        return Ok(None);
     }
+    Ok(Some(Rewrite { replaces: names, name, ms: ms.to_string() }))
 }

@@ -60,15 +60,13 @@ fn instants_are_unambiguous() {
 }
 
 #[test]
-fn the_last_header_wins_once_the_upgrade_is_finalised() {
-    let upgrading = TimingRules { may_rewrite: false, ..RULES };
+fn the_last_header_wins() {
     for headers in
         [&[(DELAY, "2s")][..], &[(DELAY, "soon"), (DELAY, "2000")], &[(DELIVER_AT, "5"), (DELAY, "2000")]]
     {
         assert_eq!(stored(&RULES, headers), Ok((3_000, None)));
-        assert!(stored(&upgrading, headers).unwrap_err().contains("drave.version 6"));
     }
-    assert_eq!(stored(&upgrading, &[(DELAY, "1"), (DELIVER_AT, " 5 ")]), Ok((5, None)));
+    assert_eq!(stored(&RULES, &[(DELAY, "1"), (DELIVER_AT, " 5 ")]), Ok((5, None)));
     assert_eq!(stored(&RULES, &[(TTL, "1"), (TTL, "1m")]), Ok((1_000, Some(Duration::from_mins(1)))));
 }
 

@@ -1,7 +1,7 @@
 //! The records of a partition whose last outcome in a share group is a failure. A redrive returns only these.
 //!
 //! Only brokers write this index, so a forged dead letter can neither repeat a record nor replace its contents. Nodes
-//! exchange these types from `drave.version` 6 on, so their fields are final.
+//! exchange these types, so their fields are final.
 
 use super::{LeaderEpoch, Offset, ShareState, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ pub enum RedriveSource {
     Copy { at: TopicPartition, shift: i64, epoch: LeaderEpoch },
     /// Like `Retained`, for ranges that were merged in a full index. The group has accepted some of these records.
     Merged,
-    /// Like `Copy`, but only for the records that these dead letters name. Since `drave.version` 9.
+    /// Like `Copy`, but only for the records that these dead letters name.
     Span(LetterSpan),
 }
 
@@ -62,7 +62,7 @@ pub struct ShareHistory {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadedShareState {
     pub state: ShareState,
-    /// `None` until the first write at `drave.version` 6.
+    /// `None` until a leader or a seek has stored one.
     pub history: Option<ShareHistory>,
 }
 

@@ -1,5 +1,5 @@
 //! The leases of a share partition: locks that belong to no session, and so outlive the partition's leader. Nodes store
-//! and exchange these types from `drave.version` 9 on, so their fields are final.
+//! and exchange these types, so their fields are final.
 
 use super::Offset;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The account of a share partition. Nodes exchange it from `drave.version` 7 on, so its fields are final.
+//! The account of a share partition. Nodes exchange it, so its fields are final.
 
 use serde::{Deserialize, Serialize};
 

@@ -69,7 +69,7 @@ impl ShareStateMachine {
     /// InitializeShareGroupState: replaces the state. Repeated with the same state epoch it changes nothing, so that a
     /// delayed request cannot undo acknowledgements.
     ///
-    /// `seek_epoch` is the present leader epoch of the partition, if the cluster can store it.
+    /// `seek_epoch` is the present leader epoch of the partition, if this broker knows the partition.
     pub fn initialize(
         &self,
         key: SharePartitionKey,

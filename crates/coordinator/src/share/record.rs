@@ -22,11 +22,11 @@ const NO_START_OFFSET: Offset = -1;
 pub const UNKNOWN_COUNT: i32 = -1;
 /// The tag of `delivery_complete_count` (KIP-1226).
 const DELIVERY_COMPLETE_COUNT: u32 = 0;
-/// The tag of the history. Since `drave.version` 6.
+/// The tag of the history. Records from before `drave.version` 6 lack it.
 const HISTORY: u32 = 10_000;
-/// The tag of the outcomes. Since `drave.version` 7.
+/// The tag of the outcomes. Records from before `drave.version` 7 lack it.
 const OUTCOMES: u32 = 10_002;
-/// The tag of the leases. Since `drave.version` 9.
+/// The tag of the leases. Records from before `drave.version` 9 lack it.
 const LEASES: u32 = 10_003;
 const BATCH_BYTES: usize = 20;
 
@@ -47,7 +47,7 @@ pub struct ShareStateSnapshot {
     pub history: Option<ShareHistory>,
     /// Only in a topic that is or was mirrored.
     pub last_copy: Option<LastCopy>,
-    /// `None` until the first write at `drave.version` 7.
+    /// `None` until a leader has written them.
     pub outcomes: Option<ShareOutcomes>,
     pub leases: ShareLeases,
     pub created: Wall,

@@ -122,22 +122,29 @@ fn change() -> ShareStateChange {
     ShareStateChange { state: state(), replaces: false, given_up: vec![] }
 }
 
+fn write() -> ShareStateRequest {
+    ShareStateRequest::SaveLeased {
+        key: key(),
+        change: change(),
+        outcomes: None,
+        leases: ShareLeases::default(),
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_request_is_repeated_until_the_coordinator_is_ready() {
     let metadata = cluster(2).await;
+    let loaded = LoadedShareState { state: state(), history: None };
     let results = [
         Err(ErrorCode::NotCoordinator),
         Err(ErrorCode::CoordinatorLoadInProgress),
         Err(ErrorCode::CoordinatorNotAvailable),
-        Ok(ShareStateResponse::State(state())),
+        Ok(ShareStateResponse::Loaded(loaded.clone())),
         Err(ErrorCode::FencedLeaderEpoch),
         Ok(ShareStateResponse::Done),
     ];
     let client = client(&metadata, 1, &results);
-    assert_eq!(
-        client.read(key(), LeaderEpoch(5)).await,
-        Ok(LoadedShareState { state: state(), history: None })
-    );
+    assert_eq!(client.read(key(), LeaderEpoch(5)).await, Ok(loaded));
     assert_eq!(
         client.write(key(), change()).await,
         Err(ErrorCode::FencedLeaderEpoch),
@@ -167,7 +174,15 @@ async fn a_request_without_response_is_repeated() {
     };
     let (written, repeated) = tokio::join!(client.write(key(), change()), coordinator);
     assert_eq!(written, Ok(()));
-    assert_eq!(repeated, (SHARE_STATE, Some(ShareStateRequest::Write { key: key(), state: state() })));
+    assert_eq!(repeated, (SHARE_STATE, Some(write())));
+}
+
+#[test]
+fn a_write_has_the_bytes_that_release_0_8_expects() {
+    let key = [&[7][..], b"workers", &[16], &3_u128.to_be_bytes(), &[8]].concat();
+    let change = [4, 10, 1, 140, 1, 0, 0, 0, 0];
+    let expected = [&[16][..], &key, &change, &[0, 0, 0]].concat();
+    assert_eq!(encode(&write()), expected);
 }
 
 #[tokio::test(start_paused = true)]

@@ -85,8 +85,7 @@ pub struct IndexSizes {
 
 #[derive(Default)]
 pub struct Packing {
-    /// `None` while the cluster cannot store spans.
-    sizes: Option<IndexSizes>,
+    sizes: IndexSizes,
     step: Option<IndexStep>,
     /// The records that the present pass over the index has yet to visit.
     pass: Option<OffsetRange>,
@@ -114,6 +113,12 @@ struct PackedRun {
 
 impl IndexSizes {
     pub const USUAL: IndexSizes = IndexSizes { ranges: MAX_RANGES, span: 2_000, read: 10_000 };
+}
+
+impl Default for IndexSizes {
+    fn default() -> IndexSizes {
+        IndexSizes::USUAL
+    }
 }
 
 impl LetterSearch {
@@ -166,12 +171,9 @@ impl PackedRun {
 }
 
 impl Failures {
-    pub fn enable_spans(&mut self, sizes: IndexSizes) {
-        self.packing.sizes.get_or_insert(sizes);
-    }
-
-    pub(super) fn stores_spans(&self) -> bool {
-        self.packing.sizes.is_some()
+    #[cfg(test)]
+    pub(crate) fn set_sizes(&mut self, sizes: IndexSizes) {
+        self.packing.sizes = sizes;
     }
 
     pub fn is_reading(&self) -> bool {
@@ -185,17 +187,15 @@ impl Failures {
     /// Whether a pass over the index is running or due.
     pub(super) fn is_packing(&self) -> bool {
         let Packing { sizes, pass, irreducible, .. } = self.packing;
-        let is_due =
-            |sizes: IndexSizes| self.index.range_count() > sizes.ranges.max(irreducible + sizes.ranges / 8);
-        pass.is_some() || sizes.is_some_and(is_due)
+        let due_above = sizes.ranges.max(irreducible + sizes.ranges / 8);
+        pass.is_some() || self.index.range_count() > due_above
     }
 
     /// Whether further dead letters must wait for the pass, because they come faster than it reads.
     pub fn is_overfull(&self) -> bool {
         let Packing { sizes, pass, irreducible, .. } = self.packing;
-        let is_over =
-            |sizes: IndexSizes| self.index.range_count() > sizes.ranges.max(irreducible) + sizes.ranges / 4;
-        pass.is_some() && sizes.is_some_and(is_over)
+        let most = sizes.ranges.max(irreducible) + sizes.ranges / 4;
+        pass.is_some() && self.index.range_count() > most
     }
 
     /// The complete spans that overlap these records.
@@ -214,7 +214,10 @@ impl Failures {
 
     /// Begins the next step that packs or recovers records, if one is due.
     pub fn begin_read(&mut self, deliveries: &RangeTree, may_recover: bool) -> Option<IndexRead> {
-        let sizes = self.packing.sizes.filter(|_| !self.is_reading())?;
+        if self.is_reading() {
+            return None;
+        }
+        let sizes = self.packing.sizes;
         let (step, read) = match self.next_pack(deliveries, sizes) {
             Some(search) => (IndexStep::Pack(search), IndexRead::Search(search)),
             None if may_recover => {
@@ -286,7 +289,7 @@ impl Failures {
     }
 
     fn pack(&mut self, search: LetterSearch, found: &FoundLetters, deliveries: &RangeTree) {
-        let most = self.packing.sizes.map_or(0, |sizes| sizes.span);
+        let most = self.packing.sizes.span;
         let is_covered = |span: &LetterSpan| {
             let letters = OffsetRange { first: span.first, last: span.last };
             span.at == search.at

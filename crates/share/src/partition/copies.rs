@@ -3,7 +3,6 @@
 
 use super::SharePartition;
 use crate::delivery::{Delivery, DeliveryState};
-use crate::failures::Failures;
 use crate::offsets::OffsetRange;
 use common::types::{GivenUpRange, LeaderEpoch, Mono, Offset, RedriveSource, TopicPartition};
 use std::iter::successors;
@@ -25,8 +24,7 @@ pub struct CopiedRecords {
 impl SharePartition {
     /// The first ones of these records, as long as they exist only in dead letters of one partition and leader epoch.
     pub fn copies_of(&self, offsets: impl Iterator<Item = Offset>) -> Option<CopiedRecords> {
-        let failures = self.failures.as_ref()?;
-        let copy = |offset| match failures.within(OffsetRange::single(offset)).next()?.source? {
+        let copy = |offset| match self.failures.within(OffsetRange::single(offset)).next()?.source? {
             RedriveSource::Copy { at, shift, epoch } if self.is_absent(offset) => {
                 Some(((at, epoch), (offset, offset + shift)))
             }
@@ -45,7 +43,7 @@ impl SharePartition {
 
     /// `Offset::MAX` if no record from `first` on is known to be lost.
     pub(super) fn next_lost(&self, first: Offset) -> Offset {
-        self.failures.as_ref().and_then(|failures| failures.next_lost(first)).unwrap_or(Offset::MAX)
+        self.failures.next_lost(first).unwrap_or(Offset::MAX)
     }
 
     /// The next records to deliver, if `next_read` begins at `first`, which the log lacks. `None` if that record has no
@@ -67,16 +65,14 @@ impl SharePartition {
     /// The dead letter of a record is deleted.
     pub fn copy_deleted(&mut self, offset: Offset) {
         self.end_available(OffsetRange::single(offset), DeliveryState::Archived);
-        if let Some(failures) = &mut self.failures {
-            failures.set(OffsetRange::single(offset).with_source(None));
-        }
+        self.failures.set(OffsetRange::single(offset).with_source(None));
     }
 
     /// The dead letters cannot be read at the moment. Other records are delivered meanwhile.
     pub fn copies_unavailable(&mut self, now: Mono) {
         let (until, state) = (now.plus(RETRY_DELAY), DeliveryState::Available);
         let deleted = OffsetRange { first: 0, last: self.log_start - 1 };
-        let lost = self.failures.iter().flat_map(Failures::lost);
+        let lost = self.failures.lost();
         for offsets in Vec::from_iter(lost.chain([deleted])) {
             self.change_available(offsets, |old| Delivery { until, state, ..old });
         }
@@ -86,10 +82,7 @@ impl SharePartition {
     pub(super) fn without_source(&self, first: Offset) -> Option<OffsetRange> {
         let last = if self.next_lost(first) == first { first } else { self.log_start - 1 };
         let deleted = OffsetRange { first: 0, last }.starting_at(first)?;
-        let copy = self
-            .failures
-            .as_ref()
-            .and_then(|failures| failures.within(deleted).find(GivenUpRange::is_copied));
+        let copy = self.failures.within(deleted).find(GivenUpRange::is_copied);
         OffsetRange { first, last: copy.map_or(deleted.last, |copy| copy.first - 1) }.starting_at(first)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::SharePartition;
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState, Saved};
-use crate::failures::{Failures, IndexRead, IndexReply, IndexSizes};
+use crate::failures::{IndexRead, IndexReply};
 use crate::offsets::OffsetRange;
 use common::types::{GivenUpRange, Mono, Offset, TopicPartition};
 use std::time::Duration;
@@ -78,23 +78,23 @@ impl SharePartition {
     }
 
     pub(super) fn next_letters_at(&self) -> Option<Mono> {
-        let has_room = !self.failures.as_ref().is_some_and(Failures::is_overfull);
+        let has_room = !self.failures.is_overfull();
         self.dead_letters.retry_at(self.has_dead_letters() && has_room)
     }
 
-    /// The cluster can store spans of dead letters. Has no effect before [`SharePartition::track_failures`].
-    pub(crate) fn enable_spans(&mut self, sizes: IndexSizes) {
-        self.failures.iter_mut().for_each(|failures| failures.enable_spans(sizes));
+    #[cfg(test)]
+    pub(crate) fn set_index_sizes(&mut self, sizes: crate::failures::IndexSizes) {
+        self.failures.set_sizes(sizes);
     }
 
     /// The next read of dead letters for the index of failed records. None while another one is in flight.
     pub(crate) fn next_index_read(&mut self) -> Option<IndexRead> {
-        self.failures.as_mut()?.begin_read(&self.ranges, self.limits.has_dead_letter_topic)
+        self.failures.begin_read(&self.ranges, self.limits.has_dead_letter_topic)
     }
 
     /// `None`: the read has failed.
     pub(crate) fn index_read_ended(&mut self, reply: Option<IndexReply>) {
-        if self.failures.as_mut().is_some_and(|failures| failures.end_read(reply, &self.ranges)) {
+        if self.failures.end_read(reply, &self.ranges) {
             self.writes.request();
         }
     }
@@ -106,17 +106,15 @@ impl SharePartition {
         exists: impl Fn(TopicPartition) -> bool,
     ) {
         let WrittenLetters { letters, sources, log_start } = written;
-        if let Some(failures) = &mut self.failures {
-            for range in sources {
-                // A redrive may have returned a record, and a member accepted it, before this response.
-                let failed: Vec<_> = failures.within((*range).into()).collect();
-                failed
-                    .into_iter()
-                    .for_each(|part| failures.set(GivenUpRange { source: range.source, ..part }));
-            }
-            if let Some((at, start)) = *log_start {
-                failures.letters_start_moved(at, start, exists);
-            }
+        for range in sources {
+            // A redrive may have returned a record, and a member accepted it, before this response.
+            let failed: Vec<_> = self.failures.within((*range).into()).collect();
+            failed
+                .into_iter()
+                .for_each(|part| self.failures.set(GivenUpRange { source: range.source, ..part }));
+        }
+        if let Some((at, start)) = *log_start {
+            self.failures.letters_start_moved(at, start, exists);
         }
         self.dead_letters.has_failed = false;
         self.dead_letters.is_in_flight = false;

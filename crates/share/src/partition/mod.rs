@@ -63,8 +63,7 @@ pub struct SharePartition {
     pub(crate) leases: Leases,
     sweep: RetrySweep,
     silent: SilentMembers,
-    /// `None` while the cluster cannot store which records the group has given up.
-    failures: Option<Failures>,
+    failures: Failures,
     /// `None` if the group is unordered.
     pub(crate) order: Option<Box<KeyIndex>>,
     /// The first offset that a bound keeps from members, and the time since when it does.
@@ -131,7 +130,7 @@ impl SharePartition {
             leases: Leases::default(),
             sweep: RetrySweep::default(),
             silent: SilentMembers::default(),
-            failures: None,
+            failures: Failures::default(),
             order: None,
             stalled: None,
             log_start: 0,
@@ -150,13 +149,14 @@ impl SharePartition {
             partition.reopened_below = start + partition.finished;
         }
         partition.skip_finished();
+        partition.failures = Failures::begin(partition.ranges.end());
         partition
     }
 
-    /// Records from now on which records the group gives up, unless it does already.
-    pub fn track_failures(&mut self, stored: Option<GivenUpIndex>) {
-        let begin = || Failures::begin(self.ranges.end());
-        self.failures.get_or_insert_with(|| stored.map_or_else(begin, Failures::stored));
+    /// Continues the stored index of the records that the group has given up. Without one, it may have given up any
+    /// record so far.
+    pub(crate) fn restore_failures(&mut self, stored: GivenUpIndex) {
+        self.failures = Failures::stored(stored);
     }
 
     pub fn state_epoch(&self) -> i32 {
@@ -381,7 +381,7 @@ impl SharePartition {
     /// saved. A record that crashes the only member would otherwise come back at once.
     pub fn has_work(&self) -> bool {
         let waits = self.ranges.summary().wait_end < Mono::MAX || self.breaker.pause_end().is_some();
-        waits || self.has_dead_letters() || self.failures.as_ref().is_some_and(Failures::is_reading)
+        waits || self.has_dead_letters() || self.failures.is_reading()
     }
 
     /// The next time at which a lock, back-off or pause ends, or at which a failed write or dead letter may be
@@ -401,9 +401,7 @@ impl SharePartition {
     /// acknowledgements of them have no effect.
     pub fn log_start_moved(&mut self, log_start: Offset) {
         self.log_start = self.log_start.max(log_start);
-        if let Some(failures) = &mut self.failures {
-            failures.log_start_moved(log_start);
-        }
+        self.failures.log_start_moved(log_start);
         while let Some(lost) = self.without_source(self.ranges.start()) {
             self.skip_below(lost.last + 1);
             self.skip_finished();
@@ -508,12 +506,10 @@ impl SharePartition {
         if from.is_finished() != to.is_finished() {
             self.finished += if to.is_finished() { offsets.count() } else { -offsets.count() };
         }
-        if let Some(failures) = &mut self.failures {
-            if to.is_given_up() && !from.is_given_up() {
-                failures.gave_up(offsets);
-            } else if from.state == DeliveryState::Acknowledged && to == Delivery::FINISHED {
-                failures.accepted(offsets);
-            }
+        if to.is_given_up() && !from.is_given_up() {
+            self.failures.gave_up(offsets);
+        } else if from.state == DeliveryState::Acknowledged && to == Delivery::FINISHED {
+            self.failures.accepted(offsets);
         }
         if self.has_leases && to.has_ended() && !from.has_ended() {
             self.leases.ended(offsets);

@@ -2,7 +2,7 @@
 
 use super::{Acknowledgement, SharePartition, WriteNumber};
 use crate::delivery::{Delivery, Saved};
-use crate::failures::{Failures, IndexRead};
+use crate::failures::IndexRead;
 use crate::offsets::OffsetRange;
 use crate::ranges::RangeTree;
 use common::types::{DISCARD, ErrorCode, GivenUpRange, LIST_GIVEN_UP, Offset, REOPEN, RedriveSource};
@@ -63,7 +63,7 @@ impl SharePartition {
     /// A span whose dead letters must be read before a request can be applied. Fails like [`SharePartition::reopen`],
     /// so that no request unpacks more records than can return.
     pub(crate) fn span_to_unpack(&self, request: &Redrive) -> Result<Option<GivenUpRange>, ErrorCode> {
-        let Some(failures) = &self.failures else { return Ok(None) };
+        let failures = &self.failures;
         match request {
             Redrive::Reopen(wanted) => {
                 let packed = wanted.iter().flat_map(|offsets| failures.within(*offsets));
@@ -83,11 +83,11 @@ impl SharePartition {
     /// Begins to take the records of a request out of a span. `None` while another read is in flight.
     pub(crate) fn unpack(&mut self, span: GivenUpRange, request: &Redrive) -> Option<IndexRead> {
         let (Redrive::Reopen(wanted) | Redrive::Discard(wanted) | Redrive::List(wanted)) = request;
-        self.failures.as_mut()?.begin_unpack(span, wanted)
+        self.failures.begin_unpack(span, wanted)
     }
 
     pub(crate) fn is_unpacking(&self) -> bool {
-        self.failures.as_ref().is_some_and(Failures::is_unpacking)
+        self.failures.is_unpacking()
     }
 
     /// Applies a request. It is final with the outcome of the returned write. Records in spans do not return.
@@ -102,8 +102,9 @@ impl SharePartition {
             }
             Redrive::Discard(wanted) => {
                 let found = self.dead_lettered(wanted);
-                let failures = self.failures.as_mut().ok_or(ErrorCode::UnsupportedVersion)?;
-                found.iter().for_each(|range| failures.set(GivenUpRange { source: None, ..*range }));
+                for range in &found {
+                    self.failures.set(GivenUpRange { source: None, ..*range });
+                }
                 self.writes.request();
                 let changed = found.iter().map(GivenUpRange::max_records).sum();
                 Ok((
@@ -129,12 +130,10 @@ impl SharePartition {
         missing: &[OffsetRange],
     ) -> Result<(WriteNumber, RedriveReply), ErrorCode> {
         let mut lost = 0;
-        if let Some(failures) = &mut self.failures {
-            for offsets in missing {
-                let without_copy = failures.within(*offsets).filter(|range| range.letters().is_none());
-                lost += without_copy.map(|range| OffsetRange::from(range).count()).sum::<i64>();
-                failures.missing(*offsets);
-            }
+        for offsets in missing {
+            let without_copy = self.failures.within(*offsets).filter(|range| range.letters().is_none());
+            lost += without_copy.map(|range| OffsetRange::from(range).count()).sum::<i64>();
+            self.failures.missing(*offsets);
         }
         let (write, mut reply) = self.redrive(request)?;
         if let RedriveReply::Counts(counts) = &mut reply {
@@ -145,9 +144,8 @@ impl SharePartition {
 
     /// The records with a dead letter that have not returned.
     fn dead_lettered(&self, wanted: &[OffsetRange]) -> Vec<GivenUpRange> {
-        let Some(failures) = &self.failures else { return vec![] };
         let mut found = vec![];
-        let given_up = wanted.iter().flat_map(|offsets| failures.within(*offsets));
+        let given_up = wanted.iter().flat_map(|offsets| self.failures.within(*offsets));
         for mut rest in given_up.filter(|range| range.source != Some(RedriveSource::Log)) {
             while rest.first <= rest.last {
                 let known = (rest.first >= self.ranges.start()).then(|| self.ranges.get(rest.first));
@@ -163,15 +161,7 @@ impl SharePartition {
 
     /// The records that the group has given up, or may have, and that still exist.
     fn recoverable(&self, offsets: OffsetRange) -> Vec<OffsetRange> {
-        match &self.failures {
-            Some(failures) => {
-                failures.within(offsets).filter(|range| !range.is_span()).map(OffsetRange::from).collect()
-            }
-            None => offsets
-                .overlap(OffsetRange { first: self.log_start, last: self.ranges.end() - 1 })
-                .into_iter()
-                .collect(),
-        }
+        self.failures.within(offsets).filter(|range| !range.is_span()).map(OffsetRange::from).collect()
     }
 
     /// Delivers records again that are finished or given up, as if they were new. Other records stay as they are. This

@@ -103,10 +103,8 @@ impl SharePartition {
             from = written.offsets.last + 1;
         }
         self.writes.added_batches = if replaces { 0 } else { self.writes.added_batches + batches.len() };
-        let given_up = self.failures.as_mut().map_or(vec![], |failures| {
-            failures.limit(self.limits.has_dead_letter_topic, self.ranges.start());
-            failures.begin_write(accepted)
-        });
+        self.failures.limit(self.limits.has_dead_letter_topic, self.ranges.start());
+        let given_up = self.failures.begin_write(accepted);
         let number = self.writes.next;
         self.writes.next = WriteNumber(number.0 + 1);
         self.writes.in_flight = Some(number);
@@ -133,14 +131,6 @@ impl SharePartition {
     /// While leases are in use, the next leader waits for [`SharePartition::last_write`].
     pub(crate) fn set_leases_in_use(&mut self, is_in_use: bool) {
         if std::mem::replace(&mut self.leases.is_in_use, is_in_use) != is_in_use {
-            self.writes.request();
-        }
-    }
-
-    /// Once the cluster can store leases, a complete state adds those that began before.
-    pub(crate) fn set_leases_storable(&mut self, are_storable: bool) {
-        if std::mem::replace(&mut self.leases.are_unstored, !are_storable) && are_storable {
-            self.writes.replace_from = Some(self.writes.next);
             self.writes.request();
         }
     }
@@ -190,9 +180,7 @@ impl SharePartition {
         }
         self.writes.in_flight = None;
         self.writes.retry_at = now.plus(RETRY_DELAY);
-        if let Some(failures) = &mut self.failures {
-            failures.write_failed();
-        }
+        self.failures.write_failed();
         self.end_write(outcome);
         self.expire(now);
     }

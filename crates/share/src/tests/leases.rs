@@ -183,20 +183,6 @@ fn a_purge_never_moves_back_over_later_records() {
 }
 
 #[test]
-fn a_lease_from_before_the_upgrade_is_stored_after_it() {
-    let mut queue = Queue::new(5, 1);
-    queue.partition.set_leases_storable(false);
-    assert_eq!(queue.receive("a", HOUR), [(0, 1)]);
-    queue.wait(SECOND);
-    queue.saved.leases = ShareLeases::default();
-
-    queue.partition.set_leases_storable(true);
-    queue.wait(Duration::ZERO);
-    queue.elect();
-    assert_eq!(queue.receive("b", HOUR), []);
-}
-
-#[test]
 fn hidden_records_stop_a_partition_only_at_the_limit_of_ranges() {
     let mut queue = Queue::new(i16::MAX, 30_000);
     let mut hidden = 0;

@@ -461,7 +461,9 @@ pub fn name(member: usize) -> String {
 
 fn load(saved: &SavedState, limits: ShareLimits) -> SharePartition {
     let mut partition = SharePartition::load(saved.read(), 0, limits);
-    partition.track_failures(saved.given_up.clone());
+    if let Some(stored) = &saved.given_up {
+        partition.restore_failures(stored.clone());
+    }
     partition
 }
 

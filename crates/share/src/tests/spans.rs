@@ -102,8 +102,10 @@ impl Queue {
             Op::EndRead { succeeds } => self.end_read(*succeeds),
             Op::ChangeLeader => {
                 self.partition = SharePartition::load(self.saved.read(), 0, LIMITS);
-                self.partition.track_failures(self.saved.given_up.clone());
-                self.partition.enable_spans(self.sizes);
+                if let Some(stored) = &self.saved.given_up {
+                    self.partition.restore_failures(stored.clone());
+                }
+                self.partition.set_index_sizes(self.sizes);
                 (self.read, self.locked) = Default::default();
             }
         }

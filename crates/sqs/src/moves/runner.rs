@@ -14,16 +14,16 @@ use crate::request::SqsAction;
 use crate::{acknowledge, receive, send};
 use client::ClientError;
 use client::letter_headers::own_text;
+use common::retries::RetryBackoff;
 use common::seam::Clock;
 use common::types::TopicPartition;
 use metadata::MetadataImage;
-use metadata::features::has_queue_fan_out;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchBuilder, Record};
 use storage::compress::Compression;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use transport::wire::leases::{LeaseAction, LeaseChange, LeaseReceipt, MAX_RECORDS};
 
 /// Outlasts a change of the destination's leader. After a crash, the messages of one round stay hidden for so long.
@@ -80,6 +80,7 @@ impl MoveRunner {
             has_logged_denial: false.into(),
             endpoint: ("", ""),
             begun: Instant::now(),
+            backoff: Default::default(),
             admin_turns: &self.admin_turns,
             producers: &self.producers,
         }
@@ -98,6 +99,7 @@ impl MoveRunner {
             Ok(status) => task.status = status,
             Err(error) => (task.status, task.failure) = (MoveStatus::Failed, Some(error.message)),
         }
+        let backoff = RetryBackoff::new(PAUSE);
         loop {
             // The task may have failed while this broker was frozen.
             if self.broker.catch_up().await {
@@ -107,7 +109,7 @@ impl MoveRunner {
                     return;
                 }
             }
-            sleep(PAUSE).await;
+            backoff.wait().await;
         }
     }
 
@@ -181,8 +183,7 @@ impl MoveRunner {
         let call = self.call();
         let image = call.image();
         let destination = self.destination_of(&image, record)?;
-        let is_addressed =
-            destination.has_group_name() && destination.has_other_groups(&image) && has_queue_fan_out(&image);
+        let is_addressed = destination.has_group_name() && destination.has_other_groups(&image);
         let recipient = is_addressed.then(|| destination.address());
         let at = TopicPartition { topic: self.source.topic.id, partition: receipt.partition };
         let (mut batch, record) =

@@ -9,10 +9,10 @@ pub const MAX_RECORDS: usize = 10;
 pub const MAX_DURATION_MS: u32 = 12 * 60 * 60 * 1000;
 pub const MAX_WAIT_MS: u32 = 20_000;
 /// A bit of the holder in [`LeaseAction::Acquire`]: the response to an earlier request of this holder may have been
-/// lost. An ordered group then returns the same records. Releases before 0.8.0 neither set nor heed it.
+/// lost. An ordered group then returns the same records.
 pub const MAY_REPEAT: u64 = 1 << 62;
 /// The header of a record that only one share group of a queue receives, whatever its filter: `TOPIC/GROUP`. A copy of
-/// the record in another topic is for all groups. From `drave.version` 10.
+/// the record in another topic is for all groups.
 pub const RECIPIENT: &str = "drave.sqs.recipient";
 
 /// Whether a record is for this group alone, or for another one. `None` if it is for all groups of the topic.
@@ -45,7 +45,7 @@ pub enum LeaseAction {
     Count,
     /// Counts the pending records of a schedule topic.
     CountScheduled,
-    /// Skips all committed records without deleting them. For FIFO queues, so from `drave.version` 9.
+    /// Skips all committed records without deleting them. For FIFO queues.
     Purge,
 }
 
@@ -73,7 +73,7 @@ pub struct LeaseResponse {
     pub errors: Vec<i16>,
     /// The receipt and the delivery count of each record in the batch.
     pub acquired: Vec<(LeaseReceipt, i16)>,
-    /// The time of the first lease of each record, in milliseconds since the epoch. Release 0.6.0 sends none.
+    /// The time of the first lease of each record, in milliseconds since the epoch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub first_deliveries: Vec<Option<i64>>,
     pub waiting: i64,

@@ -45,8 +45,8 @@ impl LedPartition {
         let mut inner = self.inner.lock();
         if inner.state.ended().is_none() {
             let mut partition = SharePartition::load(state, start, limits(&inner.settings));
-            if history.is_some() || store.stores_history() {
-                partition.track_failures(history.map(|history| history.given_up));
+            if let Some(history) = history {
+                partition.restore_failures(history.given_up);
             }
             // The same leader unloads a state only after its back-offs have ended.
             if previous < epoch {
@@ -107,7 +107,7 @@ impl LedPartition {
             let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
             let mut leases = self.stored_leases(store).await?;
             leases.records.remove(state.end(), Offset::MAX);
-            store.clone().write_leased(self.key.clone(), change, None, leases).await?;
+            store.clone().write(self.key.clone(), change, None, leases).await?;
         }
         Ok(LoadedShareState { state, history })
     }

@@ -4,7 +4,7 @@
 
 use super::lifecycle::LoadState;
 use super::{Inner, LedPartition, NO_END};
-use crate::failures::{IndexRead, IndexReply, IndexSizes};
+use crate::failures::{IndexRead, IndexReply};
 use crate::leader::dead_letters::GivenUpRecords;
 use crate::leader::store::ShareStateStore;
 use crate::{SharePartition, ShareWrite, WriteNumber, WrittenLetters};
@@ -86,7 +86,7 @@ impl LedPartition {
                 // Acknowledgements that have arrived on other connections become part of the next write.
                 yield_now().await;
             }
-            let due = match self.look(&**store, &mut timer, write.is_some()) {
+            let due = match self.look(&mut timer, write.is_some()) {
                 Ok(due) => due,
                 Err(end) => {
                     self.hand_over(store, write, stored_epoch).await;
@@ -151,28 +151,17 @@ impl LedPartition {
             return (number, Err(code));
         }
         change.state.leader_epoch = epoch;
-        let written = store.clone().write_leased(self.key.clone(), change, Some(outcomes), leases).await;
+        let written = store.clone().write(self.key.clone(), change, Some(outcomes), leases).await;
         (number, written.map(|()| epoch))
     }
 
     /// Ends locks whose time is over, and returns the next write and the next dead letters.
-    fn look(
-        &self,
-        store: &dyn ShareStateStore,
-        timer: &mut LockTimer,
-        is_writing: bool,
-    ) -> Result<DueWork, WriteEnd> {
+    fn look(&self, timer: &mut LockTimer, is_writing: bool) -> Result<DueWork, WriteEnd> {
         let now = self.clock.mono();
         let inner = &mut *self.inner.lock();
         let Some(state) = inner.state.loaded_mut() else {
             return Err(if inner.state.ended().is_some() { WriteEnd::Ended } else { WriteEnd::Outdated });
         };
-        if !is_writing && store.stores_history() {
-            state.track_failures(None);
-        }
-        if store.stores_spans() {
-            state.enable_spans(IndexSizes::USUAL);
-        }
         state.log_start_moved(self.log.published().current().log_start);
         let (are_due, mut index_read) =
             (!inner.seek_check.blocks_deliveries() && !state.is_unpacking(), None);
@@ -191,10 +180,9 @@ impl LedPartition {
         let index_read = index_read.or_else(|| state.next_index_read());
         let letters = self.next_given_up(state, now);
         let kept_until = inner.leases.kept_until(now);
-        state.set_leases_in_use(kept_until.is_some() && store.stores_leases());
+        state.set_leases_in_use(kept_until.is_some());
         if state.has_leases || kept_until.is_some() {
             state.leases.clock = self.clock.now();
-            state.set_leases_storable(store.stores_leases());
         }
         let write = state.next_write(now).map(|write| DueWrite::of(state, write));
         if !is_writing && write.is_none() && !state.has_changes() {

@@ -264,15 +264,6 @@ impl ShareStateStore for MemoryStore {
         key: SharePartitionKey,
         change: ShareStateChange,
         outcomes: Option<ShareOutcomes>,
-    ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        self.write_leased(key, change, outcomes, ShareLeases::default())
-    }
-
-    fn write_leased(
-        self: Arc<Self>,
-        key: SharePartitionKey,
-        change: ShareStateChange,
-        outcomes: Option<ShareOutcomes>,
         leases: ShareLeases,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
         self.change(key, change, outcomes, leases).boxed()
@@ -280,10 +271,6 @@ impl ShareStateStore for MemoryStore {
 
     fn leases(self: Arc<Self>, key: SharePartitionKey) -> BoxFuture<'static, Result<ShareLeases, ErrorCode>> {
         async move { Ok(self.saved.lock().entry(key.partition).or_default().leases.clone()) }.boxed()
-    }
-
-    fn stores_leases(&self) -> bool {
-        true
     }
 
     fn outcomes(
@@ -307,10 +294,6 @@ impl ShareStateStore for MemoryStore {
             archiving: 0,
         };
         async move { Ok(Some(summary)) }.boxed()
-    }
-
-    fn stores_history(&self) -> bool {
-        true
     }
 }
 
