@@ -24,9 +24,14 @@ const MAX_STALLS: u32 = 8;
 /// The topic, if it has a priority.
 type LaneId = Option<Uuid>;
 
+/// A lane that has records, and the virtual time of its next turn.
+type ReadyLane = (LaneId, u64);
+
 #[derive(Clone, Copy, Default)]
 struct Lane {
+    /// The virtual time of its next turn.
     next_turn: u64,
+    /// The virtual time by which each delivered record postpones that turn.
     record_time: u64,
     /// Selects the partition that is read first.
     deliveries: usize,
@@ -35,10 +40,12 @@ struct Lane {
 /// The lanes of one session.
 #[derive(Default)]
 pub(super) struct Turns {
+    /// The virtual time of the session.
     clock: u64,
     lanes: BTreeMap<LaneId, Lane>,
     /// A checksum of the turns on other brokers at the last request.
     seen: u64,
+    /// The requests in a row in which that checksum has not changed.
     stalls: u32,
 }
 
@@ -50,6 +57,18 @@ pub(super) struct Turn {
     pub max_wait: Option<Duration>,
 }
 
+impl Lane {
+    /// Postpones the next turn for a delivery of so many records.
+    fn delivered(&mut self, records: u64, clock: u64) {
+        let time = records * self.record_time;
+        let latest_turn = clock + MAX_LEAD * time;
+        if self.next_turn < latest_turn {
+            self.next_turn = latest_turn.min(self.next_turn + time);
+        }
+        self.deliveries = self.deliveries.wrapping_add(1);
+    }
+}
+
 impl Turns {
     /// `weight` is the priority of a topic, if it has one. `others` are the member's sessions on other brokers.
     pub fn next(
@@ -59,70 +78,148 @@ impl Turns {
         others: &[SessionTurns],
     ) -> Turn {
         let elsewhere = self.follow(others);
-        let mut by_lane = BTreeMap::<LaneId, Vec<TopicPartition>>::new();
-        fetched.for_each(|at| by_lane.entry(weight(at.topic).map(|_| at.topic)).or_default().push(at));
+        let by_lane = partitions_by_lane(fetched, &weight);
         self.lanes.retain(|id, _| by_lane.contains_key(id));
         let mut due = vec![];
         for (id, mut partitions) in by_lane {
-            let weight = id.and_then(&weight).unwrap_or(1);
-            // The brokers that have records of a lane divide its weight.
-            let brokers = 1 + elsewhere.iter().filter(|(other, _)| *other == id).count() as u64;
-            let lane = self.lanes.entry(id).or_default();
-            lane.record_time = RECORD_TIME * brokers / u64::from(weight);
-            lane.next_turn = lane.next_turn.max(self.clock);
-            if !elsewhere.iter().any(|(other, turn)| *other != id && self.clock.max(*turn) < lane.next_turn) {
-                let first = lane.deliveries % partitions.len();
-                partitions.rotate_left(first);
-                due.push((lane.next_turn, Reverse(weight), partitions));
+            let lane_weight = id.and_then(&weight).unwrap_or(1);
+            let lane = self.update_lane(id, lane_weight, &elsewhere);
+            if self.has_earlier_lane(&elsewhere, id, lane.next_turn) {
+                continue;
             }
+            let first = lane.deliveries % partitions.len();
+            partitions.rotate_left(first);
+            due.push((lane.next_turn, Reverse(lane_weight), partitions));
         }
+        // The earliest lane comes first. Among lanes with the same turn, the heaviest one does.
         due.sort();
-        Turn {
-            partitions: due.into_iter().flat_map(|(_, _, partitions)| partitions).collect(),
-            max_wait: (!elsewhere.is_empty()).then(|| Duration::from_millis((1 << self.stalls) - 1)),
-        }
+        let partitions = due.into_iter().flat_map(|(_, _, partitions)| partitions).collect();
+        Turn { partitions, max_wait: self.max_wait(&elsewhere) }
     }
 
     /// Takes over the clock of the other sessions. Returns their lanes with records, unless the member neglects them.
-    fn follow(&mut self, others: &[SessionTurns]) -> Vec<(LaneId, u64)> {
-        self.clock = others.iter().map(|other| other.clock).fold(self.clock, u64::max);
-        let ready: Vec<_> = others.iter().flat_map(|other| &other.ready).copied().collect();
-        let seen = ready.iter().map(|(_, turn)| *turn).fold(ready.len() as u64, u64::wrapping_add);
-        self.stalls = if seen == self.seen { MAX_STALLS.min(self.stalls + 1) } else { 0 };
-        self.seen = seen;
-        if self.stalls < MAX_STALLS { ready } else { vec![] }
+    fn follow(&mut self, others: &[SessionTurns]) -> Vec<ReadyLane> {
+        let mut elsewhere = vec![];
+        for other in others {
+            self.clock = self.clock.max(other.clock);
+            elsewhere.extend_from_slice(&other.ready);
+        }
+        self.count_stall(checksum(&elsewhere));
+        if self.neglects_other_brokers() {
+            return vec![];
+        }
+        elsewhere
+    }
+
+    /// The turns on other brokers change whenever the member takes records from them.
+    fn count_stall(&mut self, checksum: u64) {
+        if checksum != self.seen {
+            self.seen = checksum;
+            self.stalls = 0;
+        } else if self.stalls < MAX_STALLS {
+            self.stalls += 1;
+        }
+    }
+
+    fn neglects_other_brokers(&self) -> bool {
+        self.stalls >= MAX_STALLS
+    }
+
+    /// Applies the weight and the clock to a lane, which may be new. Returns the result.
+    fn update_lane(&mut self, id: LaneId, weight: u32, elsewhere: &[ReadyLane]) -> Lane {
+        // The brokers that have records of a lane divide its weight.
+        let other_brokers = elsewhere.iter().filter(|(other, _)| *other == id).count() as u64;
+        let lane = self.lanes.entry(id).or_default();
+        lane.record_time = RECORD_TIME * (1 + other_brokers) / u64::from(weight);
+        lane.next_turn = lane.next_turn.max(self.clock);
+        *lane
+    }
+
+    /// Whether a lane other than `id` is due before `turn` on another broker.
+    fn has_earlier_lane(&self, elsewhere: &[ReadyLane], id: LaneId, turn: u64) -> bool {
+        // No lane is due before the clock.
+        if turn <= self.clock {
+            return false;
+        }
+        elsewhere.iter().any(|(other, other_turn)| *other != id && *other_turn < turn)
+    }
+
+    fn max_wait(&self, elsewhere: &[ReadyLane]) -> Option<Duration> {
+        if elsewhere.is_empty() {
+            return None;
+        }
+        Some(Duration::from_millis(2_u64.pow(self.stalls) - 1))
     }
 
     /// Accounts for the records of a response, by topic. `ready` are the topics that still have records.
     pub fn delivered(&mut self, records: &[(Uuid, u64)], ready: &BTreeSet<Uuid>) {
         let mut counts = BTreeMap::<LaneId, u64>::new();
-        records.iter().for_each(|(topic, count)| *counts.entry(self.lane_of(*topic)).or_default() += count);
-        let latest = counts.keys().filter_map(|id| self.lanes.get(id)).map(|lane| lane.next_turn).max();
-        // A lane keeps its turn if it was passed over only because another member was reading it.
-        let waiting = self.report(ready).ready.into_iter().map(|(_, turn)| turn);
-        self.clock = self.clock.max(waiting.fold(latest.unwrap_or_default(), u64::min));
-        for (id, count) in counts {
-            let Some(lane) = self.lanes.get_mut(&id) else { continue };
-            let time = count * lane.record_time;
-            let limit = lane.next_turn.max(self.clock + MAX_LEAD * time);
-            lane.next_turn = limit.min(lane.next_turn + time);
-            lane.deliveries = lane.deliveries.wrapping_add(1);
+        for (topic, count) in records {
+            *counts.entry(self.lane_of(*topic)).or_default() += count;
         }
-        if self.stalls < MAX_STALLS {
+        self.advance_clock(counts.keys(), ready);
+        for (id, count) in counts {
+            if let Some(lane) = self.lanes.get_mut(&id) {
+                lane.delivered(count, self.clock);
+            }
+        }
+        if !self.neglects_other_brokers() {
             self.stalls = 0;
         }
     }
 
+    /// Moves the clock to the latest turn of the `served` lanes.
+    fn advance_clock<'a>(&mut self, served: impl Iterator<Item = &'a LaneId>, ready: &BTreeSet<Uuid>) {
+        let turns = served.filter_map(|id| self.lanes.get(id)).map(|lane| lane.next_turn);
+        let mut clock = turns.max().unwrap_or_default();
+        // A lane keeps its turn if it was passed over only because another member was reading it.
+        for (_, turn) in self.ready_lanes(ready) {
+            clock = clock.min(turn);
+        }
+        self.clock = self.clock.max(clock);
+    }
+
     /// The state for other brokers. `ready` are the topics that have records.
     pub fn report(&self, ready: &BTreeSet<Uuid>) -> SessionTurns {
-        let ids: BTreeSet<LaneId> = ready.iter().map(|topic| self.lane_of(*topic)).collect();
-        let ready = ids.into_iter().filter_map(|id| Some((id, self.lanes.get(&id)?.next_turn)));
-        SessionTurns { clock: self.clock, ready: ready.collect() }
+        SessionTurns { clock: self.clock, ready: self.ready_lanes(ready) }
+    }
+
+    fn ready_lanes(&self, topics: &BTreeSet<Uuid>) -> Vec<ReadyLane> {
+        let ids: BTreeSet<LaneId> = topics.iter().map(|topic| self.lane_of(*topic)).collect();
+        let mut ready = vec![];
+        for id in ids {
+            if let Some(lane) = self.lanes.get(&id) {
+                ready.push((id, lane.next_turn));
+            }
+        }
+        ready
     }
 
     fn lane_of(&self, topic: Uuid) -> LaneId {
-        self.lanes.contains_key(&Some(topic)).then_some(topic)
+        let own = Some(topic);
+        if self.lanes.contains_key(&own) { own } else { None }
     }
+}
+
+fn partitions_by_lane(
+    partitions: impl Iterator<Item = TopicPartition>,
+    weight: impl Fn(Uuid) -> Option<u32>,
+) -> BTreeMap<LaneId, Vec<TopicPartition>> {
+    let mut by_lane = BTreeMap::<LaneId, Vec<TopicPartition>>::new();
+    for at in partitions {
+        let has_priority = weight(at.topic).is_some();
+        let id = if has_priority { Some(at.topic) } else { None };
+        by_lane.entry(id).or_default().push(at);
+    }
+    by_lane
+}
+
+fn checksum(lanes: &[ReadyLane]) -> u64 {
+    let mut sum = lanes.len() as u64;
+    for (_, turn) in lanes {
+        sum = sum.wrapping_add(*turn);
+    }
+    sum
 }
 
 #[cfg(test)]

@@ -15,29 +15,48 @@ pub struct OutcomeTally {
 }
 
 impl OutcomeTally {
+    /// Counts records whose delivery has changed.
     pub fn changed(&mut self, records: i64, from: Delivery, to: Delivery, limits: ShareLimits) {
-        let outcomes = &mut self.outcomes;
+        // Only a time to live gives up a record that no member holds.
         let has_expired = from.is_acquirable() && to.is_given_up();
         if has_expired {
-            outcomes.expired += records;
+            self.outcomes.expired += records;
         }
-        self.has_match |= has_expired || to.state == DeliveryState::Acquired;
-        let (outcome, change) = match (from.is_finished(), to.is_finished()) {
-            (false, true) => (to.state, records),
-            // The write of an acknowledgement has failed.
-            (true, false) if from.member.is_some() => (from.state, -records),
-            (true, false) => return outcomes.redriven += records,
-            _ => return,
-        };
-        let awaited_letter = matches!(from.state, DeliveryState::Archiving(_));
-        *match outcome {
-            DeliveryState::Acknowledged => &mut outcomes.accepted,
-            DeliveryState::Dropped => &mut outcomes.dropped,
-            _ if awaited_letter && limits.has_dead_letter_topic => &mut outcomes.dead_lettered,
-            _ if awaited_letter => &mut outcomes.dropped,
-            _ if limits.has_filter && from.member.is_none() => &mut outcomes.filtered,
-            _ => &mut outcomes.skipped,
-        } += change;
+        if has_expired || to.state == DeliveryState::Acquired {
+            self.has_match = true;
+        }
+        if from.is_finished() == to.is_finished() {
+            return;
+        }
+        if to.is_finished() {
+            *self.counter(to.state, from, limits) += records;
+        } else if from.member.is_some() {
+            // The write of an acknowledgement has failed, so its outcome no longer counts.
+            *self.counter(from.state, from, limits) -= records;
+        } else {
+            self.outcomes.redriven += records;
+        }
+    }
+
+    /// The counter for records that have finished in `state`. `from` is their delivery before the change.
+    fn counter(&mut self, state: DeliveryState, from: Delivery, limits: ShareLimits) -> &mut i64 {
+        if state == DeliveryState::Acknowledged {
+            return &mut self.outcomes.accepted;
+        }
+        if state == DeliveryState::Dropped {
+            return &mut self.outcomes.dropped;
+        }
+        if matches!(from.state, DeliveryState::Archiving(_)) {
+            if limits.has_dead_letter_topic {
+                return &mut self.outcomes.dead_lettered;
+            }
+            // The group has lost its dead-letter topic while the records waited for it.
+            return &mut self.outcomes.dropped;
+        }
+        if limits.has_filter && from.member.is_none() {
+            return &mut self.outcomes.filtered;
+        }
+        &mut self.outcomes.skipped
     }
 
     /// The start offset has passed these records. Unless they are finished, the log has deleted them.
@@ -58,12 +77,16 @@ impl SharePartition {
         self.tally.outcomes
     }
 
+    /// Begins the count of unmatched records anew.
     pub fn filter_changed(&mut self) {
         self.count_from(self.tally.outcomes);
     }
 
     /// The records that the filter has excluded since it was set or loaded. `None` once it has matched one.
     pub fn unmatched_records(&self) -> Option<i64> {
-        (!self.tally.has_match).then(|| self.tally.outcomes.filtered - self.tally.filtered_before)
+        if self.tally.has_match {
+            return None;
+        }
+        Some(self.tally.outcomes.filtered - self.tally.filtered_before)
     }
 }
