@@ -12,7 +12,7 @@ use storage::compress::Compression;
 /// The size of a batch with more than one record.
 pub const MAX_COPY_BYTES: usize = 1 << 20;
 
-pub struct RecordCopies {
+pub(crate) struct RecordCopies {
     /// The waiting records that are done with this batch. The log may lack some of them.
     pub covered: usize,
     /// The latest due time of the records.
@@ -47,7 +47,7 @@ impl RecordCopies {
     }
 
     /// Takes the first records for which `stored` returns something, as control records, which consumers skip.
-    pub fn for_log(
+    pub(crate) fn for_log(
         records: &[LoadedRecord<'_>],
         now: Wall,
         stored: impl Fn(DueRecord, &PendingRecord) -> Option<PendingRecord>,
@@ -107,7 +107,7 @@ impl RecordCopies {
     }
 
     /// The result of [`RecordCopies::produced`] with another timestamp. Its size and sequence numbers stay the same.
-    pub fn restamped(&self, produced: &Prepared, now: Wall) -> Option<Prepared> {
+    pub(crate) fn restamped(&self, produced: &Prepared, now: Wall) -> Option<Prepared> {
         let header = produced.header;
         let mut batch = self.empty.clone().producer(producer(header.producer_id, header.base_sequence));
         for record in &produced.clone().records(MAX_DECOMPRESSED_BYTES).ok()? {

@@ -50,5 +50,5 @@ pub use host::{ScheduleHost, ScheduleMode, ScheduleStats, ScheduleTarget, Target
 pub use pending::{PendingRecord, SetAsideRecord};
 pub use progress::{PendingBatch, ScheduleProgress};
 pub use read_ahead::ReadAheadBudget;
-pub use record::{DueRecord, KeyHash, ScheduledRecord};
+pub use record::DueRecord;
 pub use state::Schedule;

@@ -103,7 +103,7 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
     }
 
     /// Frees the memory if no record is due soon.
-    pub fn release_if_idle(&mut self, until_due_ms: Option<i64>) {
+    pub(crate) fn release_if_idle(&mut self, until_due_ms: Option<i64>) {
         if until_due_ms.is_none_or(|ms| ms > HORIZON_MS) {
             *self = ReadAhead::new(self.host);
         }

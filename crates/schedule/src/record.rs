@@ -9,7 +9,7 @@ use twox_hash::XxHash3_128;
 
 /// The hash of a key. It has so many bits that two keys never share one in practice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyHash([u64; 2]);
+pub(crate) struct KeyHash([u64; 2]);
 
 /// A record by its due time, which is the order of deliveries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub struct DueRecord {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScheduledRecord {
+pub(crate) struct ScheduledRecord {
     pub at: DueRecord,
     pub timestamp: i64,
     pub key: Option<KeyHash>,

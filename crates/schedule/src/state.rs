@@ -178,7 +178,7 @@ impl Schedule {
     }
 
     /// Removes the records that were deleted from the log.
-    pub fn forget_before(&mut self, log_start: Offset) {
+    pub(crate) fn forget_before(&mut self, log_start: Offset) {
         let stays = |record: &DueRecord| record.offset >= log_start;
         self.waiting.retain(stays);
         self.late.retain(|_, record| stays(record));
@@ -207,7 +207,7 @@ impl Schedule {
     }
 
     /// Must precede each delivery, because the clock may have been set back.
-    pub fn note_time(&mut self, now_ms: i64) {
+    pub(crate) fn note_time(&mut self, now_ms: i64) {
         if now_ms < self.delivered.due.due {
             self.set_back(now_ms);
         }
@@ -234,7 +234,7 @@ impl Schedule {
     }
 
     /// The records that are due by this time, in the order of their delivery.
-    pub fn upcoming(&self, until_ms: i64) -> impl Iterator<Item = DueRecord> {
+    pub(crate) fn upcoming(&self, until_ms: i64) -> impl Iterator<Item = DueRecord> {
         let due = self.waiting.iter().take_while(move |record| record.due <= until_ms);
         self.late.values().chain(due).copied()
     }
@@ -305,13 +305,13 @@ impl Schedule {
     }
 
     /// Removes records whose copies count from the next progress on. `keys` are those of them with a key.
-    pub fn replaced(&mut self, old: &[DueRecord], keys: &[(KeyHash, DueRecord)]) {
+    pub(crate) fn replaced(&mut self, old: &[DueRecord], keys: &[(KeyHash, DueRecord)]) {
         old.iter().for_each(|record| self.remove(*record));
         keys.iter().for_each(|key| _ = self.keys.remove(key));
     }
 
     /// Removes delivered records. `keys` are those of them with a key.
-    pub fn delivered(&mut self, after: Delivered, keys: &[(KeyHash, DueRecord)]) {
+    pub(crate) fn delivered(&mut self, after: Delivered, keys: &[(KeyHash, DueRecord)]) {
         self.late = self.late.split_off(&after.admitted);
         self.waiting = self.waiting.split_off(&after.due);
         self.waiting.remove(&after.due);

@@ -41,7 +41,7 @@ impl RecordWindow {
     }
 
     /// The number and the memory of the records that are [ready](Self::ready).
-    pub fn measure_ready(&self, due: &[DueRecord]) -> (usize, usize) {
+    pub(crate) fn measure_ready(&self, due: &[DueRecord]) -> (usize, usize) {
         let ready = due.iter().map_while(|at| self.records.get(&at.offset));
         ready.fold((0, 0), |(count, bytes), record| (count + 1, bytes + memory(record.as_deref())))
     }

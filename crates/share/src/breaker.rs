@@ -13,7 +13,7 @@ const FAILURES: u32 = 18;
 const NEWEST_FROM: i16 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Breaker {
+pub(crate) struct Breaker {
     /// A bit for each outcome, the newest one last. 1: the record has failed.
     outcomes: u32,
     /// The pauses since the breaker opened. 0: it is closed.
@@ -23,7 +23,7 @@ pub struct Breaker {
 }
 
 impl Breaker {
-    pub const CLOSED: Breaker = Breaker { outcomes: 0, pauses: 0, until: Mono::MIN };
+    pub(crate) const CLOSED: Breaker = Breaker { outcomes: 0, pauses: 0, until: Mono::MIN };
 
     pub fn is_open(self) -> bool {
         self.pauses > 0
@@ -31,7 +31,7 @@ impl Breaker {
 
     /// Whether the next probe is the newest record instead of the oldest: a run of bad records must not keep the
     /// breaker open while good ones wait behind it.
-    pub fn probes_newest(self) -> bool {
+    pub(crate) fn probes_newest(self) -> bool {
         self.pauses >= NEWEST_FROM && self.pauses % 2 == 0
     }
 
@@ -42,11 +42,11 @@ impl Breaker {
     }
 
     /// The end of the pause, if nothing may be delivered now.
-    pub fn pause_end(self) -> Option<Mono> {
+    pub(crate) fn pause_end(self) -> Option<Mono> {
         Some(self.until).filter(|until| *until > Mono::MIN)
     }
 
-    pub fn end_pause(&mut self, now: Mono) {
+    pub(crate) fn end_pause(&mut self, now: Mono) {
         if self.until <= now {
             self.until = Mono::MIN;
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[derive(Debug)]
-pub struct OrderBudget {
+pub(crate) struct OrderBudget {
     limit: usize,
     used: AtomicUsize,
 }
@@ -27,6 +27,7 @@ impl Reservation {
         Reservation { budget: budget.clone(), bytes: 0 }
     }
 
+    #[cfg(test)]
     pub fn budget(&self) -> &Arc<OrderBudget> {
         &self.budget
     }

@@ -5,10 +5,10 @@ use crate::lock_holders::MemberNumber;
 use common::types::{Mono, StoredDeliveryState};
 
 /// Above the delivery count of every record that has an attempt left.
-pub const NO_RETRY: i16 = i16::MAX;
+pub(crate) const NO_RETRY: i16 = i16::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DeliveryState {
+pub(crate) enum DeliveryState {
     /// Includes records that a previous leader delivered for the first time, as members' locks are not saved.
     Undelivered,
     /// Delivered before, and released.
@@ -57,8 +57,8 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    pub const UNDELIVERED: Delivery = Delivery::saved(DeliveryState::Undelivered, 0);
-    pub const FINISHED: Delivery = Delivery::saved(DeliveryState::Finished, 0);
+    pub(crate) const UNDELIVERED: Delivery = Delivery::saved(DeliveryState::Undelivered, 0);
+    pub(crate) const FINISHED: Delivery = Delivery::saved(DeliveryState::Finished, 0);
 
     pub const fn saved(state: DeliveryState, count: i16) -> Delivery {
         Delivery { until: Mono::MIN, member: None, count, state, saved: Saved::Yes }
@@ -75,7 +75,7 @@ impl Delivery {
     }
 
     /// Adds the back-off of a record that is released now.
-    pub fn backing_off(self, limits: ShareLimits, now: Mono) -> Delivery {
+    pub(crate) fn backing_off(self, limits: ShareLimits, now: Mono) -> Delivery {
         match self.state {
             DeliveryState::Available => Delivery { until: limits.backoff_end(self.count, now), ..self },
             _ => self,
@@ -98,11 +98,11 @@ impl Delivery {
         if self.saved == Saved::InNextWrite { self } else { Delivery { saved: Saved::Deferred, ..self } }
     }
 
-    pub fn is_leased(self) -> bool {
+    pub(crate) fn is_leased(self) -> bool {
         self.member.is_some_and(MemberNumber::is_lease)
     }
 
-    pub fn is_acquirable(self) -> bool {
+    pub(crate) fn is_acquirable(self) -> bool {
         self.member.is_none()
             && self.until == Mono::MIN
             && matches!(self.state, DeliveryState::Undelivered | DeliveryState::Available)
@@ -172,7 +172,7 @@ impl Delivery {
 
 /// The answers for several deliveries at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DeliverySummary {
+pub(crate) struct DeliverySummary {
     /// The first end of a lock or back-off, `Mono::MAX` if there is none.
     pub wait_end: Mono,
     /// The bits of the members with locks. Members may share a bit.

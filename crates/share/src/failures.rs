@@ -4,16 +4,16 @@ mod spans;
 
 use crate::offsets::OffsetRange;
 use common::types::{GivenUpIndex, GivenUpRange, Offset, RedriveSource, TopicPartition};
+#[cfg(test)]
+pub(crate) use spans::IndexSizes;
 use spans::Packing;
-pub use spans::{
-    FoundLetter, FoundLetters, IndexRead, IndexReply, IndexSizes, LetterSearch, MergedRecords,
-    RecoveredRecords,
-};
+pub use spans::{FoundLetter, FoundLetters, LetterSearch, MergedRecords, RecoveredRecords};
+pub(crate) use spans::{IndexRead, IndexReply};
 
 /// The ranges of a full index. A snapshot of the share coordinator contains all of them.
 pub const MAX_RANGES: usize = 50_000;
 /// The same for a group without a dead-letter topic, which can redrive only single records.
-pub const MAX_RANGES_WITHOUT_LETTERS: usize = 1_000;
+pub(crate) const MAX_RANGES_WITHOUT_LETTERS: usize = 1_000;
 
 #[derive(Default)]
 pub struct Failures {
@@ -76,7 +76,7 @@ impl Failures {
     }
 
     /// The first record from `first` on that only its copy has preserved from a loss or from compaction.
-    pub fn next_lost(&self, first: Offset) -> Option<Offset> {
+    pub(crate) fn next_lost(&self, first: Offset) -> Option<Offset> {
         Some(self.lost.within(first, Offset::MAX).next()?.first)
     }
 
@@ -86,7 +86,7 @@ impl Failures {
         self.lost.apply(offsets.with_source(None));
     }
 
-    pub fn log_start_moved(&mut self, log_start: Offset) {
+    pub(crate) fn log_start_moved(&mut self, log_start: Offset) {
         if log_start > self.log_start {
             let deleted =
                 self.index.within(self.log_start, log_start - 1).filter(|range| range.letters().is_none());
@@ -100,7 +100,7 @@ impl Failures {
 
     /// Forgets the deleted records whose dead letters are deleted too: those in `at` below `start`, and those in
     /// partitions that no longer exist.
-    pub fn letters_start_moved(
+    pub(crate) fn letters_start_moved(
         &mut self,
         at: TopicPartition,
         start: Offset,
@@ -147,7 +147,7 @@ impl Failures {
     }
 
     /// The changes for a write in which the `accepted` records are accepted.
-    pub fn begin_write(&mut self, mut accepted: Vec<OffsetRange>) -> Vec<GivenUpRange> {
+    pub(crate) fn begin_write(&mut self, mut accepted: Vec<OffsetRange>) -> Vec<GivenUpRange> {
         self.in_flight = std::mem::take(&mut self.changed);
         self.in_flight.sort_by_key(|offsets| (offsets.first, offsets.last));
         self.in_flight.dedup_by(|next, kept| {

@@ -21,7 +21,7 @@ const RECORD_BYTES: usize = 96;
 const GUARANTEED_RECORDS: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct HashedKey(u64);
+pub(crate) struct HashedKey(u64);
 
 impl HashedKey {
     /// A record without a key neither waits nor blocks.
@@ -80,7 +80,7 @@ pub struct LookAheadUsage {
     pub lacks_memory: bool,
 }
 
-pub struct KeyIndex {
+pub(crate) struct KeyIndex {
     /// `drave.share.order.lookahead`
     pub lookahead: usize,
     /// Every record below it that can still be delivered is indexed. Only these records are delivered.
@@ -116,6 +116,7 @@ impl KeyIndex {
     }
 
     /// An empty index with the same bounds.
+    #[cfg(test)]
     pub fn restarted(&self, start: Offset) -> KeyIndex {
         KeyIndex::new(start, self.lookahead, self.memory.budget())
     }
@@ -157,7 +158,7 @@ impl KeyIndex {
 
     /// Call this after a series of insertions. The ranges that an unordered group could not have count towards the
     /// budget too.
-    pub fn reserve_memory(&mut self, ranges: &RangeTree) {
+    pub(crate) fn reserve_memory(&mut self, ranges: &RangeTree) {
         let of_ranges = ranges.count().saturating_sub(MAX_RANGES) * RANGE_BYTES;
         self.memory.resize(self.records.len().max(2 * self.records.pages()) * RECORD_BYTES + of_ranges);
     }
@@ -176,7 +177,7 @@ impl KeyIndex {
     }
 
     /// The records that may be acquired, in ascending order.
-    pub fn heads_from(&self, first: Offset, with_retries: bool) -> impl Iterator<Item = Offset> {
+    pub(crate) fn heads_from(&self, first: Offset, with_retries: bool) -> impl Iterator<Item = Offset> {
         let among = OffsetRange { first, last: self.deliverable_end().saturating_sub(1) };
         let mut untried = self.untried.offsets(among).peekable();
         let mut retries = self.retries.offsets(among).take_while(move |_| with_retries).peekable();
@@ -186,15 +187,15 @@ impl KeyIndex {
         })
     }
 
-    pub fn has_untried(&self) -> bool {
+    pub(crate) fn has_untried(&self) -> bool {
         self.untried.first().is_some_and(|head| head < self.deliverable_end())
     }
 
-    pub fn has_retries(&self) -> bool {
+    pub(crate) fn has_retries(&self) -> bool {
         self.retries.first().is_some_and(|head| head < self.deliverable_end())
     }
 
-    pub fn are_heads(&self, offsets: OffsetRange) -> bool {
+    pub(crate) fn are_heads(&self, offsets: OffsetRange) -> bool {
         let count = |heads: &PagedSet| heads.offsets(offsets).count() as i64;
         offsets.last < self.deliverable_end()
             && count(&self.untried) + count(&self.retries) == offsets.count()
@@ -211,7 +212,7 @@ impl KeyIndex {
     }
 
     /// The head with the most records behind it, and their number. Visits all keys.
-    pub fn longest_queue(&self) -> Option<(Offset, usize)> {
+    pub(crate) fn longest_queue(&self) -> Option<(Offset, usize)> {
         let has_barrier = self.queues.contains_key(&HashedKey::UNREADABLE);
         if has_barrier || self.blocked.is_empty() {
             return Some((self.records.first()?, if has_barrier { self.records.len() - 1 } else { 0 }));

@@ -19,7 +19,7 @@ const MAX_FIRST_DELIVERIES: usize = 22_000;
 
 /// The records that one request has leased in an ordered group.
 #[derive(Clone)]
-pub struct Handout {
+pub(crate) struct Handout {
     /// Tells apart the holders with the same hash. `None` under a later leader, which knows only the hash.
     pub holder: Option<u64>,
     pub at: Mono,
@@ -28,7 +28,7 @@ pub struct Handout {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HandoutStage {
+pub(crate) enum HandoutStage {
     /// The request waits for the write of its leases.
     Pending,
     /// The leases would have ended meanwhile. They go on, because no worker has had its attempt yet.
@@ -54,7 +54,7 @@ pub struct Leases {
 }
 
 impl Leases {
-    pub fn wall_at(&self, time: Mono) -> Wall {
+    pub(crate) fn wall_at(&self, time: Mono) -> Wall {
         self.clock.wall.plus(time.since(self.clock.mono))
     }
 
@@ -68,12 +68,12 @@ impl Leases {
         }
     }
 
-    pub fn set_first_delivery(&mut self, offsets: OffsetRange, time: Wall) {
+    pub(crate) fn set_first_delivery(&mut self, offsets: OffsetRange, time: Wall) {
         self.first_deliveries.insert(offsets.first, offsets.last, time);
     }
 
     /// A lock or lease of this member has ended or changed.
-    pub fn forget_handout(&mut self, member: MemberNumber) {
+    pub(crate) fn forget_handout(&mut self, member: MemberNumber) {
         self.handouts.remove(&member.stored());
     }
 
@@ -96,7 +96,7 @@ impl Leases {
 
     /// Whether some of these records have been retried for less than the group's duration. The attempts of a record
     /// that never had a lease last that long because of their back-offs.
-    pub fn have_time_left(&self, offsets: OffsetRange, is_leased: bool, now: Mono) -> bool {
+    pub(crate) fn have_time_left(&self, offsets: OffsetRange, is_leased: bool, now: Mono) -> bool {
         self.retry_duration.is_some_and(|duration| {
             let is_recent = |first| self.wall_at(now).since(first) < duration;
             self.first_deliveries(offsets).into_iter().any(|(_, time)| time.map_or(is_leased, is_recent))

@@ -32,10 +32,8 @@ mod silent_members;
 #[cfg(test)]
 mod tests;
 
-pub use budget::OrderBudget;
 pub use delivery::DeadLetterReason;
 pub use failures::{FoundLetter, FoundLetters, LetterSearch, MergedRecords, RecoveredRecords};
-pub use key_index::HashedKey;
 pub use key_index::LookAheadUsage;
 pub use limits::ShareLimits;
 pub use offsets::OffsetRange;

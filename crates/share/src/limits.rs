@@ -34,7 +34,7 @@ pub struct ShareLimits {
 
 impl ShareLimits {
     /// The state of a record whose lock ended without an outcome.
-    pub fn after_release(self, delivery_count: i16) -> DeliveryState {
+    pub(crate) fn after_release(self, delivery_count: i16) -> DeliveryState {
         if delivery_count >= self.delivery_count {
             self.after_failure(DeadLetterReason::DeliveryLimit)
         } else {
@@ -43,7 +43,7 @@ impl ShareLimits {
     }
 
     /// The time from which on a record that is released now may be delivered again. `Mono::MIN`: at once.
-    pub fn backoff_end(self, delivery_count: i16, now: Mono) -> Mono {
+    pub(crate) fn backoff_end(self, delivery_count: i16, now: Mono) -> Mono {
         if !self.backs_off() {
             return Mono::MIN;
         }
@@ -63,7 +63,7 @@ impl ShareLimits {
     }
 
     /// The end of the nth pause in a row in which nothing is delivered.
-    pub fn pause_end(self, nth: i16, now: Mono) -> Mono {
+    pub(crate) fn pause_end(self, nth: i16, now: Mono) -> Mono {
         now.plus(self.growing(self.breaker_pause, nth))
     }
 
@@ -74,13 +74,13 @@ impl ShareLimits {
     }
 
     /// The state of a record that the group gives up.
-    pub fn after_failure(self, reason: DeadLetterReason) -> DeliveryState {
+    pub(crate) fn after_failure(self, reason: DeadLetterReason) -> DeliveryState {
         if self.has_dead_letter_topic { DeliveryState::Archiving(reason) } else { DeliveryState::Dropped }
     }
 
     /// The most records that may be delivered together after `delivery_count` attempts, of `together` with as many. One
     /// of them may crash its consumers, and must not use up the attempts of the others (KAFKA-17541). `None`: all.
-    pub fn isolated_part(self, delivery_count: i16, together: impl FnOnce() -> i64) -> Option<i64> {
+    pub(crate) fn isolated_part(self, delivery_count: i16, together: impl FnOnce() -> i64) -> Option<i64> {
         let half = (self.delivery_count / 2 + self.delivery_count % 2).max(2);
         let half = if self.retries_long() { ATTEMPTS_TOGETHER } else { half };
         if delivery_count > 0 && delivery_count >= self.delivery_count - 1 {

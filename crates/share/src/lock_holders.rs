@@ -10,11 +10,11 @@ const LEASE: NonZeroU32 = NonZeroU32::new(1 << 31).unwrap();
 /// Stands for a member in the ranges, and becomes free with the member's last lock. The holder of a lease has a hash of
 /// its name instead, which is the same on every leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberNumber(NonZeroU32);
+pub(crate) struct MemberNumber(NonZeroU32);
 
 impl MemberNumber {
     /// The hash is FNV-1a. It is stored, so it must not change.
-    pub fn of_lease(holder: &str) -> MemberNumber {
+    pub(crate) fn of_lease(holder: &str) -> MemberNumber {
         let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
         MemberNumber::from_stored(holder.bytes().fold(0x811c_9dc5, step))
     }
@@ -27,7 +27,7 @@ impl MemberNumber {
         self.0.get()
     }
 
-    pub fn is_lease(self) -> bool {
+    pub(crate) fn is_lease(self) -> bool {
         self.0 >= LEASE
     }
 
@@ -42,7 +42,7 @@ impl MemberNumber {
 }
 
 #[derive(Default)]
-pub struct LockHolders {
+pub(crate) struct LockHolders {
     numbers: HashMap<Arc<str>, MemberNumber>,
     holders: Vec<LockHolder>,
     free: Vec<MemberNumber>,
@@ -66,7 +66,7 @@ impl LockHolders {
     }
 
     /// For a member that is about to lock records.
-    pub fn find_or_add(&mut self, member: &str) -> MemberNumber {
+    pub(crate) fn find_or_add(&mut self, member: &str) -> MemberNumber {
         if let Some(number) = self.find(member) {
             return number;
         }

@@ -42,7 +42,7 @@ impl OffsetRange {
     }
 
     /// At most the first `count` offsets.
-    pub fn limited_to(self, count: i64) -> OffsetRange {
+    pub(crate) fn limited_to(self, count: i64) -> OffsetRange {
         OffsetRange { last: self.last.min(self.first.saturating_add(count - 1)), ..self }
     }
 }

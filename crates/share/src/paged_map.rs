@@ -8,9 +8,9 @@ use std::iter::successors;
 
 const PAGE_OFFSETS: Offset = u64::BITS as Offset;
 
-pub type PagedSet = PagedMap<()>;
+pub(crate) type PagedSet = PagedMap<()>;
 
-pub struct PagedMap<T> {
+pub(crate) struct PagedMap<T> {
     /// By their first offsets. None is empty.
     pages: BTreeMap<Offset, Page<T>>,
     len: usize,
@@ -71,7 +71,7 @@ impl<T> PagedMap<T> {
     }
 
     /// The first entry at or after `from`.
-    pub fn next_mut(&mut self, from: Offset) -> Option<(Offset, &mut T)> {
+    pub(crate) fn next_mut(&mut self, from: Offset) -> Option<(Offset, &mut T)> {
         self.pages.range_mut(place(from).0..).find_map(|(first, page)| {
             let bits = Some(page.bits_from(*first, from)).filter(|bits| *bits != 0)?;
             let position = page.position(bits & bits.wrapping_neg());
@@ -80,7 +80,7 @@ impl<T> PagedMap<T> {
     }
 
     /// The entries from `from` on, in ascending order.
-    pub fn iter_from(&self, from: Offset) -> impl Iterator<Item = (Offset, &T)> {
+    pub(crate) fn iter_from(&self, from: Offset) -> impl Iterator<Item = (Offset, &T)> {
         self.pages.range(place(from).0..).flat_map(move |(first, page)| {
             let bits = page.bits_from(*first, from);
             let rests = successors(Some(bits), |rest| Some(rest & rest.wrapping_sub(1)));

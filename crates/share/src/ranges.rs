@@ -15,19 +15,19 @@ use std::mem;
 /// succeed. A redrive needs room below its own limit.
 pub const MAX_RANGES: usize = 22_000;
 /// The typical memory for one range.
-pub const RANGE_BYTES: usize = 40;
+pub(crate) const RANGE_BYTES: usize = 40;
 /// The entries of a full node. More entries take longer to summarize, fewer take more memory.
 const ENTRIES: usize = 16;
 /// The entries for which a node gets memory at a time.
 const GROWTH: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DeliveryRange {
+pub(crate) struct DeliveryRange {
     pub offsets: OffsetRange,
     pub delivery: Delivery,
 }
 
-pub struct RangeTree {
+pub(crate) struct RangeTree {
     root: Node,
     count: usize,
 }

@@ -18,7 +18,7 @@ const STUCK_FROM: u32 = 2;
 const MAX_DOUBLINGS: u32 = 5;
 
 #[derive(Clone, Default)]
-pub struct SilentMembers(BTreeMap<String, Silence>);
+pub(crate) struct SilentMembers(BTreeMap<String, Silence>);
 
 /// The events since a member's last acknowledgement. Locks are identified by their ends; `Mono::MAX` is none.
 #[derive(Clone, Copy)]
@@ -74,7 +74,7 @@ impl SilentMembers {
         self.0.remove(member);
     }
 
-    pub fn lock_expired(&mut self, member: &str, lock_end: Mono, limits: ShareLimits, now: Mono) {
+    pub(crate) fn lock_expired(&mut self, member: &str, lock_end: Mono, limits: ShareLimits, now: Mono) {
         let Some(silence) = self.0.get_mut(member).filter(|silence| lock_end >= silence.next_timeout) else {
             return;
         };
@@ -107,7 +107,7 @@ impl SilentMembers {
     }
 
     /// The members that have acknowledged nothing since they got a lock which ends by `time`.
-    pub fn with_lock_until(&self, time: Mono) -> impl Iterator<Item = &str> {
+    pub(crate) fn with_lock_until(&self, time: Mono) -> impl Iterator<Item = &str> {
         let due = self.0.iter().filter(move |(_, silence)| silence.next_timeout <= time);
         due.map(|(member, _)| member.as_str())
     }

@@ -69,7 +69,7 @@ async fn known(call: &SqsCall<'_>, queue: &SqsQueue, receipt: LeaseReceipt) -> S
         .ok_or_else(|| SqsCode::ReceiptHandleIsInvalid.because(NO_MESSAGE))
 }
 
-pub async fn apply_in(
+pub(crate) async fn apply_in(
     call: &SqsCall<'_>,
     queue: &SqsQueue,
     partition: i32,

@@ -53,7 +53,7 @@ const RECORD_OVERHEAD: usize = 512;
 
 /// The valid attributes of a request, without the neutral ones.
 #[derive(Clone, Default)]
-pub struct QueueAttributes {
+pub(crate) struct QueueAttributes {
     /// Each name with its group setting and the value of that.
     numbers: Vec<(&'static str, &'static str, usize)>,
     /// `Some(None)` asks for no policy.
@@ -61,7 +61,7 @@ pub struct QueueAttributes {
     pub fifo: FifoAttributes,
 }
 
-pub fn to_set(request: &SqsRequest) -> SqsResult<QueueAttributes> {
+pub(crate) fn to_set(request: &SqsRequest) -> SqsResult<QueueAttributes> {
     let mut attributes = QueueAttributes::default();
     for (name, value) in pairs("Attributes", &request.attributes, 32)? {
         if let Some((name, key, range, unit)) = SETTINGS.into_iter().find(|(known, ..)| known == name) {

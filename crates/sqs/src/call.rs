@@ -28,9 +28,9 @@ pub const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A body of JSON.
-pub type SqsReply = SqsResult<Vec<u8>>;
+pub(crate) type SqsReply = SqsResult<Vec<u8>>;
 
-pub struct SqsCall<'a> {
+pub(crate) struct SqsCall<'a> {
     pub broker: &'a dyn SqsBroker,
     pub caller: Arc<SqsCaller>,
     pub action: SqsAction,
@@ -60,7 +60,7 @@ impl SqsCall<'_> {
         &*self.caller.receiving.user
     }
 
-    pub fn url_of(&self, queue: &str) -> String {
+    pub(crate) fn url_of(&self, queue: &str) -> String {
         format!("{}://{}/{ACCOUNT}/{queue}", self.endpoint.0, self.endpoint.1)
     }
 
@@ -68,7 +68,7 @@ impl SqsCall<'_> {
         self.queue_named(name_in_url(required("QueueUrl", &request.queue_url)?)).await
     }
 
-    pub async fn queue_named(&self, name: &str) -> SqsResult<SqsQueue> {
+    pub(crate) async fn queue_named(&self, name: &str) -> SqsResult<SqsQueue> {
         if self.image().topics.by_name(name).is_none()
             && let Some(queue) = Box::pin(self.group_named(name)).await?
         {
@@ -102,7 +102,7 @@ impl SqsCall<'_> {
     }
 
     /// Whether the group has another queue than `topic`. That includes one without workers that this user could serve.
-    pub async fn has_other_queue(&self, group: &str, topic: &str) -> SqsResult<bool> {
+    pub(crate) async fn has_other_queue(&self, group: &str, topic: &str) -> SqsResult<bool> {
         let image = self.image();
         for name in Vec::from_iter(image.configs.queues_listing(group).filter(|it| *it != topic)) {
             if self.user().may_read(name) || self.is_queue_of(name, group).await? {
@@ -127,7 +127,7 @@ impl SqsCall<'_> {
         is_permitted
     }
 
-    pub fn require_on_topic(&self, operation: Operation, topic: &str) -> SqsResult<()> {
+    pub(crate) fn require_on_topic(&self, operation: Operation, topic: &str) -> SqsResult<()> {
         if self.permits(operation, AclResourceType::Topic, topic) {
             Ok(())
         } else {
@@ -135,7 +135,7 @@ impl SqsCall<'_> {
         }
     }
 
-    pub fn require_on_group(&self, operation: Operation, group: &str) -> SqsResult<()> {
+    pub(crate) fn require_on_group(&self, operation: Operation, group: &str) -> SqsResult<()> {
         if self.permits(operation, AclResourceType::Group, group) {
             Ok(())
         } else {
@@ -144,7 +144,7 @@ impl SqsCall<'_> {
     }
 
     /// Prepares another attempt after a leader's error. Returns the error if none can succeed in time.
-    pub async fn prepare_retry(&self, queue: &SqsQueue, error: ClientError) -> SqsResult<()> {
+    pub(crate) async fn prepare_retry(&self, queue: &SqsQueue, error: ClientError) -> SqsResult<()> {
         if !can_pass(&error) || self.begun.elapsed() >= RETRY_TIME {
             return Err(error.into());
         }

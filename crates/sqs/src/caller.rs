@@ -33,7 +33,7 @@ const MAX_CONCURRENT: usize = 32;
 /// A client that exceeds its quota for longer gets an error instead of a late response.
 const MAX_THROTTLE: Duration = Duration::from_secs(10);
 
-pub struct SqsCaller {
+pub(crate) struct SqsCaller {
     /// Separate, so that a slow or throttled producer delays no deletion.
     pub sending: BrokerLinks,
     pub receiving: BrokerLinks,
@@ -41,7 +41,7 @@ pub struct SqsCaller {
     pub groups: RecentValues<String, Mutex<Option<ProvenQueues>>>,
 }
 
-pub struct BrokerLinks {
+pub(crate) struct BrokerLinks {
     pub user: Arc<dyn SqsUser>,
     metadata: Metadata,
     /// By broker, and by its epoch: a restart has closed the earlier connections.
@@ -120,12 +120,12 @@ impl BrokerLinks {
         }
     }
 
-    pub fn throttle_time(&self) -> Duration {
+    pub(crate) fn throttle_time(&self) -> Duration {
         *self.throttled_until.lock() - Instant::now()
     }
 
     /// Waits for the throttle time of the last responses, as a Kafka client does (KIP-219).
-    pub async fn obey_quota(&self, begun: Instant) -> SqsResult<()> {
+    pub(crate) async fn obey_quota(&self, begun: Instant) -> SqsResult<()> {
         while let Some(time) = Some(self.throttle_time()).filter(|time| !time.is_zero()) {
             if begun.elapsed() + time > MAX_THROTTLE {
                 let why = format!("the user exceeds a quota: retry in {} s", time.as_secs() + 1);

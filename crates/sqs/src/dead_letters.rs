@@ -18,7 +18,7 @@ use transport::wire::leases::RECIPIENT;
 const MAX_DEPTH: usize = 8;
 
 /// Replaces each dead letter by its message. `None` if a record is unreadable.
-pub fn as_messages(stored: Records, image: &MetadataImage) -> Option<Records> {
+pub(crate) fn as_messages(stored: Records, image: &MetadataImage) -> Option<Records> {
     if !stored.iter().flatten().any(|record| is_dead_letter(record.headers)) {
         return Some(stored);
     }
@@ -63,7 +63,7 @@ fn push_message(batch: &mut BatchBuilder, letter: &Record<'_>, image: &MetadataI
 }
 
 /// The group in which a dead letter or its message has failed, if its topic still lists it.
-pub fn origin_of(image: &MetadataImage, record: &Record<'_>) -> Option<SqsQueue> {
+pub(crate) fn origin_of(image: &MetadataImage, record: &Record<'_>) -> Option<SqsQueue> {
     SqsQueue::of_group(image, own_text(record.headers, "topic")?, own_text(record.headers, "group")?)
 }
 
@@ -79,7 +79,7 @@ fn original_id(letter: &[Header<'_>], timestamp: i64) -> Option<String> {
 
 /// Adds a received record as a new message with the same contents. Its id depends only on its place `at`, so that a
 /// repeated move is recognisable. With its former id, a queue could take it for a duplicate of the failed message.
-pub fn push_moved(
+pub(crate) fn push_moved(
     batch: &mut BatchBuilder,
     at: TopicPartition,
     record: &Record<'_>,

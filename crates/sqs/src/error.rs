@@ -6,11 +6,11 @@ use common::types::ErrorCode;
 /// A message can quote a part of its request.
 const MAX_MESSAGE_BYTES: usize = 600;
 
-pub type SqsResult<T> = Result<T, SqsError>;
+pub(crate) type SqsResult<T> = Result<T, SqsError>;
 
 /// The names are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SqsCode {
+pub(crate) enum SqsCode {
     AccessDenied,
     BatchEntryIdsNotDistinct,
     BatchRequestTooLong,
@@ -39,7 +39,7 @@ pub enum SqsCode {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SqsError {
+pub(crate) struct SqsError {
     pub code: SqsCode,
     pub message: String,
 }
@@ -61,7 +61,7 @@ impl SqsCode {
     }
 
     /// The code of the XML protocol, which most SDKs still show to the application.
-    pub fn query_code(self) -> String {
+    pub(crate) fn query_code(self) -> String {
         match self {
             Self::QueueDoesNotExist => "AWS.SimpleQueueService.NonExistentQueue".into(),
             Self::QueueNameExists => "QueueAlreadyExists".into(),
@@ -76,7 +76,7 @@ impl SqsCode {
         }
     }
 
-    pub fn is_sender_fault(self) -> bool {
+    pub(crate) fn is_sender_fault(self) -> bool {
         self != Self::ServiceUnavailable
     }
 }

@@ -17,14 +17,14 @@ use tokio::time::Instant;
 const PROOF_TIME: Duration = Duration::from_secs(5);
 
 /// The topics that list a group, and those among them that are its queues.
-pub struct ProvenQueues {
+pub(crate) struct ProvenQueues {
     listing: Vec<Uuid>,
     queues: Vec<String>,
     at: Instant,
 }
 
 /// Whether only a group can have this name as a queue. A topic's name always wins.
-pub fn may_name_group(image: &MetadataImage, name: &str) -> bool {
+pub(crate) fn may_name_group(image: &MetadataImage, name: &str) -> bool {
     image.topics.by_name(name).is_none()
         && name.split('.').all(is_plain_name)
         && image.configs.queues_listing(name).next().is_some()
@@ -76,7 +76,7 @@ async fn queues_of(call: &SqsCall<'_>, image: &MetadataImage, group: &str) -> Sq
 
 /// The groups that are queues of their own, and that no topic's name leads to. An unavailable share coordinator hides
 /// only its own groups, so that other workers still find their queues.
-pub async fn further_groups(call: &SqsCall<'_>, prefix: &str) -> Vec<String> {
+pub(crate) async fn further_groups(call: &SqsCall<'_>, prefix: &str) -> Vec<String> {
     let (image, mut names) = (call.image(), vec![]);
     let further = image.queues().flat_map(|(topic, _)| share_groups(&image, &topic.name).skip(1));
     for (group, _) in Vec::from_iter(further.filter(|(group, _)| group.starts_with(prefix))) {

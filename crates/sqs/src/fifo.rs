@@ -2,7 +2,7 @@
 
 mod attributes;
 
-pub use attributes::FifoAttributes;
+pub(crate) use attributes::FifoAttributes;
 
 use crate::call::SqsCall;
 use crate::error::{SqsCode, SqsResult};
@@ -21,7 +21,7 @@ use transport::wire::tagged;
 
 /// The demands of a FIFO queue on its messages.
 #[derive(Clone, Copy)]
-pub struct FifoRules {
+pub(crate) struct FifoRules {
     /// `ContentBasedDeduplication`
     pub hashes_bodies: bool,
 }
@@ -68,7 +68,7 @@ impl FifoRules {
 }
 
 /// The order is a setting of the group, which an administrator can change.
-pub fn require_order(queue: &SqsQueue) -> SqsResult<()> {
+pub(crate) fn require_order(queue: &SqsQueue) -> SqsResult<()> {
     if !queue.is_fifo() || queue.text(SHARE_ORDER) == ORDER_BY_KEY {
         return Ok(());
     }
@@ -78,12 +78,12 @@ pub fn require_order(queue: &SqsQueue) -> SqsResult<()> {
     )))
 }
 
-pub fn deduplication_id<'a>(given: Option<&'a str>, body: &str) -> Cow<'a, str> {
+pub(crate) fn deduplication_id<'a>(given: Option<&'a str>, body: &str) -> Cow<'a, str> {
     given.map_or_else(|| hex::encode(digest(&SHA256, body.as_bytes())).into(), Cow::from)
 }
 
 /// All numbers have the same length, so they can be compared as text too.
-pub fn sequence_number(offset: Offset) -> String {
+pub(crate) fn sequence_number(offset: Offset) -> String {
     format!("{offset:020}")
 }
 

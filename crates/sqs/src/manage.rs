@@ -179,7 +179,7 @@ async fn reads_other_topics(cluster: &mut ClusterClient, group: &str, topic: &st
 }
 
 /// The schedule topic for the delayed messages of a queue. Creates it, as the user, if it is missing.
-pub async fn schedule_of(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Arc<TopicImage>> {
+pub(crate) async fn schedule_of(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Arc<TopicImage>> {
     if let Some(schedule) = queue.schedule(&call.image()) {
         return Ok(schedule);
     }
@@ -221,7 +221,7 @@ pub async fn list(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
     page(call, request, json!({}), "QueueUrls", topics.chain(groups.iter().map(String::as_str)).collect())
 }
 
-pub async fn list_sources(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsReply {
+pub(crate) async fn list_sources(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsReply {
     let _ = call.catch_up().await;
     let sources = redrive::sources(call, queue.topic_name()).await?;
     let is_visible = |it: &&SqsQueue| {
@@ -252,7 +252,7 @@ fn page(
     reply(&body)
 }
 
-pub fn refuse_protected(image: &MetadataImage, topic: &str) -> SqsResult<()> {
+pub(crate) fn refuse_protected(image: &MetadataImage, topic: &str) -> SqsResult<()> {
     if image.configs.is_protected(topic) {
         return Err(SqsCode::UnsupportedOperation
             .because(format!("topic {topic} has drave.deletion.protection=true")));
@@ -364,7 +364,7 @@ pub async fn delete_group(cluster: &mut ClusterClient, removal: &QueueRemoval) -
 }
 
 /// For a group's only queue. Other topics that list the group must not keep it.
-pub fn inventory_without_claims(image: &MetadataImage, queue: &SqsQueue) -> QueueInventory {
+pub(crate) fn inventory_without_claims(image: &MetadataImage, queue: &SqsQueue) -> QueueInventory {
     let mut inventory = inventory_of(image);
     for name in image.configs.queues_listing(&queue.group).filter(|name| *name != queue.topic_name()) {
         let others = Vec::from_iter(listed_groups(image, name).filter(|group| *group != queue.group));

@@ -18,11 +18,11 @@ use transport::wire::leases::RECIPIENT;
 
 /// Of a message with its attributes, and of all messages in a batch.
 pub const MAX_BYTES: usize = 1 << 20;
-pub const MAX_DELAY_SECONDS: u32 = 900;
+pub(crate) const MAX_DELAY_SECONDS: u32 = 900;
 const MAX_ATTRIBUTES: usize = 10;
 
 /// Headers with this prefix are no attributes.
-pub const OWN_HEADERS: &str = "drave.sqs.";
+pub(crate) const OWN_HEADERS: &str = "drave.sqs.";
 pub const ID: &str = MESSAGE_ID;
 /// A JSON object with the types of the attributes that are not `String`.
 pub const TYPES: &str = "drave.sqs.types";
@@ -30,14 +30,14 @@ pub const TRACE: &str = "drave.sqs.trace";
 /// The time of sending, because a schedule topic gives a record a new timestamp.
 pub const SENT: &str = "drave.sqs.sent";
 /// The attribute of a message whose record has no text as its value.
-pub const ENCODING: &str = "drave.sqs.encoding";
+pub(crate) const ENCODING: &str = "drave.sqs.encoding";
 /// The queue in which a received message has failed. It is not stored.
 pub const SOURCE: &str = "drave.sqs.source";
 const TRACE_ATTRIBUTE: &str = "AWSTraceHeader";
 
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct MessageAttribute {
+pub(crate) struct MessageAttribute {
     #[serde(default)]
     data_type: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,7 +50,7 @@ pub struct MessageAttribute {
 type TypedValues<'a> = BTreeMap<&'a str, (&'a str, Cow<'a, [u8]>)>;
 
 /// A valid message.
-pub struct OutgoingMessage<'a> {
+pub(crate) struct OutgoingMessage<'a> {
     id: String,
     body: &'a str,
     pub key: Option<&'a str>,
@@ -63,7 +63,7 @@ pub struct OutgoingMessage<'a> {
 }
 
 #[derive(Serialize)]
-pub struct SentMessage {
+pub(crate) struct SentMessage {
     #[serde(rename = "MessageId")]
     id: String,
     #[serde(rename = "MD5OfMessageBody")]
@@ -78,7 +78,7 @@ pub struct SentMessage {
 
 impl SentMessage {
     /// In a FIFO queue, a duplicate has the identity of its original. The checksums remain those of the request.
-    pub fn stored_as(self, stored: StoredMessage) -> SentMessage {
+    pub(crate) fn stored_as(self, stored: StoredMessage) -> SentMessage {
         SentMessage {
             id: stored.id.to_string(),
             sequence_number: Some(sequence_number(stored.offset)),
@@ -252,7 +252,7 @@ fn hex_digest(md5: Md5) -> String {
 }
 
 /// The attributes that a ReceiveMessage asks for.
-pub struct WantedAttributes<'a> {
+pub(crate) struct WantedAttributes<'a> {
     system: [&'a [String]; 2],
     own: &'a [String],
     pub is_fifo: bool,
@@ -260,7 +260,7 @@ pub struct WantedAttributes<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct ReceivedMessage<'a> {
+pub(crate) struct ReceivedMessage<'a> {
     message_id: Cow<'a, str>,
     receipt_handle: String,
     #[serde(rename = "MD5OfBody")]
@@ -385,7 +385,7 @@ impl WantedAttributes<'_> {
 }
 
 /// The id of a message that a Kafka producer has written.
-pub fn id_by_position(at: TopicPartition, offset: i64, timestamp: i64) -> String {
+pub(crate) fn id_by_position(at: TopicPartition, offset: i64, timestamp: i64) -> String {
     let position = format!("{} {} {offset} {timestamp}", at.topic, at.partition);
     Uuid::from_bytes(Md5::digest(position).into()).to_string()
 }

@@ -21,10 +21,10 @@ const MAX_IDLE: Duration = Duration::from_hours(24);
 /// Each producer with the epoch and the sequence of its next batch.
 type IdleProducers = Mutex<Vec<ProducerFields>>;
 
-pub struct SqsProducers(RecentValues<TopicPartition, IdleProducers>);
+pub(crate) struct SqsProducers(RecentValues<TopicPartition, IdleProducers>);
 
 /// A producer with its one batch. It becomes idle again when it is dropped.
-pub struct LentProducer {
+pub(crate) struct LentProducer {
     pub at: TopicPartition,
     fields: ProducerFields,
     /// The number of records, once the leader has confirmed them.
@@ -37,7 +37,7 @@ impl SqsProducers {
         SqsProducers(RecentValues::kept_for(MAX_IDLE))
     }
 
-    pub fn lend(&self, at: TopicPartition) -> LentProducer {
+    pub(crate) fn lend(&self, at: TopicPartition) -> LentProducer {
         let idle = self.0.get_or(at, Mutex::default);
         let fields = idle.lock().pop().unwrap_or_else(new_producer);
         LentProducer { at, fields, confirmed: None, idle }
@@ -57,7 +57,7 @@ impl LentProducer {
     }
 
     /// Whether the leader expects to know an earlier batch. It accepts the first one of an epoch in any case.
-    pub fn follows_batch(&self) -> bool {
+    pub(crate) fn follows_batch(&self) -> bool {
         self.fields.base_sequence > 0
     }
 

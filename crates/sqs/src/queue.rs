@@ -10,18 +10,18 @@ use metadata::image::{ConfigResource, TopicImage};
 use std::sync::Arc;
 
 /// URLs and ARNs need one. That of a request is ignored.
-pub const ACCOUNT: &str = "123456789012";
+pub(crate) const ACCOUNT: &str = "123456789012";
 pub const DELAY: &str = GroupSetting::SQS_DELAY_MS.name;
-pub const MAX_SIZE: &str = GroupSetting::SQS_MAX_MESSAGE_BYTES.name;
-pub const FOR_SENDING: [&str; 2] = [DELAY, MAX_SIZE];
-pub const VISIBILITY_TIMEOUT: &str = GroupSetting::SQS_VISIBILITY_TIMEOUT_MS.name;
+pub(crate) const MAX_SIZE: &str = GroupSetting::SQS_MAX_MESSAGE_BYTES.name;
+pub(crate) const FOR_SENDING: [&str; 2] = [DELAY, MAX_SIZE];
+pub(crate) const VISIBILITY_TIMEOUT: &str = GroupSetting::SQS_VISIBILITY_TIMEOUT_MS.name;
 pub const WAIT: &str = GroupSetting::SQS_WAIT_MS.name;
 
 /// A broker, and partitions of a topic that it leads.
-pub type LeaderPartitions = (i32, Vec<i32>);
+pub(crate) type LeaderPartitions = (i32, Vec<i32>);
 
 #[derive(Clone)]
-pub struct SqsQueue {
+pub(crate) struct SqsQueue {
     pub topic: Arc<TopicImage>,
     pub topic_settings: Arc<Overrides>,
     pub group: String,
@@ -100,21 +100,21 @@ impl SqsQueue {
         &self.topic.name
     }
 
-    pub fn has_group_name(&self) -> bool {
+    pub(crate) fn has_group_name(&self) -> bool {
         self.first.is_some()
     }
 
     /// Whether the topic's name leads to the same group.
-    pub fn is_first_group(&self) -> bool {
+    pub(crate) fn is_first_group(&self) -> bool {
         self.first.as_ref().is_none_or(|first| first.name == self.group)
     }
 
     /// The name under which lists and dead letters show it.
-    pub fn listed_name(&self) -> &str {
+    pub(crate) fn listed_name(&self) -> &str {
         if self.is_first_group() { self.topic_name() } else { &self.group }
     }
 
-    pub fn has_other_groups(&self, image: &MetadataImage) -> bool {
+    pub(crate) fn has_other_groups(&self, image: &MetadataImage) -> bool {
         listed_groups(image, self.topic_name()).any(|group| group != self.group)
     }
 
@@ -153,7 +153,7 @@ impl SqsQueue {
         RedrivePolicy::of(&self.group_settings)
     }
 
-    pub fn schedule_name(&self) -> String {
+    pub(crate) fn schedule_name(&self) -> String {
         client::sqs_schedule_name(self.topic_name())
     }
 
@@ -165,11 +165,11 @@ impl SqsQueue {
     }
 }
 
-pub fn arn_of(queue: &str) -> String {
+pub(crate) fn arn_of(queue: &str) -> String {
     format!("arn:aws:sqs:us-east-1:{ACCOUNT}:{queue}")
 }
 
-pub fn name_in_url(url: &str) -> &str {
+pub(crate) fn name_in_url(url: &str) -> &str {
     url.trim_end_matches('/').rsplit('/').next().unwrap_or_default()
 }
 

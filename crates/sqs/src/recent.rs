@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A value that nobody has used for some time, by default a minute, is dropped by a later request.
-pub struct RecentValues<K, V>(Mutex<Table<K, V>>);
+pub(crate) struct RecentValues<K, V>(Mutex<Table<K, V>>);
 
 struct Table<K, V> {
     /// Each with its last use.
@@ -23,11 +23,11 @@ impl<K: Ord, V> RecentValues<K, V> {
         RecentValues::kept_for(SWEEP_INTERVAL)
     }
 
-    pub fn kept_for(max_idle: Duration) -> Self {
+    pub(crate) fn kept_for(max_idle: Duration) -> Self {
         RecentValues(Mutex::new(Table { values: BTreeMap::new(), swept: Instant::now(), max_idle }))
     }
 
-    pub fn get_or(&self, key: K, create: impl FnOnce() -> V) -> Arc<V> {
+    pub(crate) fn get_or(&self, key: K, create: impl FnOnce() -> V) -> Arc<V> {
         let (mut table, now) = (self.0.lock(), Instant::now());
         if now - table.swept >= SWEEP_INTERVAL {
             let max_idle = table.max_idle;

@@ -95,7 +95,7 @@ pub async fn check(
 }
 
 /// Provides the topic for the dead letters of a queue that loses its policy, and returns the group setting for it.
-pub async fn own_dead_letter_topic(
+pub(crate) async fn own_dead_letter_topic(
     cluster: &mut ClusterClient,
     queue: &str,
 ) -> SqsResult<(&'static str, String)> {

@@ -14,9 +14,9 @@ const MAX_ITEMS: usize = 64;
 macro_rules! actions {
     ($($name:ident),*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum SqsAction { $($name),* }
+        pub(crate) enum SqsAction { $($name),* }
 
-        pub const ACTIONS: &[(SqsAction, &str)] = &[$((SqsAction::$name, stringify!($name))),*];
+        pub(crate) const ACTIONS: &[(SqsAction, &str)] = &[$((SqsAction::$name, stringify!($name))),*];
     };
 }
 
@@ -78,7 +78,7 @@ impl SqsAction {
         )
     }
 
-    pub fn has_messages(self) -> bool {
+    pub(crate) fn has_messages(self) -> bool {
         matches!(self, SqsAction::SendMessage | SqsAction::SendMessageBatch)
     }
 }
@@ -86,7 +86,7 @@ impl SqsAction {
 /// The parameters of all actions. `E` is the type of the entries of a batch.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct SqsParameters<E> {
+pub(crate) struct SqsParameters<E> {
     pub queue_url: Option<String>,
     pub queue_name: Option<String>,
     pub queue_name_prefix: Option<String>,
@@ -119,8 +119,8 @@ pub struct SqsParameters<E> {
     pub entries: Option<ShortList<E>>,
 }
 
-pub type SqsEntry = SqsParameters<IgnoredAny>;
-pub type SqsRequest = SqsParameters<SqsEntry>;
+pub(crate) type SqsEntry = SqsParameters<IgnoredAny>;
+pub(crate) type SqsRequest = SqsParameters<SqsEntry>;
 
 pub fn parse(body: &[u8]) -> SqsResult<Box<SqsRequest>> {
     serde_json::from_slice(if body.is_empty() { b"{}" } else { body }).map_err(|error| {
@@ -144,7 +144,7 @@ pub fn within(name: &str, value: Option<i64>, range: RangeInclusive<u32>) -> Sqs
 }
 
 /// The rule for the names of new queues, and for the ids of batch entries.
-pub fn is_plain_name(name: &str) -> bool {
+pub(crate) fn is_plain_name(name: &str) -> bool {
     (1..=80).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
@@ -169,10 +169,10 @@ fn at_most<'a, T>(parameter: &str, items: &'a [T], most: usize) -> SqsResult<&'a
 }
 
 #[derive(Debug)]
-pub struct ShortList<T>(pub Vec<T>);
+pub(crate) struct ShortList<T>(pub Vec<T>);
 
 #[derive(Debug)]
-pub struct ShortMap<T>(pub Vec<(String, T)>);
+pub(crate) struct ShortMap<T>(pub Vec<(String, T)>);
 
 struct ListVisitor<T>(PhantomData<T>);
 struct MapVisitor<T>(PhantomData<T>);

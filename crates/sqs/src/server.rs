@@ -315,7 +315,7 @@ impl Connection<'_> {
     }
 }
 
-pub fn action_of(head: &Parts) -> SqsResult<SqsAction> {
+pub(crate) fn action_of(head: &Parts) -> SqsResult<SqsAction> {
     // Browsers send it with every POST, also to a host name that a page has pointed at this broker.
     if head.headers.contains_key(ORIGIN) {
         return Err(SqsCode::AccessDenied

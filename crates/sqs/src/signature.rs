@@ -12,7 +12,7 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const MAX_SKEW_MS: u64 = 15 * 60 * 1000;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-pub struct RequestSignature<'a> {
+pub(crate) struct RequestSignature<'a> {
     /// The access key id.
     pub user: &'a str,
     /// `DAY/REGION/sqs/aws4_request`

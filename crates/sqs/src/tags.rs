@@ -22,7 +22,7 @@ const MAX_VALUE: usize = 256;
 /// The characters that would split or trim an item.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b',').add(b'=');
 
-pub type QueueTags = BTreeMap<String, String>;
+pub(crate) type QueueTags = BTreeMap<String, String>;
 
 pub fn of_request(request: &SqsRequest) -> SqsResult<QueueTags> {
     let tags = pairs("Tags", &request.tags, MAX_TAGS)?;

@@ -16,7 +16,7 @@ use transport::wire::leases::{LeaseAction, LeaseRequest, MAX_WAIT_MS};
 /// A waiting request for each leader with its partitions. It outlasts the poll that has sent it, because cancelling it
 /// would close its connection.
 #[derive(Default)]
-pub struct QueueWatch(Vec<(LeaderPartitions, JoinHandle<()>)>);
+pub(crate) struct QueueWatch(Vec<(LeaderPartitions, JoinHandle<()>)>);
 
 impl QueueWatch {
     /// The next leader that may have records.

@@ -15,11 +15,11 @@ use common::types::{
 use std::collections::{BTreeMap, HashMap};
 
 /// The reply to a request, and the events that must be committed before it is sent.
-pub type ShareStateStep<R> = Result<(R, Vec<ShareStateEvent>), ErrorCode>;
+pub(crate) type ShareStateStep<R> = Result<(R, Vec<ShareStateEvent>), ErrorCode>;
 
 /// Its operations change nothing: [`CoordinatorMachine::apply`] does, once the log has the events.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShareStateMachine {
+pub(crate) struct ShareStateMachine {
     updates_per_snapshot: usize,
     partitions: HashMap<SharePartitionKey, StoredShareState>,
     /// The share partitions by the offset of their last snapshot.

@@ -19,7 +19,7 @@ const UPDATE: i16 = 1;
 const VALUE_VERSION: i16 = 0;
 const NO_START_OFFSET: Offset = -1;
 /// The value of `delivery_complete_count` if it is unknown, and its default in the records.
-pub const UNKNOWN_COUNT: i32 = -1;
+pub(crate) const UNKNOWN_COUNT: i32 = -1;
 /// The tag of `delivery_complete_count` (KIP-1226).
 const DELIVERY_COMPLETE_COUNT: u32 = 0;
 /// The tag of the history. Records from before `drave.version` 6 lack it.
@@ -96,7 +96,7 @@ impl ShareStateSnapshot {
     }
 
     /// The first change begins the history.
-    pub fn change_given_up(&mut self, changes: &[GivenUpRange]) {
+    pub(crate) fn change_given_up(&mut self, changes: &[GivenUpRange]) {
         changes.iter().for_each(|range| self.history.get_or_insert_default().given_up.apply(*range));
     }
 }

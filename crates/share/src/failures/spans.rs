@@ -62,19 +62,19 @@ pub struct RecoveredRecords {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IndexRead {
+pub(crate) enum IndexRead {
     Search(LetterSearch),
     Recover(MergedRecords),
 }
 
-pub enum IndexReply {
+pub(crate) enum IndexReply {
     Found(FoundLetters),
     /// `None` if the dead letters do not show which records have failed.
     Recovered(Option<RecoveredRecords>),
 }
 
 #[derive(Clone, Copy)]
-pub struct IndexSizes {
+pub(crate) struct IndexSizes {
     /// The ranges from which on the index is full.
     pub ranges: usize,
     /// The most records in a span. A redrive of any of them reads all their dead letters.
@@ -84,7 +84,7 @@ pub struct IndexSizes {
 }
 
 #[derive(Default)]
-pub struct Packing {
+pub(crate) struct Packing {
     sizes: IndexSizes,
     step: Option<IndexStep>,
     /// The records that the present pass over the index has yet to visit.
@@ -176,11 +176,11 @@ impl Failures {
         self.packing.sizes = sizes;
     }
 
-    pub fn is_reading(&self) -> bool {
+    pub(crate) fn is_reading(&self) -> bool {
         self.packing.step.is_some()
     }
 
-    pub fn is_unpacking(&self) -> bool {
+    pub(crate) fn is_unpacking(&self) -> bool {
         matches!(self.packing.step, Some(IndexStep::Unpack(..)))
     }
 
@@ -192,20 +192,20 @@ impl Failures {
     }
 
     /// Whether further dead letters must wait for the pass, because they come faster than it reads.
-    pub fn is_overfull(&self) -> bool {
+    pub(crate) fn is_overfull(&self) -> bool {
         let Packing { sizes, pass, irreducible, .. } = self.packing;
         let most = sizes.ranges.max(irreducible) + sizes.ranges / 4;
         pass.is_some() && self.index.range_count() > most
     }
 
     /// The complete spans that overlap these records.
-    pub fn spans_at(&self, records: OffsetRange) -> impl Iterator<Item = GivenUpRange> {
+    pub(crate) fn spans_at(&self, records: OffsetRange) -> impl Iterator<Item = GivenUpRange> {
         let parts = self.within(records).filter(GivenUpRange::is_span);
         parts.filter_map(|part| self.index.range_at(part.first))
     }
 
     /// Begins to take the `wanted` records, which are in ascending order, out of a span.
-    pub fn begin_unpack(&mut self, span: GivenUpRange, wanted: &[OffsetRange]) -> Option<IndexRead> {
+    pub(crate) fn begin_unpack(&mut self, span: GivenUpRange, wanted: &[OffsetRange]) -> Option<IndexRead> {
         let search = LetterSearch::of(span).filter(|_| !self.is_reading())?;
         let wanted = wanted.iter().filter_map(|wanted| wanted.overlap(search.records)).collect();
         self.packing.step = Some(IndexStep::Unpack(span, wanted));
@@ -213,7 +213,7 @@ impl Failures {
     }
 
     /// Begins the next step that packs or recovers records, if one is due.
-    pub fn begin_read(&mut self, deliveries: &RangeTree, may_recover: bool) -> Option<IndexRead> {
+    pub(crate) fn begin_read(&mut self, deliveries: &RangeTree, may_recover: bool) -> Option<IndexRead> {
         if self.is_reading() {
             return None;
         }
@@ -232,7 +232,7 @@ impl Failures {
 
     /// Ends the step. `None`: its read has failed. The index may have changed meanwhile. Returns whether the step has
     /// changed it.
-    pub fn end_read(&mut self, reply: Option<IndexReply>, deliveries: &RangeTree) -> bool {
+    pub(crate) fn end_read(&mut self, reply: Option<IndexReply>, deliveries: &RangeTree) -> bool {
         let changes = self.changed.len();
         match (self.packing.step.take(), reply) {
             (Some(IndexStep::Pack(search)), Some(IndexReply::Found(found))) => {

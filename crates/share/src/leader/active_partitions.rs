@@ -43,7 +43,7 @@ impl ActivePartitions {
         false
     }
 
-    pub fn has_idle(&self) -> bool {
+    pub(crate) fn has_idle(&self) -> bool {
         !self.idle.is_empty()
     }
 
@@ -53,7 +53,7 @@ impl ActivePartitions {
     }
 
     /// Returns the partitions that are no longer idle.
-    pub fn activate_changed(&mut self) -> Vec<Arc<LedPartition>> {
+    pub(crate) fn activate_changed(&mut self) -> Vec<Arc<LedPartition>> {
         let watches = self.notifier.drain_dirty().filter_map(|number| self.idle.remove(&number));
         let changed: Vec<_> = watches.map(|watch| watch.partition.clone()).collect();
         self.active.extend(changed.iter().map(|led| led.partition()));

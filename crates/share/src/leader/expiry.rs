@@ -11,7 +11,7 @@ use storage::batch::Record;
 use storage::log::BatchRead;
 
 #[derive(Clone, Copy, Debug)]
-pub struct RecordExpiry {
+pub(crate) struct RecordExpiry {
     pub hold: DeletionHold,
     /// `drave.share.ttl.ms`
     pub time_to_live: Option<Duration>,
@@ -25,7 +25,7 @@ impl RecordExpiry {
     }
 
     /// The batches that have expired as a whole, in ascending order.
-    pub fn expired_batches(self, read: &BatchRead) -> Vec<OffsetRange> {
+    pub(crate) fn expired_batches(self, read: &BatchRead) -> Vec<OffsetRange> {
         let Some(time_to_live) = self.time_to_live else { return vec![] };
         let has_expired = |newest| has_expired(newest, time_to_live, self.hold.time_for(|| Some(newest)));
         let expired = read.batches.iter().filter(|batch| has_expired(batch.newest));
@@ -33,12 +33,12 @@ impl RecordExpiry {
     }
 
     /// Whether the node has seen the record outlive its time to live.
-    pub fn has_record_expired(self, record: &Record<'_>) -> bool {
+    pub(crate) fn has_record_expired(self, record: &Record<'_>) -> bool {
         self.is_too_old(record, self.hold.time_for(|| Some(record.timestamp)))
     }
 
     /// Whether the record is too old by a clock that is in doubt. The age of one from after the jump is known.
-    pub fn is_record_held(self, record: &Record<'_>) -> bool {
+    pub(crate) fn is_record_held(self, record: &Record<'_>) -> bool {
         let DeletionHold { now, trusted, jumped_at, .. } = self.hold;
         now > trusted && record.timestamp < jumped_at.unix_ms() && self.is_too_old(record, now)
     }

@@ -27,7 +27,7 @@ const MAX_DISTANCE: Offset = 16;
 
 /// The means that the share groups of a broker have in common.
 #[derive(Clone)]
-pub struct OrderResources {
+pub(crate) struct OrderResources {
     pub(super) indexes: Arc<OrderBudget>,
     pub(super) caches: Arc<OrderBudget>,
     /// Seeded at random, so that producers cannot make keys collide.
@@ -48,7 +48,7 @@ pub(super) fn budgets(memory: usize) -> [usize; 2] {
 
 /// The keys of consecutive batches.
 #[derive(Default)]
-pub struct ScannedKeys {
+pub(crate) struct ScannedKeys {
     pub keys: Vec<(Offset, HashedKey)>,
     /// For the log: why a batch is a barrier.
     pub warning: Option<String>,
@@ -101,7 +101,7 @@ impl ScannedKeys {
         }
     }
 
-    pub fn add_unreadable(&mut self, offsets: OffsetRange, error: String) {
+    pub(crate) fn add_unreadable(&mut self, offsets: OffsetRange, error: String) {
         self.keys.extend((offsets.first..=offsets.last).map(|offset| (offset, HashedKey::UNREADABLE)));
         self.warning = Some(error);
     }
@@ -132,7 +132,7 @@ pub fn read_keys(
 
 /// The batches for a ShareFetch.
 #[derive(Default)]
-pub struct HeadBatches {
+pub(crate) struct HeadBatches {
     pub bytes: Vec<u8>,
     /// The number of heads, from the first one on, that are in these batches or `missing`.
     pub heads: usize,
@@ -143,7 +143,7 @@ pub struct HeadBatches {
 }
 
 /// Reads the first heads, as many as `wanted.max_bytes` permits. The offsets of `wanted` are ignored.
-pub fn read_heads(
+pub(crate) fn read_heads(
     log: &dyn ShareLog,
     wanted: &BatchSelection,
     heads: &[Offset],

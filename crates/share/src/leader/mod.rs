@@ -37,7 +37,6 @@ mod withheld;
 
 pub use dead_letters::{DeadLetterTopics, GivenUpRecords};
 pub use fetch::{FetchResult, ShareFetch};
-pub use keyed_reads::OrderResources;
 pub use led_partition::PendingHandout;
 pub use led_partition::{
     DeliveredBatches, DeliveredRecords, FailureCounts, FetchRoom, LeasedPartition, LedPartition,

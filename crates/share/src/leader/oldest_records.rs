@@ -15,7 +15,7 @@ use storage::log::ReadBatch;
 const MAX_OFFSETS: Offset = 16_000;
 
 /// Consecutive offsets, none of which has a record that is young enough for a member.
-pub struct ExpiredRecords {
+pub(crate) struct ExpiredRecords {
     pub offsets: OffsetRange,
     /// No member would have received these, so they need no dead letters. In the order of their first offsets.
     pub skipped: Vec<OffsetRange>,
@@ -23,7 +23,7 @@ pub struct ExpiredRecords {
 
 impl ExpiredRecords {
     /// Reads at least one batch. `None` if the record at `first` has not expired, or cannot be read at the moment.
-    pub async fn from_offset(
+    pub(crate) async fn from_offset(
         first: Offset,
         max_bytes: usize,
         log: &Arc<dyn ShareLog>,

@@ -40,7 +40,7 @@ impl PollSize {
         if max_records <= SMALL_POLL { max_records } else { self.limit.clamp(1, max_records) }
     }
 
-    pub fn is_measuring(&self) -> bool {
+    pub(crate) fn is_measuring(&self) -> bool {
         self.running.is_some()
     }
 

@@ -22,7 +22,7 @@ const MAX_CACHED_BYTES: usize = 8 << 20;
 /// So many cached bytes are copied faster than a thread for blocking work wakes up.
 const QUICK_BYTES: usize = 256 << 10;
 
-pub struct DecodedBatch {
+pub(crate) struct DecodedBatch {
     stored: RawBatch,
     /// `None` if the batch is too large, or damaged: a new CRC would hide that from the client.
     records: Option<IndexedRecords>,
@@ -77,7 +77,7 @@ impl DecodedBatch {
     }
 
     /// Also calls `visit` with each record, even if the batch then turns out to be unreadable.
-    pub fn visiting(stored: &RawBatch, visit: impl FnMut(&Record<'_>)) -> DecodedBatch {
+    pub(crate) fn visiting(stored: &RawBatch, visit: impl FnMut(&Record<'_>)) -> DecodedBatch {
         // A copy, so that a cached batch does not keep the other batches of its read in memory.
         let stored = RawBatch { header: stored.header, bytes: Bytes::copy_from_slice(&stored.bytes) };
         DecodedBatch { records: IndexedRecords::of(&stored, visit), stored }
@@ -107,7 +107,7 @@ impl DecodedBatch {
 
     /// The wanted records, which are in ascending order. The stored batch serves instead if it costs little more to
     /// send and to decode.
-    pub fn with_only(&self, wanted: impl Iterator<Item = OffsetRange>) -> Prepared {
+    pub(crate) fn with_only(&self, wanted: impl Iterator<Item = OffsetRange>) -> Prepared {
         self.rebuild(wanted).unwrap_or_else(|| Prepared::from_raw(&self.stored))
     }
 
@@ -132,7 +132,7 @@ pub fn offsets_of(batch: &RawBatch) -> OffsetRange {
     OffsetRange { first: batch.header.base_offset, last: batch.header.last_offset() }
 }
 
-pub fn has_holes(batch: &RawBatch) -> bool {
+pub(crate) fn has_holes(batch: &RawBatch) -> bool {
     i64::from(batch.header.count) < offsets_of(batch).count()
 }
 
@@ -150,7 +150,7 @@ fn places(read: &BatchRead) -> impl Iterator<Item = (OffsetRange, Range<usize>)>
 }
 
 /// The batches of one share partition that have more records to deliver.
-pub struct BatchCache {
+pub(crate) struct BatchCache {
     by_last_offset: BTreeMap<Offset, DecodedBatch>,
     memory: Reservation,
 }
@@ -225,7 +225,7 @@ impl BatchCache {
     }
 
     /// Whether other partitions may lack room for their batches.
-    pub fn is_budget_short(&self) -> bool {
+    pub(crate) fn is_budget_short(&self) -> bool {
         self.memory.room() < MAX_CACHED_BYTES
     }
 
@@ -236,7 +236,7 @@ impl BatchCache {
     }
 
     /// Evicts the batches of a read that compaction has rewritten.
-    pub fn remove_changed(&mut self, read: &BatchRead) {
+    pub(crate) fn remove_changed(&mut self, read: &BatchRead) {
         for (OffsetRange { last, .. }, place) in places(read) {
             if self.by_last_offset.get(&last).is_some_and(|batch| batch.stored.bytes.len() != place.len()) {
                 self.remove(last);

@@ -15,7 +15,7 @@ use transport::wire::leases::is_recipient;
 
 /// Ranges in ascending order.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct WithheldRecords {
+pub(crate) struct WithheldRecords {
     /// Too old for the group.
     pub expired: Vec<OffsetRange>,
     /// Too old only by a clock that is in doubt, so they are neither delivered nor given up.
@@ -28,7 +28,7 @@ pub struct WithheldRecords {
 
 /// A group of a queue, whose records can name one group as their recipient.
 #[derive(Debug)]
-pub struct QueueReader {
+pub(crate) struct QueueReader {
     pub topic: Arc<str>,
     pub group: String,
     /// Without other groups, no record is decoded for its recipient alone.
@@ -36,7 +36,7 @@ pub struct QueueReader {
 }
 
 #[derive(Clone, Debug)]
-pub struct RecordChecks {
+pub(crate) struct RecordChecks {
     pub expiry: RecordExpiry,
     /// `drave.share.filter`
     pub filter: Option<Arc<ShareFilter>>,
@@ -55,7 +55,7 @@ impl QueueReader {
 }
 
 impl RecordChecks {
-    pub fn are_needed(&self) -> bool {
+    pub(crate) fn are_needed(&self) -> bool {
         let has_others = self.reader.as_ref().is_some_and(|reader| reader.has_others);
         self.expiry.is_enabled() || self.filter.is_some() || self.finds_holes || has_others
     }
@@ -65,7 +65,7 @@ impl RecordChecks {
         if self.are_needed() { self.check_records(bytes) } else { WithheldRecords::default() }
     }
 
-    pub async fn withheld(self, read: &BatchRead) -> WithheldRecords {
+    pub(crate) async fn withheld(self, read: &BatchRead) -> WithheldRecords {
         if !self.are_needed() {
             return WithheldRecords::default();
         }

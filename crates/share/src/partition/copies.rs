@@ -23,7 +23,7 @@ pub struct CopiedRecords {
 
 impl SharePartition {
     /// The first ones of these records, as long as they exist only in dead letters of one partition and leader epoch.
-    pub fn copies_of(&self, offsets: impl Iterator<Item = Offset>) -> Option<CopiedRecords> {
+    pub(crate) fn copies_of(&self, offsets: impl Iterator<Item = Offset>) -> Option<CopiedRecords> {
         let copy = |offset| match self.failures.within(OffsetRange::single(offset)).next()?.source? {
             RedriveSource::Copy { at, shift, epoch } if self.is_absent(offset) => {
                 Some(((at, epoch), (offset, offset + shift)))
@@ -48,7 +48,7 @@ impl SharePartition {
 
     /// The next records to deliver, if `next_read` begins at `first`, which the log lacks. `None` if that record has no
     /// copy: it is archived then.
-    pub fn next_copies(&mut self, first: Offset, max_records: usize) -> Option<CopiedRecords> {
+    pub(crate) fn next_copies(&mut self, first: Offset, max_records: usize) -> Option<CopiedRecords> {
         if let Some(lost) = self.without_source(first) {
             self.end_available(lost, DeliveryState::Archived);
             return None;
@@ -63,13 +63,13 @@ impl SharePartition {
     }
 
     /// The dead letter of a record is deleted.
-    pub fn copy_deleted(&mut self, offset: Offset) {
+    pub(crate) fn copy_deleted(&mut self, offset: Offset) {
         self.end_available(OffsetRange::single(offset), DeliveryState::Archived);
         self.failures.set(OffsetRange::single(offset).with_source(None));
     }
 
     /// The dead letters cannot be read at the moment. Other records are delivered meanwhile.
-    pub fn copies_unavailable(&mut self, now: Mono) {
+    pub(crate) fn copies_unavailable(&mut self, now: Mono) {
         let (until, state) = (now.plus(RETRY_DELAY), DeliveryState::Available);
         let deleted = OffsetRange { first: 0, last: self.log_start - 1 };
         let lost = self.failures.lost();

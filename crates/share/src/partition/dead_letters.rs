@@ -32,7 +32,7 @@ pub struct WrittenLetters {
 }
 
 #[derive(Default)]
-pub struct DeadLetterQueue {
+pub(crate) struct DeadLetterQueue {
     is_in_flight: bool,
     retry_at: Mono,
     /// Whether the last attempt has failed.
@@ -53,7 +53,7 @@ impl SharePartition {
     ///
     /// The share coordinator knows that these records are given up. A later leader writes them again if this one fails
     /// before their end is written, so there can be duplicates.
-    pub fn next_dead_letters(&mut self, now: Mono) -> Vec<DeadLetters> {
+    pub(crate) fn next_dead_letters(&mut self, now: Mono) -> Vec<DeadLetters> {
         if !self.limits.has_dead_letter_topic {
             self.archive_dead_letters();
         }
@@ -100,7 +100,7 @@ impl SharePartition {
     }
 
     /// These records are in the dead-letter topic. `exists` tells whether the partition of older dead letters does.
-    pub fn dead_letters_written(
+    pub(crate) fn dead_letters_written(
         &mut self,
         written: &WrittenLetters,
         exists: impl Fn(TopicPartition) -> bool,
@@ -129,7 +129,7 @@ impl SharePartition {
 
     /// The topic for dead letters cannot be written. The records are kept, and nothing is delivered until they are
     /// written.
-    pub fn dead_letters_failed(&mut self, now: Mono) {
+    pub(crate) fn dead_letters_failed(&mut self, now: Mono) {
         self.dead_letters.has_failed = true;
         self.dead_letters.is_in_flight = false;
         self.dead_letters.retry_at = now.plus(RETRY_DELAY);

@@ -7,7 +7,7 @@ use common::types::{Mono, Offset};
 
 impl SharePartition {
     /// The first record in the log that waits for a member. `None` while records cannot be given up.
-    pub fn oldest_available(&self) -> Option<Offset> {
+    pub(crate) fn oldest_available(&self) -> Option<Offset> {
         let from = self.ranges.start().max(self.log_start);
         let found = self.ranges.next(from, |range| range.has_acquirable)?;
         let first = found.offsets.first.max(from);

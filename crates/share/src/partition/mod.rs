@@ -164,7 +164,7 @@ impl SharePartition {
     }
 
     /// A member asks for records, whether there are any or not.
-    pub fn member_fetches(&mut self, member: &str, now: Mono) {
+    pub(crate) fn member_fetches(&mut self, member: &str, now: Mono) {
         self.expire(now);
         self.silent.fetched(member, now);
     }
@@ -191,7 +191,8 @@ impl SharePartition {
 
     /// Replaces the whole state, such as after an administrator has set the start offset. Acknowledgements that are not
     /// written have failed, and the outcome of a write in flight no longer matters.
-    pub fn reset(&mut self, state: ShareState, start_if_unset: Offset) {
+    #[cfg(test)]
+    pub(crate) fn reset(&mut self, state: ShareState, start_if_unset: Offset) {
         let mut partition = SharePartition::load(state, start_if_unset, self.limits);
         partition.writes.continue_after(&self.writes);
         partition.redelivered = self.redelivered;
@@ -399,7 +400,7 @@ impl SharePartition {
 
     /// Skips the records that the log has deleted, up to the first one that is delivered from its dead letter. Later
     /// acknowledgements of them have no effect.
-    pub fn log_start_moved(&mut self, log_start: Offset) {
+    pub(crate) fn log_start_moved(&mut self, log_start: Offset) {
         self.log_start = self.log_start.max(log_start);
         self.failures.log_start_moved(log_start);
         while let Some(lost) = self.without_source(self.ranges.start()) {

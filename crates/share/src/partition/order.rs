@@ -21,7 +21,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl SharePartition {
     /// Orders records by key, with an index of `lookahead` records. `None`: they are unordered.
-    pub fn set_order(&mut self, lookahead: Option<usize>, budget: &Arc<OrderBudget>) {
+    pub(crate) fn set_order(&mut self, lookahead: Option<usize>, budget: &Arc<OrderBudget>) {
         let Some(lookahead) = lookahead else {
             self.order = None;
             return;
@@ -35,12 +35,12 @@ impl SharePartition {
     }
 
     /// Whether the acknowledgements of a member can make waiting records available.
-    pub fn awaits_member(&self, member: &str) -> bool {
+    pub(crate) fn awaits_member(&self, member: &str) -> bool {
         self.order.as_ref().is_some_and(|index| index.blocked() > 0) && self.has_locks_of(member)
     }
 
     /// The offsets whose keys are needed next. `None` if all below `end` are known, or at a bound.
-    pub fn next_scan(&mut self, end: Offset) -> Option<OffsetRange> {
+    pub(crate) fn next_scan(&mut self, end: Offset) -> Option<OffsetRange> {
         let first = self.skip_complete()?;
         let index = self.order.as_ref()?;
         let room = index.room() as i64;
@@ -52,7 +52,7 @@ impl SharePartition {
     /// order. `skipped` and `expired` are as in an [`Acquisition`].
     ///
     /// The state may have changed since `next_scan`.
-    pub fn scanned(
+    pub(crate) fn scanned(
         &mut self,
         offsets: OffsetRange,
         keys: &[(Offset, HashedKey)],
@@ -96,13 +96,13 @@ impl SharePartition {
     }
 
     /// The keys cannot be read at the moment. Later records wait, as they may have the same ones.
-    pub fn scan_failed(&mut self, now: Mono) {
+    pub(crate) fn scan_failed(&mut self, now: Mono) {
         self.order.iter_mut().for_each(|index| index.retry_at = now.plus(RETRY_DELAY));
     }
 
     /// The first records of a scan that begins at a record which the log lacks, as far as they are in dead letters.
     /// `None` if the first one is not: the scan then passes over it.
-    pub fn copies_to_scan(&mut self, offsets: OffsetRange) -> Option<CopiedRecords> {
+    pub(crate) fn copies_to_scan(&mut self, offsets: OffsetRange) -> Option<CopiedRecords> {
         if let Some(lost) = self.without_source(offsets.first) {
             self.scanned(lost, &[], &[], &[]);
             return None;
@@ -152,18 +152,8 @@ impl SharePartition {
     }
 
     /// Locks those of `heads` that are still deliverable. The offsets between them are no gaps in the log, so the
-    /// batches of `acquisition` are ignored.
-    pub fn acquire_heads(
-        &mut self,
-        heads: &[Offset],
-        acquisition: &Acquisition<'_>,
-        now: Mono,
-    ) -> Vec<AcquiredRange> {
-        self.acquire_heads_for(None, heads, acquisition, now)
-    }
-
-    /// The same. With a duration, the locks are a lease.
-    pub(crate) fn acquire_heads_for(
+    /// batches of `acquisition` are ignored. With a duration, the locks are a lease.
+    pub(crate) fn acquire_heads(
         &mut self,
         lease: Option<Duration>,
         heads: &[Offset],

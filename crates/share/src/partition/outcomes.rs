@@ -6,7 +6,7 @@ use crate::limits::ShareLimits;
 use common::types::ShareOutcomes;
 
 #[derive(Default)]
-pub struct OutcomeTally {
+pub(crate) struct OutcomeTally {
     outcomes: ShareOutcomes,
     /// The number of filtered records when the state was loaded, or the filter changed.
     filtered_before: i64,
@@ -69,7 +69,7 @@ impl OutcomeTally {
 
 impl SharePartition {
     /// Continues the count of a state that was just loaded.
-    pub fn count_from(&mut self, outcomes: ShareOutcomes) {
+    pub(crate) fn count_from(&mut self, outcomes: ShareOutcomes) {
         self.tally = OutcomeTally { outcomes, filtered_before: outcomes.filtered, has_match: false };
     }
 
@@ -78,12 +78,12 @@ impl SharePartition {
     }
 
     /// Begins the count of unmatched records anew.
-    pub fn filter_changed(&mut self) {
+    pub(crate) fn filter_changed(&mut self) {
         self.count_from(self.tally.outcomes);
     }
 
     /// The records that the filter has excluded since it was set or loaded. `None` once it has matched one.
-    pub fn unmatched_records(&self) -> Option<i64> {
+    pub(crate) fn unmatched_records(&self) -> Option<i64> {
         if self.tally.has_match {
             return None;
         }

@@ -27,7 +27,7 @@ type NamedHolder<'a> = (&'a str, u64);
 impl SharePartition {
     /// Begins the back-offs anew after a change of the leader, because their ends are not stored. Otherwise a few
     /// changes would use up all attempts of a record.
-    pub fn restart_backoffs(&mut self, now: Mono) {
+    pub(crate) fn restart_backoffs(&mut self, now: Mono) {
         let (limits, delivered) = (self.limits, OffsetRange { first: 0, last: self.ranges.end() - 1 });
         if let Some(offsets) = delivered.starting_at(self.ranges.start()) {
             self.update(offsets, |old| if old.count > 0 { old.backing_off(limits, now) } else { old });

@@ -24,7 +24,7 @@ pub struct ShareWrite {
     pub change: ShareStateChange,
 }
 
-pub struct Writes {
+pub(crate) struct Writes {
     pub next: WriteNumber,
     in_flight: Option<WriteNumber>,
     retry_at: Mono,
@@ -60,7 +60,8 @@ impl Writes {
     }
 
     /// Uses no number on which an acknowledgement of `previous` waits.
-    pub fn continue_after(&mut self, previous: &Writes) {
+    #[cfg(test)]
+    pub(crate) fn continue_after(&mut self, previous: &Writes) {
         self.next = WriteNumber(previous.next.0 + 1);
     }
 

@@ -1,9 +1,11 @@
 //! Leases across leaders, in large numbers, and against the limits of retries.
 
 use super::saved::SavedState;
+use crate::budget::OrderBudget;
+use crate::key_index::HashedKey;
 use crate::*;
 use common::testing::START;
-use common::types::{Now, Offset, ShareLeases, ShareState};
+use common::types::{Now, Offset, ShareState};
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_hours(1);

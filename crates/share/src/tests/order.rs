@@ -4,7 +4,9 @@ mod bounds;
 
 use super::saved::SavedState;
 use super::soak::name;
+use crate::budget::OrderBudget;
 use crate::delivery::Delivery;
+use crate::key_index::HashedKey;
 use crate::*;
 use common::testing::START;
 use common::types::{Mono, Offset, ShareState, StoredDeliveryState};
@@ -220,7 +222,7 @@ impl World {
             skipped: &self.unwanted(heads.iter().copied()),
             expired: &[],
         };
-        let acquired = self.partition.acquire_heads(&heads, &acquisition, self.now);
+        let acquired = self.partition.acquire_heads(None, &heads, &acquisition, self.now);
         let acquired =
             Vec::from_iter(acquired.iter().flat_map(|range| range.offsets.first..=range.offsets.last));
         assert!(acquired.len() <= max_records);

@@ -1,5 +1,7 @@
 //! Records that succeed, among many that keep failing.
 
+use crate::budget::OrderBudget;
+use crate::key_index::HashedKey;
 use crate::*;
 use common::testing::START;
 use common::types::{LeaderEpoch, Mono, Offset, ShareState};
@@ -60,7 +62,7 @@ impl Queue {
                 (offsets.first..=offsets.last).map(|offset| (offset, HashedKey::new(2 + offset as u64)));
             self.partition.scanned(offsets, &Vec::from_iter(keys), &[], &[]);
         }
-        Some(self.partition.acquire_heads(&self.partition.heads(POLL as usize), &acquisition, self.now))
+        Some(self.partition.acquire_heads(None, &self.partition.heads(POLL as usize), &acquisition, self.now))
     }
 
     /// Returns the accepted records. `None` if there was nothing to read.

@@ -16,7 +16,7 @@ const ALL: [FifoAttribute; 4] = [CONTENT_BASED, SCOPE, IS_FIFO, THROUGHPUT];
 
 /// The FIFO attributes of a request, each with whether it differs from its default.
 #[derive(Clone, Default)]
-pub struct FifoAttributes(Vec<(FifoAttribute, bool)>);
+pub(crate) struct FifoAttributes(Vec<(FifoAttribute, bool)>);
 
 /// Whether a topic with these settings has the other value than the default.
 pub fn has(topic: &Overrides, (_, key, _, other): FifoAttribute) -> bool {
@@ -55,7 +55,7 @@ impl FifoAttributes {
         Ok(true)
     }
 
-    pub fn asks_for_fifo(&self) -> bool {
+    pub(crate) fn asks_for_fifo(&self) -> bool {
         self.leaves(&Overrides::new(), IS_FIFO)
     }
 

@@ -32,7 +32,7 @@ const LEASE_MS: u32 = 60_000;
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
 
-pub struct MoveRunner {
+pub(crate) struct MoveRunner {
     broker: Box<dyn SqsBroker>,
     caller: Arc<SqsCaller>,
     admin_turns: Arc<Semaphore>,

@@ -14,7 +14,7 @@ const MAX_STEPS: usize = 256;
 const LOAD_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Takes the place of a session, so that the state stays loaded.
-pub struct ExpiryRun(pub Arc<LedPartition>);
+pub(crate) struct ExpiryRun(pub Arc<LedPartition>);
 
 impl Drop for ExpiryRun {
     fn drop(&mut self) {

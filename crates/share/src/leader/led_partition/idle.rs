@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 /// The notifier of each session, with its number for the partition.
 #[derive(Default)]
-pub struct IdleSessions(Vec<(Arc<ChangeNotifier>, usize)>);
+pub(crate) struct IdleSessions(Vec<(Arc<ChangeNotifier>, usize)>);
 
 /// Reports the first change of an idle partition, unless it is dropped before.
-pub struct IdleWatch {
+pub(crate) struct IdleWatch {
     pub partition: Arc<LedPartition>,
     notifier: Arc<ChangeNotifier>,
     number: usize,
@@ -34,7 +34,7 @@ impl IdleSessions {
 impl LedPartition {
     /// `None` if requests have to visit the partition. Besides taking records, they show that the holder of a lock
     /// is still fetching, and priorities rank all partitions of a request.
-    pub fn watch_if_idle(
+    pub(crate) fn watch_if_idle(
         self: &Arc<Self>,
         notifier: &Arc<ChangeNotifier>,
         number: usize,

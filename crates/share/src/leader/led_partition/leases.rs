@@ -33,11 +33,11 @@ pub(super) struct LeaseUse {
 }
 
 impl LeaseUse {
-    pub fn wake_all(&mut self) {
+    pub(crate) fn wake_all(&mut self) {
         self.waiting.clear();
     }
 
-    pub fn kept_until(&self, now: Mono) -> Option<Mono> {
+    pub(crate) fn kept_until(&self, now: Mono) -> Option<Mono> {
         self.seek_checked_at.map(|at| at.plus(LINGER)).filter(|end| *end > now)
     }
 }

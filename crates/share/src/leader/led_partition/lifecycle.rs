@@ -29,7 +29,7 @@ impl LoadState {
         if let LoadState::Loaded(state) = self { Some(state) } else { None }
     }
 
-    pub fn loaded_mut(&mut self) -> Option<&mut SharePartition> {
+    pub(crate) fn loaded_mut(&mut self) -> Option<&mut SharePartition> {
         if let LoadState::Loaded(state) = self { Some(state) } else { None }
     }
 
@@ -39,7 +39,7 @@ impl LoadState {
 }
 
 impl SeekCheck {
-    pub fn blocks_deliveries(self) -> bool {
+    pub(crate) fn blocks_deliveries(self) -> bool {
         matches!(self, SeekCheck::Required | SeekCheck::Awaited)
     }
 

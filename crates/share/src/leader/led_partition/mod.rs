@@ -137,7 +137,7 @@ struct Inner {
 
 impl LedPartition {
     /// For a first session. The caller runs the task.
-    pub fn new(
+    pub(crate) fn new(
         group: &str,
         log: Arc<dyn ShareLog>,
         letters: Arc<dyn DeadLetterTopics>,
@@ -234,7 +234,7 @@ impl LedPartition {
     }
 
     /// See [`SharePartition::unmatched_records`].
-    pub fn unmatched_records(&self) -> Option<i64> {
+    pub(crate) fn unmatched_records(&self) -> Option<i64> {
         self.inner.lock().state.loaded().map_or(Some(0), SharePartition::unmatched_records)
     }
 
@@ -254,7 +254,7 @@ impl LedPartition {
     }
 
     /// Asks the share coordinator whether the state is still valid.
-    pub fn check_for_seek(&self) {
+    pub(crate) fn check_for_seek(&self) {
         self.inner.lock().seek_check.request(false);
         self.work.notify_one();
     }
@@ -302,7 +302,7 @@ impl LedPartition {
         self.log.is_queue_of(self.group())
     }
 
-    pub fn set_settings(&self, settings: ShareGroupSettings) {
+    pub(crate) fn set_settings(&self, settings: ShareGroupSettings) {
         let mut inner = self.inner.lock();
         let isolation_changes = inner.settings.reads_committed != settings.reads_committed;
         let has_new_filter = inner.settings.filter != settings.filter;

@@ -165,7 +165,7 @@ impl LedPartition {
         };
         let now = self.clock.mono();
         state.postpone(&withheld.held, now);
-        let acquired = state.acquire_heads_for(session.lease, &heads, &acquisition, now);
+        let acquired = state.acquire_heads(session.lease, &heads, &acquisition, now);
         let is_isolated = state.is_isolated(&acquired);
         self.wake_task_if_due(inner);
         if acquired.is_empty() {

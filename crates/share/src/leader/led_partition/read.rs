@@ -66,7 +66,7 @@ impl DeliveredBatches {
 }
 
 /// The result of a ShareFetch for one partition.
-pub enum FetchOutcome {
+pub(crate) enum FetchOutcome {
     /// A waiting ShareFetch is notified when to try again.
     Nothing,
     /// The group wants none of the records that were read. The log may have others.
@@ -126,7 +126,7 @@ impl DeliveredRecords {
 
 impl LedPartition {
     /// Locks the next available records for the member of a session.
-    pub async fn fetch(
+    pub(crate) async fn fetch(
         self: &Arc<Self>,
         session: &ShareSession,
         room: FetchRoom,

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 #[derive(Default)]
-pub struct WaitingFetches {
+pub(crate) struct WaitingFetches {
     queue: VecDeque<WaitingFetch>,
     last_id: u64,
     /// Wakes the first one when records are committed.
@@ -29,7 +29,7 @@ struct WaitingFetch {
 }
 
 /// The place of a ShareFetch among those that wait for a partition. It is given up on drop.
-pub struct WaitingPlace {
+pub(crate) struct WaitingPlace {
     partition: Arc<LedPartition>,
     id: u64,
 }
@@ -46,7 +46,7 @@ impl Drop for WaitingPlace {
 
 impl LedPartition {
     /// Notifies `notifier` when there are records for it, under its `number` for the partition.
-    pub fn wait(
+    pub(crate) fn wait(
         self: &Arc<Self>,
         session: &Arc<ShareSession>,
         notifier: &Arc<ChangeNotifier>,
@@ -67,7 +67,7 @@ impl LedPartition {
     }
 
     /// See [`crate::SharePartition::awaits_member`].
-    pub fn awaits_member(&self, member: &str) -> bool {
+    pub(crate) fn awaits_member(&self, member: &str) -> bool {
         self.inner.lock().state.loaded().is_some_and(|state| state.awaits_member(member))
     }
 
@@ -123,7 +123,7 @@ impl WaitingFetches {
         self.queue.front().iter().for_each(|fetch| fetch.notifier.notify(fetch.number));
     }
 
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         self.queue.iter().for_each(|fetch| fetch.notifier.notify(fetch.number));
     }
 

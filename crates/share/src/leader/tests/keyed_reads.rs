@@ -1,8 +1,10 @@
 //! The keys of batches, and batches with only some of their records.
 
+use crate::OffsetRange;
+use crate::budget::OrderBudget;
+use crate::key_index::HashedKey;
 use crate::leader::keyed_reads::{ScannedKeys, budgets};
 use crate::leader::rebuilt::{BatchCache, DecodedBatch};
-use crate::{HashedKey, OffsetRange, OrderBudget};
 use bytes::Bytes;
 use common::types::{LeaderEpoch, Offset};
 use std::hash::RandomState;
