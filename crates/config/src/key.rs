@@ -97,7 +97,8 @@ pub struct Key {
     pub doc: &'static str,
     /// Set only if the name does not end with the unit. See `keys::unit`.
     pub(super) unit: Option<SettingUnit>,
-    /// For topics and groups: the first level of `drave.version` at which every node knows the key.
+    /// For topics and groups: the first level of `drave.version` at which every node knows the key. 1 if
+    /// every cluster that serves has that level.
     pub(super) since: i16,
     /// Only keys of topics have one.
     pub(super) mirror: Option<MirrorRule>,
@@ -185,6 +186,7 @@ impl Key {
     pub(super) const fn doc(self, doc: &'static str) -> Key {
         Key { doc, ..self }
     }
+    #[cfg_attr(not(test), expect(dead_code, reason = "the previous release knows all keys"))]
     pub(super) const fn since(self, since: i16) -> Key {
         Key { since, ..self }
     }

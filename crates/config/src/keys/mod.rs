@@ -18,8 +18,6 @@ use super::key::{Key, Scope, SettingUnit};
 use super::security::Mechanism;
 use super::settings::{BROKER_KEYS, GROUP_KEYS, MirrorRule, TOPIC_KEYS};
 
-pub use self::is_unenforced as is_protective;
-
 /// Prefixes of further settings of Kafka.
 const NOTED_PREFIXES: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config.", "config.providers."];
 
@@ -61,7 +59,11 @@ pub(crate) fn relatives(scopes: &[Scope], name: &str) -> Vec<&'static Key> {
 /// The first level of `drave.version` with a setting of topics or groups. An unknown one has that of its oldest
 /// relative.
 pub fn level(name: &str) -> i16 {
-    relatives(&[Scope::Topic, Scope::Group], name).iter().map(|key| key.since).min().unwrap_or(1)
+    lowest_level(&relatives(&[Scope::Topic, Scope::Group], name))
+}
+
+fn lowest_level(keys: &[&Key]) -> i16 {
+    keys.iter().map(|key| key.since).min().unwrap_or(1)
 }
 
 /// The rule of a topic setting. An unknown one has none, unless all its relatives are local.
@@ -124,11 +126,26 @@ pub fn has_no_effect(scope: Scope, name: &str) -> bool {
 }
 
 /// Whether `key` is a security setting without effect.
-pub fn is_unenforced(key: &Key) -> bool {
+pub(crate) fn is_unenforced(key: &Key) -> bool {
     unenforced::KEYS.iter().any(|other| other.name == key.name)
 }
 
 /// Whether `name` begins with one of [`NOTED_PREFIXES`].
-pub fn is_prefixed(name: &str) -> bool {
+pub(crate) fn is_prefixed(name: &str) -> bool {
     NOTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::key::flag;
+
+    #[test]
+    fn a_name_has_the_level_of_its_oldest_relative() {
+        let old = flag("a.old");
+        let new = flag("a.new").since(11);
+        assert_eq!(lowest_level(&[&new]), 11);
+        assert_eq!(lowest_level(&[&new, &old]), 1);
+        assert_eq!(lowest_level(&[]), 1);
+    }
 }

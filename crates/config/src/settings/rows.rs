@@ -2,11 +2,11 @@
 //!
 //! ```text
 //!     /// How long records are retained.
-//!     retention_ms as RETENTION_MS: i64 = long("retention.ms").default("604800000"), since 1, Essential;
+//!     retention_ms as RETENTION_MS: i64 = long("retention.ms").default("604800000"), Essential;
 //! ```
 //! It has the description, the field of a topic's configuration, the constant for other code, the type, the key with
-//! its default, the first level of `drave.version` at which every node knows it, and a topic's [`MirrorRule`]. A key
-//! without a description has no effect.
+//! its default, and a topic's [`MirrorRule`]. A key without a description has no effect. A key that the previous
+//! release does not know names its level of `drave.version`, as in `.since(11)`.
 
 use crate::check::InvalidSetting;
 use crate::key::Scope;
@@ -59,25 +59,25 @@ impl TypedKey<bool> {
 macro_rules! rows {
     (
         $owner:ident::$keys:ident, Topic:
-        $($(#[doc = $doc:literal])* $name:ident: $type:ty = $key:expr, since $level:literal, $rule:ident;)*
+        $($(#[doc = $doc:literal])* $name:ident: $type:ty = $key:expr, $rule:ident;)*
     ) => {
         rows! {
             @define $owner::$keys, Topic,
-            $([$($doc)*] $name: $type = $key.mirrored($crate::MirrorRule::$rule), $level;)*
+            $([$($doc)*] $name: $type = $key.mirrored($crate::MirrorRule::$rule);)*
         }
     };
     (
         $owner:ident::$keys:ident, Group:
-        $($(#[doc = $doc:literal])* $name:ident: $type:ty = $key:expr, since $level:literal;)*
+        $($(#[doc = $doc:literal])* $name:ident: $type:ty = $key:expr;)*
     ) => {
-        rows! { @define $owner::$keys, Group, $([$($doc)*] $name: $type = $key, $level;)* }
+        rows! { @define $owner::$keys, Group, $([$($doc)*] $name: $type = $key;)* }
     };
     (
         @define $owner:ident::$keys:ident, $scope:ident,
-        $([$($doc:literal)*] $name:ident: $type:ty = $key:expr, $level:literal;)*
+        $([$($doc:literal)*] $name:ident: $type:ty = $key:expr;)*
     ) => {
         impl $owner {
-            pub(crate) const $keys: &[Key] = &[$($key.since($level).described(concat!($($doc),*)),)*];
+            pub(crate) const $keys: &[Key] = &[$($key.described(concat!($($doc),*)),)*];
             $(
                 $(#[doc = $doc])*
                 pub const $name: $crate::TypedKey<$type> = $crate::TypedKey {
@@ -98,7 +98,7 @@ macro_rules! topic_settings {
         pub struct $name:ident in $keys:ident {
             $(
                 $(#[doc = $doc:literal])+
-                $field:ident as $constant:ident: $type:ty = $key:expr, since $level:literal, $rule:ident;
+                $field:ident as $constant:ident: $type:ty = $key:expr, $rule:ident;
             )*
         }
         $(with { $($part:ident: $part_type:ty,)* })?
@@ -119,7 +119,7 @@ macro_rules! topic_settings {
             }
         }
 
-        rows! { TopicSetting::$keys, Topic: $($(#[doc = $doc])+ $constant: $type = $key, since $level, $rule;)* }
+        rows! { TopicSetting::$keys, Topic: $($(#[doc = $doc])+ $constant: $type = $key, $rule;)* }
     };
 }
 pub(super) use topic_settings;

@@ -36,8 +36,8 @@ settings! {
         task_interval: Duration = long("remote.log.manager.task.interval.ms").default("30000").at_least(1),
         /// Whether new topics are created with remote.storage.enable=true unless they set it.
         tiers_new_topics: bool = flag("drave.remote.storage.new.topics.enable").default("false"),
-        /// Whether backups contain the records of all topics, or only those of tiered ones. `drave feature upgrade`
-        /// sets it to false in a cluster that has used its object store below drave.version 8.
+        /// Whether backups contain the records of all topics, or only those of tiered ones. An upgrade sets it
+        /// to false in a cluster that has used its object store below drave.version 8.
         backs_up_all_topics: bool = flag("drave.backup.all.topics.enable").default("true").cluster_wide(),
         /// How often the cluster is backed up to the object store, which bounds the age of the records that are only on
         /// disk. 0 disables periodic backups.

@@ -1,41 +1,13 @@
-//! The levels and mirror rules in the rows, against the lists by which release 0.7.0 decides.
+//! The levels and mirror rules in the rows, against the lists by which the previous release decides.
 
 use crate::{GroupSetting, MirrorRule, Overrides, Scope, TopicSetting, keys};
 use std::time::Duration;
 
-/// The first match counts.
-const LEVELS: &[(&str, i16)] = &[
-    ("errors.deadletterqueue.", 4),
-    ("remote.copy.lag.", 7),
-    ("streams.acceptable.recovery.lag", 7),
-    ("streams.assignor.name", 7),
-    ("streams.num.warmup.replicas", 7),
-    ("streams.rack.aware.assignment.tags", 7),
-    ("streams.task.offset.interval.ms", 7),
-    ("confluent.", 6),
-    ("drave.backup.all.", 8),
-    ("drave.backup.enable", 8),
-    ("drave.balancer.", 6),
-    ("drave.data.loss.", 6),
-    ("drave.fifo.", 9),
-    ("drave.schedule.max.", 6),
-    ("drave.schedule.paused", 6),
-    ("drave.share.lock.", 8),
-    ("drave.share.retry.", 8),
-    ("drave.sqs.max.", 9),
-    ("drave.sqs.move.", 9),
-    ("drave.sqs.tags", 9),
-    ("drave.sqs.", 8),
-    ("drave.share.order", 7),
-    ("drave.share.record.limit.", 7),
-    ("drave.", 5),
-];
-/// The highest level of 0.7.0.
-const LAST_LEVEL: i16 = 9;
 const LOCAL: &[&str] = &[
     "drave.balancer.",
     "drave.data.loss.",
     "drave.deletion.protection",
+    "drave.queue.saved.group",
     "follower.replication.throttled.",
     "leader.replication.throttled.",
     "local.retention.",
@@ -72,18 +44,15 @@ const UNKNOWN: &[&str] = &[
     "streams.other",
 ];
 
+/// The keys without a level of their own.
 fn released(scope: Scope) -> impl Iterator<Item = &'static str> {
-    keys::of(scope).map(|key| key.name).filter(|name| keys::level(name) <= LAST_LEVEL)
+    keys::of(scope).map(|key| key.name).filter(|name| keys::level(name) == 1)
 }
 
 #[test]
-fn keys_keep_their_levels() {
-    for name in released(Scope::Topic).chain(released(Scope::Group)).chain(UNKNOWN.iter().copied()) {
-        let listed = LEVELS.iter().find(|(start, _)| name.starts_with(start));
-        assert_eq!(keys::level(name), listed.map_or(1, |(_, level)| *level), "{name}");
-    }
-    // None has left the comparison by a higher level.
-    assert_eq!([Scope::Topic, Scope::Group].map(|scope| released(scope).count()), [56, 43]);
+fn only_the_keys_of_the_previous_release_need_no_level() {
+    let counts = [Scope::Topic, Scope::Group].map(|scope| released(scope).count());
+    assert_eq!(counts, [58, 43], "a new key needs `.since(LEVEL)`");
 }
 
 #[test]
