@@ -19,7 +19,6 @@ use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
 use metadata::controller::{AclFilter, AclPatternFilter, ApiError, Command, CreateAcls, DeleteAcls};
-use metadata::features;
 use std::collections::BTreeMap;
 use transport::wire::text;
 
@@ -59,21 +58,6 @@ fn check(cx: &Context<Node>, operation: Operation) -> Result<(), ApiError> {
 /// The change may take this node's own permission, so that it never learns of the commit.
 async fn submit<C: Command>(cx: &Context<Node>, change: C) -> Result<C::Answer, ErrorCode> {
     cx.node.metadata.submit_until(change, cx.node.quorum.node_access().until_shut_out(true)).await
-}
-
-/// The error that all items get if the controller refuses to change `subject`: ACLs or users.
-pub(super) fn change_error(code: ErrorCode, subject: &str) -> ApiError {
-    let level = features::access_control_since();
-    match code {
-        ErrorCode::UnsupportedVersion => ApiError::new(
-            code,
-            format!(
-                "{subject} require metadata.version {level}: upgrade it with kafka-features.sh once all \
-                 nodes run this release."
-            ),
-        ),
-        code => code.into(),
-    }
 }
 
 impl Api<Node> for DescribeAclsRequest {
@@ -124,11 +108,8 @@ fn description(rule: AclRule) -> AclDescription {
 
 impl Api<Node> for CreateAclsRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<CreateAclsResponse> {
-        // The controller may still run a release that accepts every host.
-        let checked =
-            |acl: AclBinding| CreateAcls::check_host(&cx.node.metadata.image(), &acl.rule.host).map(|()| acl);
         let read: Vec<Result<AclBinding, ApiError>> = match check(&cx, Operation::Alter) {
-            Ok(()) => self.creations.iter().map(|it| binding(it).and_then(checked)).collect(),
+            Ok(()) => self.creations.iter().map(binding).collect(),
             Err(refusal) => vec![Err(refusal); self.creations.len()],
         };
         let acls: Vec<AclBinding> = read.iter().filter_map(|acl| acl.as_ref().ok().cloned()).collect();
@@ -136,7 +117,7 @@ impl Api<Node> for CreateAclsRequest {
             0 => vec![],
             count => match submit(&cx, CreateAcls { acls, is_new: true }).await {
                 Ok(answers) => answers,
-                Err(code) => vec![Err(change_error(code, "ACLs")); count],
+                Err(code) => vec![Err(code.into()); count],
             },
         }
         .into_iter();
@@ -187,7 +168,7 @@ impl Api<Node> for DeleteAclsRequest {
         let answers = if filters.is_empty() {
             Ok(vec![])
         } else {
-            submit(&cx, DeleteAcls { filters }).await.map_err(|code| change_error(code, "ACLs"))
+            submit(&cx, DeleteAcls { filters }).await.map_err(ApiError::from)
         };
         let mut answers = answers.map(Vec::into_iter);
         let mut next_answer = || match &mut answers {
@@ -285,16 +266,3 @@ impl FilterFields {
         })
     }
 }
-
-/// Releases up to 0.7.0 offered these handlers for brokers only.
-macro_rules! served_by_brokers {
-    ($($request:ident),*) => {$(
-        impl Api for $request {
-            async fn handle(self, Context { node, peer, header, timer }: Context) -> Handled<Self::Response> {
-                Api::<Node>::handle(self, Context { node: Node::Broker(node), peer, header, timer }).await
-            }
-        }
-    )*};
-}
-
-served_by_brokers!(CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest);

@@ -33,12 +33,8 @@ pub(super) async fn measure(cx: &Context, request: LoadRequest) -> CallResult<Br
 }
 
 fn explain(code: ErrorCode) -> CallError {
-    let message = match code {
-        ErrorCode::UnsupportedVersion => Some(
-            "the balancer requires drave.version 6: once all nodes run this release, run drave feature upgrade",
-        ),
-        ErrorCode::BrokerIdNotRegistered => Some("only a broker can be drained: see drave node list"),
-        _ => None,
-    };
-    CallError::Failed(code, message.map(str::to_owned))
+    if code == ErrorCode::BrokerIdNotRegistered {
+        return CallError::Failed(code, Some("only a broker can be drained: see drave node list".into()));
+    }
+    code.into()
 }

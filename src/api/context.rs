@@ -33,9 +33,6 @@ use transport::sasl::DelegationTokenKey;
 use transport::wire::ClientInfo;
 use transport::wire::header::RequestHeader;
 
-// The name of 0.1.0.
-pub use TopicLookup as Found;
-
 /// Returns a report about the process for administrators, by its name. Blocks.
 pub type NodeReports = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
 

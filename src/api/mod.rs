@@ -66,9 +66,6 @@ pub use sasl::{delay_refusal, log_in, log_in_by_token};
 pub(crate) use sqs_secrets::sqs_secret;
 pub use telemetry::{TelemetryQueue, TelemetryReceiver};
 
-// The paths of 0.1.0 to 0.3.0.
-pub use telemetry::WaitingMetrics;
-
 use common::types::ErrorCode;
 use kafka_protocol::protocol::Request;
 use std::future::Future;

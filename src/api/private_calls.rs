@@ -44,25 +44,28 @@ const UNLIMITED: usize = usize::MAX;
 ///
 /// ```text
 /// TAG: Request => Response, nodes(handler), reply, audit class,
-///     permission on the cluster [, Alter if is_change], size limit, since first drave.version;
+///     permission on the cluster [, Alter if is_change], size limit [, since LEVEL] [, as CALL];
 /// ```
 ///
-/// A call that brokers send to each other ends with `as` and its [`PrivateCall`], which has that level.
+/// `since` names the level of `drave.version` of a call that the previous release does not serve. `as` names the
+/// [`PrivateCall`] with which brokers send it to each other.
 macro_rules! private_calls {
     ($($tag:ident: $request:ty => $response:ty, $nodes:ident($handler:path), $reply:ident, $audit:ident,
-        $permission:expr $(, Alter if $is_change:path)?, max $max_bytes:expr, $(since $since:literal)? $(as $call:path)?;)*) => {
+        $permission:expr $(, Alter if $is_change:path)?, max $max_bytes:expr $(, since $since:literal)? $(, as $call:path)?;)*) => {
         /// All private calls, by tag.
         pub static PRIVATE_CALLS: &[PrivateCallRow] = &[$(PrivateCallRow {
-            tag: tagged::$tag,
+            tag: {
+                $(
+                    let call: PrivateCall<$request, $response> = $call;
+                    assert!(call.tag == tagged::$tag);
+                )?
+                tagged::$tag
+            },
             name: stringify!($tag),
             permission: $permission,
             has_changes: !<[fn(&$request) -> bool]>::is_empty(&[$($is_change)?]),
             max_bytes: $max_bytes,
-            since: $($since)? $({
-                let call: PrivateCall<$request, $response> = $call;
-                assert!(call.tag == tagged::$tag);
-                call.since
-            })?,
+            since: private_calls!(@since $($since)?),
             is_on_controllers: private_calls!(@is_on_controllers $nodes),
             audit: AuditClass::$audit,
             reply: Reply::$reply,
@@ -77,6 +80,8 @@ macro_rules! private_calls {
             }.boxed(),
         }),*];
     };
+    (@since) => { None };
+    (@since $level:literal) => { Some($level) };
     (@is_on_controllers any_node) => { true };
     (@is_on_controllers broker) => { false };
     (@context any_node $cx:ident) => { $cx };
@@ -85,34 +90,34 @@ macro_rules! private_calls {
 
 private_calls! {
     CLIENTS: ClientCount => Encoded, any_node(clients::busiest), Beside, NoEvent,
-        Some(Describe), max KIB, since 5;
+        Some(Describe), max KIB;
     REPORT: ReportName => Encoded, any_node(reports::report), Beside, NoEvent,
-        Some(Describe), max KIB, since 5;
+        Some(Describe), max KIB;
     NODE_ID: NodeIdRequest => Encoded, any_node(reports::node_id), Beside, NoEvent,
-        None, max KIB, since 6;
+        None, max KIB;
     // A check needs Alter too: it keeps the disks busy, and rewrites files.
     INTEGRITY: Binary<IntegrityRequest> => Binary<IntegrityResponse>, any_node(integrity::serve), Alone, Handler,
-        Some(Alter), max UNLIMITED, since 6;
+        Some(Alter), max UNLIMITED;
     ACTIVITY: ActivityQuery => ActivityReport, broker(activity::report), Beside, NoEvent,
-        None, max MIB, since 6;
+        None, max MIB;
     // A restore can create any ACL and any user, but so can a user with Alter. Its plan can name every partition.
     BACKUP: BackupRequest => Encoded, broker(backup::serve), Alone, Handler,
-        None, Alter if backup::is_change, max 8 * MIB, since 6;
+        None, Alter if backup::is_change, max 8 * MIB;
     BACKUP_STEP: BackupStep => Encoded, broker(backup::perform_step), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, as STEP_CALL;
     // Listing and altering reassignments need the same permissions.
     BALANCER: Option<BalancerRequest> => BalancerReport, broker(balancer::serve), Alone, Handler,
-        Some(Describe), Alter if Option::is_some, max KIB, since 6;
+        Some(Describe), Alter if Option::is_some, max KIB;
     BROKER_LOAD: LoadRequest => BrokerLoad, broker(balancer::measure), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, as LOAD_CALL;
     // The limit fits a large trust store.
     MIRROR: MirrorRequest => MirrorReport, broker(mirrors::serve), Alone, Handler,
-        Some(Describe), Alter if mirrors::is_change, max 512 * KIB, since 6;
+        Some(Describe), Alter if mirrors::is_change, max 512 * KIB;
     MIRROR_POSITIONS: PositionsRequest => LedPositions, broker(mirrors::positions), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, as POSITIONS_CALL;
     // The limit fits the registry's largest body with every character escaped.
     SCHEMA_REQUEST: RegistryRequest => RegistryResponse, broker(schemas::serve), Alone, Handler,
-        None, max 32 * MIB, since 6;
+        None, max 32 * MIB;
     SCHEMA_CHANGE: UserRequest => RegistryResponse, broker(schemas::write), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, as SCHEMA_CHANGE_CALL;
     SCHEMA_LOG: SchemaLogPosition => WithBatches<SchemaLogChunk>, broker(schemas::read_log), Alone, NoEvent,
@@ -122,14 +127,14 @@ private_calls! {
     RESTORE_RECORDS: WithBatches<LoadStep> => LoadPosition, broker(backup::load), Alone, NoEvent,
         Some(ClusterAction), max UNLIMITED, as RESTORE_CALL;
     LEASES: LeaseRequest => WithBatches<LeaseResponse>, broker(leases::serve), Pipelined, Access,
-        None, max 256 * KIB, since 8;
+        None, max 256 * KIB;
     // The same permission changes any user's password.
     SQS_SECRET: SqsSecretRequest => String, broker(sqs_secrets::serve), Alone, Handler,
-        Some(Alter), max 4 * KIB, since 8;
+        Some(Alter), max 4 * KIB;
     TRANSACTION: TransactionCall => Encoded, broker(transactions::serve_broker_call), Pipelined, NoEvent,
         Some(ClusterAction), max UNLIMITED, as TRANSACTION_CALL;
     PERMISSIONS: AccessQuery => Vec<bool>, any_node(acls::own_permissions), Alone, NoEvent,
-        None, max MIB, since 9;
+        None, max MIB;
     // A hold waits for markers, which can follow on the same connection.
     BACKUP_INSTANT: InstantStep => Encoded, broker(backup::perform_for_instant), Pipelined, NoEvent,
         Some(ClusterAction), max UNLIMITED, as INSTANT_CALL;
@@ -144,8 +149,8 @@ pub struct PrivateCallRow {
     /// Some requests are changes, and also need Alter on the cluster.
     pub has_changes: bool,
     pub max_bytes: usize,
-    /// The first level of `drave.version` whose nodes serve the call.
-    pub since: i16,
+    /// The first level of `drave.version` whose nodes serve the call. `None` if all nodes do.
+    pub since: Option<i16>,
     pub is_on_controllers: bool,
     pub audit: AuditClass,
     reply: Reply,
@@ -273,11 +278,12 @@ mod tests {
                 bytes => format!("{} KiB", bytes / KIB),
             };
             let controllers = if row.is_on_controllers { "yes" } else { "" };
-            let PrivateCallRow { tag, name, since, .. } = row;
-            format!("| {tag} | `{name}` | {permission}{changes} | {limit} | {since} | {controllers} |\n")
+            let since = row.since.map_or(String::new(), |level| format!(", from `drave.version` {level}"));
+            let PrivateCallRow { tag, name, .. } = row;
+            format!("| {tag} | `{name}`{since} | {permission}{changes} | {limit} | {controllers} |\n")
         };
         let rows: String = PRIVATE_CALLS.iter().map(line).collect();
-        let head = "| tag | call | permission | size limit | `drave.version` | controllers |\n|---|---|---|---|---|---|\n";
+        let head = "| tag | call | permission | size limit | controllers |\n|---|---|---|---|---|\n";
         super::super::routes::tests::check_protocol_page("private_calls", &format!("{head}{rows}"));
     }
 }

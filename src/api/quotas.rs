@@ -12,7 +12,6 @@ use kafka_protocol::messages::describe_client_quotas_response::ValueData;
 use kafka_protocol::messages::*;
 use metadata::change::Operation;
 use metadata::controller::{AlterClientQuotas, ApiError, QuotaChange};
-use metadata::features;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use tokio::net::lookup_host;
@@ -178,9 +177,8 @@ impl Api for AlterClientQuotasRequest {
         if !accepted.is_empty() && !self.validate_only {
             let submitted = cx.node.metadata.submit(AlterClientQuotas { changes: accepted }).await;
             if let Err(code) = submitted {
-                let failed = change_error(code);
                 let accepted = outcomes.iter_mut().filter(|outcome| outcome.is_ok());
-                accepted.for_each(|outcome| *outcome = Err(failed.clone()));
+                accepted.for_each(|outcome| *outcome = Err(code.into()));
             }
         }
         let results = self.entries.into_iter().zip(outcomes);
@@ -203,13 +201,6 @@ fn altered(entry: EntryData, outcome: Result<(), ApiError>) -> alter_client_quot
         Err(refusal) => {
             result.with_error_code(refusal.code.code()).with_error_message(message(refusal.message))
         }
-    }
-}
-
-fn change_error(code: ErrorCode) -> ApiError {
-    match code {
-        ErrorCode::UnsupportedVersion => ApiError::new(code, features::quotas_need("Quotas")),
-        code => code.into(),
     }
 }
 

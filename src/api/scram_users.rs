@@ -1,6 +1,5 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554).
 
-use super::acls::change_error;
 use super::authorizer::Resource;
 use super::context::Context;
 use super::reply::message;
@@ -99,7 +98,7 @@ impl Api for AlterUserScramCredentialsRequest {
         if !changes.is_empty() {
             let answers = match cx.node.metadata.submit(AlterScramUsers { changes }).await {
                 Ok(answers) => answers,
-                Err(code) => vec![Err(change_error(code, "SCRAM users")); names.len()],
+                Err(code) => vec![Err(code.into()); names.len()],
             };
             outcomes.extend(names.into_iter().zip(answers));
         }

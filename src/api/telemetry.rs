@@ -117,7 +117,7 @@ impl Subscription {
         }
         let metrics =
             if metrics.contains(ALL) { vec![ALL.to_owned()] } else { metrics.into_iter().collect() };
-        // Nodes of earlier releases ask for deltas, and give the same ids to these subscriptions.
+        // The id must be the same on all nodes, including those of the previous release.
         let temporality = if has_deltas { "" } else { " cumulative" };
         let content = format!("{interval_ms} {}{temporality}", metrics.join(","));
         Subscription { id: crc32c::crc32c(content.as_bytes()) as i32, interval_ms, metrics }

@@ -26,7 +26,6 @@ use metadata::controller::{
     ApiError, CreatePartitions, CreateTopics, CreatedTopic, DeleteKeepingBackups, DeleteTopics, DeletedTopic,
     NewPartitions, NewTopic, TopicRef,
 };
-use metadata::features::has_format_6;
 use metadata::image::ConfigResource;
 use std::collections::HashMap;
 use transport::wire::tagged;
@@ -181,8 +180,7 @@ impl Api for DeleteTopicsRequest {
         results.extend(
             throttled.into_iter().map(|topic| not_deleted(topic, ErrorCode::ThrottlingQuotaExceeded)),
         );
-        let keeps_backups =
-            is_final && has_format_6(&image) && !cx.may(&image, Operation::Alter, Resource::Cluster);
+        let keeps_backups = is_final && !cx.may(&image, Operation::Alter, Resource::Cluster);
         let is_kept =
             if keeps_backups { Some(cx.node.services.for_backups().holds_records().await) } else { None };
         let outcome = if keeps_backups {

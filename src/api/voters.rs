@@ -7,7 +7,6 @@ use super::{Api, ApiReply, Handled};
 use common::types::{BrokerId, ErrorCode, Uuid, millis};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
-use metadata::features;
 use peer::{QuorumError, ReplicaKey};
 use std::time::Duration;
 use transport::messages::*;
@@ -67,12 +66,7 @@ impl Api<Node> for RemoveRaftVoterRequest {
 impl Api<Node> for UnregisterControllerRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<UnregisterControllerResponse> {
         cx.authorize(Operation::Alter, Resource::Cluster)?;
-        let unregistered = if features::has_format_5(&cx.node.metadata.image()) {
-            cx.node.quorum.unregister_controller(BrokerId(self.controller_id)).await
-        } else {
-            let why = features::format_5_needs("Requests to unregister a controller");
-            Err(QuorumError { code: ErrorCode::UnsupportedVersion, why })
-        };
+        let unregistered = cx.node.quorum.unregister_controller(BrokerId(self.controller_id)).await;
         Ok(ApiReply::Now(match unregistered {
             Ok(()) => UnregisterControllerResponse::default().with_error_message(None),
             Err(refusal) => Self::refuse(refusal.code).with_error_message(message(refusal.why)),

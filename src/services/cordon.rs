@@ -1,17 +1,16 @@
 //! Tells the controller which log directories `cordoned.log.dirs` names (KIP-1066). Only this broker knows their ids.
 
-use common::problems::Problem;
+use common::retries::RetryBackoff;
 use common::types::{BrokerEpoch, ErrorCode, Uuid};
 use config::{BrokerConfig, CORDONED_LOG_DIRS};
 use metadata::controller::CordonDirectories;
 use metadata::image::ConfigResource;
-use metadata::{Metadata, MetadataImage, features};
+use metadata::{Metadata, MetadataImage};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::LogDirs;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest wait for the controller. The report is repeated after it too.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -22,14 +21,15 @@ fn configured(image: &MetadataImage, config: &BrokerConfig, dirs: &LogDirs) -> V
     named.map(|dir| dir.id()).collect()
 }
 
-/// The cordoned directories, if the metadata has others and every node can read the change.
+/// The cordoned directories, if the metadata has others.
 fn unpublished(image: &MetadataImage, config: &BrokerConfig, dirs: &LogDirs) -> Option<Vec<Uuid>> {
     let wanted = configured(image, config, dirs);
-    (features::has_format_5(image) && image.brokers.cordoned_dirs(config.node_id) != wanted).then_some(wanted)
+    (image.brokers.cordoned_dirs(config.node_id) != wanted).then_some(wanted)
 }
 
 pub async fn publish(metadata: Metadata, config: Arc<BrokerConfig>, dirs: Arc<LogDirs>, epoch: BrokerEpoch) {
     let mut images = metadata.watch();
+    let mut backoff = RetryBackoff::new(Duration::from_millis(200));
     loop {
         let image = images.borrow_and_update().clone();
         if let Some(directories) = unpublished(&image, &config, &dirs) {
@@ -40,7 +40,7 @@ pub async fn publish(metadata: Metadata, config: Arc<BrokerConfig>, dirs: Arc<Lo
                 Err(ErrorCode::StaleBrokerEpoch) => return,
                 Err(code) => {
                     tracing::warn!(%code, "failed to report the cordoned log directories to the controller; retrying");
-                    sleep(RETRY_INTERVAL).await;
+                    backoff.wait().await;
                     continue;
                 }
             }
@@ -48,6 +48,7 @@ pub async fn publish(metadata: Metadata, config: Arc<BrokerConfig>, dirs: Arc<Lo
         if images.changed().await.is_err() {
             return;
         }
+        backoff.restart();
     }
 }
 
@@ -56,19 +57,4 @@ pub async fn published(metadata: &Metadata, config: &BrokerConfig, dirs: &LogDir
     let mut images = metadata.watch();
     let _ =
         timeout(PUBLISH_TIMEOUT, images.wait_for(|image| unpublished(image, config, dirs).is_none())).await;
-}
-
-pub fn problems(image: &MetadataImage, config: &BrokerConfig, dirs: &LogDirs) -> Vec<Problem> {
-    if features::has_format_5(image) || configured(image, config, dirs).is_empty() {
-        return vec![];
-    }
-    let problem = Problem::new(
-        format!(
-            "{CORDONED_LOG_DIRS} of node {} has no effect until the upgrade is finalized",
-            config.node_id
-        ),
-        "its log directories still receive new replicas",
-        "once all nodes run this release, run drave feature upgrade",
-    );
-    vec![problem.warning()]
 }

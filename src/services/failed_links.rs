@@ -9,8 +9,8 @@ use common::problems::{Problem, ProblemEvidence};
 use common::types::{BrokerEpoch, BrokerId};
 use futures_util::future::join_all;
 use host::metadata_wait::NO_TOPICS;
+use metadata::MetadataImage;
 use metadata::controller::ReportFailedLinks;
-use metadata::{MetadataImage, features};
 use peer::PeerUnreachable;
 use replication::replica::LeaderReachability;
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,7 +71,7 @@ async fn probe(services: &Services, suspects: &mut BTreeSet<BrokerId>) -> Failed
 async fn report(services: &Services, broker_epoch: BrokerEpoch, unreachable: Vec<BrokerId>) {
     let (broker, metadata) = (services.broker.id, &services.broker.metadata);
     let image = metadata.image();
-    if features::has_format_6(&image) && image.brokers.unreachable_from(broker) != unreachable {
+    if image.brokers.unreachable_from(broker) != unreachable {
         let command = ReportFailedLinks { broker, broker_epoch, unreachable };
         let result = timeout(REPORT_TIMEOUT, metadata.submit(command)).await;
         tracing::debug!(?result, "reported the unreachable brokers to the controller");

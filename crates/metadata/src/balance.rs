@@ -1,12 +1,14 @@
 //! Moves leadership back to the preferred leaders at intervals (`auto.leader.rebalance.enable`).
 
-use super::controller::{ElectLeaders, MAX_MOVED};
+use super::controller::ElectLeaders;
 use super::image::{Brokers, PartitionImage};
 use super::{Metadata, MetadataImage};
 use common::types::BrokerId;
 use std::time::Duration;
 use tokio::time::sleep;
 
+/// The number of leaders that one command changes. Small batches do not disturb clients.
+const MAX_MOVED: usize = 1000;
 /// A restarted broker can have a new address behind its name. The DNS of Kubernetes and the JVM each cache the old one
 /// for 30 s, during which clients could not reach the new leader.
 const MIN_UPTIME: Duration = Duration::from_secs(60);

@@ -122,21 +122,6 @@ impl BrokerSessions {
 
     /// A heartbeat has arrived. One from an older broker epoch does not extend the session. The next heartbeat follows
     /// the response to this one, so `round_trip` comes on top of the timeout.
-    pub fn record_heartbeat(
-        &mut self,
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-        round_trip: Duration,
-        now: Mono,
-    ) {
-        self.record_heartbeat_from(
-            broker,
-            epoch,
-            HeartbeatSource { member: broker.0 as u64, round_trip },
-            now,
-        );
-    }
-
     pub fn record_heartbeat_from(
         &mut self,
         broker: BrokerId,
@@ -314,7 +299,18 @@ mod tests {
     }
 
     fn heartbeat(sessions: &mut BrokerSessions, broker: i32, epoch: i64, now: u64) {
-        sessions.record_heartbeat(BrokerId(broker), BrokerEpoch(epoch), Duration::ZERO, time(now));
+        record_heartbeat(sessions, broker, epoch, Duration::ZERO, now);
+    }
+
+    fn record_heartbeat(
+        sessions: &mut BrokerSessions,
+        broker: i32,
+        epoch: i64,
+        round_trip: Duration,
+        now: u64,
+    ) {
+        let source = HeartbeatSource { member: broker as u64, round_trip };
+        sessions.record_heartbeat_from(BrokerId(broker), BrokerEpoch(epoch), source, time(now));
     }
 
     fn late(sessions: &mut BrokerSessions, now: u64) -> Vec<i32> {
@@ -387,7 +383,7 @@ mod tests {
         heartbeat(&mut sessions, 1, 5, 0);
         heartbeat(&mut sessions, 1, 5, 90);
         assert_eq!(sessions.next_deadline(), Some(time(90 + 180)));
-        sessions.record_heartbeat(BrokerId(2), BrokerEpoch(5), Duration::from_millis(10), time(100));
+        record_heartbeat(&mut sessions, 2, 5, Duration::from_millis(10), 100);
         assert_eq!(sessions.next_deadline(), Some(time(100 + 120)));
     }
 
@@ -454,7 +450,7 @@ mod tests {
     fn a_far_broker_does_not_hide_a_stall() {
         let mut sessions = empty();
         heartbeat(&mut sessions, 2, 5, 0);
-        sessions.record_heartbeat(BrokerId(3), BrokerEpoch(5), Duration::from_millis(500), time(0));
+        record_heartbeat(&mut sessions, 3, 5, Duration::from_millis(500), 0);
         for now in (0..2_000).step_by(10) {
             sessions.check_for_stall(BrokerId(1), Some(Duration::ZERO), time(now));
             assert_eq!(due(&mut sessions, now), []);

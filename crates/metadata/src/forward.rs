@@ -51,7 +51,7 @@ impl ControllerChannel for SingleController {
     }
 }
 
-/// A command without its type, so that the code around it is compiled once.
+/// A command without its type, so that one queue holds those of all kinds.
 pub(super) trait ErasedCommand: Send + Sync {
     /// Returns the changes to commit, and the encoded answer.
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<Vec<u8>>;
@@ -63,11 +63,11 @@ impl<C: Command> ErasedCommand for C {
     }
 }
 
-/// The largest number of fields that any command has gained since 0.1.0. New fields are added at the end.
+/// The largest number of fields that a sender may omit. New fields are added at the end of a command.
 const MAX_ADDED_FIELDS: usize = 3;
 
-/// The table of commands: number, version, name. Lines are added, never changed. A command may gain fields at its end
-/// if releases that do not know them can ignore them.
+/// The table of commands: number, version, name. A number is never used again. A command may gain fields at its end
+/// if the previous release can ignore them.
 macro_rules! commands {
     ($($kind:literal, $version:literal, $name:ident;)*) => {
         #[cfg(test)]
@@ -104,7 +104,7 @@ commands! {
     14, 1, BeginShutdown;
     15, 1, DirectoriesFailed;
     16, 1, ElectLeaders;
-    17, 1, RebalanceLeaders;
+    // 17 was RebalanceLeaders.
     18, 1, AlterReassignments;
     19, 1, ConfirmReleases;
     20, 1, LogsFailed;
@@ -153,7 +153,7 @@ pub(super) fn decode_request(mut request: Bytes) -> Result<Arc<dyn ErasedCommand
     command.ok_or(ErrorCode::UnsupportedVersion)
 }
 
-/// Reads a command. An earlier release omits newer fields at the end: one zero byte stands for each, and decodes as
+/// Reads a command. The previous release omits newer fields at the end: one zero byte stands for each, and decodes as
 /// empty.
 fn read<C: DeserializeOwned>(body: &[u8]) -> Option<C> {
     postcard::from_bytes(&[body, &[0; MAX_ADDED_FIELDS]].concat()).ok()
@@ -187,30 +187,12 @@ mod golden;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::{BrokerId, Uuid};
 
     #[test]
     fn an_unreadable_request_is_refused() {
         for request in [&b""[..], b"\0", b"\0\x01", b"\0\x63\x01", b"\0\x01\x09", b"\0\x02\x01\xff"] {
             let refused = decode_request(Bytes::from_static(request)).err();
             assert_eq!(refused, Some(ErrorCode::UnsupportedVersion), "{request:?}");
-        }
-    }
-
-    /// During an upgrade, earlier releases register without the list of unclean directories.
-    #[test]
-    fn a_command_without_its_newer_fields_is_accepted() {
-        for (is_clean, start) in [(true, PreviousShutdown::Clean), (false, PreviousShutdown::Unclean(vec![]))]
-        {
-            let incarnation = Uuid::from_u128(1);
-            let rack = None::<String>;
-            let listeners = [0; 0].as_slice();
-            let features = [0; 0].as_slice();
-            let directories = vec![Uuid::from_u128(2)];
-            let before = (7, incarnation, listeners, rack, directories, features, "boot", is_clean);
-            let body = postcard::to_stdvec(&before).unwrap();
-            let read: RegisterBroker = read(&body).unwrap();
-            assert_eq!((read.id, read.start), (BrokerId(7), start));
         }
     }
 

@@ -12,7 +12,6 @@ mod tiering;
 
 use super::change::*;
 use super::image::*;
-use super::release_0_1::assert_readable;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::bytes;
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, Uuid};
@@ -461,46 +460,15 @@ fn the_newest_version_of_every_change_is_pinned() {
     assert_eq!(kinds, Change::KINDS.iter().copied().collect());
 }
 
-/// The kinds and versions that 0.1.0 reads, and so every node of a cluster with `drave.version` 1. Such a
-/// node stops at any other. Later additions to the table need a higher level, and are written only where that is
-/// finalised. The lower versions of these kinds exist because they are shorter.
-const LEVEL_1: &[(u16, u8)] = &[
-    (1, 1),
-    (2, 1),
-    (3, 2),
-    (4, 1),
-    (5, 1),
-    (6, 1),
-    (7, 3),
-    (8, 1),
-    (9, 1),
-    (10, 1),
-    (11, 1),
-    (12, 1),
-    (13, 1),
-];
-/// The kinds and versions that are written from `drave.version` 2 on.
-const LEVEL_2: &[(u16, u8)] = &[(14, 1), (15, 1), (16, 1), (17, 1), (18, 1)];
-
-/// The kinds and versions that are written from `drave.version` 3 on.
-const LEVEL_3: &[(u16, u8)] = &[(19, 1), (20, 1), (21, 1), (22, 1)];
-
-/// The kinds and versions that are written from `drave.version` 5 on.
-const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
-
-/// The kinds and versions that are written from `drave.version` 6 on.
-const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1), (29, 1), (30, 1), (31, 1)];
-
-/// The kinds and versions that are written from `drave.version` 7 on.
-const LEVEL_7: &[(u16, u8)] = &[(32, 1), (33, 1), (34, 1), (35, 1), (36, 1), (37, 1)];
-
-/// The kinds and versions that are written from `drave.version` 8 on.
-const LEVEL_8: &[(u16, u8)] = &[(38, 1), (39, 1), (40, 1)];
-
+/// A node of 0.8.0 stops at any other kind or version. An addition to the table needs a level of `drave.version` above
+/// 10, and is written only where that is finalised.
 #[test]
-fn every_change_belongs_to_a_level() {
-    let levels = [LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8].concat();
-    let levels = Vec::from_iter(BTreeMap::from_iter(levels));
-    assert_eq!(Change::KINDS, levels, "a newer encoding needs a level of drave.version of its own");
-    assert_readable([changes(), moves(), blanks(), failures()].concat().iter().flatten());
+fn every_change_is_known_to_the_previous_release() {
+    let newest_version = |kind| match kind {
+        3 => 2,
+        7 => 4,
+        _ => 1,
+    };
+    let known = Vec::from_iter((1..=40).map(|kind| (kind, newest_version(kind))));
+    assert_eq!(Change::KINDS, known, "a newer encoding needs a level of drave.version of its own");
 }

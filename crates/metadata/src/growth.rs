@@ -55,7 +55,7 @@ fn cluster(size: usize, policy: &Policy) -> MetadataImage {
     let directories = vec![Uuid::from_u128(1), Uuid::from_u128(2)];
     let broker = BrokerRegistration { fenced: false, directories, ..BrokerRegistration::example(1) };
     let mut image = MetadataImage::default();
-    image.apply_all(&[Change::feature_level(DRAVE_VERSION, 8), Change::BrokerRegistered(broker)]).unwrap();
+    image.apply_all(&[Change::BrokerRegistered(broker)]).unwrap();
     apply(&mut image, &topics(0..size), policy);
     apply(&mut image, &users(0..size), policy);
     let acls = (0..size).flat_map(|number| [acl(number, number, 0), acl(0, number, 0)]);

@@ -29,8 +29,6 @@ mod machine;
 pub mod merge;
 mod metadata;
 pub mod principals;
-#[cfg(any(test, feature = "testing"))]
-mod release_0_1;
 mod secrets;
 #[cfg(test)]
 mod tests;

@@ -4,8 +4,6 @@
 //! are deleted and restored with them. Their keys are not in the table of settings: clients can neither set nor
 //! describe them as settings. A mirror asks for them with a tagged field.
 
-use crate::features::has_format_4;
-use crate::image::MetadataImage;
 use crate::merge::{MergeStep, merge};
 use config::{GroupSetting, Overrides, SCHEDULE_TARGET};
 use serde::{Deserialize, Serialize};
@@ -141,13 +139,12 @@ pub(crate) fn mirrored_principals(
 /// Adds the principals to the validated `values` that replace the `stored` ones. `is_set` tells whether the request
 /// sets a key, even to the value that it has: that is how another user takes over.
 pub(crate) fn with_principals(
-    image: &MetadataImage,
     stored: &Overrides,
     mut values: Overrides,
     requester: Option<&ConfigRequester>,
     is_set: impl Fn(&str) -> bool,
 ) -> Overrides {
-    if !has_format_4(image) || copy_target(&values).is_none() {
+    if copy_target(&values).is_none() {
         return values;
     }
     let requester = requester.map(ConfigRequester::encode);

@@ -5,7 +5,6 @@ use crate::api::context::{Context, Node};
 use common::types::ErrorCode;
 use config::{ORDER_BY_KEY, SHARE_ORDER};
 use metadata::controller::OFFSETS_TOPIC;
-use metadata::features::has_format_5;
 use metadata::image::{ConfigResource, ResourceKind};
 
 /// The resource, unless the request changes its order while it has members. `order` is the requested value, if the
@@ -21,8 +20,8 @@ pub(super) async fn changeable(
     let was_ordered = is_ordered(image.configs.get(&resource, SHARE_ORDER));
     let changes =
         resource.kind == ResourceKind::Group && order.is_some_and(|new| is_ordered(new) != was_ordered);
-    // The controller refuses the setting below that version. Without the topic, no group has members.
-    if !changes || !has_format_5(&image) || image.topics.by_name(OFFSETS_TOPIC).is_none() {
+    // Without the topic, no group has members.
+    if !changes || image.topics.by_name(OFFSETS_TOPIC).is_none() {
         return Ok(resource);
     }
     let Node::Broker(broker) = &cx.node else {

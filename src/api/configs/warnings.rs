@@ -3,10 +3,10 @@
 use crate::api::context::ControllerContext;
 use common::problems::Problem;
 use config::{FilterMistake, Overrides, SCHEDULE_TARGET, SHARE_FILTER};
+use metadata::MetadataImage;
 use metadata::controller::dead_letter_topic_fault;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{self, DEAD_LETTER_TOPIC};
-use metadata::{MetadataImage, features};
 
 impl ControllerContext {
     pub fn setting_problems(&self) -> Vec<Problem> {
@@ -23,15 +23,12 @@ fn warnings(image: &MetadataImage, has_authorizer: bool) -> Vec<Problem> {
     if has_authorizer {
         for (resource, values) in image.configs.iter() {
             if principals::is_missing(values) {
-                found.extend(missing_principal(
-                    image,
-                    resource,
-                    "records are copied without an authorization check",
-                ));
+                found
+                    .extend(missing_principal(resource, "records are copied without an authorization check"));
             } else if principals::is_unknown(values) {
                 let consequence =
                     "no record is copied to it, because a mirror could not learn who configured it";
-                found.extend(missing_principal(image, resource, consequence));
+                found.extend(missing_principal(resource, consequence));
             }
         }
     }
@@ -60,15 +57,10 @@ fn unsuitable_dead_letter_topic(image: &MetadataImage, group: &str, values: &Ove
     Some(problem.group(group).topic(topic))
 }
 
-fn missing_principal(image: &MetadataImage, resource: &ConfigResource, consequence: &str) -> Option<Problem> {
+fn missing_principal(resource: &ConfigResource, consequence: &str) -> Option<Problem> {
     let name = &resource.name;
-    let first = if features::has_format_4(image) { "" } else { "drave feature upgrade, then " };
     let problem = |subject: &str, key: &str| {
-        Problem::new(
-            format!("{subject} {name} has no principal"),
-            consequence,
-            format!("{first}set {key} again"),
-        )
+        Problem::new(format!("{subject} {name} has no principal"), consequence, format!("set {key} again"))
     };
     match resource.kind {
         ResourceKind::Topic => Some(problem("the schedule target of topic", SCHEDULE_TARGET).topic(name)),

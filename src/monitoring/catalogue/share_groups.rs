@@ -55,7 +55,7 @@ pub(super) const METRICS: &[Metric] = &[
     counter(
         MetricName::Plain("drave_sharegroup_completed_total"),
         "Completed records by outcome: `accepted`, `filtered`, `dead_lettered`, `dropped`, or `skipped` for offsets \
-         without a deliverable record. The share coordinator stores and reports the count, from `drave.version` 7.",
+         without a deliverable record. The share coordinator stores and reports the count.",
         count_outcomes,
     )
     .by(&["sharegroup", "topic", "partition", "outcome"]),

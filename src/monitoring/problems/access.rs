@@ -7,7 +7,6 @@ use common::types::BrokerId;
 use config::{BACKUP_KEY, SecretMistake};
 use host::acls::describe;
 use metadata::change::AclBinding;
-use metadata::features::has_format_5;
 use metadata::image::ConfigResource;
 use peer::PeerPrincipal;
 
@@ -101,12 +100,11 @@ pub(super) fn mistaken_secrets(node: &ControllerContext) -> Vec<Problem> {
 
 pub(super) fn inactive_acls(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
-    let first = if has_format_5(&image) { "" } else { "run drave feature upgrade; then " };
     Vec::from_iter(list(node, image.acls.inactive()).map(|acls| {
         Problem::new(
             format!("ACLs are inactive: {acls}"),
             "they allow nothing, because such hosts matched no client when they were stored",
-            format!("{first}add them again with drave acl add to grant this access, or delete them"),
+            "add them again with drave acl add to grant this access, or delete them",
         )
         .warning()
     }))

@@ -85,8 +85,7 @@ fn conflict(
             summary,
             "the leader contradicts records that it has accepted or sent, so the replica stays out of sync",
             format!(
-                "upgrade node {leader} if it runs 0.6.0 or earlier; otherwise correct its leader epochs with \
-                 `drave check {topic}`, and restart node {me}"
+                "correct the leader epochs of node {leader} with `drave check {topic}`, and restart node {me}"
             ),
         )
     };

@@ -17,7 +17,7 @@ use crate::api::problems::for_brokers;
 use crate::api::{BrokerContext, ControllerContext, Node};
 use crate::services::lag::{abandoned_groups, slow_groups};
 use crate::services::share_groups::{share_outcomes, share_stats};
-use crate::services::{balancer, cordon, failed_links};
+use crate::services::{balancer, failed_links};
 use common::problems::{self, Problem};
 use metadata::MetadataImage;
 use per_image::PerImage;
@@ -88,7 +88,6 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("replication_factor", durability::internal_topics),
     ("schedule", |node| node.services.scheduler.problems()),
     ("setting", |node| node.setting_problems()),
-    ("setting", |node| cordon::problems(&node.metadata.image(), &node.config, &node.dirs)),
     ("schema_registry", |node| node.services.schemas.problems()),
     ("access", access::anonymous_registry),
     ("access", access::inactive_acls),

@@ -4,9 +4,9 @@ use crate::api::BrokerContext;
 use common::problems::{Problem, abridged, id_list};
 use common::types::BrokerId;
 use config::TopicSetting;
+use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::{ConfigResource, TopicImage};
-use metadata::{MetadataImage, features};
 use replication::partition::data_loss::DataLoss;
 use replication::partition::replica::LogFault;
 use std::collections::BTreeMap;
@@ -34,14 +34,13 @@ pub(super) fn data_loss(node: &BrokerContext) -> Vec<Problem> {
         }
         // The current time also covers the other partitions and replicas, which truncated at other times.
         let now = node.clock.now().wall.unix_ms().max(time.unix_ms());
-        let first = if features::has_format_4(&image) { "" } else { "`drave feature upgrade`, then " };
         let name = format!("{topic}-{}", partition.partition);
         let problem = Problem::new(
             format!("{name} lost acknowledged records: offsets {} to {}", offsets.start, offsets.end - 1),
             "the new leader did not have these records, and their offsets are reused for other records, or skipped",
             format!(
                 "produce the records again or import them from a backup, and check consumer group offsets; \
-                 to acknowledge the loss: {first}`drave topic set {topic} {LOSS_ACKNOWLEDGED}={now}`"
+                 to acknowledge the loss: `drave topic set {topic} {LOSS_ACKNOWLEDGED}={now}`"
             ),
         );
         Some(problem.topic(topic).key(name))

@@ -2,7 +2,6 @@
 
 use common::types::BrokerId;
 use metadata::MetadataImage;
-use metadata::features::has_format_4;
 use placement::NodeCondition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,8 +19,6 @@ pub(super) struct NodeAvailability {
 
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(super) enum BalancerHold {
-    #[error("it requires drave.version 6")]
-    FeatureLevel,
     #[error("all nodes of rack {0} are unavailable")]
     Rack(String),
     #[error("{0} of {1} nodes are unavailable")]
@@ -52,11 +49,7 @@ impl Absences {
         };
         let conditions: BTreeMap<_, _> = nodes.into_iter().map(|id| (id, condition(id))).collect();
         let rack = |id: &BrokerId| image.brokers.get(*id)?.rack.as_deref();
-        let hold = if has_format_4(image) {
-            outage(&Vec::from_iter(conditions.iter().map(|(id, condition)| (rack(id), *condition))))
-        } else {
-            Some(BalancerHold::FeatureLevel)
-        };
+        let hold = outage(&Vec::from_iter(conditions.iter().map(|(id, condition)| (rack(id), *condition))));
         NodeAvailability { conditions, hold }
     }
 }
@@ -75,14 +68,7 @@ fn outage(nodes: &[(Option<&str>, NodeCondition)]) -> Option<BalancerHold> {
 }
 
 impl BalancerHold {
-    pub fn remedy(&self) -> &'static str {
-        match self {
-            BalancerHold::FeatureLevel => "once all nodes run this release: `drave feature upgrade`",
-            BalancerHold::Rack(_) | BalancerHold::Nodes(..) => {
-                "start these nodes, or give them up with drave node drain"
-            }
-        }
-    }
+    pub const REMEDY: &str = "start these nodes, or give them up with drave node drain";
 }
 
 #[cfg(test)]

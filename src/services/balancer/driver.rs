@@ -1,6 +1,6 @@
 //! One step of the balancer: follow the running moves, plan if that is due, and start the next moves.
 
-use super::availability::NodeAvailability;
+use super::availability::{BalancerHold, NodeAvailability};
 use super::load::ClusterLoad;
 use super::plan::{MoveQueue, plan};
 use super::progress::BalancerProgress;
@@ -267,8 +267,10 @@ impl<'a> BalancerDriver<'a> {
             time_left_ms: time_left.map(|time| time.as_millis() as u64),
             ..BalancerReport::default()
         };
-        let hold =
-            nodes.hold.as_ref().map(|hold| (format!("the balancer is waiting: {hold}"), hold.remedy()));
+        let hold = nodes
+            .hold
+            .as_ref()
+            .map(|hold| (format!("the balancer is waiting: {hold}"), BalancerHold::REMEDY));
         let pause = state.is_paused.then(|| ("the balancer is paused".into(), "`drave balancer resume`"));
         let stop = pause.or(hold).map(|(summary, remedy)| {
             Problem::new(summary, "lost replicas are not rebuilt, and full disks are not relieved", remedy)

@@ -1,7 +1,6 @@
 //! The ends of partitions on all brokers, from which a coordinator computes the lag of its groups.
 //!
 //! It asks each leader once for all partitions. A tagged field of the request asks for the times of records too.
-//! Leaders of earlier releases ignore it, and the times are unknown then.
 
 use crate::services::Services;
 use common::seam;
@@ -22,7 +21,7 @@ use std::time::Duration;
 use transport::wire::tagged::{RECORD_TIMES, decode_numbers, encode_numbers};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A version of ListOffsets with tagged fields that every release serves.
+/// A version of ListOffsets with tagged fields.
 const VERSION: i16 = 7;
 /// The timestamp with which ListOffsets asks for the end of a partition.
 pub const LATEST: i64 = -1;

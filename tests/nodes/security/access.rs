@@ -12,6 +12,7 @@ use crate::support::port::Port;
 use crate::support::process::wait_until;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 const OPEN: [(&str, &str); 3] =
     [ACLS[0], ("allow.everyone.if.no.acl.found", "true"), ("offsets.topic.num.partitions", "1")];
@@ -40,9 +41,47 @@ fn a_deny_for_a_range_is_enforced_and_a_useless_acl_is_reported() {
     assert!(!may_configure(&user, "t"));
 }
 
+/// Topics, each with the host of an Allow ACL that matched no client in 0.4.0.
+const HOSTS: [(&str, &str); 3] =
+    [("range", "127.0.0.0/8"), ("spelling", "::ffff:127.0.0.1"), ("again", "127.0.0.0/8")];
+
+fn allow((topic, host): (&str, &str)) -> String {
+    format!("acl add User:* -a alter-configs -t {topic} --host {host}")
+}
+
+fn granted(user: &User) -> [bool; 3] {
+    HOSTS.map(|(topic, _)| may_configure(user, topic))
+}
+
+fn reported_as_inactive(user: &User) -> [bool; 3] {
+    let status = user.drave("status").to_string();
+    HOSTS.map(|(topic, _)| status.contains(&format!("Allow AlterConfigs on Topic:{topic}")))
+}
+
+/// Runs a command of the binary `program`, which must succeed.
+fn run_release(user: &User, program: &Path, words: &str) -> String {
+    user.run(program.to_str().unwrap(), &Vec::from_iter(words.split(' ')), "").ok()
+}
+
 #[test]
 #[ignore = "slow, needs earlier releases"]
-fn an_upgrade_grants_nothing_even_through_backups_and_mirrors() {
+fn an_automatic_upgrade_grants_nothing_even_through_backups_and_mirrors() {
+    check_upgrade_grants_nothing(|_, _| {});
+}
+
+#[test]
+#[ignore = "slow, needs earlier releases"]
+fn a_manual_upgrade_grants_nothing_even_through_backups_and_mirrors() {
+    check_upgrade_grants_nothing(|node, user| {
+        let release_0_8 = releases().remove(7);
+        node.install(&release_0_8);
+        node.restart();
+        run_release(user, &release_0_8, "feature upgrade --yes");
+    });
+}
+
+/// `prepare` runs between the node's time on 0.4.0 and its start with this build.
+fn check_upgrade_grants_nothing(prepare: fn(&mut Broker, &User)) {
     // 0.4.0 has backups, but no ranges.
     let released = releases().remove(3);
     let store = tempfile::tempdir().unwrap();
@@ -50,39 +89,33 @@ fn an_upgrade_grants_nothing_even_through_backups_and_mirrors() {
     let settings = [&settings(&url, "")[..], &OPEN, &[("drave.backup.interval.ms", "0")]].concat();
     let mut cluster = Cluster::running(&released, &[BOTH], &settings);
     let user = User::of(&cluster.bootstrap());
-    let hosts = [("range", "127.0.0.0/8"), ("spelling", "::ffff:127.0.0.1"), ("again", "127.0.0.0/8")];
-    let allow =
-        |(topic, host)| user.drave(&format!("acl add User:* -a alter-configs -t {topic} --host {host}"));
-    for (topic, host) in hosts {
-        user.drave(&format!("topic create {topic} -p 1")).ok();
-        user.drave(&format!("acl add User:* -a read,write,describe-configs -t {topic}")).ok();
-        allow((topic, host)).ok();
+    for (topic, host) in HOSTS {
+        run_release(&user, &released, &format!("topic create {topic} -p 1"));
+        run_release(&user, &released, &format!("acl add User:* -a read,write,describe-configs -t {topic}"));
+        run_release(&user, &released, &allow((topic, host)));
     }
-    let granted = |user: &User| hosts.map(|(topic, _)| may_configure(user, topic));
-    let restored = || {
-        user.drave("backup create").ok();
+    let restored = |program: &Path| {
+        run_release(&user, program, "backup create");
         let (_broker, copy) = node(&settings);
-        let listed = user.drave("backup list").ok();
+        let listed = run_release(&user, program, "backup list");
         let own = listed.lines().map(|line| Vec::from_iter(line.split('\t'))).find(|row| row[2] == "true");
         copy.drave(&format!("backup restore --from={} --yes", own.unwrap()[0])).ok();
         granted(&copy)
     };
-    assert_eq!(restored(), [false; 3]);
+    assert_eq!(restored(&released), [false; 3]);
 
+    prepare(cluster.node(1), &user);
     cluster.node(1).install(this_build());
     cluster.node(1).restart();
-    assert!(allow(hosts[2]).failed().contains("drave.version 7"));
-    assert_eq!(shell(&user, "drave feature upgrade --yes 2>&1").matches("stays inactive").count(), 3);
     assert_eq!(granted(&user), [false; 3]);
-    allow(hosts[2]).ok();
-    assert_eq!(restored(), [false, false, true]);
+    wait_until("the ACLs are reported", || reported_as_inactive(&user) == [true; 3]);
+    user.drave(&allow(HOSTS[2])).ok();
+    assert_eq!(restored(this_build()), [false, false, true]);
 
     let (_standby, standby) = node(&ACLS);
     standby.drave(&format!("mirror create m --from-bootstrap {} --acls --yes", user.address)).ok();
     wait_until("the ACLs are copied", || standby.drave("acl list").ok() == user.drave("acl list").ok());
-    let status = standby.drave("status").to_string();
-    let inactive = hosts.map(|(topic, _)| status.contains(&format!("Allow AlterConfigs on Topic:{topic}")));
-    assert_eq!(inactive, [true, true, false], "{status}");
+    assert_eq!(reported_as_inactive(&standby), [true, true, false]);
     assert_eq!(granted(&user), [false, false, true]);
 }
 

@@ -1,4 +1,4 @@
-//! The durable state of automatic balancing. It needs `drave.version` 6.
+//! The durable state of automatic balancing.
 
 use super::{PartitionImage, ReplicaPlacement};
 use common::types::{BrokerId, TopicPartition};

@@ -74,7 +74,7 @@ impl BrokerRegistration {
         self.incarnation == Uuid::max()
     }
 
-    /// No process has this incarnation. Earlier releases take it for that of another process.
+    /// No process has this incarnation.
     pub(crate) fn revoked(&self) -> BrokerRegistration {
         BrokerRegistration { incarnation: Uuid::max(), fenced: true, shutting_down: false, ..self.clone() }
     }

@@ -157,7 +157,7 @@ impl Change {
     }
 
     /// The number of bytes that [`Change::encode`] appends.
-    pub fn encoded_len(&self) -> usize {
+    pub(crate) fn encoded_len(&self) -> usize {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
         bytes.len()

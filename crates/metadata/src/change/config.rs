@@ -11,7 +11,7 @@ pub struct ConfigResource {
     pub name: String,
 }
 
-/// Kinds of configurable resources. 0.1.0 reads no others: a new kind needs a change of its own.
+/// Kinds of configurable resources. The previous release reads no others: a new kind needs a change of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ResourceKind {
     Topic,

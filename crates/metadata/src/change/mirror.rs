@@ -1,4 +1,4 @@
-//! Mirrors and their topics. Both need `drave.version` 6.
+//! Mirrors and their topics.
 
 use super::AclBinding;
 use crate::principals::ConfigRequester;
@@ -28,11 +28,11 @@ pub struct MirrorDefinition {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MirrorSet {
     pub name: String,
-    /// From `drave.version` 7 on, an empty source keeps the present one, so that its credentials are logged only once.
+    /// An empty source keeps the present one, so that its credentials are logged only once.
     pub definition: Option<Box<MirrorDefinition>>,
 }
 
-/// The state that a mirror has learnt from its source. It needs `drave.version` 7, and is removed with the mirror.
+/// The state that a mirror has learnt from its source. It is removed with the mirror.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MirrorMemory {
     /// The source's brokers, as `host:port`.

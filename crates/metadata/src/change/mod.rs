@@ -1,8 +1,8 @@
 //! The records of the metadata log. They hold results of decisions, never commands, so that every release replays them
 //! alike.
 //!
-//! `codec` lists the number and version of each kind. A new field here needs a new version there. Nodes of the first
-//! release read no further kind, version or enum variant: those need a level of `drave.version` from 2 on.
+//! `codec` lists the number and version of each kind. A new field here needs a new version there. Nodes of the previous
+//! release read no further kind, version or enum variant: those need a new level of `drave.version`.
 
 mod access;
 mod balancer;

@@ -1,4 +1,4 @@
-//! The cluster's place in the object store, and topics that were restored from it. Both need `drave.version` 6.
+//! The cluster's place in the object store, and topics that were restored from it.
 
 use common::types::{BrokerId, Offset, Uuid};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ pub struct TopicOrigin {
     pub backup_time: i64,
 }
 
-/// The state of a restore that writes a topic's records to the disks. Needs `drave.version` 8.
+/// The state of a restore that writes a topic's records to the disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicLoad {
     /// Only the restore may append. It has read all objects before, and follows the rules of `drave.version` 8.
@@ -34,7 +34,7 @@ pub enum TopicLoad {
     Complete,
     /// The user has accepted the loss of some backed-up records.
     Partial,
-    /// Like `Running`, for a restore that verifies the objects as it writes them. Needs `drave.version` 9.
+    /// Like `Running`, for a restore that verifies the objects as it writes them.
     Verifying,
     /// Follows `Verifying` if the restore avoids damaged objects, so it may have skipped their records.
     Salvaging,
@@ -47,7 +47,7 @@ pub struct TopicLoadSet {
 }
 
 /// The times in which the cluster was down, in milliseconds since the epoch and in ascending order. Backups do not age
-/// in them. Needs `drave.version` 8.
+/// in them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct BackupPauses(pub Vec<Range<i64>>);
 

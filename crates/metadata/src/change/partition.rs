@@ -30,7 +30,7 @@ pub struct PartitionImage {
     pub recovery: BackupRecovery,
 }
 
-/// The state of an election that compares logs. Empty below `drave.version` 6.
+/// The state of an election that compares logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRecovery {
     /// Replicas that were restored, and have not been in sync since.
@@ -84,7 +84,7 @@ impl PartitionImage {
     }
 
     /// Whether `adding`, `removing`, `released` and `blank` are all empty.
-    pub fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_at_rest(&self) -> bool {
         !self.is_reassigning() && self.released.is_empty() && self.blank.is_empty()
     }
 

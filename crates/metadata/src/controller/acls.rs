@@ -6,7 +6,6 @@ use crate::MetadataImage;
 use crate::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, Change, Operation,
 };
-use crate::features;
 use common::types::{AclHost, ErrorCode};
 use serde::{Deserialize, Serialize};
 
@@ -18,8 +17,7 @@ const MAX_TEXT_BYTES: usize = i16::MAX as usize;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreateAcls {
     pub acls: Vec<AclBinding>,
-    /// Validates the hosts, and activates the ACLs that need it. `false` for copies of stored ACLs, and from nodes up
-    /// to release 0.4.0.
+    /// Validates the hosts, and activates the ACLs that need it. `false` for copies of stored ACLs.
     pub is_new: bool,
 }
 
@@ -90,30 +88,11 @@ impl AclFilter {
     }
 }
 
-impl CreateAcls {
-    /// Validates the host of a new ACL (KIP-1276). As in Kafka, a host name is accepted, although it never matches.
-    pub fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
-        let invalid = |why: &str| Err(ApiError::new(ErrorCode::InvalidRequest, why));
-        if host.trim().is_empty() {
-            invalid("The host is empty: expected an IP address, a CIDR range or *.")
-        } else if !host.contains('/') {
-            Ok(())
-        } else if AclHost::parse(host) == AclHost::Invalid {
-            invalid("The host is not a valid CIDR range, such as 10.0.0.0/8 or fd00::/64.")
-        } else if features::has_format_5(image) {
-            Ok(())
-        } else {
-            Err(ApiError::new(ErrorCode::UnsupportedVersion, features::acl_ranges_need()))
-        }
-    }
-}
-
 impl Command for CreateAcls {
     /// A result for each ACL, in order. An ACL that exists is no error.
     type Answer = Vec<ItemResult<()>>;
 
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<Self::Answer> {
-        check_level(image)?;
         let mut draft = Draft::new(image);
         let answers = self.acls.iter().map(|acl| create(acl, self.is_new, &mut draft)).collect();
         Ok((draft.into_changes(), answers))
@@ -125,7 +104,6 @@ impl Command for DeleteAcls {
     type Answer = Vec<Vec<AclBinding>>;
 
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<Self::Answer> {
-        check_level(image)?;
         let mut draft = Draft::new(image);
         let mut deleted = Vec::with_capacity(self.filters.len());
         for filter in &self.filters {
@@ -140,24 +118,29 @@ impl Command for DeleteAcls {
     }
 }
 
-/// Nodes of earlier releases cannot read ACLs and users.
-pub(super) fn check_level(image: &MetadataImage) -> Result<(), ErrorCode> {
-    if features::has_access_control(image) { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
-}
-
 fn create(acl: &AclBinding, is_new: bool, draft: &mut Draft) -> ItemResult<()> {
     check(acl).map_err(|why| ApiError::new(ErrorCode::InvalidRequest, why))?;
     let image = draft.image();
     if is_new {
-        CreateAcls::check_host(image, &acl.rule.host)?;
+        check_host(&acl.rule.host).map_err(|why| ApiError::new(ErrorCode::InvalidRequest, why))?;
     }
-    if is_new && features::has_format_5(image) && acl.rule.needs_activation() && !image.acls.is_activated(acl)
-    {
+    if is_new && acl.rule.needs_activation() && !image.acls.is_activated(acl) {
         draft.add(vec![Change::AclActivated(acl.clone())]);
     } else if !image.acls.contains(acl) {
         draft.add(vec![Change::AclAdded(acl.clone())]);
     }
     Ok(())
+}
+
+/// Validates the host of a new ACL (KIP-1276). As in Kafka, a host name is accepted, although it never matches.
+fn check_host(host: &str) -> Result<(), &'static str> {
+    if host.trim().is_empty() {
+        Err("The host is empty: expected an IP address, a CIDR range or *.")
+    } else if host.contains('/') && AclHost::parse(host) == AclHost::Invalid {
+        Err("The host is not a valid CIDR range, such as 10.0.0.0/8 or fd00::/64.")
+    } else {
+        Ok(())
+    }
 }
 
 fn check(acl: &AclBinding) -> Result<(), String> {

@@ -12,7 +12,6 @@ use super::releases::release;
 use super::replicas::{Directories, check_brokers};
 use super::{Command, Decision, Inputs};
 use crate::change::{BalancerMove, ReplicaPlacement};
-use crate::features::has_format_4;
 use crate::image::{MetadataImage, PartitionImage};
 use common::types::{BrokerId, ErrorCode, TopicPartition};
 use placement::MoveReason;
@@ -34,7 +33,7 @@ impl Command for SteerBalancer {
     type Answer = ();
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
-        let mut moves = Moves::new(image, inputs)?;
+        let mut moves = Moves::new(image, inputs);
         let is_unknown = |id| image.brokers.get(id).is_none() && image.topics.hosted_by(id).next().is_none();
         if matches!(self.0, BalancerRequest::Drain(id) if is_unknown(BrokerId(id))) {
             return Err(ErrorCode::BrokerIdNotRegistered);
@@ -56,7 +55,7 @@ impl Command for AdvanceBalancer {
     type Answer = ();
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
-        let mut moves = Moves::new(image, inputs)?;
+        let mut moves = Moves::new(image, inputs);
         self.cancel.iter().for_each(|at| moves.cancel(*at));
         for (at, planned) in &self.start {
             if moves.draft.image().balancer.moves.len() < self.max_moves {
@@ -76,14 +75,11 @@ struct Moves {
 }
 
 impl Moves {
-    fn new(image: &MetadataImage, inputs: &Inputs<'_>) -> Result<Moves, ErrorCode> {
-        if !has_format_4(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
+    fn new(image: &MetadataImage, inputs: &Inputs<'_>) -> Moves {
         let defaults = DefaultIsrPolicy::new(image, inputs.policy);
         let mut moves = Moves { draft: Draft::new(image), directories: Directories::new(image), defaults };
         moves.finish_completed();
-        Ok(moves)
+        moves
     }
 
     fn finish_completed(&mut self) {

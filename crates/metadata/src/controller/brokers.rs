@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FormCluster {
     pub cluster_id: String,
-    /// The levels that a controller of 0.1.0 sets instead of its own.
+    /// A placeholder that no controller reads. Those of 0.8.0 expect `users` at the third position.
     pub features: Vec<(String, i16)>,
     /// The first users.
     pub users: Vec<ScramUser>,
@@ -34,14 +34,13 @@ pub struct RegisterBroker {
     pub features: Vec<SupportedFeature>,
     pub boot_id: String,
     pub start: PreviousShutdown,
-    /// The directory epochs stored in the other directories. Earlier releases do not send them.
+    /// The directory epochs stored in the other directories.
     pub directory_epochs: Vec<(Uuid, BrokerEpoch)>,
-    /// Directories that were copied since their last use. Earlier releases do not send them.
+    /// Directories that were copied since their last use.
     pub copied_directories: Vec<Uuid>,
 }
 
-/// Whether everything that the previous process had written is still there. The encoding begins like a `bool`, true for
-/// `Clean`: earlier releases send and read only that.
+/// Whether everything that the previous process had written is still there.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PreviousShutdown {
     /// These directories may lack records: the machine restarted before they were synced. An empty list means all
@@ -134,7 +133,7 @@ impl Command for RegisterBroker {
         draft.add(vec![Change::BrokerRegistered(self.registration(epoch))]);
         // Also for a broker that is no longer registered, as it may still have replicas.
         let registered = previous.map(|previous| previous.epoch);
-        let restored = if features::has_format_4(image) { self.restored(registered) } else { vec![] };
+        let restored = self.restored(registered);
         if !restored.is_empty() {
             backup_recovery::skip_producer_ids(&mut draft);
         }

@@ -1,10 +1,9 @@
 //! Changes of client quotas.
 
 use super::{Command, Decision, Inputs};
+use crate::MetadataImage;
 use crate::change::{Change, ClientQuota, ClientQuotaRemoved};
-use crate::{MetadataImage, features};
 use common::quota::{QuotaEntity, QuotaKind};
-use common::types::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -24,9 +23,6 @@ impl Command for AlterClientQuotas {
     type Answer = ();
 
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<()> {
-        if !features::has_quotas(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         Ok((self.changes.iter().filter_map(|requested| change(requested, image)).collect(), ()))
     }
 }

@@ -8,7 +8,6 @@ use super::{
     ApiError, Command, Decision, Inputs, ItemResult, Policy, dead_letters, isr_policy, setting_levels,
 };
 use crate::change::{Change, ConfigRemoved, ConfigSet};
-use crate::features;
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use crate::principals::{ConfigRequester, with_principals, without_principals};
 use common::types::{BrokerId, ErrorCode};
@@ -24,7 +23,7 @@ pub struct AlterConfigs {
     pub resources: Vec<ResourceChanges>,
     /// Only return the result, without changes.
     pub validate_only: bool,
-    /// `None` for a command of the broker itself, or of an earlier release.
+    /// `None` for a command of the broker itself.
     pub requester: Option<ConfigRequester>,
 }
 
@@ -57,7 +56,7 @@ pub struct ReplaceConfigs {
     pub resources: Vec<ResourceValues>,
     /// Only return the result, without changes.
     pub validate_only: bool,
-    /// `None` for a command of the broker itself, or of an earlier release.
+    /// `None` for a command of the broker itself.
     pub requester: Option<ConfigRequester>,
 }
 
@@ -153,7 +152,7 @@ fn decide_each<T: ResourceUpdate>(
                 check_lengths(&values)?;
                 check_values(&resource, &present, &values, draft.image(), inputs.policy)?;
                 if matches!(resource.kind, ResourceKind::Topic | ResourceKind::Group) {
-                    values = with_principals(image, &stored, values, requester, |key| item.sets(key));
+                    values = with_principals(&stored, values, requester, |key| item.sets(key));
                 }
                 draft.add(differences(&resource, &stored, &values));
                 settle_if_needed(&resource, &present, &values, &mut draft, inputs);
@@ -258,7 +257,7 @@ fn check_values(
     match resource.kind {
         ResourceKind::Broker => {
             check_broker(resource, present, values, image, policy).map_err(invalid_value)?;
-            check_balancer(resource, image, present, values)?;
+            check_balancer(resource, values)?;
             check_min_insync(resource, present, values)?;
             check_defaults(resource, values, image, &policy.config)
         }
@@ -278,21 +277,17 @@ fn check_values(
 }
 
 /// The balancer moves from broker to broker, so only its throttle can differ between them.
-fn check_balancer(
-    resource: &ConfigResource,
-    image: &MetadataImage,
-    present: &Overrides,
-    values: &Overrides,
-) -> ItemResult<()> {
-    let mut balancing = values.clone();
-    balancing.retain(|key, _| key.starts_with("drave.balancer."));
-    match balancing.keys().find(|key| *key != "drave.balancer.max.bytes.per.second") {
-        Some(key) if !resource.name.is_empty() => Err(invalid_request(format!(
+fn check_balancer(resource: &ConfigResource, values: &Overrides) -> ItemResult<()> {
+    if resource.name.is_empty() {
+        return Ok(());
+    }
+    let is_cluster_wide =
+        |key: &&String| key.starts_with("drave.balancer.") && *key != "drave.balancer.max.bytes.per.second";
+    match values.keys().find(is_cluster_wide) {
+        Some(key) => Err(invalid_request(format!(
             "{key} cannot be set for a single broker: set it as the cluster-wide default."
         ))),
-        _ => setting_levels::check_with(present, &balancing, |_| {
-            (!features::has_format_4(image)).then(|| features::format_4_needs("The settings of the balancer"))
-        }),
+        None => Ok(()),
     }
 }
 

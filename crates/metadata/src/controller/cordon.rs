@@ -2,7 +2,6 @@
 
 use super::{ApiError, Command, Decision, Inputs, ItemResult, check_epoch};
 use crate::change::{Change, DirectoriesCordoned};
-use crate::features::has_format_5;
 use crate::image::{Brokers, MetadataImage};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use serde::{Deserialize, Serialize};
@@ -20,9 +19,6 @@ impl Command for CordonDirectories {
 
     fn decide(&self, image: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
         check_epoch(image, self.id, self.epoch)?;
-        if !has_format_5(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         if image.brokers.cordoned_dirs(self.id) == self.directories {
             return Ok((vec![], ()));
         }

@@ -22,7 +22,7 @@ pub struct CreateTopics {
     pub topics: Vec<NewTopic>,
     /// Only return the result, without changes.
     pub validate_only: bool,
-    /// `None` for a command of the broker itself, or of an earlier release.
+    /// `None` for a command of the broker itself.
     pub requester: Option<ConfigRequester>,
 }
 
@@ -145,7 +145,7 @@ fn create(
 ) -> ItemResult<CreatedTopic> {
     check_name(&topic.name, context.draft.image())?;
     let configs = check_configs(topic, context.draft.image(), inputs)?;
-    let configs = with_principals(context.draft.image(), &Overrides::new(), configs, requester, |_| true);
+    let configs = with_principals(&Overrides::new(), configs, requester, |_| true);
     let assignments = assignments(topic, context, inputs)?;
     check_partition_count(&topic.name, &configs, assignments.len() as i32)?;
     let id = (inputs.fresh_id)();

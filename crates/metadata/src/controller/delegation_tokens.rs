@@ -1,8 +1,8 @@
 //! Creates, renews and expires delegation tokens (KIP-48). Each command also removes the tokens that have expired.
 
 use super::{Command, Decision, Inputs};
+use crate::MetadataImage;
 use crate::change::{Change, DelegationToken, DelegationTokenRemoved};
-use crate::{MetadataImage, features};
 use common::types::{ErrorCode, Wall};
 use serde::{Deserialize, Serialize};
 use storage::kafka_uuid;
@@ -30,7 +30,7 @@ impl Command for CreateDelegationToken {
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<DelegationToken> {
         let now = inputs.now.wall;
-        let mut changes = expired(image, inputs.expiry_time)?;
+        let mut changes = expired(image, inputs.expiry_time);
         let max_time = now.unix_ms().saturating_add(self.max_lifetime_ms);
         let token = DelegationToken {
             id: kafka_uuid::encode((inputs.fresh_id)()),
@@ -52,7 +52,7 @@ impl Command for SetTokenExpiry {
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<i64> {
         let now = inputs.now.wall;
-        let mut changes = expired(image, inputs.expiry_time)?;
+        let mut changes = expired(image, inputs.expiry_time);
         let token = image.tokens.get(&self.id).ok_or(ErrorCode::DelegationTokenNotFound)?;
         if token.is_expired(now) {
             return Err(ErrorCode::DelegationTokenExpired);
@@ -67,13 +67,9 @@ impl Command for SetTokenExpiry {
     }
 }
 
-/// Removes expired tokens. Fails if nodes of earlier releases could not read tokens.
-fn expired(image: &MetadataImage, now: Wall) -> Result<Vec<Change>, ErrorCode> {
-    if features::has_quotas(image) {
-        Ok(image.tokens.iter().filter(|token| token.is_expired(now)).map(removed).collect())
-    } else {
-        Err(ErrorCode::UnsupportedVersion)
-    }
+/// Removes expired tokens.
+fn expired(image: &MetadataImage, now: Wall) -> Vec<Change> {
+    image.tokens.iter().filter(|token| token.is_expired(now)).map(removed).collect()
 }
 
 fn removed(token: &DelegationToken) -> Change {

@@ -5,7 +5,6 @@ use super::draft::{Draft, distinct};
 use super::object_store::erase_deleted;
 use super::{ApiError, Command, Decision, Inputs, ItemResult, Policy, check_epoch};
 use crate::change::{Change, ConfigRemoved, DeletionBegun, DeletionConfirmed, TopicDeleted};
-use crate::features;
 use crate::image::{ConfigResource, MetadataImage, TopicImage};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use serde::{Deserialize, Serialize};
@@ -15,7 +14,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeleteTopics {
     pub topics: Vec<TopicRef>,
-    /// Whether the topics cannot be restored. Earlier releases do not send it.
+    /// Whether the topics cannot be restored.
     pub is_final: bool,
 }
 
@@ -60,7 +59,7 @@ impl Command for DeleteTopics {
     }
 }
 
-/// A final deletion for a user who may not erase backups. Needs `drave.version` 8.
+/// A final deletion for a user who may not erase backups.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeleteKeepingBackups(pub Vec<TopicRef>);
 
@@ -145,7 +144,7 @@ pub(super) fn delete_topic(
         return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
     let has_restore_time = !inputs.policy.config.topics.restore_time.is_zero();
-    let changes = if has_restore_time && !is_final && features::has_topic_restore(image) {
+    let changes = if has_restore_time && !is_final {
         vec![Change::DeletionBegun(DeletionBegun { id: topic.id, at: inputs.now.wall.unix_ms() })]
     } else {
         deletion(topic, image)

@@ -11,9 +11,6 @@ use crate::image::PartitionImage;
 use common::types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
-/// The number of leaders that one rebalancing command changes at once.
-pub(crate) const MAX_MOVED: usize = 1000;
-
 /// Elects preferred leaders, or unclean leaders for partitions without one. Each partition has its own result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ElectLeaders {
@@ -21,11 +18,6 @@ pub struct ElectLeaders {
     /// Topic and partition. `None` for all partitions.
     pub partitions: Option<Vec<(String, i32)>>,
 }
-
-/// Moves leadership back to preferred leaders that are in sync again, in batches small enough not to disturb clients.
-/// Releases up to 0.6.0 submit it for their periodic elections.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct RebalanceLeaders;
 
 impl Command for ElectLeaders {
     /// The result for each requested partition. If all were requested, those without a need for an election are
@@ -43,23 +35,6 @@ impl Command for ElectLeaders {
             None => election.elect_all(image),
         };
         Ok((election.draft.into_changes(), answers))
-    }
-}
-
-impl Command for RebalanceLeaders {
-    /// Whether there may be more leaders to move.
-    type Answer = bool;
-
-    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<bool> {
-        let mut election = Election::new(image, inputs, false);
-        let mut moved = 0;
-        for (topic, index) in all_partitions(image) {
-            if moved == MAX_MOVED {
-                break;
-            }
-            moved += usize::from(election.elect(topic, index).is_ok());
-        }
-        Ok((election.draft.into_changes(), moved == MAX_MOVED))
     }
 }
 

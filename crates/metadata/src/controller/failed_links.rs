@@ -11,9 +11,8 @@ use super::leadership::{can_serve, changed, settle};
 use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::change::{Change, LinksFailed};
-use crate::features::has_format_6;
 use crate::image::{Brokers, MetadataImage, PartitionImage};
-use common::types::{BrokerEpoch, BrokerId, ErrorCode};
+use common::types::{BrokerEpoch, BrokerId};
 use serde::{Deserialize, Serialize};
 
 /// Replaces the list of the brokers that `broker` cannot reach.
@@ -29,9 +28,6 @@ impl Command for ReportFailedLinks {
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
         check_epoch(image, self.broker, self.broker_epoch)?;
-        if !has_format_6(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         if image.brokers.unreachable_from(self.broker) == self.unreachable {
             return Ok((vec![], ()));
         }

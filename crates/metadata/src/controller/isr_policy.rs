@@ -4,7 +4,6 @@
 use super::{ElectionWait, Policy};
 use crate::MetadataImage;
 use crate::change::{BalancerState, Change, ConfigSet};
-use crate::features::{allows_release_0_7, has_format_5};
 use crate::image::{Brokers, ConfigResource, PartitionImage};
 use common::types::{TopicPartition, Uuid};
 use config::{MIN_INSYNC_REPLICAS, Overrides, TopicConfig, TopicSetting};
@@ -31,10 +30,6 @@ pub(super) struct IsrPolicy<'a> {
     /// Whether even a replica can be elected that has not been in sync since it was placed. Only at an operator's
     /// request.
     pub blank_election: bool,
-    /// Whether all brokers report their log ends for a partition without a leader.
-    pub compares_logs: bool,
-    /// Whether leaders count a replica for the minimum ISR before it has ever been in sync.
-    pub counts_first_copies: bool,
     /// The longest wait that an election need not observe.
     pub ended_wait: Option<ElectionWait>,
     /// With the id of the topic.
@@ -58,8 +53,6 @@ impl DefaultIsrPolicy {
             min_insync: image.configs.min_insync(&own).unwrap_or(self.min_insync),
             unclean_election: flag(image, &own).unwrap_or(self.unclean_election),
             blank_election: false,
-            compares_logs: has_format_5(image),
-            counts_first_copies: allows_release_0_7(image),
             ended_wait: None,
             balancer: image.topics.by_name(topic).map(|topic| (&*image.balancer, topic.id)),
         }
@@ -87,10 +80,9 @@ impl IsrPolicy<'_> {
         self.min_insync.min(replicas).max(1)
     }
 
-    /// The ISR with which the leader acknowledges records.
+    /// The ISR with which the leader acknowledges records. A replica counts only once it has been in sync.
     pub fn required_isr(&self, partition: &PartitionImage) -> usize {
-        let uncounted = if self.counts_first_copies { 0 } else { partition.first_copies().count() };
-        self.min_isr(partition.replicas.len() - uncounted)
+        self.min_isr(partition.replicas.len() - partition.first_copies().count())
     }
 }
 

@@ -146,9 +146,7 @@ pub(super) fn settle_after(
         None => before.leader.or(before.last_known_leader),
     };
     relocate_lost(&mut after, policy.brokers, directories);
-    if !policy.counts_first_copies {
-        backup_recovery::mark_failed_copies(before, &mut after);
-    }
+    backup_recovery::mark_failed_copies(before, &mut after);
     if after == *before {
         return None;
     }
@@ -248,6 +246,9 @@ fn elect(partition: &mut PartitionImage, policy: &IsrPolicy<'_>) {
 }
 
 fn unclean_leader(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Option<BrokerId> {
+    if !policy.unclean_election {
+        return None;
+    }
     let serves = |id: &BrokerId| can_serve(partition, *id, policy.brokers);
     let is_blank = |id: &BrokerId| partition.blank.contains(id);
     let mut serving: Vec<BrokerId> = partition.replica_brokers().filter(serves).collect();
@@ -255,11 +256,9 @@ fn unclean_leader(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Option<
     if !policy.blank_election || !serving.iter().all(is_blank) {
         serving.retain(|id| !is_blank(id));
     }
-    let best = if policy.compares_logs {
-        log_election::best_of(partition, &serving)
-            .filter(|best| !log_election::awaits_reports(partition, *best, policy))
-    } else {
-        serving.first().copied()
-    };
-    best.filter(|_| policy.unclean_election)
+    let best = log_election::best_of(partition, &serving)?;
+    if log_election::awaits_reports(partition, best, policy) {
+        return None;
+    }
+    Some(best)
 }

@@ -18,7 +18,6 @@ use super::leadership::{can_serve, changed, settle};
 use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::change::LogEnd;
-use crate::features::has_format_5;
 use crate::image::{MetadataImage, PartitionImage};
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -31,7 +30,7 @@ pub enum ElectionWait {
     AbsentReplicas,
 }
 
-/// `broker` has waited long enough for the other replicas of these partitions. Since `drave.version` 7.
+/// `broker` has waited long enough for the other replicas of these partitions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EndElectionWaits {
     pub broker: BrokerId,
@@ -67,9 +66,8 @@ impl Command for EndElectionWaits {
 }
 
 /// Whether the controller accepts reports of log ends. While the ELR has members, they serve a forced election.
-pub fn wants_log_ends(image: &MetadataImage, partition: &PartitionImage) -> bool {
-    partition.is_recovering()
-        || (partition.leader.is_none() && partition.replicas.len() > 1 && has_format_5(image))
+pub fn wants_log_ends(_image: &MetadataImage, partition: &PartitionImage) -> bool {
+    partition.is_recovering() || (partition.leader.is_none() && partition.replicas.len() > 1)
 }
 
 /// A log with a later epoch than the last leader's may have diverged from it. Its broker checks that against the last
@@ -86,7 +84,7 @@ pub(super) fn winner(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Opti
     let last = partition
         .last_known_leader
         .filter(|id| partition.has_no_eligible_replica() && is_trusted(partition, *id))?;
-    if !policy.compares_logs || partition.replicas.len() == 1 {
+    if partition.replicas.len() == 1 {
         return Some(last).filter(|id| serves(id) && !partition.is_recovering());
     }
     let awaits_absent = policy.ended_wait != Some(ElectionWait::AbsentReplicas);

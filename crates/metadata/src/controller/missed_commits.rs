@@ -2,8 +2,8 @@
 //! forgets them, so a restore would take them for interrupted and abort them.
 
 use super::{Command, Decision, Inputs};
+use crate::MetadataImage;
 use crate::change::{Change, CommitMissed};
-use crate::{MetadataImage, features};
 use common::types::{LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ impl Command for RecordMissedCommit {
         let Some(found) = deleted.or(image.topics.by_id(topic)) else { return Ok((vec![], true)) };
         let is_known = found.missed_commits.contains(&producer_id);
         let is_in_time = found.restored_in(0).unwrap_or(LeaderEpoch::NONE) <= restored_in;
-        let is_new = deleted.is_some() && is_in_time && !is_known && features::has_format_4(image);
+        let is_new = deleted.is_some() && is_in_time && !is_known;
         let change = is_new.then_some(Change::CommitMissed(CommitMissed { topic, producer_id }));
         Ok((change.into_iter().collect(), is_in_time || is_known))
     }

@@ -6,7 +6,6 @@
 //!   no leaders, no      its registration        the replicas  no longer         once no broker is awaited
 //!   trusted replicas    was revoked             follow them   awaited
 //! ```
-//! These commands write only changes that release 0.4.0 reads, so they need no newer feature level.
 
 use super::backup_recovery::{LEADER_EPOCH_GAP, skip_producer_ids};
 use super::draft::Draft;
@@ -16,7 +15,6 @@ use super::releases::release;
 use super::restore_topics::{TopicToRestore, restore};
 use super::{Command, Decision, Inputs};
 use crate::change::{BackupRecovery, Change, TopicDeleted};
-use crate::features::has_format_4;
 use crate::image::{MetadataImage, PartitionImage, ReplicaPlacement};
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
@@ -41,9 +39,11 @@ impl Command for DistrustMetadata {
     type Answer = Option<DistrustMetadata>;
 
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<Self::Answer> {
+        if self.is_known(image) {
+            return Ok((vec![], None));
+        }
         let mut draft = Draft::new(image);
         let first = match *self {
-            _ if !has_format_4(image) || self.is_known(image) => return Ok((vec![], None)),
             DistrustMetadata::ContinueAt(first) => Some(first),
             _ => {
                 draft.add(

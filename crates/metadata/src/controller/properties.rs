@@ -1,10 +1,9 @@
 //! Invariants of the image after random commands.
 
 use super::*;
-use crate::change::{DRAVE_VERSION, MetadataEntry};
+use crate::change::MetadataEntry;
 use crate::features;
 use crate::image::{ConfigResource, MetadataPosition, PartitionImage, ReplicaPlacement};
-use crate::release_0_1::assert_readable;
 use common::types::{BrokerEpoch, BrokerId};
 use proptest::prelude::*;
 use std::ops::Range;
@@ -87,9 +86,6 @@ impl Cluster {
         let decision = command.decide(&self.image, &mut inputs);
         self.ids_generated = ids_generated;
         if let Ok((changes, _)) = decision {
-            if self.image.drave_version() < 2 {
-                assert_readable(&changes);
-            }
             let entry = MetadataEntry { term: 1, predecessor, changes };
             let read = MetadataEntry::decode(&entry.encode()).expect("what was encoded");
             assert_eq!(self.image.apply_entry(MetadataPosition { index, term: 1 }, &read), Ok(Ok(())));
@@ -101,7 +97,11 @@ impl Cluster {
         let topic = |name: u8| format!("t{name}");
         match step {
             Step::Register { id, crashed, dirs } => self.submit(RegisterBroker {
-                start: if crashed { PreviousShutdown::Unclean(vec![]) } else { PreviousShutdown::Clean },
+                start: if crashed {
+                    PreviousShutdown::Unclean(dirs.clone().map(|dir| directory(id, dir)).collect())
+                } else {
+                    PreviousShutdown::Clean
+                },
                 directory_epochs: vec![],
                 copied_directories: vec![],
                 id,
@@ -351,14 +351,9 @@ fn check_snapshot(image: &MetadataImage) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn invariants_hold_after_any_commands(
-        steps in prop::collection::vec(step(), 1..100),
-        level in prop::option::of(prop_oneof![Just(5), Just(8)]),
-    ) {
+    fn invariants_hold_after_any_commands(steps in prop::collection::vec(step(), 1..100)) {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 100 };
-        let mut cluster = Cluster { image: MetadataImage::default(), policy, ids_generated: 0 };
-        let raised = level.map(|level| Change::feature_level(DRAVE_VERSION, level));
-        cluster.image.apply_all(&Vec::from_iter(raised)).expect("a level");
+        let mut cluster = Cluster { image: scenarios::World::default().image, policy, ids_generated: 0 };
         let brokers = (1..4).map(BrokerId);
         let joining = brokers.flat_map(|id| [Step::Register { id, crashed: false, dirs: 0..1 }, Step::Unfence { id }]);
         for step in joining.chain(steps) {

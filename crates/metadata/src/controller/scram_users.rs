@@ -1,6 +1,5 @@
 //! Changes of SCRAM users.
 
-use super::acls::check_level;
 use super::draft::Draft;
 use super::{ApiError, Command, Decision, Inputs, ItemResult};
 use crate::MetadataImage;
@@ -24,7 +23,6 @@ impl Command for AlterScramUsers {
     type Answer = Vec<ItemResult<()>>;
 
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<Self::Answer> {
-        check_level(image)?;
         let mut draft = Draft::new(image);
         let answers = self.changes.iter().map(|change| apply(change, &mut draft)).collect();
         Ok((draft.into_changes(), answers))

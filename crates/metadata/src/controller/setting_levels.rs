@@ -1,4 +1,4 @@
-//! Settings of topics and groups that nodes of earlier releases do not know.
+//! Settings of topics and groups that nodes of the previous release do not know.
 
 use super::{ApiError, ItemResult};
 use crate::features;
@@ -13,7 +13,7 @@ pub(super) fn check(image: &MetadataImage, present: &Overrides, requested: &Over
 }
 
 /// `needs` returns the error message for a key that is not available yet.
-pub(super) fn check_with(
+fn check_with(
     present: &Overrides,
     requested: &Overrides,
     needs: impl Fn(&str) -> Option<String>,
@@ -25,5 +25,22 @@ pub(super) fn check_with(
     match requested.iter().find_map(refusal) {
         Some(message) => Err(ApiError::new(ErrorCode::InvalidConfig, message)),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_value_of_an_unavailable_setting_is_refused() {
+        let values = |key: &str, value: &str| Overrides::from([(key.to_owned(), value.to_owned())]);
+        let needs = |key: &str| (key == "newer").then(|| "upgrade first".to_owned());
+        let refusal = Err(ApiError::new(ErrorCode::InvalidConfig, "upgrade first"));
+        let stored = values("newer", "1");
+        assert_eq!(check_with(&Overrides::new(), &stored, needs), refusal);
+        assert_eq!(check_with(&stored, &values("newer", "2"), needs), refusal);
+        assert_eq!(check_with(&stored, &stored, needs), Ok(()));
+        assert_eq!(check_with(&stored, &values("other", "1"), needs), Ok(()));
     }
 }

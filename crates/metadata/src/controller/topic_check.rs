@@ -4,12 +4,11 @@
 use super::configs::values_of;
 use super::names::topic_name_error;
 use super::{ApiError, ItemResult, coordinator_topics, setting_levels, tiering};
-use crate::features::has_format_4;
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use common::types::ErrorCode;
 use config::{
-    BrokerConfig, CLEANUP_POLICY, Compatibility, FeaturePair, LimitConflict, Overrides, Scope, TopicConfig,
-    TopicFeature, TopicPolicy, is_fifo, is_queue, schedule_target,
+    BrokerConfig, Compatibility, FeaturePair, LimitConflict, Overrides, Scope, TopicConfig, TopicFeature,
+    TopicPolicy, is_fifo, is_queue, schedule_target,
 };
 use std::collections::BTreeSet;
 
@@ -48,8 +47,7 @@ pub(super) fn check_topic(
     change.check_settings()?;
     change.check_fifo()?;
     change.check_target()?;
-    change.check_roles()?;
-    change.check_default_cleanup()
+    change.check_roles()
 }
 
 /// Checks that a topic with its own values `own` may have so many partitions.
@@ -186,31 +184,6 @@ impl TopicChange<'_> {
             return Err(self.advise(self.refusal(pair, None), remedy));
         }
         Ok(())
-    }
-
-    /// Refuses a new queue or schedule topic that a node of release 0.3.0 would compact because of a default.
-    fn check_default_cleanup(&self) -> ItemResult<()> {
-        let inherits = |own: &Overrides| {
-            !own.contains_key(CLEANUP_POLICY) && TopicPolicy::of_values(own).deletes_finished_records()
-        };
-        if has_format_4(self.image) || inherits(self.present) || !inherits(self.after) {
-            return Ok(());
-        }
-        let mut defaults = self.image.configs.brokers().filter_map(|values| values.get(DEFAULT_CLEANUP));
-        if !defaults.any(|policy| policy.contains("compact"))
-            && !TopicConfig::resolve(self.config, &NO_VALUES).cleanup.compact
-        {
-            return Ok(());
-        }
-        let risk = "This cluster compacts topics by default, so the queue would lose records.";
-        Err(if self.is_restore {
-            self.advise(
-                invalid(risk),
-                "run `drave feature upgrade` or remove compact from log.cleanup.policy",
-            )
-        } else {
-            invalid(format!("{risk} Also set cleanup.policy=delete."))
-        })
     }
 
     fn refusal(&self, pair: &FeaturePair, source: Option<&str>) -> ApiError {

@@ -214,7 +214,6 @@ fn partition_commands_keep_their_bytes() {
         vec![elected, ("a".into(), 1, Err(ErrorCode::ElectionNotNeeded))],
     );
     pin("elect_leaders.all", ElectLeaders { unclean: false, partitions: None }, vec![]);
-    pin("rebalance_leaders", RebalanceLeaders, true);
     let partitions = vec![
         Reassignment { topic: "orders".into(), partition, target: Some(vec![BrokerId(1), BrokerId(300)]) },
         Reassignment { topic: "a".into(), partition: 300, target: None },
@@ -398,7 +397,7 @@ fn token_commands_keep_their_bytes() {
 }
 
 #[test]
-fn the_requester_follows_the_fields_of_earlier_releases() {
+fn the_requester_follows_the_other_fields() {
     let requester = Some(ConfigRequester { principal: "User:a".into(), host: "::1".into() });
     let command = AlterConfigs { resources: vec![], validate_only: false, requester };
     assert_eq!(encoded(&command), b"\0\0\x01\x06User:a\x03::1");
@@ -411,9 +410,13 @@ fn a_refusal_keeps_its_bytes() {
     assert_eq!(decode_response(&pinned), Err(ErrorCode::NotController));
 }
 
+/// The numbers of commands that no node sends any more.
+const RETIRED: &[u16] = &[17];
+
 #[test]
 fn every_command_has_pinned_bytes() {
     let commands = private_messages().filter(|(name, _)| name.starts_with("command."));
     let kinds: BTreeSet<u16> = commands.map(|(_, bytes)| u16::from_be_bytes([bytes[0], bytes[1]])).collect();
-    assert_eq!(kinds, KINDS.iter().copied().collect());
+    assert_eq!(kinds, KINDS.iter().chain(RETIRED).copied().collect());
+    assert!(RETIRED.iter().all(|kind| !KINDS.contains(kind)), "a number is never used again");
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 #[error(
     "decided in term {term} after entry {predecessor}, but found in term {found_term} after entry {found}"
 )]
-pub struct StaleEntry {
+pub(crate) struct StaleEntry {
     pub term: u64,
     pub predecessor: u64,
     pub found_term: u64,
@@ -23,7 +23,7 @@ pub struct Inconsistent(pub Box<Change>);
 
 impl MetadataImage {
     /// Applies the entry at the position `at`, completely or not at all. The result depends only on the log.
-    pub fn apply_entry(
+    pub(crate) fn apply_entry(
         &mut self,
         at: MetadataPosition,
         entry: &MetadataEntry,

@@ -16,7 +16,7 @@ mod topics;
 mod users;
 
 pub use acls::{AclRequester, AclVerdict, AclsImage};
-pub use apply::{Inconsistent, StaleEntry};
+pub use apply::Inconsistent;
 pub use brokers::Brokers;
 pub use configs::ConfigsImage;
 pub use diff::TopicsDelta;

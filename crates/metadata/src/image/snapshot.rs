@@ -59,7 +59,7 @@ impl MetadataImage {
     }
 
     /// The changes from an empty image to this one.
-    pub fn to_changes(&self) -> impl Iterator<Item = Change> + '_ {
+    pub(crate) fn to_changes(&self) -> impl Iterator<Item = Change> + '_ {
         let brokers =
             self.brokers.iter().map(|broker| Change::BrokerRegistered(BrokerRegistration::clone(broker)));
         let brokers = brokers.chain(self.brokers.cordons().map(Change::DirectoriesCordoned));

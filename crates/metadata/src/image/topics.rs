@@ -102,7 +102,7 @@ impl TopicImage {
         self.restored_in.get(usize::try_from(partition).ok()?).copied()
     }
 
-    /// The index of the last [`UncleanElection`]. Elections below `drave.version` 7 are not recorded.
+    /// The index of the last [`UncleanElection`]. Logs from below `drave.version` 7 lack their elections.
     pub fn last_unclean_election(&self) -> Option<u64> {
         self.last_unclean_election
     }
@@ -199,7 +199,7 @@ impl TopicsImage {
     }
 
     /// The number of replicas in a log directory.
-    pub fn replicas_in(&self, directory: Uuid) -> usize {
+    pub(crate) fn replicas_in(&self, directory: Uuid) -> usize {
         self.directory_loads.get(&directory).copied().unwrap_or(0)
     }
 

@@ -85,7 +85,6 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
         }
         "balance" => world.submit(balance(&items, world), nothing),
         "balancer" => world.submit(steer_balancer(&words), nothing),
-        "rebalance-leaders" => world.submit(RebalanceLeaders, |more| format!("more: {more}\n")),
         "alter-partition" => {
             let command = alter_partition(&words, &items, world);
             let proposed = command.partitions.clone();
@@ -95,7 +94,7 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
     }
 }
 
-/// Commands after a restore.
+/// Commands after a restore, or after the loss of all eligible replicas.
 fn submit_recovery(world: &mut World, verb: &str, words: &Words<'_>, items: &[Words<'_>]) -> String {
     let nothing = |_: &()| String::new();
     // `#1/0`, because a deleted topic has no name.
@@ -129,6 +128,20 @@ fn submit_recovery(world: &mut World, verb: &str, words: &Words<'_>, items: &[Wo
                 logs: logs.collect(),
             };
             world.submit(report, nothing)
+        }
+        // With `absent`, the last leader's wait for absent replicas.
+        "end-waits" => {
+            let wait = if words.has("absent") { ElectionWait::AbsentReplicas } else { ElectionWait::Reports };
+            let partitions = items.iter().map(|item| {
+                let partition = world.image.topics.partition(at(item)).expect("a partition");
+                (at(item), partition.leader_epoch, wait)
+            });
+            let command = EndElectionWaits {
+                broker: broker(words),
+                broker_epoch: epoch(words, world),
+                partitions: partitions.collect(),
+            };
+            world.submit(command, nothing)
         }
         _ => submit_access(world, verb, words, items),
     }
@@ -377,7 +390,11 @@ fn update_features(words: &Words<'_>, items: &[Words<'_>], world: &World) -> Upd
 
 /// The features of a node: those of this release, or those of the first one if it is `old`.
 fn features(words: &Words<'_>, world: &World) -> Vec<SupportedFeature> {
-    if words.has("old") { features::release_0_1() } else { features::supported(&world.policy.config) }
+    if !words.has("old") {
+        return features::supported(&world.policy.config);
+    }
+    let feature = |name: &str, min, max| SupportedFeature { name: name.into(), min, max };
+    vec![feature(features::METADATA_VERSION, 7, 29), feature(DRAVE_VERSION, 1, 1)]
 }
 
 /// Without `dirs`, broker 7 has directory 71. `crashed` marks all directories as unclean, `crashed=72` one. `again`

@@ -8,13 +8,13 @@ mod input;
 mod output;
 
 use super::*;
-use crate::change::MetadataEntry;
+use crate::change::{DRAVE_VERSION, MetadataEntry};
+use crate::features;
 use crate::image::{MetadataPosition, TopicImage};
-use crate::release_0_1::assert_readable;
 use common::types::{Now, Uuid};
 use config::{BrokerConfig, HostEnvironment, Layers};
 
-/// The cluster of one scenario file.
+/// The cluster of one scenario file. It starts with the `drave.version` of a new cluster, and no other feature.
 #[derive(Clone)]
 pub struct World {
     pub image: MetadataImage,
@@ -27,7 +27,11 @@ pub struct World {
 impl Default for World {
     fn default() -> World {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 20 };
-        World { image: MetadataImage::default(), policy, seed: 0, ids_generated: 0, incarnations: 0 }
+        let mut image = MetadataImage::default();
+        let initial = features::initial_levels().into_iter().find(|(name, _)| *name == DRAVE_VERSION);
+        let (name, level) = initial.expect("a level of drave.version");
+        image.apply_all(&[Change::feature_level(name, level)]).expect("a valid change");
+        World { image, policy, seed: 0, ids_generated: 0, incarnations: 0 }
     }
 }
 
@@ -87,10 +91,6 @@ impl World {
         assert_eq!(read, entry);
         let at = MetadataPosition { index: entry.predecessor + 1, term: 1 };
         assert_eq!(self.image.apply_entry(at, &read), Ok(Ok(())));
-        if self.image.drave_version() < 2 {
-            assert_readable(&entry.changes);
-            assert_readable(&self.image.to_changes().collect::<Vec<_>>());
-        }
         let mut snapshot = Vec::new();
         self.image.write_snapshot(&mut snapshot).expect("memory");
         assert_eq!(MetadataImage::read_snapshot(&snapshot).expect("what was written"), self.image);
@@ -103,7 +103,7 @@ impl World {
         match verb {
             "policy" => self.set_policy(rest),
             "seed" => self.seed = rest.parse().expect("a number"),
-            // The level that an earlier release has left.
+            // Sets a level without the checks of UpdateFeatures.
             "stored-feature" => {
                 let (name, level) = rest.split_once('=').expect("name=level");
                 let changes = vec![Change::feature_level(name, level.parse().expect("a number"))];

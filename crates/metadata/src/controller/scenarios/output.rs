@@ -139,6 +139,10 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         Change::ConfigRemoved(gone) => format!("{}: {} removed", resource(&gone.resource), gone.key),
         Change::ProducerIdsAllocated(ids) => format!("next producer id {}", ids.next),
         Change::FeatureLevel(feature) => format!("feature {} {}", feature.name, feature.level),
+        // The level is not shown, so that a new one changes only the scenario of features.
+        Change::DraveVersion(_) if before.cluster_id.is_none() => {
+            "changes of the initial drave.version".into()
+        }
         Change::DraveVersion(raised) => format!("changes of drave.version {}", raised.level),
         Change::AclAdded(new) => acl(new),
         Change::AclActivated(new) => format!("{} activated", acl(new)),

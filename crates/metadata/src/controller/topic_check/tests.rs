@@ -45,9 +45,8 @@ fn new_topic(name: &str, own: Overrides) -> NewTopic {
 }
 
 impl Cluster {
-    fn at_level(level: i16) -> Cluster {
+    fn without_mirror() -> Cluster {
         let mut world = World::default();
-        world.run(&format!("stored-feature drave.version={level}"));
         for command in ["policy drave.remote.storage.url=file:///bucket", "register 1", "unfence 1"] {
             world.run(command);
         }
@@ -65,7 +64,7 @@ impl Cluster {
             promoted_topics: Default::default(),
             copied_acls: Default::default(),
         };
-        let mut cluster = Cluster::at_level(6);
+        let mut cluster = Cluster::without_mirror();
         cluster.edit_mirror(MirrorEdit::Define { old: None, new: Some(Box::new(definition)) }).unwrap();
         cluster
     }
@@ -322,14 +321,13 @@ fn a_lower_default_retention_blocks_nothing() {
 fn a_refused_restore_succeeds_after_its_remedy() {
     let group = |topic| format!("alter-configs\n group g set:errors.deadletterqueue.topic.name={topic}");
     let default = |policy| format!("alter-configs\n broker \"\" set:log.cleanup.policy={policy}");
-    for (level, feature, obstacle, remedy) in [
-        (6, Compaction, group("dlq.t"), group("dlq.other")),
-        (6, Schedule, group("dlq.t"), group("dlq.other")),
-        (6, SuspendedUploads, default("compact"), default("delete")),
-        (6, Tiering, "policy".into(), "policy drave.remote.storage.url=file:///bucket".into()),
-        (5, Queue, default("compact"), "stored-feature drave.version=6".into()),
+    for (feature, obstacle, remedy) in [
+        (Compaction, group("dlq.t"), group("dlq.other")),
+        (Schedule, group("dlq.t"), group("dlq.other")),
+        (SuspendedUploads, default("compact"), default("delete")),
+        (Tiering, "policy".into(), "policy drave.remote.storage.url=file:///bucket".into()),
     ] {
-        let mut cluster = Cluster::at_level(level);
+        let mut cluster = Cluster::without_mirror();
         cluster.create(cluster.topic, settings(&[feature])).unwrap();
         cluster.delete();
         cluster.world.run(&obstacle);
