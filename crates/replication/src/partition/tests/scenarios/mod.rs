@@ -20,6 +20,7 @@
 //! | `idle 2`, `fetch-others 2` | the follower omits the partition from its fetches; it fetches other partitions |
 //! | `delay-metadata 2`, `deliver-metadata 2` | the broker gets no new images; it gets all of them, or with `next` the next one |
 //! | `fence 2`, `unfence 2`, `elect 2`, `reassign 1,4` | commands to the controller |
+//! | `report 2 last=0 end=3`, `end-wait 2` | without a leader, the broker reports the last epoch and the end of its log; it ends the wait of an unclean election, or with `absent` that for absent replicas |
 //! | `kill 2`, `cut-power 2`, `start 2` | the process or machine stops, and the broker is fenced; a process starts; `unclean`: after a power cut |
 //! | `stop 2` | the broker closes its logs, and is fenced |
 //! | `forget 2` | the stopped broker loses its log, and nothing on its disk reveals that |

@@ -60,6 +60,11 @@ impl World {
                 self.deliver_metadata(id, words.has("next"));
             }),
             "fence" | "unfence" => self.command(line),
+            "end-wait" => self.command(&format!("end-waits {rest}\n  #1/0")),
+            "report" => {
+                let (broker, end) = rest.split_once(' ').expect("a broker and its log end");
+                self.command(&format!("log-ends {broker}\n  #1/0 {end}"));
+            }
             "elect" => brokers(&words).for_each(|id| self.elect(id)),
             "reassign" => self.command(&format!("reassign\n  orders/0 to={rest}")),
             "kill" => brokers(&words).for_each(|id| self.kill(id, false)),

@@ -242,7 +242,7 @@ impl World {
             listeners: vec![],
             rack: None,
             directories,
-            features: vec![],
+            features: metadata::features::supported(&config::BrokerConfig::default()),
             boot_id: String::new(),
             start: unclean.into(),
             directory_epochs: vec![],
