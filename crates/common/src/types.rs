@@ -14,9 +14,7 @@ mod share_leases;
 mod share_outcomes;
 
 pub use acl_host::{ACTIVATED_ACL_TAG, AclHost, HostRange, unmatchable_acl};
-pub use config::{
-    BrokerId, UTF8_MARK, UTF16_MARKS, configured_pattern, decode_text, utf16, whole_match, without_quotes,
-};
+pub use config::{BrokerId, configured_pattern, decode_text, whole_match, without_quotes};
 pub use coordinator_partition::coordinator_partition;
 pub use error_code::ErrorCode;
 pub use fetch_order::{FetchOrder, PartitionTurn};

@@ -16,6 +16,7 @@ mod check;
 mod client;
 mod contradictions;
 mod describe;
+mod duration;
 mod file_mistakes;
 mod filter_mistakes;
 mod host;
@@ -55,6 +56,7 @@ pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use contradictions::check_dynamic_values;
 pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, is_sensitive};
+pub use duration::{parse_duration, parse_milliseconds};
 pub use file_mistakes::{KeyMistake, mistaken_keys, mistaken_paths};
 pub use filter_mistakes::{FilterMistake, SHARE_FILTER};
 pub use http_address::HttpAddress;
@@ -83,7 +85,7 @@ pub use settings::{GroupSetting, MirrorRule, TopicSetting, TypedKey};
 pub use share_filter::ShareFilter;
 pub use sources::kerberos_file;
 pub use sqs_security::SqsSecurity;
-pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
+pub use text::{decode_text, has_utf16_mark, without_utf8_mark};
 pub use topic::{
     BACKUP_ALL_TOPICS, BACKUP_RETENTION, CLEANUP_POLICY, CleanupPolicy, CompressionType, FIFO, FIFO_SCOPE,
     MessageTimestampType, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, ThrottledReplicas,

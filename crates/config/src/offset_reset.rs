@@ -1,6 +1,17 @@
 //! `share.auto.offset.reset`: the place in a partition where a share group begins.
 
+use crate::parse_duration;
+use regex::Regex;
+use std::sync::LazyLock;
 use std::time::Duration;
+
+const BY_DURATION: &str = "by_duration:";
+
+/// The durations that may be stored, in lower case. Kafka and nodes of 0.8.0 understand no other spelling.
+static STORED_DURATION: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^p(\+?[0-9]+d)?(t(\+?[0-9]+h)?(\+?[0-9]+m)?(\+?[0-9]+(\.[0-9]{0,9})?s)?)?$")
+        .expect("a valid pattern")
+});
 
 /// The first record that a share group reads from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,54 +22,31 @@ pub enum AutoOffsetReset {
     ByDuration(Duration),
 }
 
-/// Units of days, and of times of day, in seconds.
-const DAYS: &[(char, u64)] = &[('d', 86_400)];
-const TIMES: &[(char, u64)] = &[('h', 3_600), ('m', 60), ('s', 1)];
-
 impl AutoOffsetReset {
     /// Parses `earliest`, `latest`, or `by_duration:` with an ISO-8601 duration, in any case.
     pub(super) fn parse(text: &str) -> Option<AutoOffsetReset> {
         match &*text.to_ascii_lowercase() {
             "earliest" => Some(AutoOffsetReset::Earliest),
             "latest" => Some(AutoOffsetReset::Latest),
-            other => parse_duration(other.strip_prefix("by_duration:")?).map(AutoOffsetReset::ByDuration),
+            other => {
+                let age = other.strip_prefix(BY_DURATION)?;
+                if age.ends_with('t') || !STORED_DURATION.is_match(age) {
+                    return None;
+                }
+                parse_duration(age).map(AutoOffsetReset::ByDuration)
+            }
         }
     }
-}
 
-/// Parses an ISO-8601 duration of days, hours, minutes and seconds, in lower case: `p1dt2h3m4.5s`.
-fn parse_duration(text: &str) -> Option<Duration> {
-    let body = text.strip_prefix('p').filter(|body| !body.is_empty())?;
-    match body.split_once('t') {
-        None => sum_of(body, DAYS),
-        Some((_, "")) => None,
-        Some((days, times)) => sum_of(days, DAYS)?.checked_add(sum_of(times, TIMES)?),
+    /// Rewrites a value such as `by_duration:1h` as brokers accept it. `None` if it needs no change, or is invalid.
+    pub fn respelled(text: &str) -> Option<String> {
+        let (prefix, age) = text.split_at_checked(BY_DURATION.len())?;
+        if !prefix.eq_ignore_ascii_case(BY_DURATION) || AutoOffsetReset::parse(text).is_some() {
+            return None;
+        }
+        let seconds = parse_duration(age)?.as_millis() as f64 / 1_000.0;
+        Some(format!("{BY_DURATION}PT{seconds}S"))
     }
-}
-
-/// Adds up numbers, each with one of these units. Units may be missing, but not change places.
-fn sum_of(text: &str, units: &[(char, u64)]) -> Option<Duration> {
-    let mut units = units.iter();
-    let mut sum = Duration::ZERO;
-    for part in text.split_inclusive(|c: char| c.is_ascii_alphabetic()) {
-        let mut number = part.chars();
-        let unit = number.next_back()?;
-        let (_, seconds) = units.find(|(name, _)| *name == unit)?;
-        // Only seconds have fractions.
-        let (whole, fraction) = match number.as_str().split_once('.') {
-            Some((whole, fraction)) if unit == 's' => (whole, fraction),
-            _ => (number.as_str(), ""),
-        };
-        let whole = whole.parse::<u64>().ok()?.checked_mul(*seconds)?;
-        sum = sum.checked_add(Duration::new(whole, nanos(fraction)?))?;
-    }
-    Some(sum)
-}
-
-/// The nanoseconds in up to nine digits after the decimal point.
-fn nanos(fraction: &str) -> Option<u32> {
-    let is_valid = fraction.len() <= 9 && fraction.bytes().all(|byte| byte.is_ascii_digit());
-    if is_valid { format!("{fraction:0<9}").parse().ok() } else { None }
 }
 
 #[cfg(test)]
@@ -77,6 +65,26 @@ mod tests {
         for invalid in ["", "P", "PT", "P1", "1D", "P1H", "PT1M1H", "PT1.5M", "PT-1S", "P999999999999999999D"]
         {
             assert_eq!(parsed(&format!("by_duration:{invalid}")), None, "{invalid}");
+        }
+    }
+
+    #[test]
+    fn other_spellings_are_never_stored() {
+        for (age, stored) in [
+            ("1h", "PT3600S"),
+            ("P1W", "PT604800S"),
+            ("P1DT", "PT86400S"),
+            ("PT1.5M", "PT90S"),
+            ("1001", "PT1.001S"),
+        ] {
+            let written = format!("by_duration:{age}");
+            assert_eq!(AutoOffsetReset::parse(&written), None, "{age}");
+            let respelled = AutoOffsetReset::respelled(&written).unwrap();
+            assert_eq!(respelled, format!("by_duration:{stored}"));
+            assert_eq!(AutoOffsetReset::parse(&respelled), parse_duration(age).map(AutoOffsetReset::ByDuration));
+        }
+        for unchanged in ["earliest", "by_duration:PT1H", "by_duration:soon", "by_duration:1M"] {
+            assert_eq!(AutoOffsetReset::respelled(unchanged), None, "{unchanged}");
         }
     }
 }

@@ -7,7 +7,8 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use client::{ClusterClient, ItemOutcomes};
-use common::types::ErrorCode;
+use common::types::{ErrorCode, decode_text};
+use config::has_utf16_mark;
 use std::io::{BufRead, IsTerminal, stdin};
 use transport::sasl::ScramHash;
 
@@ -113,13 +114,9 @@ fn password(screen: &Screen, user: &str) -> Result<String, CommandError> {
     } else if stdin().is_terminal() {
         rpassword::prompt_password(format!("Password for {user}: "))?
     } else {
-        let mut line = vec![];
-        stdin().lock().read_until(b'\n', &mut line)?;
-        let line = String::from_utf8(line).map_err(|_| CommandError::Usage(NOT_UTF8.into()))?;
-        // Editors write a byte order mark at the start of a file.
-        line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned()
+        first_line(stdin().lock())?
     };
-    // Text in UTF-16 has zeros.
+    // Text in UTF-16 without a byte order mark has zeros.
     if password.contains('\0') {
         return Err(CommandError::Usage(NOT_UTF8.into()));
     }
@@ -127,4 +124,35 @@ fn password(screen: &Screen, user: &str) -> Result<String, CommandError> {
         return Err(CommandError::Usage("expected a password on standard input".into()));
     }
     Ok(password)
+}
+
+/// Does not wait for the end of input in UTF-8, because the caller may keep its pipe open.
+fn first_line(mut input: impl BufRead) -> Result<String, CommandError> {
+    let mut bytes = vec![];
+    input.read_until(b'\n', &mut bytes)?;
+    if has_utf16_mark(&bytes) {
+        input.read_to_end(&mut bytes)?;
+    }
+    let text = decode_text(&bytes).map_err(|why| CommandError::Usage(format!("cannot read the password: {why}")))?;
+    let line = text.lines().next().unwrap_or_default();
+    Ok(line.trim_end_matches('\r').to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_the_same_in_every_encoding() {
+        // In UTF-16, this character contains the byte of a line feed.
+        let file = "\u{feff}a上b\r\nrest";
+        for bytes in [
+            file.as_bytes().to_vec(),
+            file.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            file.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        ] {
+            assert_eq!(first_line(&bytes[..]).unwrap(), "a上b", "{bytes:x?}");
+        }
+        assert!(first_line(&b"gr\xfcn\n"[..]).unwrap_err().to_string().contains("UTF-8"));
+    }
 }

@@ -46,7 +46,7 @@ impl FromStr for Position {
             (_, Some('@')) => number(&text[1..]).map(Position::Time),
             _ => number(text)
                 .map(Position::Offset)
-                .or_else(|| parse_duration(text).ok().map(Position::Ago))
+                .or_else(|| age(text).map(Position::Ago))
                 .or_else(|| parse_local_time(text).map(Position::Time)),
         };
         // As milliseconds, these would be in early 1970 or thousands of years ahead.
@@ -59,6 +59,14 @@ impl FromStr for Position {
         }
         parsed.ok_or_else(|| format!("expected {POSITIONS}"))
     }
+}
+
+/// An age needs a unit, because a number is an offset, and `14.30` is meant as a time of day.
+fn age(text: &str) -> Option<Duration> {
+    if !text.ends_with(char::is_alphabetic) {
+        return None;
+    }
+    parse_duration(text).ok()
 }
 
 impl Position {
@@ -140,6 +148,8 @@ mod tests {
             ("17", Some(Position::Offset(17))),
             ("-10", Some(Position::Last(10))),
             ("5m", Some(Position::Ago(Duration::from_secs(300)))),
+            ("PT5M", Some(Position::Ago(Duration::from_secs(300)))),
+            ("14.30", None),
             ("@1700000000000", Some(Position::Time(1_700_000_000_000))),
             ("earliest", Some(Position::Start)),
             ("LATEST", Some(Position::End)),

@@ -2,7 +2,7 @@
 
 use super::error::CommandError;
 use common::timing::max_encoded_size;
-use common::types::{UTF8_MARK, UTF16_MARKS};
+use config::{has_utf16_mark, without_utf8_mark};
 use regex::bytes::Regex;
 use std::io::{self, BufRead, Read};
 
@@ -152,17 +152,16 @@ impl LineFormat {
     }
 }
 
-/// Skips a byte order mark, which is no part of the first record.
+/// Skips a byte order mark, which is no part of the first record. Records can be binary, so they are never converted.
 pub(crate) fn skip_mark(input: &mut impl BufRead) -> Result<(), CommandError> {
     let start = input.fill_buf()?;
     // Records in other formats can begin with the same bytes, but text in UTF-16 also has zeros.
-    if UTF16_MARKS.iter().any(|mark| start.starts_with(mark)) && start.contains(&0) {
+    if has_utf16_mark(start) && start.contains(&0) {
         let why = "the input is in UTF-16: convert it, for example with iconv -f UTF-16 -t UTF-8";
         return Err(CommandError::Usage(why.into()));
     }
-    if start.starts_with(UTF8_MARK) {
-        input.consume(UTF8_MARK.len());
-    }
+    let mark_length = start.len() - without_utf8_mark(start).len();
+    input.consume(mark_length);
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use super::arguments::assignment;
 use super::duration::parse_duration;
-use config::{SettingUnit, keys};
+use config::{AutoOffsetReset, GroupSetting, SettingUnit, keys};
 
 pub(crate) const EXPECTED_SIZE: &str = "expected a whole number of bytes, optionally followed by KB, MB, \
     GB, TB (powers of 1000) or K, M, G, T, KiB, MiB, GiB, TiB (powers of 1024)";
@@ -18,6 +18,9 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
         // The rate of the log cleaner is a floating-point number.
         Some(SettingUnit::BytesPerSecond) if trimmed.parse::<f64>().is_err() => {
             parse_size(trimmed.strip_suffix("/s").unwrap_or(trimmed)).ok_or(EXPECTED_SIZE)?.to_string()
+        }
+        _ if key == GroupSetting::SHARE_AUTO_OFFSET_RESET.name => {
+            AutoOffsetReset::respelled(trimmed).unwrap_or(value)
         }
         _ => value,
     };
@@ -51,6 +54,10 @@ mod tests {
             ("retention.bytes=10GiB", "10737418240"),
             ("retention.bytes=5MB", "5000000"),
             ("retention.ms=1w", "604800000"),
+            ("retention.ms=P1W", "604800000"),
+            ("retention.ms=1.5h", "5400000"),
+            ("share.auto.offset.reset=by_duration:1h", "by_duration:PT3600S"),
+            ("share.auto.offset.reset=by_duration:PT1H", "by_duration:PT1H"),
             ("retention.bytes=10G", "10737418240"),
             ("retention.bytes=10gb", "10000000000"),
             ("retention.bytes=10B", "10"),

@@ -23,16 +23,13 @@ fn stored(rules: &TimingRules, headers: &[(&[u8], &str)]) -> Result<(i64, Option
 }
 
 #[test]
-fn durations_have_many_forms() {
-    for hour in
-        ["3600000", "3600000.0", "3599999.2", "3.6E6", "3.6e+06", "1h", "1 h", "0.5h30m0s", "PT1H", "P0DT60M"]
-    {
-        assert_eq!(text::duration(hour), Some(3_600_000), "{hour}");
+fn every_spelling_of_a_duration_is_stored_in_milliseconds() {
+    for hour in ["3600000", "3599999.2", "3.6E6", "1h", "0.5h30m0s", "PT1H", "pt1h"] {
+        let times = stored(&RULES, &[(DELAY, hour), (TTL, hour)]);
+        assert_eq!(times, Ok((3_601_000, Some(Duration::from_hours(1)))), "{hour}");
     }
-    for wrong in
-        ["", ".", "h", "-1", "-1h", "1M", "P1M", "PT", "1h30", "1s1h", "1,5", "NaN", "inf", "1e30", "1µs"]
-    {
-        assert_eq!(text::duration(wrong), None, "{wrong}");
+    for wrong in ["", "-1", "1M", "PT9223372036854775807S"] {
+        assert!(stored(&RULES, &[(DELAY, wrong)]).unwrap_err().contains("is not a duration"), "{wrong}");
     }
 }
 
@@ -54,7 +51,7 @@ fn instants_are_unambiguous() {
     {
         assert_eq!(text::instant(time), Some(4_102_444_800_000), "{time}");
     }
-    for wrong in ["", "1h", "4102444800.5", "2100-01-01", "2100-01-01T00:00:00", "2100-02-29T00:00:00Z"] {
+    for wrong in ["", "1h", "9000w", "4102444800.5", "2100-01-01", "2100-01-01T00:00:00", "2100-02-29T00:00:00Z"] {
         assert_eq!(text::instant(wrong), None, "{wrong}");
     }
 }

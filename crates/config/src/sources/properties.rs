@@ -1,5 +1,7 @@
 //! Java properties files, in the format of `java.util.Properties.load`.
 
+use crate::{decode_text, without_utf8_mark};
+use encoding_rs::mem::decode_latin1;
 use std::str::Chars;
 
 /// White space within a line. Java recognises fewer characters than Rust.
@@ -97,15 +99,14 @@ impl Encoding {
     }
 }
 
-/// Java reads every file as ISO-8859-1, and silently misreads the UTF-8 or UTF-16 of editors. So the encoding is
-/// detected here. Text in ISO-8859-1 that is also valid UTF-8 does not occur in practice.
+/// Java reads every file as ISO-8859-1, and silently misreads the UTF-8 or UTF-16 of editors. So only a file that is
+/// neither is read in Java's way. Text in ISO-8859-1 that is also valid UTF-8 does not occur in practice.
 fn decode(bytes: &[u8]) -> Result<(String, Encoding), Malformed> {
-    let (text, encoding) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (utf16(rest, u16::from_le_bytes)?, Encoding::Unicode),
-        [0xfe, 0xff, rest @ ..] => (utf16(rest, u16::from_be_bytes)?, Encoding::Unicode),
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8_or_latin1(rest),
-        _ => utf8_or_latin1(bytes),
+    let (text, encoding) = match decode_text(bytes) {
+        Ok(text) => (text, Encoding::Unicode),
+        Err(_) => (decode_latin1(without_utf8_mark(bytes)).into_owned(), Encoding::Latin1),
     };
+    // UTF-16 that is malformed, or lacks its mark, ends here.
     match text.find('\0') {
         Some(at) => {
             let why = "the text contains a NUL character: save the file as UTF-8".to_owned();
@@ -113,21 +114,6 @@ fn decode(bytes: &[u8]) -> Result<(String, Encoding), Malformed> {
         }
         None => Ok((text, encoding)),
     }
-}
-
-fn utf8_or_latin1(bytes: &[u8]) -> (String, Encoding) {
-    match str::from_utf8(bytes) {
-        Ok(text) => (text.to_owned(), Encoding::Unicode),
-        Err(_) => (bytes.iter().map(|byte| char::from(*byte)).collect(), Encoding::Latin1),
-    }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Malformed> {
-    crate::utf16(bytes, unit).ok_or_else(|| Malformed {
-        line: 1,
-        why: "the file starts with a UTF-16 byte order mark, but is not valid UTF-16: save it as UTF-8"
-            .into(),
-    })
 }
 
 /// Lines end with a line feed, a carriage return, or both.

@@ -1,5 +1,6 @@
 //! Reads the files that users name.
 
+use common::types::decode_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use schema::{SchemaSource, SchemaType, SubjectVersion};
@@ -26,24 +27,16 @@ pub fn read_text(path: &Path, max_bytes: usize, screen: &Screen) -> Result<Strin
     if bytes.len() > max_bytes {
         return Err(failed(&format!("it exceeds {} MiB", max_bytes >> 20)));
     }
-    decoded(bytes).map_err(|encoding| {
-        failed(&format!(
-            "it is not in UTF-8; if it is in {encoding}, convert it with iconv -f {encoding} -t UTF-8"
-        ))
-    })
+    decoded(&bytes).map_err(|why| failed(&why))
 }
 
-/// The error is the likely encoding.
-fn decoded(bytes: Vec<u8>) -> Result<String, &'static str> {
-    let text = match bytes.first_chunk() {
-        Some([0xff, 0xfe] | [0xfe, 0xff]) => Err("UTF-16"),
-        Some([_, 0]) => Err("UTF-16LE"),
-        Some([0, _]) => Err("UTF-16BE"),
-        _ => String::from_utf8(bytes).map_err(|_| "ISO-8859-1"),
-    }?;
-    let text = text.trim_start_matches('\u{feff}');
+fn decoded(bytes: &[u8]) -> Result<String, &'static str> {
+    let text = decode_text(bytes)?;
+    if text.contains('\0') {
+        return Err("it contains a NUL character, as UTF-16 without a byte order mark does: save it as UTF-8");
+    }
     // A Protobuf comment ends only at a line feed, and would swallow a file with the line ends of old systems.
-    Ok(if text.contains('\n') { text.into() } else { text.replace('\r', "\n") })
+    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
 pub fn format_of_file(path: &Path) -> Option<SchemaType> {
@@ -112,16 +105,17 @@ mod tests {
     }
 
     #[test]
-    fn other_encodings_are_named() {
+    fn a_schema_may_have_the_encodings_of_other_files() {
         for (bytes, expected) in [
-            (&b"\xef\xbb\xbf// a\rmessage A {}"[..], Ok("// a\nmessage A {}".to_owned())),
-            (b"a\r\nb", Ok("a\r\nb".to_owned())),
-            (b"\xff\xfe{\0}\0", Err("UTF-16")),
-            (b"{\0}\0", Err("UTF-16LE")),
-            (b"\0{\0}", Err("UTF-16BE")),
-            (b"\"gr\xfcn\"", Err("ISO-8859-1")),
+            (&b"\xef\xbb\xbf// a\rmessage A {}"[..], "// a\nmessage A {}"),
+            (b"a\r\nb", "a\r\nb"),
+            (b"\xff\xfe{\0}\0", "{}"),
+            (b"\xfe\xff\0{\0}", "{}"),
         ] {
-            assert_eq!(decoded(bytes.to_vec()), expected);
+            assert_eq!(decoded(bytes).as_deref(), Ok(expected));
+        }
+        for other in [&b"{\0}\0"[..], b"\0{\0}", b"\"gr\xfcn\""] {
+            assert!(decoded(other).unwrap_err().ends_with("save it as UTF-8"), "{other:x?}");
         }
     }
 

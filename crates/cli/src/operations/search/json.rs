@@ -2,7 +2,7 @@
 //!
 //! A strict parser would round numbers, limit the nesting depth, and reject the `NaN` that Python writes.
 
-use common::types::UTF8_MARK;
+use config::without_utf8_mark;
 use serde_json::{Deserializer, Value};
 use std::borrow::Cow;
 
@@ -54,7 +54,7 @@ pub fn decoded(content: &[u8]) -> Option<Cow<'_, [u8]>> {
 fn payload(content: &[u8]) -> &[u8] {
     match content {
         [0, _, _, _, _, rest @ ..] => rest,
-        _ => content.strip_prefix(UTF8_MARK).unwrap_or(content),
+        _ => without_utf8_mark(content),
     }
 }
 

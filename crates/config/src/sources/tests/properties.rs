@@ -52,6 +52,7 @@ fn common_encodings_are_detected() {
     let latin1: Vec<u8> = text.chars().map(|c| c as u8).collect();
     assert_eq!(read(text.as_bytes()), expected);
     assert_eq!(read(&latin1), expected);
+    assert_eq!(read(&["\u{feff}".as_bytes(), &latin1].concat()), expected);
     assert_eq!(read(format!("\u{feff}{text}").as_bytes()), expected);
     assert_eq!(read(&utf16(text, u16::to_le_bytes)), expected);
     assert_eq!(read(&utf16(text, u16::to_be_bytes)), expected);
@@ -66,10 +67,7 @@ fn errors_name_the_line() {
         (b"a=\\ud83d", r"1: malformed \uxxxx escape; a backslash is written \\"),
         (b"# 5 \x80\n\na=5 \x80", "3: the byte 0x80 is neither UTF-8 nor ISO-8859-1: save the file as UTF-8"),
         (b"a=1\nb\0=\x002\0", "2: the text contains a NUL character: save the file as UTF-8"),
-        (
-            b"\xff\xfea",
-            "1: the file starts with a UTF-16 byte order mark, but is not valid UTF-16: save it as UTF-8",
-        ),
+        (b"\xff\xfea\0=", "1: the text contains a NUL character: save the file as UTF-8"),
     ];
     for (bytes, expected) in cases {
         assert_eq!(read(bytes), Err(expected.to_string()));
