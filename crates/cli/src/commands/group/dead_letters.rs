@@ -14,13 +14,35 @@ use bytes::Bytes;
 use client::letter_headers::OWN as HEADERS;
 use client::{ClientError, ClusterClient, ConsumedRecord, NamedPartition, OffsetAt};
 use common::types::{ErrorCode, Uuid};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use storage::kafka_uuid;
 
-const COLUMNS: &[&str] =
+/// Scripts rely on these.
+const COLUMNS: &[&str] = &["topic", "partition", "offset", "deliveries", "reason", "key", "value"];
+const COLUMNS_WITH_STATE: &[&str] =
     &["topic", "partition", "offset", "deliveries", "reason", "key", "value", "time", "state"];
 const FETCH_WAIT: Duration = Duration::from_millis(500);
+
+/// The key and the value of a record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct RecordContent {
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+}
+
+impl RecordContent {
+    fn of(record: &ConsumedRecord) -> RecordContent {
+        RecordContent { key: record.key.clone(), value: record.value.clone() }
+    }
+
+    /// Copies the start of each part, so that the response with the whole batch can be freed.
+    fn cut(&self, max_bytes: usize) -> RecordContent {
+        let start = |bytes: &Bytes| Bytes::copy_from_slice(&bytes[..bytes.len().min(max_bytes)]);
+        RecordContent { key: self.key.as_ref().map(start), value: self.value.as_ref().map(start) }
+    }
+}
 
 /// A record that the group has given up, as the headers of its dead letter describe it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,59 +53,63 @@ pub(crate) struct DeadLetter {
     pub time: i64,
     deliveries: Option<i16>,
     reason: Option<String>,
-    /// Releases up to 0.3.0 wrote neither this nor the timestamp of the record.
+    /// Dead letters that releases up to 0.3.0 wrote have neither this nor the timestamp of the record.
     topic_id: Option<Uuid>,
     timestamp: Option<i64>,
-    /// The key and value, if the dead letter contains them.
-    copy: Option<[Option<Bytes>; 2]>,
+    /// `None` if the dead letter only names the record.
+    copy: Option<RecordContent>,
 }
 
 impl DeadLetter {
-    fn state(&self, waiting: &GivenUpByPartition, times: &StateTimes) -> &'static str {
-        match waiting.get(&self.place).and_then(|(_, list)| list.contains(self.offset)) {
-            Some(true) => "awaits a redrive",
-            Some(false) if !times.has_forgotten(&self.place, self.time) => "redriven or discarded",
-            _ => "unknown",
-        }
-    }
-
-    /// `None` if another group has given up the record.
+    /// `None` if another group has given up the record, or if the headers name no record.
     fn of(group: &str, letter: &ConsumedRecord) -> Option<DeadLetter> {
-        let header = |name: &str| {
-            let found = letter.headers.iter().find(|(key, _)| key.strip_prefix(HEADERS) == Some(name));
-            std::str::from_utf8(found?.1.as_deref()?).ok()
-        };
-        let letter = DeadLetter {
-            place: (header("topic")?.to_owned(), header("partition")?.parse().ok()?),
-            offset: header("offset")?.parse().ok().filter(|offset| (0..i64::MAX).contains(offset))?,
+        if header(letter, "group")? != group {
+            return None;
+        }
+        let topic = header(letter, "topic")?;
+        let partition = header(letter, "partition")?.parse().ok()?;
+        let offset = header(letter, "offset")?.parse().ok()?;
+        if !(0..i64::MAX).contains(&offset) {
+            return None;
+        }
+        // Only the header shows the copy of a record that has neither a key nor a value.
+        let has_copy = letter.key.is_some() || letter.value.is_some() || header(letter, "copy").is_some();
+        Some(DeadLetter {
+            place: (topic.to_owned(), partition),
+            offset,
             time: letter.timestamp,
-            deliveries: header("delivery.count").and_then(|count| count.parse().ok()),
-            reason: header("message").map(str::to_owned),
-            topic_id: header("topic.id").and_then(kafka_uuid::decode),
-            timestamp: header("timestamp").and_then(|time| time.parse().ok()),
-            copy: (letter.key.is_some() || letter.value.is_some() || header("copy").is_some())
-                .then(|| [letter.key.clone(), letter.value.clone()]),
-        };
-        (header("group")? == group).then_some(letter)
+            deliveries: header(letter, "delivery.count").and_then(|count| count.parse().ok()),
+            reason: header(letter, "message").map(str::to_owned),
+            topic_id: header(letter, "topic.id").and_then(kafka_uuid::decode),
+            timestamp: header(letter, "timestamp").and_then(|time| time.parse().ok()),
+            copy: has_copy.then(|| RecordContent::of(letter)),
+        })
     }
 
     /// Whether its topic is the one with this id, and not an earlier one of the same name.
     pub fn is_of(&self, topic: Option<Uuid>) -> bool {
-        topic.is_some_and(|topic| self.topic_id.is_none_or(|own| kafka_uuid::are_related(own, topic)))
+        let Some(topic) = topic else { return false };
+        self.topic_id.is_none_or(|own| kafka_uuid::are_related(own, topic))
     }
+}
+
+/// The text of a header that the broker has added to a dead letter.
+fn header<'a>(letter: &'a ConsumedRecord, name: &str) -> Option<&'a str> {
+    let (_, value) = letter.headers.iter().find(|(key, _)| key.strip_prefix(HEADERS) == Some(name))?;
+    std::str::from_utf8(value.as_deref()?).ok()
 }
 
 /// The dead letters in a table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ShownLetters {
     /// The newest ones from each partition of their topic.
-    pub count: u32,
+    count: u32,
     /// Bytes of a key or value.
-    pub max_bytes: usize,
+    max_bytes: usize,
     /// Records of topics that the user may not read appear without their content, instead of failing the command.
-    pub omits_forbidden: bool,
-    /// Scripts get the columns of earlier releases.
-    pub has_state: bool,
+    omits_forbidden: bool,
+    /// The table has the [`COLUMNS_WITH_STATE`].
+    has_state: bool,
 }
 
 impl ShownLetters {
@@ -118,11 +144,12 @@ impl DeadLetterReader {
         partition: (NamedPartition, i32),
         from: impl FnOnce(i64) -> i64,
     ) -> Result<DeadLetterReader, ClientError> {
-        let start = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::Start).await?;
-        let end = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::StableEnd).await?;
+        let starts = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::Start).await?;
+        let ends = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::StableEnd).await?;
         let (place, leader) = partition;
-        let (start, end) = (start[&place], end[&place]);
-        Ok(DeadLetterReader { leader, end, position: BTreeMap::from_iter([(place, start.max(from(end)))]) })
+        let end = ends[&place];
+        let first = from(end).max(starts[&place]);
+        Ok(DeadLetterReader { leader, end, position: BTreeMap::from([(place, first)]) })
     }
 
     /// The next dead letters of a group, perhaps none. `None` at the end.
@@ -140,7 +167,9 @@ impl DeadLetterReader {
 
     /// Leaves the dead letters that have arrived since the reader was opened for the next one.
     fn before_end(&mut self, read: &[ConsumedRecord], group: &str) -> Vec<DeadLetter> {
-        self.position.values_mut().for_each(|next| *next = self.end.min(*next));
+        for next in self.position.values_mut() {
+            *next = self.end.min(*next);
+        }
         let wanted = read.iter().filter(|letter| letter.offset < self.end);
         wanted.filter_map(|letter| DeadLetter::of(group, letter)).collect()
     }
@@ -152,103 +181,168 @@ pub(crate) async fn dead_letters(
     group: &str,
     shown: ShownLetters,
 ) -> Result<Table, CommandError> {
-    let topic = dead_letter_topic(cluster, group).await?;
-    let mut letters = vec![];
-    for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
-        let mut newest =
-            DeadLetterReader::open(cluster, partition, |end| end - i64::from(shown.count)).await?;
-        while let Some(read) = newest.next(cluster, group).await? {
-            letters.extend(read.into_iter().map(|letter| DeadLetter {
-                copy: letter.copy.map(|copy| cut(copy, shown.max_bytes)),
-                ..letter
-            }));
+    let letters = newest_letters(cluster, group, shown).await?;
+    let originals = read_originals(cluster, &letters, shown).await?;
+    let states = if shown.has_state { LetterStates::read(cluster, group).await } else { None };
+    let mut table = Table::new(if shown.has_state { COLUMNS_WITH_STATE } else { COLUMNS });
+    for letter in &letters {
+        let original = originals.get(&letter.place).and_then(|partition| partition.content_of(letter));
+        let content = letter.copy.as_ref().or(original);
+        let mut row = cells(letter, content);
+        if shown.has_state {
+            row.push(letter.time.into());
+            row.push(states.as_ref().map(|states| states.of(letter)).into());
         }
-    }
-    let mut places: BTreeMap<&NamedPartition, BTreeSet<i64>> = BTreeMap::new();
-    for letter in letters.iter().filter(|letter| letter.copy.is_none()) {
-        places.entry(&letter.place).or_default().insert(letter.offset);
-    }
-    let mut originals = BTreeMap::new();
-    for (place, offsets) in places {
-        let read = async {
-            let cluster = &mut *cluster.optional_if(shown.omits_forbidden);
-            let Some(id) = topic_id(cluster, place).await? else { return Ok(None) };
-            Ok(Some((place.clone(), (id, records_at(cluster, place, &offsets, shown.max_bytes).await?))))
-        };
-        match read.await {
-            Err(CommandError::Client(error))
-                if shown.omits_forbidden && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
-            read => originals.extend(read?),
-        }
-    }
-    let columns = if shown.has_state { COLUMNS } else { &COLUMNS[..COLUMNS.len() - 2] };
-    let mut table = Table::new(columns);
-    let states = if shown.has_state {
-        let listed = list_given_up(&mut cluster.optional(), group, false).await;
-        listed.ok().zip(Some(StateTimes::of(cluster, group).await))
-    } else {
-        None
-    };
-    for letter in letters {
-        let state = states.as_ref().map(|(waiting, times)| letter.state(waiting, times));
-        // A mirrored dead letter has the topic id of the source, so only its timestamp identifies the record.
-        let records = originals
-            .get(&letter.place)
-            .filter(|(id, _)| letter.is_of(Some(*id)) || letter.timestamp.is_some());
-        // After an unclean election, another record can have the offset.
-        let original = records
-            .and_then(|(_, records)| records.get(&letter.offset))
-            .filter(|record| letter.timestamp.is_none_or(|time| time == record.timestamp));
-        let content =
-            letter.copy.or_else(|| original.map(|record| [record.key.clone(), record.value.clone()]));
-        let [key, value] =
-            content.unwrap_or_default().map(|bytes| Some(String::from_utf8_lossy(&bytes?).into_owned()));
-        let cells = [
-            letter.place.0.into(),
-            letter.place.1.into(),
-            letter.offset.into(),
-            letter.deliveries.into(),
-            letter.reason.into(),
-            key.into(),
-            value.into(),
-            letter.time.into(),
-            state.into(),
-        ];
-        table.push(cells.into_iter().take(columns.len()));
+        table.push(row);
     }
     Ok(table)
 }
 
-fn cut(content: [Option<Bytes>; 2], max_bytes: usize) -> [Option<Bytes>; 2] {
-    content.map(|bytes| bytes.map(|bytes| Bytes::copy_from_slice(&bytes[..bytes.len().min(max_bytes)])))
+/// The cells of the [`COLUMNS`].
+fn cells(letter: &DeadLetter, content: Option<&RecordContent>) -> Vec<Value> {
+    let (topic, partition) = &letter.place;
+    let RecordContent { key, value } = content.cloned().unwrap_or_default();
+    let text = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
+    vec![
+        topic.as_str().into(),
+        (*partition).into(),
+        letter.offset.into(),
+        letter.deliveries.into(),
+        letter.reason.as_deref().into(),
+        key.map(text).into(),
+        value.map(text).into(),
+    ]
 }
 
-/// The records with these offsets, without those that are deleted. Keys and values are cut.
-async fn records_at(
+async fn newest_letters(
     cluster: &mut ClusterClient,
-    place: &NamedPartition,
-    offsets: &BTreeSet<i64>,
-    max_bytes: usize,
-) -> Result<BTreeMap<i64, ConsumedRecord>, CommandError> {
-    let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
-    let mut found = BTreeMap::new();
-    for offset in offsets {
-        if found.contains_key(offset) {
-            continue;
-        }
-        let mut position = BTreeMap::from_iter([(place.clone(), *offset)]);
-        match cluster.fetch(partition[0].1, &mut position, Duration::ZERO, false).await {
-            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}
-            read => {
-                let wanted = read?.into_iter().filter(|record| offsets.contains(&record.offset));
-                found.extend(wanted.map(|record| {
-                    let [key, value] = cut([record.key, record.value], max_bytes);
-                    (record.offset, ConsumedRecord { key, value, ..record })
-                }));
+    group: &str,
+    shown: ShownLetters,
+) -> Result<Vec<DeadLetter>, CommandError> {
+    let topic = dead_letter_topic(cluster, group).await?;
+    let mut letters = vec![];
+    for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
+        let mut reader =
+            DeadLetterReader::open(cluster, partition, |end| end - i64::from(shown.count)).await?;
+        while let Some(read) = reader.next(cluster, group).await? {
+            for mut letter in read {
+                letter.copy = letter.copy.map(|copy| copy.cut(shown.max_bytes));
+                letters.push(letter);
             }
         }
     }
-    Ok(found)
+    Ok(letters)
+}
+
+/// Reads the records of the dead letters that contain no copy.
+async fn read_originals(
+    cluster: &mut ClusterClient,
+    letters: &[DeadLetter],
+    shown: ShownLetters,
+) -> Result<BTreeMap<NamedPartition, OriginalRecords>, CommandError> {
+    let mut wanted: BTreeMap<&NamedPartition, BTreeSet<i64>> = BTreeMap::new();
+    for letter in letters.iter().filter(|letter| letter.copy.is_none()) {
+        wanted.entry(&letter.place).or_default().insert(letter.offset);
+    }
+    let mut originals = BTreeMap::new();
+    for (place, offsets) in wanted {
+        let mut cluster = cluster.optional_if(shown.omits_forbidden);
+        match OriginalRecords::read(&mut cluster, place, &offsets, shown.max_bytes).await {
+            Ok(Some(records)) => {
+                originals.insert(place.clone(), records);
+            }
+            Ok(None) => {}
+            Err(error) if shown.omits_forbidden && is_forbidden(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(originals)
+}
+
+fn is_forbidden(error: &CommandError) -> bool {
+    let CommandError::Client(error) = error else { return false };
+    error.code() == Some(ErrorCode::TopicAuthorizationFailed)
+}
+
+/// The records of one partition at the offsets that dead letters name.
+struct OriginalRecords {
+    topic_id: Uuid,
+    by_offset: BTreeMap<i64, OriginalRecord>,
+}
+
+struct OriginalRecord {
+    timestamp: i64,
+    content: RecordContent,
+}
+
+impl OriginalRecords {
+    /// Omits deleted records. `None` if the partition does not exist.
+    async fn read(
+        cluster: &mut ClusterClient,
+        place: &NamedPartition,
+        offsets: &BTreeSet<i64>,
+        max_bytes: usize,
+    ) -> Result<Option<OriginalRecords>, CommandError> {
+        let Some(topic_id) = topic_id(cluster, place).await? else { return Ok(None) };
+        let (_, leader) = leaders(cluster, &[PartitionChoice::single(place)]).await?[0];
+        let mut by_offset = BTreeMap::new();
+        for offset in offsets {
+            // The fetch for an earlier offset has returned this record too.
+            if by_offset.contains_key(offset) {
+                continue;
+            }
+            let mut position = BTreeMap::from([(place.clone(), *offset)]);
+            let records = match cluster.fetch(leader, &mut position, Duration::ZERO, false).await {
+                Ok(records) => records,
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => continue,
+                Err(error) => return Err(error.into()),
+            };
+            for record in records.iter().filter(|record| offsets.contains(&record.offset)) {
+                let content = RecordContent::of(record).cut(max_bytes);
+                by_offset.insert(record.offset, OriginalRecord { timestamp: record.timestamp, content });
+            }
+        }
+        Ok(Some(OriginalRecords { topic_id, by_offset }))
+    }
+
+    /// `None` if the record of a dead letter is gone. After an unclean election, or in a new topic of the same name,
+    /// another record can have its offset.
+    fn content_of(&self, letter: &DeadLetter) -> Option<&RecordContent> {
+        let record = self.by_offset.get(&letter.offset)?;
+        let is_same = match letter.timestamp {
+            // A mirrored dead letter has the topic id of the source, so only its timestamp identifies the record.
+            Some(timestamp) => timestamp == record.timestamp,
+            None => letter.is_of(Some(self.topic_id)),
+        };
+        is_same.then_some(&record.content)
+    }
+}
+
+/// What a group knows of the records that it has given up.
+struct LetterStates {
+    waiting: GivenUpByPartition,
+    times: StateTimes,
+}
+
+impl LetterStates {
+    /// `None` if the records cannot be listed.
+    async fn read(cluster: &mut ClusterClient, group: &str) -> Option<LetterStates> {
+        let waiting = list_given_up(&mut cluster.optional(), group, false).await.ok()?;
+        let times = StateTimes::of(cluster, group).await;
+        Some(LetterStates { waiting, times })
+    }
+
+    fn of(&self, letter: &DeadLetter) -> &'static str {
+        let Some((_, list)) = self.waiting.get(&letter.place) else { return "unknown" };
+        let Some(is_waiting) = list.contains(letter.offset) else { return "unknown" };
+        if is_waiting {
+            "awaits a redrive"
+        } else if self.times.has_forgotten(&letter.place, letter.time) {
+            "unknown"
+        } else {
+            "redriven or discarded"
+        }
+    }
 }
 
 #[cfg(test)]
