@@ -9,8 +9,7 @@ use crate::services::activity::report::{
     ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, GroupTotals, HistoryPoint,
     TopicActivity,
 };
-use cli::ConsoleClient;
-use client::ClientError;
+use client::{ClientError, ClusterClient};
 use common::types::BrokerId;
 use config::{Overrides, TopicConfig, is_coordinator_topic, schedule_target};
 use futures_util::future::join_all;
@@ -33,8 +32,6 @@ enum MissingReport {
     Fenced,
     #[error("it is not responding, or a quota is throttling your requests")]
     Late,
-    #[error("it runs an earlier release")]
-    EarlierRelease,
     #[error(transparent)]
     Failed(#[from] ClientError),
     #[error(transparent)]
@@ -51,8 +48,6 @@ pub struct ActivityPage {
     history_starts: BTreeMap<i32, i64>,
     /// Sentences that say what is missing.
     omissions: Vec<String>,
-    /// A node runs a release without these reports, whose groups only `drave group list` finds.
-    is_upgrading: bool,
 }
 
 #[derive(Serialize)]
@@ -100,7 +95,6 @@ pub async fn read(cx: &Context, query: ActivityQuery) -> Result<ActivityPage, Co
     let (mut page, mut all, mut last_minute) = (ActivityPage::default(), ActivityReport::default(), i64::MAX);
     for (node, report) in join_all(reports).await {
         let report = report.unwrap_or_else(|why| {
-            page.is_upgrading |= matches!(why, MissingReport::EarlierRelease);
             page.omissions.push(format!("Data from node {node} is missing: {why}."));
             ActivityReport::default()
         });
@@ -137,9 +131,9 @@ pub async fn read(cx: &Context, query: ActivityQuery) -> Result<ActivityPage, Co
 
 async fn ask(cx: &Context, node: BrokerId, query: &Bytes) -> Result<ActivityReport, MissingReport> {
     let connection = Arc::new(UserConnection::new(cx.node.clone(), cx.peer.clone()));
-    let request = async { ConsoleClient::within(connection).await?.activity(node.0, query.clone()).await };
+    let request = async { ClusterClient::within(connection).await?.activity(node.0, query.clone()).await };
     let response = timeout(RESPONSE_TIMEOUT, request).await.map_err(|_| MissingReport::Late)??;
-    Ok(serde_json::from_slice(&response.ok_or(MissingReport::EarlierRelease)?)?)
+    Ok(serde_json::from_slice(&response.unwrap_or_default())?)
 }
 
 fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<ActiveTopic> {

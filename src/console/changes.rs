@@ -4,8 +4,8 @@ use super::error::ConsoleError;
 use super::workers::{self, TIMEOUT};
 use crate::api::authorizer::Resource;
 use crate::http::UserConnection;
-use cli::{ConsoleClient, ConsoleCommand};
-use client::NamedPartition;
+use cli::ConsoleCommand;
+use client::{ClusterClient, NamedPartition};
 use common::audit::{AuditEvent, AuditKind, AuditOutcome};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub async fn perform(
         let (client, details) = (client.audited(None).into(), json!({ "action": action }));
         AuditEvent { kind: AuditKind::Change, client, request: "Console".into(), resource, details }.begin()
     });
-    let attempt = async { ConsoleClient::within(connection.clone()).await?.run(command).await };
+    let attempt = async { command.run(&mut ClusterClient::within(connection.clone()).await?).await };
     let outcome = timeout(TIMEOUT, attempt).await.map_err(|_| ConsoleError::Unfinished)?;
     if let Some(change) = change {
         // The text of an error can quote a record.
@@ -48,7 +48,8 @@ pub async fn perform(
 fn elect_when_moved(connection: Arc<UserConnection>, moved: Vec<NamedPartition>) -> Result<(), ConsoleError> {
     let permit = REASSIGNMENTS.try_acquire().map_err(|_| ConsoleError::Busy)?;
     workers::spawn(async move || {
-        let elected = async { ConsoleClient::within(connection).await?.elect_when_moved(&moved).await };
+        let elected =
+            async { cli::elect_when_moved(&mut ClusterClient::within(connection).await?, &moved).await };
         if let Err(error) = elected.await {
             tracing::warn!(
                 name: common::USER_ACTION,

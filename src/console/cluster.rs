@@ -97,13 +97,11 @@ pub fn is_for_another(node: &BrokerContext, headers: &HeaderMap) -> bool {
 fn release(broker: &BrokerRegistration) -> Option<&'static str> {
     let level = broker.features.iter().find(|feature| feature.name == "drave.version")?.max;
     Some(match level {
-        ..6 => "0.3 or earlier",
-        6 => "0.4",
-        7 => "0.5",
-        8 => "0.6",
-        9 => "0.7",
+        // A stopped node keeps its registration.
+        ..10 => "0.7 or earlier",
         10 => "0.8",
-        11.. => "later than 0.8",
+        11 => "0.9",
+        12.. => "later than 0.9",
     })
 }
 

@@ -4,7 +4,7 @@
 //!   browser ──► guard ──► files                                        on the thread for metrics
 //!                  └────► sessions ──► cluster, topics                 from the metadata of this node
 //!                                 └──► activity, records, commands …   on a thread for each request
-//!                                         └──► ConsoleClient ──► UserConnection ──► api
+//!                                         └──► ClusterClient ──► UserConnection ──► api
 //! ```
 //! The console is a Kafka client within the broker, with the rights of the user who has logged in. Its changes are
 //! `drave` commands. Offsets and timestamps are texts in JSON, because browsers would round them.
@@ -32,7 +32,8 @@ use crate::http::{
     self, HttpRequest, HttpResponse, HttpRoutes, LoginMethod, Sessions, Visitor, context, read_body,
     with_type,
 };
-use cli::{ConsoleClient, ConsoleCommand};
+use cli::ConsoleCommand;
+use client::ClusterClient;
 use common::seam::CatchPanic;
 use config::{ConsoleAccess, MonitoringSettings, RemoteConsoleSettings};
 use cookie::SessionCookie;
@@ -291,11 +292,11 @@ impl Shared {
         connection: Arc<UserConnection>,
         request: &DataRequest,
     ) -> Result<HttpResponse, ConsoleError> {
-        let cluster = ConsoleClient::within(connection);
+        let cluster = ClusterClient::within(connection);
         match &*request.path {
             "activity" => data(&activity::read(cx, request.parse()?).await?),
             "permissions" => data(&permissions::read(cx, &request.parse()?)),
-            "command" => data(&cluster.await?.run(request.parse()?).await?.0),
+            "command" => data(&request.parse::<ConsoleCommand>()?.run(&mut cluster.await?).await?.0),
             "progress" => data(&progress::read(&mut cluster.await?, request.parse()?).await?),
             "settings" => data(&settings::read(&mut cluster.await?, request.parse()?).await?),
             "records" => data(&records::find(&mut cluster.await?, &self.schemas, request.parse()?).await?),

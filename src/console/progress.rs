@@ -1,8 +1,7 @@
 //! The progress of a group over the last hour, as sums over its topics.
 
 use super::error::ConsoleError;
-use cli::ConsoleClient;
-use client::ProgressSample;
+use client::{ClusterClient, ProgressSample};
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]
@@ -28,7 +27,7 @@ impl SampleRow {
 
 /// One sample for each minute, the oldest first.
 pub async fn read(
-    cluster: &mut ConsoleClient,
+    cluster: &mut ClusterClient,
     wanted: WantedProgress,
 ) -> Result<impl Serialize, ConsoleError> {
     let samples = cluster.group_progress(&wanted.group).await?;

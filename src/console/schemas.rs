@@ -1,7 +1,8 @@
 //! The registry with which the console decodes records.
 
 use super::decode_group_record;
-use cli::{ConsoleClient, ContentOrigin, RecordDecoder, registry_client};
+use cli::{ContentOrigin, RecordDecoder, registry_client};
+use client::ClusterClient;
 use common::metrics::LogThrottle;
 use config::SchemaRegistrySettings;
 use metadata::controller::OFFSETS_TOPIC;
@@ -61,13 +62,13 @@ impl ConsoleSchemas {
 
 impl TopicDecoder {
     /// Reads the schemas of these records that are not known yet.
-    pub async fn load<'a>(&self, cluster: &mut ConsoleClient, records: impl Iterator<Item = Record<'a>>) {
+    pub async fn load<'a>(&self, cluster: &mut ClusterClient, records: impl Iterator<Item = Record<'a>>) {
         let TopicDecoder::Schemas(decoder, _) = self else { return };
         let ids = BTreeSet::from_iter(
             records.flat_map(|it| RecordPart::BOTH.map(|part| framed(&it, part))).flatten().map(|it| it.id),
         );
         for id in ids.into_iter().filter(|id| decoder.lacks(*id)).take(MAX_NEW) {
-            if let Err(error) = cluster.load_schema(decoder, id).await {
+            if let Err(error) = decoder.load_with_uses(cluster, id).await {
                 return FAILURES.warn(format_args!(
                     "the console cannot read schema {id}: {error}; check drave.schema.registry.*"
                 ));

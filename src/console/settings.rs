@@ -1,8 +1,7 @@
 //! The settings of a topic, group or node, with their descriptions and defaults.
 
 use super::error::ConsoleError;
-use cli::ConsoleClient;
-use client::{ConfigOwner, DescribedConfig};
+use client::{ClusterClient, ConfigOwner, DescribedConfig};
 use config::{Scope, SettingUnit, TopicPolicy, UpdateMode, Validator, ValueType, keys};
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +31,7 @@ pub struct SettingRow {
 }
 
 pub async fn read(
-    cluster: &mut ConsoleClient,
+    cluster: &mut ClusterClient,
     query: SettingsQuery,
 ) -> Result<Vec<SettingRow>, ConsoleError> {
     let (owner, scope, name) = match query {

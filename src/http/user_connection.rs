@@ -4,7 +4,6 @@ use crate::api::{self, BrokerContext, Node};
 use client::{HostAnswer, HostBroker};
 use common::types::BrokerId;
 use hyper::body::Bytes;
-use metadata::features;
 use peer::ConsoleUser;
 use std::fmt;
 use std::io;
@@ -44,9 +43,6 @@ impl UserConnection {
     }
 
     async fn connect(&self, to: BrokerId) -> io::Result<Dialed> {
-        if !features::has_console_users(&self.node.metadata.image()) {
-            return Err(aborted(&features::console_users_need()));
-        }
         let user = ConsoleUser {
             principal: self.client.principal().to_string(),
             host: self.client.host().to_owned(),

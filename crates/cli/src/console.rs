@@ -2,9 +2,6 @@
 //!
 //! A page shows the same words that it sends, so that a user can repeat a change in a terminal. Commands that need
 //! files, reach other clusters or never end are absent.
-//!
-//! An `async fn` is compiled again in each crate that awaits it, with everything that it awaits. The server therefore
-//! gets boxed futures from functions that are never inlined.
 
 use crate::commands::acl::AclArgs;
 use crate::commands::backup::BackupArgs;
@@ -22,31 +19,16 @@ use crate::commands::schemas::SchemaArgs;
 use crate::commands::status::StatusArgs;
 use crate::commands::topic::TopicArgs;
 use crate::commands::user::UserArgs;
-use crate::operations::reassignment::elect_when_moved;
-use crate::operations::schemas::decoder::RecordDecoder;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::{CommandPage, Screen};
-use bytes::Bytes;
 use clap::{CommandFactory, Parser, Subcommand};
-use client::{
-    BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, HostBroker,
-    NamedPartition, OffsetAt, ProgressSample,
-};
+use client::{ClusterClient, NamedPartition};
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::Pin;
-use std::sync::Arc;
-use storage::batch::RawBatch;
-use storage::schema_id::SchemaId;
+use std::collections::BTreeSet;
 
-type Boxed<'a, T, E = ClientError> = Pin<Box<dyn Future<Output = Result<T, E>> + 'a>>;
-
-/// The output for the page, and the partitions for [`ConsoleClient::elect_when_moved`].
+/// The output for the page, and the partitions for [`crate::elect_when_moved`].
 type CommandOutcome = (Value, Vec<NamedPartition>);
-
-/// The methods of [`ClusterClient`] that the console uses.
-pub struct ConsoleClient(ClusterClient);
 
 /// A request of a page to run a command.
 #[derive(Debug, Default, Deserialize)]
@@ -89,79 +71,6 @@ enum PageCommand {
     Schema(SchemaArgs),
 }
 
-impl ConsoleClient {
-    #[inline(never)]
-    pub fn within(host: Arc<dyn HostBroker>) -> Boxed<'static, ConsoleClient> {
-        Box::pin(async move { ClusterClient::within(host).await.map(ConsoleClient) })
-    }
-
-    pub fn run(&mut self, command: ConsoleCommand) -> Boxed<'_, CommandOutcome, CommandError> {
-        command.run(&mut self.0)
-    }
-
-    #[inline(never)]
-    pub fn topics<'a>(&'a mut self, names: &'a [String]) -> Boxed<'a, Vec<ClusterTopic>> {
-        Box::pin(self.0.topics(names))
-    }
-
-    #[inline(never)]
-    pub fn offsets<'a>(
-        &'a mut self,
-        partitions: &'a [(NamedPartition, i32)],
-        at: OffsetAt,
-    ) -> Boxed<'a, BTreeMap<NamedPartition, i64>> {
-        Box::pin(self.0.offsets(partitions, at))
-    }
-
-    #[inline(never)]
-    pub fn fetch_marked<'a>(
-        &'a mut self,
-        leader: i32,
-        place: &'a NamedPartition,
-        offset: i64,
-    ) -> Boxed<'a, Vec<(RawBatch, Option<BatchTransaction>)>> {
-        Box::pin(self.0.fetch_marked(leader, place, offset))
-    }
-
-    #[inline(never)]
-    pub fn configs<'a>(
-        &'a mut self,
-        owner: ConfigOwner,
-        names: &'a [String],
-    ) -> Boxed<'a, Vec<(String, Vec<DescribedConfig>)>> {
-        Box::pin(self.0.configs(owner, names))
-    }
-
-    #[inline(never)]
-    pub fn activity(&mut self, broker: i32, query: Bytes) -> Boxed<'_, Option<Bytes>> {
-        Box::pin(self.0.activity(broker, query))
-    }
-
-    #[inline(never)]
-    pub fn load_schema<'a>(
-        &'a mut self,
-        decoder: &'a RecordDecoder,
-        id: SchemaId,
-    ) -> Boxed<'a, (), CommandError> {
-        Box::pin(async move {
-            decoder.load(&mut self.0, id).await?;
-            decoder.load_uses(&mut self.0, id).await;
-            Ok(())
-        })
-    }
-
-    /// Waits for the reassignment of these partitions, and elects their preferred leaders.
-    #[inline(never)]
-    pub fn elect_when_moved<'a>(&'a mut self, moved: &'a [NamedPartition]) -> Boxed<'a, ()> {
-        Box::pin(elect_when_moved(&mut self.0, moved))
-    }
-
-    #[inline(never)]
-    pub fn group_progress<'a>(&'a mut self, group: &'a str) -> Boxed<'a, Vec<ProgressSample>> {
-        Box::pin(self.0.group_progress(group))
-    }
-}
-
 impl ConsoleCommand {
     /// The name of the command, such as `topic delete`. Its arguments can contain secrets.
     pub fn action(&self) -> Option<String> {
@@ -183,12 +92,7 @@ impl ConsoleCommand {
     }
 
     /// Runs the command, or returns the plan of a change that is not confirmed. Numbers in the result are texts.
-    #[inline(never)]
-    pub fn run(self, cluster: &mut ClusterClient) -> Boxed<'_, CommandOutcome, CommandError> {
-        Box::pin(self.perform(cluster))
-    }
-
-    async fn perform(self, cluster: &mut ClusterClient) -> Result<CommandOutcome, CommandError> {
+    pub async fn run(self, cluster: &mut ClusterClient) -> Result<CommandOutcome, CommandError> {
         let program = ConsoleProgram::try_parse_from(self.words);
         let command = program.map_err(CommandError::from_parser)?.command;
         let page = CommandPage {
@@ -198,7 +102,8 @@ impl ConsoleCommand {
             ..CommandPage::default()
         };
         let mut screen = Screen::Page(page);
-        let is_plan = match command.perform(cluster, &mut screen).await {
+        // The future has room for the largest command, which callers should not copy on their stacks.
+        let is_plan = match Box::pin(command.perform(cluster, &mut screen)).await {
             Ok(()) => false,
             Err(CommandError::Unconfirmed) => true,
             Err(error) => return Err(error),

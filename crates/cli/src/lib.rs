@@ -19,9 +19,10 @@ mod program;
 mod terminal;
 
 pub use commands::check::MetadataLogCheck;
-pub use console::{ConsoleClient, ConsoleCommand};
+pub use console::ConsoleCommand;
 pub use kafka::{KafkaTool, ToolFailed, kafka_tool};
 pub use operations::log_dir::MetadataLoss;
+pub use operations::reassignment::elect_when_moved;
 pub use operations::schemas::decoder::{ContentOrigin, GroupRecordDecoder, RecordDecoder, searchable};
 pub use operations::schemas::registry::registry_client;
 pub use operations::search::RecordFilter;
@@ -31,6 +32,3 @@ pub use program::unknown_word::unknown_word;
 pub use program::{Program, ProgramCommand};
 pub use terminal::error::CommandError;
 pub use terminal::output::{fitted_message, print_parser_answer};
-
-// The name of 0.3.0.
-pub use ProgramCommand as Command;

@@ -58,8 +58,7 @@ pub enum ProblemSubject {
     Address { node: i32 },
 }
 
-/// The observation behind a problem, by which `drave status` tells a cause from its effects. [`ProblemSubject`] is
-/// released, and so cannot gain variants.
+/// The observation behind a problem, by which `drave status` tells a cause from its effects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemEvidence {
@@ -197,7 +196,7 @@ pub fn abridged(names: &[String]) -> String {
 }
 
 /// The warning that accompanies a backup of only the tiered topics, which lacks the records of these.
-pub fn coverage_warning(topics: &[String]) -> Option<String> {
+fn coverage_warning(topics: &[String]) -> Option<String> {
     (!topics.is_empty()).then(|| {
         format!(
             "backups lack the records of {}: to include all topics from now on, run `drave config set node default \

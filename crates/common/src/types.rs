@@ -33,7 +33,7 @@ pub use share_leases::{LeaseHold, RangeValues, ShareLeases, StoredLease};
 pub use share_outcomes::ShareOutcomes;
 pub use storage::epochs::LeaderEpoch;
 pub use storage::log::Offset;
-pub use storage::time::{ExpiryClock, Mono, Now, Wall};
+pub use storage::time::{Mono, Now, Wall};
 pub use uuid::Uuid;
 
 use serde::{Deserialize, Serialize};

@@ -14,8 +14,15 @@ const WEEK: u128 = 7 * DAY;
 /// The spellings of each unit, and its milliseconds, in descending order. Months and years have no fixed length.
 type Units = &'static [(&'static [&'static str], u128)];
 /// Only in lower case, because `1M` could mean a month.
-const UNITS: Units =
-    &[(&["w"], WEEK), (&["d"], DAY), (&["h"], HOUR), (&["min"], MINUTE), (&["m"], MINUTE), (&["s"], SECOND), (&["ms"], 1)];
+const UNITS: Units = &[
+    (&["w"], WEEK),
+    (&["d"], DAY),
+    (&["h"], HOUR),
+    (&["min"], MINUTE),
+    (&["m"], MINUTE),
+    (&["s"], SECOND),
+    (&["ms"], 1),
+];
 const ISO_DATE_UNITS: Units = &[(&["W", "w"], WEEK), (&["D", "d"], DAY)];
 const ISO_TIME_UNITS: Units = &[(&["H", "h"], HOUR), (&["M", "m"], MINUTE), (&["S", "s"], SECOND)];
 

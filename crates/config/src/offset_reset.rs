@@ -81,7 +81,10 @@ mod tests {
             assert_eq!(AutoOffsetReset::parse(&written), None, "{age}");
             let respelled = AutoOffsetReset::respelled(&written).unwrap();
             assert_eq!(respelled, format!("by_duration:{stored}"));
-            assert_eq!(AutoOffsetReset::parse(&respelled), parse_duration(age).map(AutoOffsetReset::ByDuration));
+            assert_eq!(
+                AutoOffsetReset::parse(&respelled),
+                parse_duration(age).map(AutoOffsetReset::ByDuration)
+            );
         }
         for unchanged in ["earliest", "by_duration:PT1H", "by_duration:soon", "by_duration:1M"] {
             assert_eq!(AutoOffsetReset::respelled(unchanged), None, "{unchanged}");

@@ -39,18 +39,8 @@ export async function call(path, body, options) {
 }
 
 /** The topics, groups or history of all nodes. `scope` can name `topics` and a `group`. */
-export async function activity(part, scope = {}) {
-  const found = await call("activity", { part, ...scope });
-  if (found.isUpgrading && part === "groups" && !scope.topics) {
-    const known = new Set(found.groups.map(({ name }) => name));
-    for (const [name, state, , protocol] of (await run(["group", "list"])).tables[0].rows) {
-      if (!known.has(name) && name === (scope.group ?? name)) {
-        const totals = { lag: null, trend: null, ageMs: null, verdict: "unknown", condition: state };
-        found.groups.push({ name, state, kind: protocol || "classic", topics: {}, ...totals });
-      }
-    }
-  }
-  return found;
+export function activity(part, scope = {}) {
+  return call("activity", { part, ...scope });
 }
 
 /** Functions that tell whether the user may perform an operation on the cluster, or on a resource in `scope`. */

@@ -78,7 +78,7 @@ function controls() {
   return { buttons: Object.values(all), update };
 }
 
-/** By bytes, unless the moves copy none. A broker of an earlier release reports no peaks. */
+/** By bytes, unless the moves copy none. */
 function progress({ phase, running, planned, bytes_left, time_left_ms, peak_moves, peak_bytes }) {
   const done = peak_bytes ? 1 - bytes_left / peak_bytes : 1 - (running + planned) / peak_moves;
   return figures(

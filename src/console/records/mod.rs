@@ -8,8 +8,8 @@ mod scan;
 
 use super::error::ConsoleError;
 use super::schemas::ConsoleSchemas;
-use cli::{ConsoleClient, RecordFilter};
-use client::{BatchTransaction, ClusterTopic, NamedPartition, OffsetAt};
+use cli::RecordFilter;
+use client::{BatchTransaction, ClusterClient, ClusterTopic, NamedPartition, OffsetAt};
 use common::types::Offset;
 use hyper::StatusCode;
 use hyper::body::Bytes;
@@ -131,7 +131,7 @@ impl RecordStart {
     /// The logs of these partitions, each with its leader.
     async fn logs(
         &self,
-        cluster: &mut ConsoleClient,
+        cluster: &mut ClusterClient,
         partitions: Vec<(NamedPartition, i32)>,
         gaps: &mut Vec<String>,
     ) -> Result<BTreeMap<i32, PartitionScan>, ConsoleError> {
@@ -173,7 +173,7 @@ fn parse(offset: &str) -> Result<Offset, ConsoleError> {
 }
 
 async fn describe(
-    cluster: &mut ConsoleClient,
+    cluster: &mut ClusterClient,
     name: &str,
     id: Option<&str>,
 ) -> Result<ClusterTopic, ConsoleError> {
@@ -186,7 +186,7 @@ async fn describe(
 
 /// Finds the records that a page wants.
 pub async fn find(
-    cluster: &mut ConsoleClient,
+    cluster: &mut ClusterClient,
     schemas: &ConsoleSchemas,
     query: RecordQuery,
 ) -> Result<RecordPage, ConsoleError> {
@@ -275,7 +275,7 @@ impl WantedContent {
     /// The offset of the record, and the batch that contains it unless it was compacted away.
     async fn batch(
         &self,
-        cluster: &mut ConsoleClient,
+        cluster: &mut ClusterClient,
     ) -> Result<(Offset, RawBatch, Option<BatchTransaction>), ConsoleError> {
         let offset = parse(&self.offset)?;
         let topic = describe(cluster, &self.topic, self.topic_id.as_deref()).await?;
@@ -295,7 +295,7 @@ impl WantedContent {
 }
 
 pub async fn whole(
-    cluster: &mut ConsoleClient,
+    cluster: &mut ClusterClient,
     schemas: &ConsoleSchemas,
     wanted: WantedContent,
 ) -> Result<RecordRow, ConsoleError> {
@@ -309,7 +309,7 @@ pub async fn whole(
 }
 
 /// The whole key or value of a record.
-pub async fn content(cluster: &mut ConsoleClient, wanted: WantedContent) -> Result<Bytes, ConsoleError> {
+pub async fn content(cluster: &mut ClusterClient, wanted: WantedContent) -> Result<Bytes, ConsoleError> {
     let (offset, batch, _) = wanted.batch(cluster).await?;
     let all =
         records(&batch, MAX_BATCH_BYTES).map_err(|error| ConsoleError::Unreadable(error.to_string()))?;

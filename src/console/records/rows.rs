@@ -2,8 +2,8 @@
 
 use crate::console::error::ConsoleError;
 use crate::console::schemas::TopicDecoder;
-use cli::{ConsoleClient, RecordFilter, searchable};
-use client::BatchTransaction;
+use cli::{RecordFilter, searchable};
+use client::{BatchTransaction, ClusterClient};
 use common::timing::{is_cancellation, stored_due};
 use common::types::Offset;
 use serde::Serialize;
@@ -118,7 +118,7 @@ impl RowReader<'_> {
         }
     }
 
-    pub async fn learn_schemas(&self, cluster: &mut ConsoleClient, batch: &RawBatch, range: &Range<Offset>) {
+    pub async fn learn_schemas(&self, cluster: &mut ClusterClient, batch: &RawBatch, range: &Range<Offset>) {
         if matches!(self.schemas, TopicDecoder::Schemas(..))
             && !batch.header.attributes.is_control()
             && let Ok(all) = records(batch, MAX_BATCH_BYTES)

@@ -3,8 +3,7 @@
 use super::COUNT;
 use super::rows::{ReadOrder, RecordRow, RowReader};
 use crate::console::error::ConsoleError;
-use cli::ConsoleClient;
-use client::NamedPartition;
+use client::{ClusterClient, NamedPartition};
 use common::types::Offset;
 use tokio::time::Instant;
 
@@ -32,7 +31,7 @@ impl PartitionScan {
     /// after an error.
     pub async fn read(
         &mut self,
-        cluster: &mut ConsoleClient,
+        cluster: &mut ClusterClient,
         reader: &RowReader<'_>,
         rows: &mut Vec<RecordRow>,
         until: Instant,

@@ -207,7 +207,6 @@ impl RestoreArgs {
             plan: None,
         };
         let plan = run_job(cluster, screen, BackupOperation::Restore(options.clone())).await?;
-        // A broker of release 0.5.0 returns no plan, and chooses again.
         options.plan = plan.plan.clone();
         if yes && !dry_run {
             // Errors are left to the restore itself, which may be running already.
@@ -252,8 +251,8 @@ impl RestoreArgs {
     }
 }
 
-/// The broker that takes the periodic backups. In release 0.4.0, it is always the one with the lowest id.
-/// Another one stands in for a broker that has crashed, but is not fenced yet.
+/// The broker that takes the periodic backups. Another one stands in for a broker that has crashed, but is not fenced
+/// yet.
 async fn find_broker(cluster: &mut ClusterClient) -> i32 {
     let ids = Vec::from_iter(cluster.brokers.keys().copied());
     for (nth, &asked) in ids.iter().enumerate() {
@@ -271,7 +270,7 @@ async fn run_job(
     screen: &Screen,
     operation: BackupOperation,
 ) -> Result<BackupReport, CommandError> {
-    let (node, is_new) = (find_broker(cluster).await, needs_new_broker(&operation));
+    let node = find_broker(cluster).await;
     let shows_coverage = match &operation {
         BackupOperation::Restore(options) => options.topic.is_none(),
         BackupOperation::Delete { .. }
@@ -283,11 +282,6 @@ async fn run_job(
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             return Err(CommandError::from(error)
                 .with_advice("backups require the Alter permission on the cluster".into()));
-        }
-        Err(error) if is_new && error.code() == Some(ErrorCode::InvalidRequest) => {
-            return Err(CommandError::Refused(format!(
-                "this command or option requires a later release on all nodes: upgrade node {node}"
-            )));
         }
         started => started?,
     };
@@ -337,17 +331,6 @@ fn add_coverage(report: &mut BackupReport) {
             Some(line) if !report.warnings.contains(&line) => report.warnings.push(line),
             _ => {}
         }
-    }
-}
-
-/// Release 0.4.0 rejects such an operation as an invalid request.
-fn needs_new_broker(operation: &BackupOperation) -> bool {
-    match operation {
-        BackupOperation::List | BackupOperation::Create => false,
-        BackupOperation::Restore(options) => {
-            options.backup.is_some() || options.at.is_some() || options.is_live || options.accepts_loss
-        }
-        _ => true,
     }
 }
 

@@ -1,19 +1,15 @@
 //! `drave feature`
 
-use crate::operations::acls::warn_of_stored_ranges;
-use crate::operations::features::table;
+use crate::operations::features::{is_drave, table};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
-use crate::terminal::screen::{Screen, confirm};
+use crate::terminal::screen::confirm;
 use clap::{Args, Subcommand};
 use client::{ClusterFeature, Destination, LevelChange, WantedLevel};
 use storage::kafka_releases::{self, INITIAL};
 
 /// This level decides how the controllers keep their voters, so that it has to be named.
 const KRAFT_VERSION: &str = "kraft.version";
-const DRAVE_VERSION: &str = "drave.version";
-/// The first level of `drave.version` with ACLs for CIDR ranges.
-const ACL_RANGES_SINCE: i16 = 7;
 
 #[derive(Clone, Debug, Args)]
 pub struct FeatureArgs {
@@ -51,12 +47,6 @@ impl FeatureArgs {
                 }
                 // A node that does not support a level is named before the question.
                 cluster.change_features(&levels, LevelChange::Upgrade, true).await?;
-                let has_ranges = |name: &str, level: i16| name == DRAVE_VERSION && level >= ACL_RANGES_SINCE;
-                if levels.iter().any(|it| has_ranges(&it.name, it.level))
-                    && !found.iter().any(|it| has_ranges(&it.name, it.level))
-                {
-                    warn_of_stored_ranges(&mut cluster, &mut Screen::Terminal(self.cluster.output)).await?;
-                }
                 let names = levels.iter().map(|wanted| format!("{} to {}", wanted.name, wanted.level));
                 let names = names.collect::<Vec<_>>().join(", ");
                 confirm(&format!("Raise {names}? This may prevent a rollback to an earlier release."), yes)?;
@@ -69,7 +59,7 @@ impl FeatureArgs {
 /// The levels that enable all features, for those that are below them. In Drave, the levels of Kafka's later releases
 /// enable nothing, and would make `kafka-features.sh upgrade --release-version 4.3` fail as a downgrade.
 fn missing_levels(features: &[ClusterFeature]) -> Vec<WantedLevel> {
-    let is_drave = features.iter().any(|feature| feature.name == DRAVE_VERSION);
+    let is_drave = is_drave(features);
     let missing = |feature: &ClusterFeature| {
         let initial = kafka_releases::level(INITIAL, &feature.name).filter(|_| is_drave);
         let level = initial.map_or(feature.max, |initial| initial.min(feature.max));

@@ -15,7 +15,6 @@ use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use client::ClusterClient;
 use common::mirror::*;
-use common::types::ErrorCode;
 use options::{MirrorOptionArgs, MirrorSourceArgs};
 
 #[derive(Clone, Debug, Args)]
@@ -188,14 +187,7 @@ impl MirrorCommand<'_> {
     }
 
     async fn ask(&mut self, request: &MirrorRequest) -> Result<MirrorReport, CommandError> {
-        self.cluster.mirror(request).await.map_err(|error| match error.code() {
-            // The broker cannot parse a request that was added after its release.
-            Some(ErrorCode::InvalidRequest) => CommandError::Refused(
-                "the broker that supervises the mirrors runs an earlier release, which lacks this request: upgrade all nodes"
-                    .into(),
-            ),
-            _ => error.into(),
-        })
+        Ok(self.cluster.mirror(request).await?)
     }
 
     fn tell_all(&mut self, lines: &[String]) -> Result<(), CommandError> {

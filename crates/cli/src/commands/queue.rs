@@ -15,14 +15,14 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClientError, ClusterClient, FOREVER, OffsetAt, QueuePlan, QueueSpec};
+use client::{ClusterClient, FOREVER, QueuePlan, QueueSpec};
+use common::retries::RetryBackoff;
 use common::types::ErrorCode;
 use retries::QueueRetries;
 use std::time::Duration;
 
 /// A plan is outdated if somebody else creates one of its topics, or if a broker does not know a new topic yet.
 const MAX_PLANS: usize = 10;
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const RESUME: &str = "the queue may be incomplete: run the command again";
 
 #[derive(Clone, Debug, Args)]
@@ -127,10 +127,11 @@ async fn create(
     mut options: Box<QueueOptions>,
 ) -> Result<(), CommandError> {
     let mut may_offer = !options.yes;
+    let backoff = RetryBackoff::new(Duration::from_millis(200));
     for _ in 0..MAX_PLANS {
         let plan = QueuePlan::prepare(cluster, &options.spec()).await?;
         plan.refuse_override_of_policy(&options.spec())?;
-        let retries = QueueRetries::of(&plan.group, plan.can_retry_long);
+        let retries = QueueRetries::of(&plan.group);
         if let Some(question) = retries.offer().filter(|_| std::mem::take(&mut may_offer))
             && screen.offer(&question)?
         {
@@ -141,11 +142,11 @@ async fn create(
         screen.on_interrupt(RESUME);
         let applied = apply(&plan, cluster, screen).await;
         if applied.map_err(|error| error.with_advice(RESUME.into()))? {
-            create_group(cluster, screen, &options, plan.is_started_by_broker).await?;
+            create_group(cluster, screen, &options).await?;
             screen.show(table(&plan))?;
             return Ok(screen.tell(retries.summary())?);
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        backoff.wait().await;
     }
     Err(CommandError::Refused(format!("the brokers disagree on whether a topic exists; {RESUME}")))
 }
@@ -236,15 +237,9 @@ async fn create_group(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     QueueOptions { topic, group, .. }: &QueueOptions,
-    is_started_by_broker: bool,
 ) -> Result<(), CommandError> {
-    let started = cluster.retry_for_new_topic(async |cluster| {
-        if is_started_by_broker {
-            QueuePlan::start_group(cluster, topic, group).await
-        } else {
-            set_offsets(cluster, topic, group).await
-        }
-    });
+    let started =
+        cluster.retry_for_new_topic(async |cluster| QueuePlan::start_group(cluster, topic, group).await);
     let Err(error) = started.await else { return Ok(()) };
     let consequence = match error.code() {
         Some(ErrorCode::NonEmptyGroup) => return Ok(()),
@@ -255,20 +250,6 @@ async fn create_group(
         _ => "It may show no lag, and no job may expire, until a worker starts or you run the command again",
     };
     Ok(screen.warn(format!("warning: group {group} has no offsets for {topic}: {error}. {consequence}"))?)
-}
-
-/// Starts the group in the partitions that it has not read yet, because a coordinator of release 0.5.0 does not.
-async fn set_offsets(cluster: &mut ClusterClient, topic: &str, group: &str) -> Result<(), ClientError> {
-    let mut leaders = vec![];
-    for found in cluster.topics(&[topic.to_owned()]).await? {
-        leaders.extend(found.leaders()?);
-    }
-    let mut starts = cluster.offsets(&leaders, OffsetAt::Start).await?;
-    if cluster.share_group(group).await?.is_some() {
-        let known = cluster.complete_shared_offsets(group).await?;
-        starts.retain(|place, _| known.get(place).is_none_or(|offsets| offsets.start.is_none()));
-    }
-    if starts.is_empty() { Ok(()) } else { cluster.set_shared_offsets(group, &starts).await }
 }
 
 /// `drave.queue.groups` is a list with commas, whose items are trimmed.

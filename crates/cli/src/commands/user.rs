@@ -133,7 +133,8 @@ fn first_line(mut input: impl BufRead) -> Result<String, CommandError> {
     if has_utf16_mark(&bytes) {
         input.read_to_end(&mut bytes)?;
     }
-    let text = decode_text(&bytes).map_err(|why| CommandError::Usage(format!("cannot read the password: {why}")))?;
+    let text =
+        decode_text(&bytes).map_err(|why| CommandError::Usage(format!("cannot read the password: {why}")))?;
     let line = text.lines().next().unwrap_or_default();
     Ok(line.trim_end_matches('\r').to_owned())
 }

@@ -5,6 +5,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::{ArgGroup, Parser, Subcommand};
 use client::{ClientError, ClusterClient, ControllerListener, DescribedQuorum, QuorumMember};
+use common::retries::RetryBackoff;
 use common::seam::Clock;
 use common::types::{ErrorCode, Uuid};
 use config::{Args, BrokerConfig};
@@ -14,11 +15,10 @@ use std::time::Duration;
 use storage::checkpoint::MetaProperties;
 use storage::disk::RealDisk;
 use storage::kafka_uuid;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// The leader refuses to unregister a controller until it has been silent for a few seconds.
 const SILENCE_WAIT: Duration = Duration::from_secs(6);
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const HEADER: [&str; 7] =
     ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
 
@@ -153,12 +153,13 @@ async fn unregister_controller(
 
 async fn unregister_once_silent(cluster: &mut ClusterClient, id: i32) -> Result<(), ClientError> {
     let deadline = Instant::now() + SILENCE_WAIT;
+    let backoff = RetryBackoff::new(Duration::from_millis(500));
     loop {
         match cluster.unregister_controller(id).await {
             Err(error) if error.code() == Some(ErrorCode::InvalidRequest) && Instant::now() < deadline => {}
             outcome => return outcome,
         }
-        sleep(RETRY_INTERVAL).await;
+        backoff.wait().await;
     }
 }
 

@@ -9,6 +9,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{stdout, tell};
 use clap::{ArgGroup, Parser};
 use client::{ClusterClient, ConfigOwner, NamedPartition, OngoingMove};
+use common::retries::RetryBackoff;
 use common::types::ErrorCode;
 use config::TopicSetting;
 use placement::PlanScope;
@@ -16,9 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const REPLICATION_RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const LOG_DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
@@ -210,6 +210,7 @@ impl ReassignOptions {
         mut dirs: BTreeMap<ReplicaPlace, String>,
     ) -> Result<(), CommandError> {
         let end = Instant::now() + Duration::from_millis(self.timeout);
+        let backoff = RetryBackoff::new(Duration::from_millis(100));
         while !dirs.is_empty() {
             for broker in dirs.keys().map(|(_, broker)| *broker).collect::<BTreeSet<_>>() {
                 let own = dirs.iter().filter(|((_, id), _)| *id == broker);
@@ -235,7 +236,7 @@ impl ReassignOptions {
                 )));
             }
             if !dirs.is_empty() {
-                sleep(RETRY_INTERVAL).await;
+                backoff.wait().await;
             }
         }
         Ok(())

@@ -1,9 +1,7 @@
-//! ACLs, for the commands that manage them and for upgrades.
+//! ACLs, for the commands that manage them.
 
-use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
-use client::{Acl, AclOperation, AclTarget, ClusterClient};
-use common::types::{AclHost, ErrorCode};
+use client::{Acl, AclOperation, AclTarget};
 
 /// The name of the only resource of its kind.
 pub const CLUSTER: &str = "kafka-cluster";
@@ -32,27 +30,6 @@ pub fn warn_of_user_name(screen: &mut Screen, name: &str) -> std::io::Result<()>
     }
     if name != name.trim() {
         screen.warn("warning: the name begins or ends with a space".into())?;
-    }
-    Ok(())
-}
-
-/// Lists the stored ACLs whose hosts matched no client up to release 0.4.0.
-pub async fn warn_of_stored_ranges(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-) -> Result<(), CommandError> {
-    let acls = match cluster.acls().await {
-        Ok(acls) => acls,
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => return Ok(()),
-        Err(error) => return Ok(screen.warn(format!("cannot look for ACLs with CIDR ranges: {error}"))?),
-    };
-    for acl in acls.iter().filter(|acl| AclHost::parse(&acl.host).range().is_some()) {
-        let (kind, effect) = if acl.is_denial {
-            ("Deny", "is enforced by this release")
-        } else {
-            ("Allow", "stays inactive until you add it again after this upgrade")
-        };
-        screen.warn(format!("ACL {kind} {} from {:?} {effect}", acl.label().escape_debug(), acl.host))?;
     }
     Ok(())
 }

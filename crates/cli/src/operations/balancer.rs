@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Kafka and earlier releases count as clusters with a disabled balancer.
+/// Kafka counts as a cluster with a disabled balancer.
 pub async fn report_if_any(cluster: &mut ClusterClient) -> Result<BalancerReport, ClientError> {
     match retry_outages(async || cluster.balancer(None).await).await {
         Err(ClientError::Unsupported { .. }) => {

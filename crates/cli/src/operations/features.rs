@@ -10,3 +10,8 @@ pub fn table(features: Vec<ClusterFeature>) -> Table {
     }
     table
 }
+
+/// Whether these are the features of a Drave cluster.
+pub fn is_drave(features: &[ClusterFeature]) -> bool {
+    features.iter().any(|feature| feature.name == "drave.version")
+}

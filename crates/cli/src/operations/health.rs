@@ -8,12 +8,12 @@ mod row;
 mod voters;
 
 pub use conclusion::conclusions;
-pub use damage::NodeDamage;
+pub use damage::damaged_partitions;
 pub use quorum::{QuorumHealth, explain_outage, lost_quorum, no_quorum};
 pub use row::{StatusRow, report, table};
 pub(crate) use voters::unconfirmed_voter;
 
-use crate::operations::groups::given_up::has_level;
+use crate::operations::features::is_drave;
 use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
 use client::{
@@ -47,8 +47,6 @@ const ROUND_TRIPS: u32 = 18;
 const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
 const FEWER_COPIES: &str = "new records are stored on fewer replicas";
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
-/// The `drave.version` from which the minimum ISR leaves out the replicas that a reassignment is still copying.
-const UNCOUNTED_COPIES_SINCE: i16 = 10;
 
 /// The registered brokers and the topics, as one node knows them.
 struct Inventory {
@@ -260,13 +258,12 @@ async fn partitions_out_of_sync(
     let affected = topics.iter().filter(|topic| topic.partitions.iter().any(is_out_of_sync));
     let names_of_affected: Vec<String> = affected.map(|topic| topic.name.clone()).collect();
     let configs = cluster.configs(ConfigOwner::Topic, &names_of_affected).await?;
-    let (moving, skips_copies) = match names_of_affected[..] {
-        [] => Default::default(),
-        _ => (
-            cluster.visible_moves().await,
-            matches!(has_level(cluster, UNCOUNTED_COPIES_SINCE).await, Ok(true)),
-        ),
-    };
+    if names_of_affected.is_empty() {
+        return Ok(vec![]);
+    }
+    let moving = cluster.visible_moves().await;
+    // Unlike Kafka's, Drave's minimum ISR leaves out the replicas that a reassignment is still copying.
+    let skips_copies = cluster.features(Destination::Any).await.is_ok_and(|it| is_drave(&it.features));
     let ongoing = |topic: &ClusterTopic, partition: &ClusterPartition| {
         moving.get(&(topic.name.clone(), partition.index))
     };

@@ -6,6 +6,7 @@ use crate::terminal::output::{OutputFormat, tell, warn};
 use crate::terminal::screen::name_cluster;
 use clap::Args;
 use client::{ClientError, ClusterClient};
+use common::retries::RetryBackoff;
 use config::ClientConfig;
 use futures_util::future::select_ok;
 use std::collections::BTreeMap;
@@ -25,7 +26,6 @@ const IDENTIFICATION_TIME: Duration = Duration::from_secs(5);
 const START_TIME: Duration = Duration::from_secs(15);
 /// The user learns the reason of a longer wait.
 pub const SILENT_TIME: Duration = Duration::from_secs(1);
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a bootstrap server has for itself, as in RFC 8305.
 const HEAD_START: Duration = Duration::from_millis(250);
 /// The user learns that no bootstrap server has answered.
@@ -121,6 +121,7 @@ impl ClusterArgs {
         let config = self.config().await?;
         let begun = Instant::now();
         let mut is_told = false;
+        let backoff = RetryBackoff::between(Duration::from_millis(50), Duration::from_millis(200));
         loop {
             match ClusterClient::connect(config).await {
                 Err(error @ ClientError::NotListening { .. }) if begun.elapsed() < START_TIME => {
@@ -128,7 +129,7 @@ impl ClusterArgs {
                         tell(&format!("drave: {error}; waiting in case the server is starting"))?;
                         is_told = true;
                     }
-                    sleep(RETRY_INTERVAL).await;
+                    backoff.wait().await;
                 }
                 outcome => return Ok(outcome?),
             }

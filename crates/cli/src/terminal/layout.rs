@@ -71,8 +71,8 @@ fn unbreakable_parts(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The bytes of the command at the start of `text`, or 0. Messages, including those of earlier releases, put only some
-/// commands in backticks. Any other ends with its clause, or at a placeholder of a usage line.
+/// The bytes of the command at the start of `text`, or 0. Messages put only some commands in backticks. Any other
+/// ends with its clause, or at a placeholder of a usage line.
 fn command_length(text: &str) -> usize {
     let first = text.split(' ').next().unwrap_or_default();
     let (is_marked, start) = first.find('`').map_or((false, 0), |mark| (true, mark + 1));

@@ -103,7 +103,7 @@ impl Screen {
     }
 
     /// Warns of the replicas or records that a change removes, and asks on a terminal. Unlike [`Screen::confirm`], it
-    /// lets a script continue without `--yes`, as earlier releases did. A page asks with [`Screen::announce`].
+    /// lets a script continue without `--yes`. A page asks with [`Screen::announce`].
     pub fn confirm_losses(
         &mut self,
         losses: &[String],

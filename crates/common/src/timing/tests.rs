@@ -51,7 +51,9 @@ fn instants_are_unambiguous() {
     {
         assert_eq!(text::instant(time), Some(4_102_444_800_000), "{time}");
     }
-    for wrong in ["", "1h", "9000w", "4102444800.5", "2100-01-01", "2100-01-01T00:00:00", "2100-02-29T00:00:00Z"] {
+    for wrong in
+        ["", "1h", "9000w", "4102444800.5", "2100-01-01", "2100-01-01T00:00:00", "2100-02-29T00:00:00Z"]
+    {
         assert_eq!(text::instant(wrong), None, "{wrong}");
     }
 }

@@ -4,7 +4,7 @@ use crate::terminal::output::{Table, time_text};
 use common::types::ShareOutcomes;
 use serde_json::Value;
 
-/// The last columns of the table. Kafka, and Drave below `drave.version` 7, have no values for them.
+/// The last columns of the table. Kafka has no values for them.
 pub const OUTCOME_COLUMNS: usize = 8;
 
 const NAMES: [&str; OUTCOME_COLUMNS - 1] =

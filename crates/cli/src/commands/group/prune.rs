@@ -1,7 +1,6 @@
 //! `drave group prune`
 
-use crate::terminal::duration::parse_duration;
-use crate::terminal::duration::duration_text;
+use crate::terminal::duration::{duration_text, parse_duration};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;

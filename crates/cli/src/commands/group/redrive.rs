@@ -6,7 +6,7 @@
 
 use super::dead_letters::{DeadLetter, DeadLetterReader};
 use crate::operations::groups::given_up::{
-    GivenUpByPartition, StateTimes, dead_letter_topic, has_level, list_given_up, topic_id,
+    GivenUpByPartition, StateTimes, dead_letter_topic, list_given_up, topic_id,
 };
 use crate::operations::groups::{inactive_group, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
@@ -14,9 +14,7 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, tell};
 use crate::terminal::screen::Screen;
-use client::{
-    ClusterClient, ConfigOwner, GivenUpList, NamedPartition, OffsetAt, RedriveOutcome, offset_runs,
-};
+use client::{ClusterClient, ConfigOwner, GivenUpList, NamedPartition, RedriveOutcome, offset_runs};
 use common::problems::shell_word;
 use common::types::{ErrorCode, Uuid, counted};
 use config::{GroupSetting, MAX_RECEIVES, QUEUE_GROUPS};
@@ -31,8 +29,6 @@ const RECORDS_AT_ONCE: usize = 1_000;
 /// Between two attempts while the group has too many returned records.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// First level of `drave.version` at which records return from their copies, and accepted ones do not.
-const COPIES_SINCE: i16 = 6;
 /// The reasons for which a record does not return.
 const SKIPPED: &str =
     "accepted, discarded, never dead-lettered in this cluster, or lost in an unclean election";
@@ -324,10 +320,7 @@ async fn commit_deletes_copies(
     let groups =
         configs.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == QUEUE_GROUPS);
     let groups = groups.and_then(|config| config.value).unwrap_or_default();
-    if !groups.split(',').any(|group| group.trim() == progress_group) {
-        return Ok(false);
-    }
-    has_level(cluster, COPIES_SINCE).await
+    Ok(groups.split(',').any(|group| group.trim() == progress_group))
 }
 
 /// Removes the records from the `remaining` ones of their partition.
@@ -366,19 +359,6 @@ async fn return_records(
     Ok(())
 }
 
-/// The outcome on a leader of release 0.3.0, which returns every record that its log contains.
-async fn assumed_outcome(
-    cluster: &mut ClusterClient,
-    place: &NamedPartition,
-    runs: &[RangeInclusive<i64>],
-) -> Result<RedriveOutcome, CommandError> {
-    let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
-    let start = cluster.offsets(&partition, OffsetAt::Start).await?[place];
-    let offsets = Vec::from_iter(runs.iter().cloned().flatten());
-    let deleted = offsets.partition_point(|offset| *offset < start) as i64;
-    Ok(RedriveOutcome { changed: offsets.len() as i64 - deleted, deleted, skipped: 0 })
-}
-
 /// Waits while the group has to finish other returned records first.
 async fn reopen(
     cluster: &mut ClusterClient,
@@ -399,9 +379,7 @@ async fn reopen(
                 }
                 sleep(RETRY_INTERVAL).await;
             }
-            Err(error) => return Err(error.into()),
-            Ok(Some(outcome)) => return Ok(outcome),
-            Ok(None) => return assumed_outcome(cluster, place, runs).await,
+            outcome => return Ok(outcome?.unwrap_or_default()),
         }
     }
 }

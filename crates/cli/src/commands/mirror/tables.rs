@@ -148,15 +148,3 @@ pub fn ends(report: &MirrorReport) -> Table {
     }
     table
 }
-
-pub fn warnings(report: &MirrorReport) -> Vec<String> {
-    let mut lines = vec![];
-    for (topic, index, position) in report.topics.iter().flat_map(each) {
-        let aborted = position.iter().flat_map(|it| &it.open_transactions).map(|(producer, offset)| {
-            format!("the open transaction of producer {producer} from offset {offset} on is aborted; other partitions may have committed it")
-        });
-        let all = topic.link.partition(index).losses().into_iter().chain(aborted);
-        lines.extend(all.map(|text| format!("warning: {}-{index}: {text}", topic.name)));
-    }
-    lines
-}

@@ -125,8 +125,7 @@ impl MirrorCommand<'_> {
             let age = ages.max().filter(|ms| *ms > 0).map_or("few seconds".into(), duration_text);
             self.screen.tell(format!("warning: any number of records from the last {age} can be missing"))?;
         }
-        // Brokers after 0.4.0 report losses and open transactions as differences.
-        if report.differences.is_empty() { self.tell_all(&tables::warnings(report)) } else { Ok(()) }
+        Ok(())
     }
 
     /// Shows the differences, ages and notes of a report, except those of a plan that is on the screen already.

@@ -13,9 +13,8 @@ const RESPONSE_TIME: Duration = Duration::from_secs(3);
 /// The sums over the nodes that respond, by topic.
 #[derive(Default)]
 pub(super) struct QueueActivity {
-    sqs_connections: BTreeMap<String, u64>,
-    /// By topic and group. Releases before 0.8.0 report only the sums.
-    group_connections: BTreeMap<(String, String), u64>,
+    /// By topic and group.
+    sqs_connections: BTreeMap<(String, String), u64>,
     pub pending: BTreeMap<String, u64>,
 }
 
@@ -63,16 +62,11 @@ impl QueueActivity {
             };
             for (topic, reported) in report["topics"].as_object().into_iter().flatten() {
                 for (group, count) in reported["sqsGroupWorkers"].as_object().into_iter().flatten() {
-                    let sum = activity.group_connections.entry((topic.clone(), group.clone())).or_default();
+                    let sum = activity.sqs_connections.entry((topic.clone(), group.clone())).or_default();
                     *sum += count.as_u64().unwrap_or(0);
                 }
-                for (sums, count) in [
-                    (&mut activity.sqs_connections, &reported["sqsWorkers"]),
-                    (&mut activity.pending, &reported["schedule"]["pending"]),
-                ] {
-                    if let Some(count) = count.as_u64() {
-                        *sums.entry(topic.clone()).or_default() += count;
-                    }
+                if let Some(count) = reported["schedule"]["pending"].as_u64() {
+                    *activity.pending.entry(topic.clone()).or_default() += count;
                 }
             }
         }
@@ -82,14 +76,11 @@ impl QueueActivity {
     /// The SQS workers of a share group in a queue. Workers that connect for each request count as one.
     async fn sqs_workers(&self, cluster: &mut ClusterClient, queue: &str, group: &str) -> u64 {
         let is_served = timeout(RESPONSE_TIME, has_sqs_workers(cluster, queue, group)).await;
-        if matches!(is_served, Ok(Ok(true))) {
-            // All connections that are not those of other groups.
-            let others = self.group_connections.iter().filter(|((it, of), _)| it == queue && of != group);
-            let others: u64 = others.map(|(_, count)| count).sum();
-            self.sqs_connections.get(queue).map_or(0, |all| all.saturating_sub(others)).max(1)
-        } else {
-            0
+        if !matches!(is_served, Ok(Ok(true))) {
+            return 0;
         }
+        let connections = self.sqs_connections.get(&(queue.to_owned(), group.to_owned()));
+        connections.copied().unwrap_or_default().max(1)
     }
 }
 

@@ -8,7 +8,6 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, QueueInventory, QueueRemoval, redrive_group_name};
 use common::problems::shell_word;
-use common::types::ErrorCode;
 
 pub(super) async fn delete(
     cluster: &mut ClusterClient,
@@ -54,11 +53,8 @@ pub(super) async fn delete(
         shell_word(&removal.group.name)
     );
     if let Err(error) = removal.save_group(&mut cluster.optional(), &inventory, queue).await {
-        let is_too_old = error.code() == Some(ErrorCode::InvalidConfig);
-        let why =
-            if is_too_old { "the cluster's drave.version is too low".into() } else { error.to_string() };
         screen.warn(format!(
-            "drave topic restore will not bring back the group's progress and settings: {why}"
+            "drave topic restore will not bring back the group's progress and settings: {error}"
         ))?;
     }
     screen.on_interrupt(&advice);

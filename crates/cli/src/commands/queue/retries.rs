@@ -17,13 +17,11 @@ pub struct QueueRetries {
     risks_order: bool,
     /// The attempts are those of an SQS redrive policy, and are as far apart as the visibility timeout.
     counts_receives: bool,
-    /// The cluster supports `--retry-for`.
-    can_retry_long: bool,
 }
 
 impl QueueRetries {
     /// The retries of a group after its planned changes.
-    pub fn of(group: &PlannedResource, can_retry_long: bool) -> QueueRetries {
+    pub fn of(group: &PlannedResource) -> QueueRetries {
         let own = group.own_after_change();
         let effective = |key: &str| group.effective.get(key)?.trim().parse::<u64>().ok();
         let attempts = effective(SHARE_RETRY.1).and_then(|count| count.try_into().ok()).unwrap_or(5);
@@ -37,7 +35,6 @@ impl QueueRetries {
             lock_ms: long_lock.or(effective(SHARE_LOCK.1)).unwrap_or_default(),
             risks_order: is_ordered && !is_chosen && policy.duration() < Duration::from_hours(1),
             counts_receives: own.contains_key(MAX_RECEIVES),
-            can_retry_long,
         }
     }
 
@@ -67,14 +64,12 @@ impl QueueRetries {
     }
 
     pub fn warning(&self) -> Option<String> {
-        let upgrade = if self.can_retry_long { "" } else { "run drave feature upgrade, and " };
-        self.risks_order.then(|| format!("{}: {upgrade}repeat the command with --retry-for 6h", self.risk()))
+        self.risks_order.then(|| format!("{}: repeat the command with --retry-for 6h", self.risk()))
     }
 
     /// A question whose answer yes stands for [`RECOMMENDED`].
     pub fn offer(&self) -> Option<String> {
-        (self.risks_order && self.can_retry_long)
-            .then(|| format!("As it is, {}. Retry for 6h instead?", self.risk()))
+        self.risks_order.then(|| format!("As it is, {}. Retry for 6h instead?", self.risk()))
     }
 
     fn risk(&self) -> String {

@@ -8,12 +8,9 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
-use client::{ClusterClient, ConfigOwner, Destination, OffsetAt, PlannedResource, QueueInventory};
+use client::{ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
 use common::types::counted;
 use config::{GroupSetting, ORDER_BY_KEY, SHARE_ORDER, is_fifo};
-
-/// The level of `drave.version` from which SQS clients reach each group of a queue.
-const FAN_OUT_SINCE: i16 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartKind {
@@ -91,7 +88,7 @@ pub(super) async fn rows(
     let mut rows = vec![PartRow { kind: PartKind::Topic, name: queue.to_owned(), jobs, details }];
     for group in inventory.groups_of(queue) {
         let mut row = group_row(cluster, &activity, queue, group).await?;
-        if inventory.is_further_sqs_queue(queue, group) && has_fan_out(cluster).await {
+        if inventory.is_further_sqs_queue(queue, group) {
             row.details.push(format!("SQS queue {group}"));
         }
         rows.push(row);
@@ -124,11 +121,6 @@ pub(super) async fn rows(
         });
     }
     Ok(rows)
-}
-
-async fn has_fan_out(cluster: &mut ClusterClient) -> bool {
-    let found = cluster.features(Destination::Any).await.map_or(vec![], |it| it.features);
-    found.iter().any(|feature| feature.name == "drave.version" && feature.level >= FAN_OUT_SINCE)
 }
 
 /// The counts are unknown while the partition is offline.
@@ -167,7 +159,7 @@ async fn group_row(
     // A user who may describe a group need not be allowed to read its settings.
     if let Ok(settings) = PlannedResource::read(&mut cluster.optional(), ConfigOwner::Group, group).await {
         let ttl = settings.own(GroupSetting::SHARE_TTL_MS.name).and_then(|ms| ms.parse().ok());
-        row.details.push(QueueRetries::of(&settings, true).brief());
+        row.details.push(QueueRetries::of(&settings).brief());
         row.details.extend(ttl.map(|ms| format!("TTL {}", duration_text(ms))));
         row.details
             .extend((settings.own(SHARE_ORDER) == Some(ORDER_BY_KEY)).then(|| "ordered by key".into()));

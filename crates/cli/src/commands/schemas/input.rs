@@ -1,8 +1,8 @@
 //! Reads the files that users name.
 
-use common::types::decode_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
+use common::types::decode_text;
 use schema::{SchemaSource, SchemaType, SubjectVersion};
 use serde_json::{Map, Value};
 use std::io::{self, Read};
@@ -33,7 +33,9 @@ pub fn read_text(path: &Path, max_bytes: usize, screen: &Screen) -> Result<Strin
 fn decoded(bytes: &[u8]) -> Result<String, &'static str> {
     let text = decode_text(bytes)?;
     if text.contains('\0') {
-        return Err("it contains a NUL character, as UTF-16 without a byte order mark does: save it as UTF-8");
+        return Err(
+            "it contains a NUL character, as UTF-16 without a byte order mark does: save it as UTF-8",
+        );
     }
     // A Protobuf comment ends only at a line feed, and would swallow a file with the line ends of old systems.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })

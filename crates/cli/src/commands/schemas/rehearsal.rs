@@ -33,7 +33,7 @@ pub async fn rehearse(
         outcome => Some(outcome?),
     };
     let is_drave = retired.is_some() || matches!(registry, RegistryClient::Cluster(_));
-    // The same releases list the subjects that have only a mode.
+    // A registry that lists them also lists the subjects that have only a mode.
     let unlisted = subjects.iter().filter(|_| retired.is_none()).filter_map(|it| it.subject.clone());
     let mut copy = RegistryCopy::of(registry, unlisted.collect(), is_drave).await?;
     retired.into_iter().flatten().for_each(|(id, guid)| copy.state.apply_retired(id, guid));

@@ -6,16 +6,16 @@ use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
 use client::{ClientError, ClusterClient, Destination, OffsetAt};
+use common::retries::RetryBackoff;
 use common::types::{ErrorCode, Uuid};
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use transport::wire::tagged;
 
 /// Includes the elections that replace leaders without a log.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) async fn restore(
     cluster: &mut ClusterClient,
@@ -85,6 +85,7 @@ async fn await_restored(
     id: Uuid,
 ) -> Result<(), CommandError> {
     let deadline = Instant::now() + TIMEOUT;
+    let backoff = RetryBackoff::new(Duration::from_millis(100));
     while let Err(error) = check_logs(&mut cluster.optional(), topic, id).await {
         if error.code() == Some(ErrorCode::TopicAuthorizationFailed) {
             let warning =
@@ -98,7 +99,7 @@ async fn await_restored(
                  with kafka-leader-election to continue with the remaining records"
             )));
         }
-        sleep(RETRY_INTERVAL).await;
+        backoff.wait().await;
     }
     Ok(())
 }

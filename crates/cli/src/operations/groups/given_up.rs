@@ -1,13 +1,10 @@
 //! The records that a share group has dead-lettered, and that a redrive would return.
 
 use crate::terminal::error::CommandError;
-use client::{ClientError, ClusterClient, ConfigOwner, Destination, GivenUpList, NamedPartition};
+use client::{ClientError, ClusterClient, ConfigOwner, GivenUpList, NamedPartition};
 use common::types::{ErrorCode, Uuid};
 pub use config::DEAD_LETTER_TOPIC;
 use std::collections::BTreeMap;
-
-/// The `drave.version` from which share partitions store their outcomes.
-const OUTCOMES_SINCE: i16 = 7;
 
 /// With the ids of their topics.
 pub type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpList)>;
@@ -36,19 +33,13 @@ pub async fn awaiting_redrive(cluster: &mut ClusterClient, group: &str) -> i64 {
     listed.values().map(|(_, list)| list.record_count()).sum()
 }
 
-pub async fn has_level(cluster: &mut ClusterClient, level: i16) -> Result<bool, CommandError> {
-    let features = cluster.features(Destination::Any).await?.features;
-    Ok(features.iter().any(|feature| feature.name == "drave.version" && feature.level >= level))
-}
-
 /// The times since which a group has its states, for the partitions in which it has finished a record. `None` if they
 /// are unknown.
 pub struct StateTimes(Option<BTreeMap<NamedPartition, i64>>);
 
 impl StateTimes {
     pub async fn of(cluster: &mut ClusterClient, group: &str) -> StateTimes {
-        let are_stored = has_level(cluster, OUTCOMES_SINCE).await.unwrap_or_default();
-        let states = cluster.complete_shared_offsets(group).await.ok().filter(|_| are_stored);
+        let states = cluster.complete_shared_offsets(group).await.ok();
         StateTimes(states.map(|states| {
             states.into_iter().filter_map(|(place, state)| Some((place, state.outcomes?.since))).collect()
         }))

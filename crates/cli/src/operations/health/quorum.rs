@@ -79,7 +79,7 @@ impl QuorumHealth {
         }
     }
 
-    /// Kafka and earlier releases do not name their silent voters, so the missing brokers stand in for those.
+    /// Kafka does not name its silent voters, so the missing brokers stand in for those.
     pub(super) fn or_lost(self, inventory: &Inventory, absent: &[i32]) -> QuorumHealth {
         let missing: BTreeSet<i32> =
             inventory.fenced.iter().map(|it| it.id).chain(absent.iter().copied()).collect();
@@ -206,7 +206,7 @@ async fn silent_majority(cluster: &ClusterClient, deadline: Instant) -> Option<V
     let mut fewest: Option<Vec<i32>> = None;
     while let Ok(Some(answer)) = timeout_at(deadline, answers.next()).await {
         match answer {
-            // Kafka and releases before 0.8.0 have no such report.
+            // Kafka has no such report.
             (Destination::Any, None) => return None,
             (_, Some(silent)) if silent.is_empty() => return Some(silent),
             (_, silent) => fewest = fewest.into_iter().chain(silent).min_by_key(Vec::len),

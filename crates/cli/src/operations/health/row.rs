@@ -39,14 +39,8 @@ impl StatusRow {
         if matches!(fields.next(), Some(problems::AVAILABILITY | problems::DISK)) {
             return None;
         }
-        let subject = match fields.next() {
-            Some(json) => serde_json::from_str(json).ok(),
-            None => subject_in_sentence(&problem),
-        };
-        let observation = match fields.next() {
-            Some(json) => serde_json::from_str(json).ok(),
-            None => observation_in_sentence(&problem),
-        };
+        let subject = fields.next().and_then(|json| serde_json::from_str(json).ok());
+        let observation = fields.next().and_then(|json| serde_json::from_str(json).ok());
         Some(StatusRow { severity, problem, consequence, remedy, subject, observation, effects: vec![] })
     }
 
@@ -63,37 +57,6 @@ impl StatusRow {
             _ => None,
         }
     }
-}
-
-/// Nodes before 0.5.0 send nothing but the sentence.
-fn subject_in_sentence(sentence: &str) -> Option<ProblemSubject> {
-    match Vec::from_iter(sentence.split(' ')).as_slice() {
-        ["the", "certificate", "of", "node", node, ..] => {
-            Some(ProblemSubject::Certificate { node: node.parse().ok()? })
-        }
-        ["node", _, "has" | "repaired", "a", "damaged", "replica", "of", name, rest @ ..] => {
-            let (topic, partition) = name.trim_end_matches(':').rsplit_once('-')?;
-            let (topic, partition) = (topic.to_owned(), partition.parse().ok()?);
-            Some(match rest {
-                ["at", "offsets", ..] => ProblemSubject::DamagedRecords { topic, partition },
-                _ => ProblemSubject::SuspectReplica { topic, partition },
-            })
-        }
-        _ => None,
-    }
-}
-
-/// Nodes before 0.8.0 send no observation.
-fn observation_in_sentence(sentence: &str) -> Option<ProblemEvidence> {
-    Some(match Vec::from_iter(sentence.split(' ')).as_slice() {
-        ["node", _, "cannot", "reach", "node", to, "at", ..] => {
-            ProblemEvidence::FailedLink { to: to.parse().ok()? }
-        }
-        ["node", node, "cannot", "find", "an", "active", "controller"] => {
-            ProblemEvidence::NoController { node: node.parse().ok()? }
-        }
-        _ => return None,
-    })
 }
 
 pub fn table(problems: &[StatusRow]) -> Table {
@@ -147,21 +110,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_line_without_a_subject_is_understood_by_its_sentence() {
-        let records = Some(ProblemSubject::DamagedRecords { topic: "a-b".into(), partition: 3 });
-        let suspect = Some(ProblemSubject::SuspectReplica { topic: "a-b".into(), partition: 3 });
-        let released = "node 1 has a damaged replica of a-b-3 at offsets 0 to 4: bad CRC";
-        for (sentence, field, expected) in [
-            ("reworded", "\t{\"damaged_records\":{\"topic\":\"a-b\",\"partition\":3}}", &records),
-            (released, "\tnull", &None),
-            (released, "\t{\"later\":{}}", &None),
-            (released, "", &records),
-            ("node 1 has a damaged replica of a-b-3: bad index", "", &suspect),
-            ("node 1 repaired a damaged replica of a-b-3 in the last 24 hours", "", &suspect),
-            ("the certificate of node 2 has expired", "", &Some(ProblemSubject::Certificate { node: 2 })),
-        ] {
-            let line = format!("problem\t{sentence}\t\t\tkind{field}");
-            assert_eq!(&StatusRow::parse(&line).unwrap().subject, expected, "{line}");
-        }
+    fn an_unknown_subject_or_observation_is_ignored() {
+        let parsed = |fields: &str| {
+            let row = StatusRow::parse(&format!("problem\ta\tb\tc\tkind\t{fields}")).unwrap();
+            (row.subject, row.observation)
+        };
+        let (subject, observation) = parsed("{\"certificate\":{\"node\":2}}\t{\"failed_link\":{\"to\":3}}");
+        assert_eq!(subject, Some(ProblemSubject::Certificate { node: 2 }));
+        assert_eq!(observation, Some(ProblemEvidence::FailedLink { to: 3 }));
+        assert_eq!(parsed("null\tnull"), (None, None));
+        assert_eq!(parsed("{\"later\":{}}\t{\"later\":{}}"), (None, None));
     }
 }

@@ -154,18 +154,6 @@ fn one_cause_is_one_problem() {
 }
 
 #[test]
-fn only_the_failed_link_of_an_older_node_is_recognised_by_its_sentence() {
-    let observation = |rest: &str| {
-        let line =
-            format!("problem\tnode 1 cannot reach node 21 at host:9092: refused\t\t\taddress\tnull{rest}");
-        StatusRow::parse(&line).unwrap().observation
-    };
-    assert_eq!(observation(""), Some(ProblemEvidence::FailedLink { to: 21 }));
-    assert_eq!(observation("\t{\"failed_link\":{\"to\":2}}"), Some(ProblemEvidence::FailedLink { to: 2 }));
-    assert_eq!([observation("\tnull"), observation("\t{\"later\":{}}")], [None, None]);
-}
-
-#[test]
 fn a_report_begins_with_its_verdict_and_gives_each_remedy_once() {
     let lines = "problem\tnode 1 fails\tit hurts\trun `drave check` now\nwarning\tit is late\tb\tc\n\
                  problem\tnode 2 fails\tit hurts\trun `drave check` now";

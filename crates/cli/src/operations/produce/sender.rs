@@ -15,6 +15,7 @@ use crate::terminal::record_lines::{InputRecord, LineFormat};
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
 use client::{ClientError, ClusterClient, NamedPartition, partition_of};
+use common::retries::RetryBackoff;
 use common::seam::Clock;
 use common::types::{ErrorCode, counted};
 use std::collections::BTreeMap;
@@ -22,11 +23,10 @@ use std::io::Read;
 use std::time::Duration;
 use storage::batch::BatchBuilder;
 use storage::compress::{Codec, Compression};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// Just below the default of `socket.request.max.bytes`, at which a broker closes the connection.
 const MAX_REQUEST_BYTES: usize = (100 << 20) - 1024;
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 pub struct LineProducer<'a> {
     cluster: &'a mut ClusterClient,
@@ -311,6 +311,7 @@ impl<'a> LineProducer<'a> {
         let batch = self.encode(records)?;
         let (place, leader) = &self.leaders[at];
         let begun = Instant::now();
+        let backoff = RetryBackoff::between(Duration::from_millis(200), Duration::from_millis(500));
         while !self.stop.is_received() {
             let outcome = self.stop.finish(self.cluster.produce(place, *leader, batch.clone())).await;
             let Some(outcome) = outcome else {
@@ -331,7 +332,7 @@ impl<'a> LineProducer<'a> {
                     if !std::mem::replace(&mut self.has_waited, true) {
                         warn(&format!("{error}; retrying"));
                     }
-                    self.stop.cancel(sleep(RETRY_INTERVAL)).await;
+                    self.stop.cancel(backoff.wait()).await;
                 }
                 Some(ErrorCode::MessageTooLarge) => {
                     return Err(CommandError::Refused(format!("line {}: too long: {error}", records[0].0)));

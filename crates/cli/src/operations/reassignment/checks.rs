@@ -1,12 +1,12 @@
 //! Checks before and after a move of partitions.
 
-use crate::operations::health::NodeDamage;
+use crate::operations::health::damaged_partitions;
 use crate::operations::replicas::{ReplicaAssignments, assignments, present_replicas};
 use crate::operations::topic_settings::DescribedSettings;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::node_list;
 use crate::terminal::screen::Screen;
-use client::{ClientError, ClusterClient, PartitionMove};
+use client::{ClientError, ClusterClient, NamedPartition, PartitionMove};
 use common::types::ErrorCode;
 use config::TopicSetting;
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +59,7 @@ pub async fn check_intact(
     check_undamaged(cluster, screen, std::slice::from_ref(planned)).await
 }
 
-/// Refuses a move after which every replica is damaged, or may be missing from an incomplete report of damage.
+/// Refuses a move after which every replica is damaged.
 pub async fn check_undamaged(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
@@ -70,18 +70,10 @@ pub async fn check_undamaged(
         damage.insert(node, damage_if_known(cluster, screen, *node).await?);
     }
     for PartitionMove { place: place @ (topic, index), replicas } in moves {
-        let reports: Option<Vec<_>> = replicas.iter().map(|node| damage[node].as_ref()).collect();
-        let Some(mut reports) = reports else { continue };
-        reports.retain(|report| !report.partitions.contains(place));
-        if reports.is_empty() {
+        let is_damaged = |node: &i32| damage[node].as_ref().is_some_and(|damaged| damaged.contains(place));
+        if replicas.iter().all(is_damaged) {
             return Err(CommandError::Refused(format!(
                 "all remaining replicas of {topic}-{index} would be damaged ones: repair them first, see drave status"
-            )));
-        }
-        if reports.iter().all(|report| !report.is_complete) {
-            return Err(CommandError::Refused(format!(
-                "the remaining replicas of {topic}-{index} may be damaged, because their nodes have more problems \
-                 than they can report: resolve those first, see drave status, or upgrade the nodes"
             )));
         }
     }
@@ -93,9 +85,9 @@ async fn damage_if_known(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     node: i32,
-) -> Result<Option<NodeDamage>, CommandError> {
+) -> Result<Option<BTreeSet<NamedPartition>>, CommandError> {
     let why = if cluster.brokers.contains_key(&node) {
-        match NodeDamage::of(cluster, node).await {
+        match damaged_partitions(cluster, node).await {
             Ok(damage) => return Ok(Some(damage)),
             Err(error @ ClientError::Malformed { .. }) => return Err(error.into()),
             Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
@@ -200,32 +192,19 @@ mod tests {
         Ok(page.lines.len())
     }
 
-    /// Only the request with this number gets a report: 0 asks for the damage, and 1 for the problems.
-    fn report(request: &ScriptedRequest, number: usize, text: &str) -> Option<Bytes> {
+    fn report(request: &ScriptedRequest, text: &str) -> Option<Bytes> {
         let mut response = DescribeClusterResponse::default();
-        if request.number == number {
-            response.unknown_tagged_fields.insert(tagged::REPORT, text.to_owned().into());
-        }
+        response.unknown_tagged_fields.insert(tagged::REPORT, text.to_owned().into());
         request.respond(&response)
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_partition_is_not_reduced_to_damaged_replicas() {
-        let last_of_many: Script = |it| report(it, 0, &format!(r#"[{}["t",0]]"#, r#"["a",0],"#.repeat(150)));
+        let last_of_many: Script = |it| report(it, &format!(r#"[{}["t",0]]"#, r#"["a",0],"#.repeat(150)));
         assert!(objection(last_of_many).await.unwrap_err().contains("would be damaged"));
-        assert_eq!(objection(|it| report(it, 0, r#"[["t",1]]"#)).await, Ok(0));
-        assert!(objection(|it| report(it, 0, "unreadable")).await.is_err());
+        assert_eq!(objection(|it| report(it, r#"[["t",1]]"#)).await, Ok(0));
+        assert!(objection(|it| report(it, "unreadable")).await.is_err());
         assert_eq!(objection(|_| None).await, Ok(1));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_damage_of_an_older_node_is_found_among_its_problems() {
-        const LINE: &str = "problem\tnode 1 has a damaged replica of t-0 at offsets 0 to 4: x\t\t\tdamage\n";
-        assert!(objection(|it| report(it, 1, LINE)).await.unwrap_err().contains("would be damaged"));
-        let truncated = objection(|it| report(it, 1, &"problem\tx\t\t\t\n".repeat(101))).await;
-        assert!(truncated.unwrap_err().contains("may be damaged"));
-        assert_eq!(objection(|it| report(it, 1, &"problem\tx\t\t\t\n".repeat(100))).await, Ok(0));
-        assert_eq!(objection(|it| report(it, 1, &"warning\tx\t\t\t\n".repeat(101))).await, Ok(0));
         assert_eq!(objection(|it| it.respond(&DescribeClusterResponse::default())).await, Ok(0), "Kafka");
     }
 

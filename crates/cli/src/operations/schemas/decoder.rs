@@ -116,8 +116,19 @@ impl RecordDecoder {
         outcome
     }
 
+    /// Also loads the subjects and versions that have the schema.
+    pub async fn load_with_uses(
+        &self,
+        cluster: &mut ClusterClient,
+        id: SchemaId,
+    ) -> Result<(), CommandError> {
+        self.load(cluster, id).await?;
+        self.load_uses(cluster, id).await;
+        Ok(())
+    }
+
     /// Another registry may lack this request, and none has it for a GUID. The id then stands alone.
-    pub(crate) async fn load_uses(&self, cluster: &mut ClusterClient, id: SchemaId) {
+    async fn load_uses(&self, cluster: &mut ClusterClient, id: SchemaId) {
         if matches!(id, SchemaId::Guid(_)) || self.schema(id).is_err() {
             return;
         }

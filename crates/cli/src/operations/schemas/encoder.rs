@@ -247,7 +247,7 @@ impl PartEncoder {
         };
         let EncodedValue { index, content, ambiguity, change } =
             encode(text).or_else(|error| as_string().ok_or_else(|| refused(error.to_string())))?;
-        // An export without types, as of 0.6.0, may well hold the other type.
+        // An export without types may well hold the other type.
         if let Some(why) = ambiguity.clone().filter(|_| record.timestamp.is_some()) {
             return Err(refused(why));
         }

@@ -5,6 +5,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::{ClientError, ClusterClient};
+use common::retries::RetryBackoff;
 use config::{ClientConfig, SchemaRegistrySettings};
 use schema::registry::*;
 use schema::{ParsedSchema, SchemaImports, SubjectVersion};
@@ -15,12 +16,11 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 use storage::schema_id::SchemaId;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use transport::http::{HttpClient, HttpError, HttpLimits, HttpLogin};
 
 const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(30), max_response_bytes: 64 << 20 };
 const FAILOVER_TIME: Duration = Duration::from_secs(10);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const HEADERS: [(&str, &str); 3] = [
     ("accept", "application/vnd.schemaregistry.v1+json, application/json, */*;q=0.1"),
     ("content-type", REGISTRY_CONTENT_TYPE),
@@ -231,6 +231,7 @@ async fn over_kafka(
     request: &RegistryRequest,
 ) -> Result<RegistryResponse, CommandError> {
     let deadline = Instant::now() + if request.method == "DELETE" { Duration::ZERO } else { FAILOVER_TIME };
+    let backoff = RetryBackoff::between(Duration::from_millis(200), Duration::from_millis(500));
     loop {
         match cluster.ask_registry(request).await {
             Err(ClientError::Unsupported { .. }) => {
@@ -242,7 +243,7 @@ async fn over_kafka(
             Err(error) if error.is_outage() && Instant::now() < deadline => {}
             response => return Ok(response?),
         }
-        sleep(RETRY_INTERVAL).await;
+        backoff.wait().await;
     }
 }
 
