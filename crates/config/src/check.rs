@@ -81,7 +81,7 @@ pub fn check(key: &Key, text: &str) -> Result<Value, InvalidSetting> {
 }
 
 /// Splits a list at its commas.
-pub fn split_list(text: &str) -> Vec<String> {
+pub(crate) fn split_list(text: &str) -> Vec<String> {
     match text.trim() {
         "" => Vec::new(),
         text => text.split(',').map(|item| item.trim().to_owned()).collect(),

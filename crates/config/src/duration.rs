@@ -14,15 +14,8 @@ const WEEK: u128 = 7 * DAY;
 /// The spellings of each unit, and its milliseconds, in descending order. Months and years have no fixed length.
 type Units = &'static [(&'static [&'static str], u128)];
 /// Only in lower case, because `1M` could mean a month.
-const UNITS: Units = &[
-    (&["w"], WEEK),
-    (&["d"], DAY),
-    (&["h"], HOUR),
-    (&["min"], MINUTE),
-    (&["m"], MINUTE),
-    (&["s"], SECOND),
-    (&["ms"], 1),
-];
+const UNITS: Units =
+    &[(&["w"], WEEK), (&["d"], DAY), (&["h"], HOUR), (&["m", "min"], MINUTE), (&["s"], SECOND), (&["ms"], 1)];
 const ISO_DATE_UNITS: Units = &[(&["W", "w"], WEEK), (&["D", "d"], DAY)];
 const ISO_TIME_UNITS: Units = &[(&["H", "h"], HOUR), (&["M", "m"], MINUTE), (&["S", "s"], SECOND)];
 
@@ -41,6 +34,17 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 /// Parses a number without a unit: `3600000`, `3600000.0` or `3.6E6`.
 pub fn parse_milliseconds(text: &str) -> Option<Duration> {
     from_ms(decimal(text, 1)?)
+}
+
+/// A duration for people, rounded down: in the longest unit of which it has two at least.
+pub fn duration_text(ms: u64) -> String {
+    let ms = u128::from(ms);
+    // Retention times are commonly shown in days, not in weeks.
+    let unit = UNITS.iter().find(|(_, unit)| *unit <= DAY && ms >= 2 * unit);
+    match unit {
+        Some((names, unit)) => format!("{}{}", ms / unit, names[0]),
+        None => format!("{ms}ms"),
+    }
 }
 
 fn from_ms(ms: u128) -> Option<Duration> {

@@ -31,7 +31,7 @@ pub struct Candidate<'a> {
 }
 
 impl Layers {
-    pub fn weakest_first(&self) -> [(&Overrides, ConfigSource); 3] {
+    pub(crate) fn weakest_first(&self) -> [(&Overrides, ConfigSource); 3] {
         [
             (&self.fixed, ConfigSource::StaticBroker),
             (&self.default, ConfigSource::DynamicDefaultBroker),

@@ -56,7 +56,7 @@ pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use contradictions::check_dynamic_values;
 pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, is_sensitive};
-pub use duration::{parse_duration, parse_milliseconds};
+pub use duration::{duration_text, parse_duration, parse_milliseconds};
 pub use file_mistakes::{KeyMistake, mistaken_keys, mistaken_paths};
 pub use filter_mistakes::{FilterMistake, SHARE_FILTER};
 pub use http_address::HttpAddress;

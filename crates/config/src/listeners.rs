@@ -85,7 +85,7 @@ impl HostPort {
     }
 
     /// Parses an address to connect to. Like Kafka's clients, it ignores a prefix such as `PLAINTEXT://`.
-    pub fn parse_bootstrap(text: &str) -> Option<HostPort> {
+    pub(crate) fn parse_bootstrap(text: &str) -> Option<HostPort> {
         let prefixed = text.trim().split_once("://").filter(|(name, _)| is_host(name) && !name.contains(':'));
         HostPort::parse(prefixed.map_or(text, |(_, address)| address))
     }

@@ -51,7 +51,7 @@ impl ConfigReader<'_> {
         self.optional_long(name).unwrap_or_else(|| unreachable!("{name} is a number with a default"))
     }
 
-    pub fn optional_long(&self, name: &'static str) -> Option<i64> {
+    pub(crate) fn optional_long(&self, name: &'static str) -> Option<i64> {
         match self.value(name) {
             Some(Value::Number(number)) => Some(number),
             _ => None,
@@ -87,7 +87,7 @@ impl ConfigReader<'_> {
     }
 
     /// `None` if unset or empty.
-    pub fn optional_text(&self, name: &'static str) -> Option<String> {
+    pub(crate) fn optional_text(&self, name: &'static str) -> Option<String> {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
@@ -138,7 +138,7 @@ impl ConfigReader<'_> {
     }
 
     /// The names in `listeners`, unchanged.
-    pub fn listener_names(&self) -> Vec<String> {
+    pub(crate) fn listener_names(&self) -> Vec<String> {
         let name = |item: &String| item.split_once("://").map(|(name, _)| name.to_owned());
         self.list("listeners").iter().filter_map(name).collect()
     }

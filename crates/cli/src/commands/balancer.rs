@@ -44,7 +44,11 @@ impl BalancerArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         let (request, question) = match self.action {
             BalancerAction::Status => return Ok(screen.show(status(cluster.balancer(None).await?))?),
             BalancerAction::Plan => {

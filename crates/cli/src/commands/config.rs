@@ -61,7 +61,11 @@ impl ConfigArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         let (ConfigAction::Show { owner, name, .. } | ConfigAction::Set { owner, name, .. }) = &self.action;
         if let (ConfigOwner::Node | ConfigOwner::Loggers, Ok(node)) = (*owner, name.parse::<i32>()) {
             check_nodes(cluster, &[node]).await?;

@@ -36,7 +36,11 @@ impl DiskArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         let is_chosen = |node: &i32| self.node.is_none_or(|chosen| chosen == *node);
         let nodes: Vec<i32> = cluster.brokers.keys().copied().filter(is_chosen).collect();
         if let (Some(node), []) = (self.node, &*nodes) {

@@ -165,7 +165,11 @@ impl GroupArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         match self.action {
             GroupAction::List { lag } => list(cluster, screen, lag).await?,
             GroupAction::Show { group, members, watch: false } => {

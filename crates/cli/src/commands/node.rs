@@ -74,7 +74,11 @@ impl NodeArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         match self.action {
             NodeAction::List => {
                 screen.show(list(cluster).await?)?;

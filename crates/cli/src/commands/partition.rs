@@ -90,7 +90,11 @@ impl PartitionArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         match self.action {
             PartitionAction::Balance(args) => args.perform(cluster, screen, PlanScope::All).await,
             PartitionAction::Move { topic, partition, to, yes } => {

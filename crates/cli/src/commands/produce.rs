@@ -93,7 +93,11 @@ impl ProduceArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         let defaults = SendOptions::new(self.compression);
         let mut options = SendOptions {
             partition: self.partition,

@@ -111,7 +111,11 @@ impl QueueArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         match self.action {
             QueueAction::List => Ok(screen.show(list::list(cluster).await?)?),
             QueueAction::Show { topic } => show::show(cluster, screen, &topic).await,

@@ -73,7 +73,11 @@ impl QuotaArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         match self.action {
             QuotaAction::List => Ok(screen.show(list(cluster).await?)?),
             QuotaAction::Set { owner, rates, reset } => {

@@ -67,7 +67,11 @@ impl StatusArgs {
     }
 
     /// The problems, or the delays, without a wait.
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         if self.delays {
             return delays(cluster, screen).await;
         }

@@ -156,7 +156,11 @@ impl TopicArgs {
         self.perform(&mut cluster, &mut screen).await
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         match self.action {
             TopicAction::List { internal } => {
                 let mut table = Table::new(&["topic", "partitions", "replicas"]);

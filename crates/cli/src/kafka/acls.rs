@@ -12,7 +12,7 @@ use std::io::Write;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-acls.sh", about = "Adds, removes and lists ACLs")]
 #[command(group(ArgGroup::new("action").required(true)))]
-pub struct AclsOptions {
+pub(crate) struct AclsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     #[arg(long, group = "action")]

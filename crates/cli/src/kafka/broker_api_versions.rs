@@ -27,7 +27,7 @@ const BETWEEN_NODES: &[ApiKey] = &[
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-broker-api-versions.sh", about = "Lists the API versions that each broker supports")]
-pub struct VersionsOptions {
+pub(crate) struct VersionsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
 }

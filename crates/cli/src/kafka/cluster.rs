@@ -11,7 +11,7 @@ use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-cluster.sh", about = "Shows the cluster id and unregisters brokers")]
-pub struct ClusterOptions {
+pub(crate) struct ClusterOptions {
     #[command(subcommand)]
     action: ClusterAction,
 }

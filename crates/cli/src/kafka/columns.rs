@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// A dash stands for an absent value.
-pub fn or_none(value: Option<impl ToString>) -> String {
+pub(crate) fn or_none(value: Option<impl ToString>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }
 
 /// `orders:0,1;clicks:3`
-pub fn partition_list(partitions: &[NamedPartition]) -> String {
+pub(crate) fn partition_list(partitions: &[NamedPartition]) -> String {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in partitions {
         topics.entry(topic).or_default().push(*partition);
@@ -24,7 +24,7 @@ pub fn partition_list(partitions: &[NamedPartition]) -> String {
 
 /// Columns side by side. Each is at least as wide as its cells.
 #[derive(Debug, Default)]
-pub struct Columns {
+pub(crate) struct Columns {
     rows: usize,
     columns: Vec<Vec<String>>,
 }

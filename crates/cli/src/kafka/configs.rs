@@ -26,7 +26,7 @@ const DEFAULT_ITERATIONS: i32 = 4096;
     about = "Shows and alters the settings of topics, brokers, users, groups and client metrics"
 )]
 #[command(group(ArgGroup::new("action").required(true)))]
-pub struct ConfigsOptions {
+pub(crate) struct ConfigsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// Sets or resets an entity's settings

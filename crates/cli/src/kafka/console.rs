@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 #[derive(Clone, Debug, Args)]
-pub struct ConsoleOptions {
+pub(crate) struct ConsoleOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// A client setting that overrides --command-config; may be repeated
@@ -22,7 +22,7 @@ pub struct ConsoleOptions {
 }
 
 /// Settings by key.
-pub type Properties = BTreeMap<String, String>;
+pub(crate) type Properties = BTreeMap<String, String>;
 
 /// The settings in a file, and those of options like `--property key=value`, which take precedence.
 pub fn properties(file: Option<&Path>, options: &[String]) -> Result<Properties, CommandError> {

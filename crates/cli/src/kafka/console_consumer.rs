@@ -13,7 +13,7 @@ use std::time::Duration;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-console-consumer.sh", about = "Consumes records and prints them")]
-pub struct ConsumerOptions {
+pub(crate) struct ConsumerOptions {
     #[command(flatten)]
     console: ConsoleOptions,
     #[arg(long)]

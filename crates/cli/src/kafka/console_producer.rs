@@ -24,7 +24,7 @@ const LINE_PROPERTIES: &[&str] = &[
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-console-producer.sh", about = "Produces one record for each line of standard input")]
-pub struct ProducerOptions {
+pub(crate) struct ProducerOptions {
     #[command(flatten)]
     console: ConsoleOptions,
     #[arg(long)]

@@ -17,7 +17,7 @@ const DEFAULT_GROUP: &str = "console-share-consumer";
     name = "kafka-console-share-consumer.sh",
     about = "Consumes records in a share group and prints them"
 )]
-pub struct ShareConsumerOptions {
+pub(crate) struct ShareConsumerOptions {
     #[command(flatten)]
     console: ConsoleOptions,
     #[arg(long)]

@@ -13,7 +13,7 @@ use std::io::{self, Write};
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-delegation-tokens.sh", about = "Manages delegation tokens")]
 #[command(group(ArgGroup::new("action").required(true)))]
-pub struct TokensOptions {
+pub(crate) struct TokensOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     #[arg(long, group = "action")]

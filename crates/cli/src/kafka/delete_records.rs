@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-delete-records.sh", about = "Advances the log start offset of partitions")]
-pub struct DeleteOptions {
+pub(crate) struct DeleteOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// {"partitions": [{"topic": "orders", "partition": 1, "offset": 1}], "version": 1}

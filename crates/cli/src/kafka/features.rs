@@ -12,7 +12,7 @@ use storage::kafka_releases::METADATA_VERSION;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-features.sh", about = "Shows and changes feature levels")]
-pub struct FeaturesOptions {
+pub(crate) struct FeaturesOptions {
     /// Bootstrap addresses as host:port, separated by commas
     #[arg(long)]
     bootstrap_server: Option<String>,

@@ -12,7 +12,7 @@ use std::str::FromStr;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-get-offsets.sh", about = "Prints the offsets of partitions")]
-pub struct OffsetsOptions {
+pub(crate) struct OffsetsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// A regular expression for the topics

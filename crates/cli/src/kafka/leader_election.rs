@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-leader-election.sh", about = "Starts preferred or unclean leader elections")]
 #[command(group(ArgGroup::new("partitions").required(true)))]
-pub struct ElectionOptions {
+pub(crate) struct ElectionOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     #[arg(long, ignore_case = true)]

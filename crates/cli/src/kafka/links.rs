@@ -9,7 +9,7 @@ use storage::disk::at_path;
 
 /// Links each tool in `folder` to `program`, or to this program, with and without `.sh`. Existing links are replaced,
 /// and other files are left as they are.
-pub fn create_links(folder: &Path, program: Option<PathBuf>) -> Result<(), CommandError> {
+pub(crate) fn create_links(folder: &Path, program: Option<PathBuf>) -> Result<(), CommandError> {
     let program = program.map_or_else(std::env::current_exe, Ok)?;
     let names = TOOLS.iter().flat_map(|(tool, _)| [(*tool).to_owned(), format!("{tool}.sh")]);
     let links: Vec<PathBuf> = names.map(|name| folder.join(name)).collect();

@@ -10,7 +10,7 @@ use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-log-dirs.sh", about = "Shows the replicas and their sizes in each log directory")]
-pub struct LogDirsOptions {
+pub(crate) struct LogDirsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     #[arg(long, required = true)]

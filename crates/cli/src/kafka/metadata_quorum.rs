@@ -24,7 +24,7 @@ const HEADER: [&str; 7] =
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-metadata-quorum.sh", about = "Shows and changes the controller quorum")]
-pub struct QuorumOptions {
+pub(crate) struct QuorumOptions {
     /// Bootstrap addresses as host:port, separated by commas
     #[arg(long)]
     bootstrap_server: String,

@@ -29,7 +29,7 @@ mod streams_groups;
 mod tests;
 mod topics;
 
-pub use links::create_links;
+pub(crate) use links::create_links;
 
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{help_width, print_parser_answer, stdout, tell_lines};

@@ -31,7 +31,7 @@ const THROTTLED_REPLICAS: [&str; 2] =
     about = "Plans, starts and verifies partition reassignments"
 )]
 #[command(group(ArgGroup::new("action").required(true)))]
-pub struct ReassignOptions {
+pub(crate) struct ReassignOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// Proposes an assignment of the topics in --topics-to-move-json-file to the brokers in --broker-list

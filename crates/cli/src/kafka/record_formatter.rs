@@ -29,7 +29,7 @@ const OTHER_PROPERTIES: &[&str] = &[
 ];
 
 #[derive(Clone, Debug, Args)]
-pub struct FormatterOptions {
+pub(crate) struct FormatterOptions {
     /// print.key, key.separator and so on; may be repeated
     #[arg(long = "formatter-property", alias = "property", value_name = "prop")]
     properties: Vec<String>,

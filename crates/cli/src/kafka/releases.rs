@@ -6,7 +6,7 @@ use std::str::FromStr;
 use storage::kafka_releases::{self, FEATURES, FIRST, INITIAL, METADATA_VERSION, NAMES, NEWEST};
 
 /// The name of a level of `metadata.version`.
-pub fn level_name(level: i16) -> Option<&'static str> {
+pub(crate) fn level_name(level: i16) -> Option<&'static str> {
     NAMES.get(usize::try_from(level - FIRST).ok()?).copied()
 }
 

@@ -29,7 +29,7 @@ const DEFAULT_ITERATIONS: i32 = 4096;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-storage.sh", about = "Formats and inspects log directories")]
-pub struct StorageOptions {
+pub(crate) struct StorageOptions {
     #[command(subcommand)]
     action: StorageAction,
 }

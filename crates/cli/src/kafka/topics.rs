@@ -19,7 +19,7 @@ use storage::kafka_uuid;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-topics.sh", about = "Manages topics")]
 #[command(group(clap::ArgGroup::new("action").required(true)))]
-pub struct TopicsOptions {
+pub(crate) struct TopicsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// Prints the name of each topic

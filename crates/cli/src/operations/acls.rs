@@ -7,7 +7,7 @@ use client::{Acl, AclOperation, AclTarget};
 pub const CLUSTER: &str = "kafka-cluster";
 
 /// Brokers accept such an ACL, but it hardly ever matches a request.
-pub fn acl_mistakes(acl: &Acl) -> impl Iterator<Item = &'static str> {
+pub(crate) fn acl_mistakes(acl: &Acl) -> impl Iterator<Item = &'static str> {
     let is_for_producers = matches!(acl.operation, AclOperation::Write | AclOperation::Create);
     let mistakes = [
         (acl.principal != acl.principal.trim(), "the principal begins or ends with a space"),
@@ -24,7 +24,7 @@ pub fn acl_mistakes(acl: &Acl) -> impl Iterator<Item = &'static str> {
 }
 
 /// Warns of a user name that probably belongs to nobody.
-pub fn warn_of_user_name(screen: &mut Screen, name: &str) -> std::io::Result<()> {
+pub(crate) fn warn_of_user_name(screen: &mut Screen, name: &str) -> std::io::Result<()> {
     if let Some(bare) = name.strip_prefix("User:") {
         screen.warn(format!("warning: enter the name without User:, or this does not apply to {bare}"))?;
     }

@@ -11,7 +11,7 @@ use transport::wire::backup::{BackupOverview, VERSIONS_REMAIN};
 
 const DAY_MS: u64 = 86_400_000;
 
-pub fn status_lines(overview: &BackupOverview) -> Vec<String> {
+pub(crate) fn status_lines(overview: &BackupOverview) -> Vec<String> {
     let [complete, verified] =
         [overview.last_complete, overview.verified_at].map(|time| time.map_or("none".to_owned(), local_text));
     let mut lines = vec![format!("last complete backup: {complete}; last verification: {verified}")];
@@ -26,7 +26,7 @@ pub fn status_lines(overview: &BackupOverview) -> Vec<String> {
 }
 
 /// The warning for a change that shortens the retention of backups.
-pub async fn shortened_retention(
+pub(crate) async fn shortened_retention(
     cluster: &mut ClusterClient,
     values: &[(String, String)],
     reset: &[String],
@@ -49,7 +49,7 @@ pub async fn shortened_retention(
 }
 
 /// The status of the backups for the overview of the console.
-pub fn status_figures(overview: &BackupOverview) -> Value {
+pub(crate) fn status_figures(overview: &BackupOverview) -> Value {
     json!({
         "ageMs": overview.last_complete.map(|time| Clock::wall().unix_ms().saturating_sub(time).max(0)),
         "uncovered": overview.uncovered_topics.len() + overview.hidden_topics,
@@ -57,7 +57,11 @@ pub fn status_figures(overview: &BackupOverview) -> Value {
 }
 
 /// The effect that the deletion of these topics has on backups.
-pub fn deletion_note(overview: &BackupOverview, topics: &[String], is_permanent: bool) -> Option<String> {
+pub(crate) fn deletion_note(
+    overview: &BackupOverview,
+    topics: &[String],
+    is_permanent: bool,
+) -> Option<String> {
     let mut covered = topics.to_vec();
     covered.retain(|name| !is_coordinator_topic(name) && !overview.uncovered_topics.contains(name));
     if covered.is_empty() || !overview.keeps_deleted_records {

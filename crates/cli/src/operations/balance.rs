@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const LISTED_MOVES: usize = 20;
 
 /// A cluster as the planner sees it, with the names behind its numbers.
-pub struct ClusterSurvey {
+pub(crate) struct ClusterSurvey {
     pub model: ClusterModel,
     /// Sorted.
     pub places: Vec<NamedPartition>,
@@ -23,7 +23,7 @@ pub struct ClusterSurvey {
 }
 
 /// The new log directory of replicas, by node.
-pub type DirectoryMoves = BTreeMap<i32, BTreeMap<NamedPartition, String>>;
+pub(crate) type DirectoryMoves = BTreeMap<i32, BTreeMap<NamedPartition, String>>;
 
 impl ClusterSurvey {
     /// Without sizes. `racks` lists the nodes that may host replicas, and all others are drained.
@@ -158,7 +158,7 @@ impl ClusterSurvey {
     }
 }
 
-pub fn forecast_table(nodes: &[NodeForecast]) -> Table {
+pub(crate) fn forecast_table(nodes: &[NodeForecast]) -> Table {
     let mut table = Table::new(&[
         "node",
         "replicas",

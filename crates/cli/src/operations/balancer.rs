@@ -16,7 +16,7 @@ use tokio::time::sleep;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Kafka counts as a cluster with a disabled balancer.
-pub async fn report_if_any(cluster: &mut ClusterClient) -> Result<BalancerReport, ClientError> {
+pub(crate) async fn report_if_any(cluster: &mut ClusterClient) -> Result<BalancerReport, ClientError> {
     match retry_outages(async || cluster.balancer(None).await).await {
         Err(ClientError::Unsupported { .. }) => {
             Ok(BalancerReport { max_disk_percent: DEFAULT_DISK_PERCENT, ..BalancerReport::default() })
@@ -26,7 +26,7 @@ pub async fn report_if_any(cluster: &mut ClusterClient) -> Result<BalancerReport
 }
 
 /// Names the deleted topics that cannot be restored without the `leaving` nodes.
-pub async fn warn_of_deleted_topics(
+pub(crate) async fn warn_of_deleted_topics(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     leaving: &[i32],

@@ -8,7 +8,7 @@ mod transactions;
 
 pub use printer::Printer;
 pub use reader::consume;
-pub use shared::{SharedSelection, consume_shared};
+pub(crate) use shared::{SharedSelection, consume_shared};
 
 use super::position::{Position, SMALLEST_DATE};
 use super::schemas::decoder::RecordDecoder;
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// The records to read.
 #[derive(Clone)]
-pub struct RecordSelection<'a> {
+pub(crate) struct RecordSelection<'a> {
     pub topics: &'a [String],
     /// `None` for all.
     pub partition: Option<i32>,
@@ -48,7 +48,7 @@ pub struct RecordSelection<'a> {
 
 impl RecordSelection<'_> {
     /// Refuses a reversed range, and offsets that are probably times.
-    pub async fn check_positions(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
+    pub(crate) async fn check_positions(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
         // A generous upper bound is harmless unless it looks like a time.
         let until = self.until.filter(|until| matches!(until, Position::Offset(SMALLEST_DATE..)));
         for position in until.into_iter().chain([self.from]).filter(|at| matches!(at, Position::Offset(_))) {
@@ -73,7 +73,7 @@ fn is_reversed(from: Position, until: Position) -> bool {
 }
 
 /// The destination of the records that were read.
-pub trait RecordSink {
+pub(crate) trait RecordSink {
     /// Otherwise a decoder serves only the filter.
     const TAKES_DECODED: bool = false;
 
@@ -110,7 +110,7 @@ async fn select_decoded<'a, S: RecordSink>(
 
 /// Returns the number of printed records. A selection without an end has no other way to stop than a signal or a closed
 /// pipe, so these are no failures for it, unless a group's records may have been lost in the pipe.
-pub async fn print_records(
+pub(crate) async fn print_records(
     cluster: &mut ClusterClient,
     selection: &RecordSelection<'_>,
     mut printer: Printer,
@@ -130,7 +130,7 @@ pub async fn print_records(
     }
 }
 
-pub fn closed_output() -> CommandError {
+pub(crate) fn closed_output() -> CommandError {
     CommandError::Refused(
         "the output was closed before all records were printed: to consume only some, limit the record count"
             .into(),

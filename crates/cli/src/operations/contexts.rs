@@ -25,7 +25,7 @@ pub fn existing(name: &str) -> Result<PathBuf, CommandError> {
     }
 }
 
-pub fn path_of(name: &str) -> Result<PathBuf, CommandError> {
+pub(crate) fn path_of(name: &str) -> Result<PathBuf, CommandError> {
     let is_valid = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
     if is_valid {
         Ok(folder()?.join("contexts").join(format!("{name}.properties")))

@@ -4,8 +4,8 @@ mod by_setting;
 pub mod given_up;
 mod overshoot;
 
-pub use by_setting::{ordered_among, ordered_readers};
-pub use overshoot::beyond_end;
+pub(crate) use by_setting::{ordered_among, ordered_readers};
+pub(crate) use overshoot::beyond_end;
 
 use super::position::Position;
 use crate::terminal::error::CommandError;
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How far a group has read a partition.
 #[derive(Clone, Debug)]
-pub struct GroupLagRow {
+pub(crate) struct GroupLagRow {
     pub place: NamedPartition,
     pub leader: Option<i32>,
     pub committed: Option<i64>,
@@ -71,7 +71,7 @@ pub async fn leaders_of(
 
 /// The new offsets of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SeekTarget {
+pub(crate) enum SeekTarget {
     To(Position),
     /// This number of records after the committed offset, or before it if it is negative.
     By(i64),
@@ -104,7 +104,10 @@ impl SeekTarget {
 }
 
 /// A group without members, which may not exist yet. Members would not notice a change of their offsets.
-pub async fn inactive_group(cluster: &mut ClusterClient, name: &str) -> Result<ConsumerGroup, CommandError> {
+pub(crate) async fn inactive_group(
+    cluster: &mut ClusterClient,
+    name: &str,
+) -> Result<ConsumerGroup, CommandError> {
     let group = match cluster.group(name).await {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => ConsumerGroup::default(),
         known => known?,
@@ -114,7 +117,7 @@ pub async fn inactive_group(cluster: &mut ClusterClient, name: &str) -> Result<C
 }
 
 /// Fails if there are members.
-pub fn refuse_members(group: &str, members: &[GroupConsumer]) -> Result<(), CommandError> {
+pub(crate) fn refuse_members(group: &str, members: &[GroupConsumer]) -> Result<(), CommandError> {
     if members.is_empty() {
         return Ok(());
     }

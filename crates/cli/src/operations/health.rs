@@ -7,10 +7,10 @@ mod quorum;
 mod row;
 mod voters;
 
-pub use conclusion::conclusions;
+pub(crate) use conclusion::conclusions;
 pub use damage::damaged_partitions;
-pub use quorum::{QuorumHealth, explain_outage, lost_quorum, no_quorum};
-pub use row::{StatusRow, report, table};
+pub(crate) use quorum::{QuorumHealth, explain_outage, lost_quorum, no_quorum};
+pub(crate) use row::{StatusRow, report, table};
 pub(crate) use voters::unconfirmed_voter;
 
 use crate::operations::features::is_drave;
@@ -90,7 +90,7 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
 }
 
 /// Over a long distance, the round trips of a login and of the requests to a node take longer than [`VERDICT_TIME`].
-pub async fn verdict_deadline(cluster: &mut ClusterClient) -> Result<Instant, ClientError> {
+pub(crate) async fn verdict_deadline(cluster: &mut ClusterClient) -> Result<Instant, ClientError> {
     let sent = Instant::now();
     cluster.fenced_brokers().await?;
     Ok(Instant::now() + (ROUND_TRIPS * sent.elapsed()).clamp(VERDICT_TIME, 5 * VERDICT_TIME))
@@ -131,7 +131,7 @@ async fn wrong_address(cluster: &mut ClusterClient, node: i32) -> Result<Option<
 }
 
 /// Skips the nodes that cannot be reached from here.
-pub async fn first_wrong_address(cluster: &mut ClusterClient) -> Option<StatusRow> {
+pub(crate) async fn first_wrong_address(cluster: &mut ClusterClient) -> Option<StatusRow> {
     if let Some(duplicate) = duplicate_addresses(cluster).pop() {
         return Some(duplicate);
     }
@@ -152,7 +152,9 @@ fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
 }
 
 /// The warnings of the brokers that hold back deletions because of their clocks.
-pub async fn clock_warnings(cluster: &mut ClusterClient) -> Result<Vec<(i32, StatusRow)>, ClientError> {
+pub(crate) async fn clock_warnings(
+    cluster: &mut ClusterClient,
+) -> Result<Vec<(i32, StatusRow)>, ClientError> {
     let mut warnings = vec![];
     for node in Vec::from_iter(cluster.brokers.keys().copied()) {
         let report = report_if_any(cluster, node, tagged::PROBLEMS).await?.unwrap_or_default();
@@ -444,7 +446,7 @@ pub fn names(partitions: &[(&ClusterTopic, &ClusterPartition)]) -> Option<String
 }
 
 /// `None` unless the node leads tiered partitions.
-pub fn tier_summary(node: i32, dirs: &[DescribedLogDir]) -> Option<String> {
+pub(crate) fn tier_summary(node: i32, dirs: &[DescribedLogDir]) -> Option<String> {
     let replicas = || dirs.iter().flat_map(|dir| &dir.replicas);
     let add = |a: (u64, u64), b: (u64, u64)| (a.0.saturating_add(b.0), a.1.saturating_add(b.1));
     let (remote, lag) = replicas().filter_map(|replica| replica.remote).reduce(add)?;

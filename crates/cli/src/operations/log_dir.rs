@@ -11,7 +11,7 @@ use storage::disk::{Disk, RealDisk, at_path};
 /// there are none. The program provides it, so that this crate does not depend on Raft.
 pub type MetadataLoss = fn(&dyn Disk, &Path, bool) -> io::Result<Option<String>>;
 
-pub static METADATA_LOSS: OnceLock<MetadataLoss> = OnceLock::new();
+pub(crate) static METADATA_LOSS: OnceLock<MetadataLoss> = OnceLock::new();
 
 /// Fails if a process uses the directory.
 pub fn lock(dir: &Path) -> Result<Option<Box<dyn Send + Sync>>, CommandError> {

@@ -6,7 +6,7 @@ use crate::terminal::output::Table;
 use client::ClusterClient;
 
 /// Refuses a node that is not registered, has no replicas and is no controller.
-pub async fn check_nodes(cluster: &mut ClusterClient, nodes: &[i32]) -> Result<(), CommandError> {
+pub(crate) async fn check_nodes(cluster: &mut ClusterClient, nodes: &[i32]) -> Result<(), CommandError> {
     for node in nodes {
         let exists = cluster.brokers.contains_key(node)
             || cluster.fenced_brokers().await?.iter().any(|broker| broker.id == *node)

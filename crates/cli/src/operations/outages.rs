@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// Covers the time in which another broker takes over.
 const OUTAGE_TIME: Duration = Duration::from_secs(30);
 
-pub async fn retry_outages<T>(
+pub(crate) async fn retry_outages<T>(
     mut attempt: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
     let begun = Instant::now();

@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 /// A topic, or some of its partitions: `orders` or `orders:0,1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionChoice {
+pub(crate) struct PartitionChoice {
     pub topic: String,
     /// Empty for all.
     pub partitions: Vec<i32>,
@@ -65,7 +65,7 @@ pub async fn leaders(
 
 /// A record, such as `jobs:0:17`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordPlace {
+pub(crate) struct RecordPlace {
     pub place: NamedPartition,
     pub offset: i64,
 }

@@ -14,12 +14,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The forms of [`Position`], for help texts.
-pub const POSITIONS: &str = "start or earliest, end or latest, an offset, -10 for the last 10 records, 2h for the last 2 hours, a local time such as 2026-12-21 or \"yesterday 14:00\", a time with a zone such as 2026-12-21T14:00Z, or @1700000000000 for a timestamp in ms";
+pub(crate) const POSITIONS: &str = "start or earliest, end or latest, an offset, -10 for the last 10 records, 2h for the last 2 hours, a local time such as 2026-12-21 or \"yesterday 14:00\", a time with a zone such as 2026-12-21T14:00Z, or @1700000000000 for a timestamp in ms";
 
 /// An offset further than this beyond the end is taken for a mistake.
 const MAX_OVERSHOOT: i64 = 1_000;
 /// Numbers from here on can be dates, such as 20261221, or times since the epoch.
-pub const SMALLEST_DATE: i64 = 19_700_101;
+pub(crate) const SMALLEST_DATE: i64 = 19_700_101;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {

@@ -3,7 +3,7 @@
 use client::QuotaOwner;
 
 /// The types of owners that can have quotas.
-pub const OWNERS: &[&[QuotaOwner]] = &[
+pub(crate) const OWNERS: &[&[QuotaOwner]] = &[
     &[QuotaOwner::User],
     &[QuotaOwner::User, QuotaOwner::ClientId],
     &[QuotaOwner::ClientId],

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// On a terminal, waits for the moves. The cluster continues without this client.
-pub async fn move_partitions(
+pub(crate) async fn move_partitions(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     moves: &[PartitionMove],

@@ -6,7 +6,7 @@ use common::timing::{DELAY, DELIVER_AT};
 use config::SCHEDULE_TARGET;
 
 /// It is shown once, before the first record to which it applies.
-pub struct RecordWarning {
+pub(crate) struct RecordWarning {
     pub applies: fn(&InputRecord) -> bool,
     pub text: String,
 }
@@ -20,7 +20,7 @@ pub fn has_delay(record: &InputRecord) -> bool {
 }
 
 /// `None` for a schedule, and if the user may not describe the settings.
-pub fn ignored_delay(topic: &str, limits: &TopicLimits) -> Option<RecordWarning> {
+pub(crate) fn ignored_delay(topic: &str, limits: &TopicLimits) -> Option<RecordWarning> {
     let is_schedule = limits.values.get(SCHEDULE_TARGET).is_some_and(|target| !target.trim().is_empty());
     let text = format!(
         "warning: {topic} is not a schedule, so a header with a delivery time delays nothing; produce to a topic with \

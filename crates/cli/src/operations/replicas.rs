@@ -4,7 +4,7 @@ use crate::terminal::error::CommandError;
 use client::{ClientError, ClusterClient, ClusterTopic, NamedPartition};
 use std::collections::BTreeMap;
 
-pub type ReplicaAssignments = BTreeMap<NamedPartition, Vec<i32>>;
+pub(crate) type ReplicaAssignments = BTreeMap<NamedPartition, Vec<i32>>;
 
 pub fn assignments(topics: Vec<ClusterTopic>) -> ReplicaAssignments {
     let of_topic = |topic: ClusterTopic| {
@@ -17,7 +17,7 @@ pub fn assignments(topics: Vec<ClusterTopic>) -> ReplicaAssignments {
 }
 
 /// Omits those that a running reassignment adds.
-pub async fn present_replicas(
+pub(crate) async fn present_replicas(
     cluster: &mut ClusterClient,
     place: &NamedPartition,
 ) -> Result<Vec<i32>, CommandError> {
@@ -30,7 +30,7 @@ pub async fn present_replicas(
 }
 
 /// The bytes of each replica, by node.
-pub struct ReplicaSizes(BTreeMap<i32, BTreeMap<NamedPartition, i64>>);
+pub(crate) struct ReplicaSizes(BTreeMap<i32, BTreeMap<NamedPartition, i64>>);
 
 impl ReplicaSizes {
     pub async fn read(cluster: &mut ClusterClient) -> Result<ReplicaSizes, ClientError> {

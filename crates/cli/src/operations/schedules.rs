@@ -15,7 +15,7 @@ use storage::batch::{BatchCursor, CursorEntry, UnreadableBatch};
 const TAIL: i64 = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ScheduleRole {
+pub(crate) enum ScheduleRole {
     /// An ordinary topic.
     None,
     /// The schedule is paused, or its target was removed.
@@ -35,7 +35,7 @@ struct Log {
 
 /// The records of a partition that wait or are set aside.
 #[derive(Clone)]
-pub struct PendingRecords {
+pub(crate) struct PendingRecords {
     log: Log,
     /// The due times by offset of those that are not read yet.
     unread: BTreeMap<i64, i64>,
@@ -65,7 +65,7 @@ pub async fn may_have_records(
 }
 
 /// The role of the topic to which these partitions belong.
-pub async fn schedule_role(
+pub(crate) async fn schedule_role(
     cluster: &mut ClusterClient,
     partitions: &[(NamedPartition, i32)],
 ) -> Result<ScheduleRole, ClientError> {

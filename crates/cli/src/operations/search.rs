@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 // The part of a topic to read, besides its beginning. A doc comment would replace the description of the command.
 #[derive(Clone, Debug, Default, Args)]
-pub struct SearchArgs {
+pub(crate) struct SearchArgs {
     #[arg(long, value_name = "position", help = format!("Stops before this position: {POSITIONS}"), allow_hyphen_values = true)]
     pub until: Option<Position>,
     /// Stops after this many records
@@ -90,7 +90,7 @@ impl RecordFilter {
         self.matches(record.key.as_deref(), record.value.as_deref(), record.raw_headers())
     }
 
-    pub fn finds_decoded(&self, record: &ConsumedRecord) -> bool {
+    pub(crate) fn finds_decoded(&self, record: &ConsumedRecord) -> bool {
         let [key, value] = [&record.key, &record.value].map(|json| json.as_deref().map(searchable));
         self.matches(key.as_deref(), value.as_deref(), record.raw_headers())
     }

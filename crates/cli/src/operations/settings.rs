@@ -12,7 +12,7 @@ use config::{Scope, TopicPolicy, keys};
 
 /// New values and resets for one resource.
 #[derive(Clone, Copy, Debug)]
-pub struct SettingChanges<'a> {
+pub(crate) struct SettingChanges<'a> {
     pub owner: ConfigOwner,
     pub name: &'a str,
     pub values: &'a [(String, String)],

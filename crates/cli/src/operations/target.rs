@@ -16,16 +16,16 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-pub const CONTEXT_VARIABLE: &str = "DRAVE_CONTEXT";
-pub const BOOTSTRAP_VARIABLE: &str = "DRAVE_BOOTSTRAP";
-pub const REGISTRY_URL: &str = "schema.registry.url";
+pub(crate) const CONTEXT_VARIABLE: &str = "DRAVE_CONTEXT";
+pub(crate) const BOOTSTRAP_VARIABLE: &str = "DRAVE_BOOTSTRAP";
+pub(crate) const REGISTRY_URL: &str = "schema.registry.url";
 const DEFAULT: &str = "localhost:9092";
 /// A command for one cluster has to work while another one is unreachable.
 const IDENTIFICATION_TIME: Duration = Duration::from_secs(5);
 /// The longest time until a node listens. A busy machine needs seconds.
 const START_TIME: Duration = Duration::from_secs(15);
 /// The user learns the reason of a longer wait.
-pub const SILENT_TIME: Duration = Duration::from_secs(1);
+pub(crate) const SILENT_TIME: Duration = Duration::from_secs(1);
 /// How long a bootstrap server has for itself, as in RFC 8305.
 const HEAD_START: Duration = Duration::from_millis(250);
 /// The user learns that no bootstrap server has answered.
@@ -35,7 +35,7 @@ static FIRST_CLUSTER: OnceLock<ClientConfig> = OnceLock::new();
 
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Cluster and output")]
-pub struct ClusterArgs {
+pub(crate) struct ClusterArgs {
     /// Bootstrap servers. Defaults to the context's servers, or localhost:9092
     #[arg(short, long, alias = "bootstrap-server", value_name = "host:port,…", global = true)]
     pub bootstrap: Option<String>,
@@ -54,7 +54,7 @@ pub struct ClusterArgs {
 
 /// The result of the options, the environment variables and the current context.
 #[derive(Clone, Debug)]
-pub struct ClusterTarget {
+pub(crate) struct ClusterTarget {
     pub config: ClientConfig,
     /// The client properties, for the schema registry.
     pub properties: BTreeMap<String, String>,
@@ -89,7 +89,7 @@ impl ChosenContext {
 
 impl ClusterArgs {
     /// The options in a command line that is not complete yet.
-    pub fn in_line(words: &[String]) -> ClusterArgs {
+    pub(crate) fn in_line(words: &[String]) -> ClusterArgs {
         ClusterArgs {
             bootstrap: option_value(words, &["-b", "--bootstrap", "--bootstrap-server"]),
             command_config: option_value(words, &["--command-config"]).map(PathBuf::from),
@@ -103,7 +103,7 @@ impl ClusterArgs {
     }
 
     /// For commands that report outages: a bootstrap server that hangs does not delay the others.
-    pub async fn connect_promptly(&self) -> Result<ClusterClient, CommandError> {
+    pub(crate) async fn connect_promptly(&self) -> Result<ClusterClient, CommandError> {
         let config = self.config().await?;
         let mut connecting = pin!(connect_in_parallel(config));
         if let Ok(outcome) = timeout(NOTICE_TIME, &mut connecting).await {
@@ -117,7 +117,7 @@ impl ClusterArgs {
     }
 
     /// Waits for a node that was started just before this command.
-    pub async fn connect_after_start(&self) -> Result<ClusterClient, CommandError> {
+    pub(crate) async fn connect_after_start(&self) -> Result<ClusterClient, CommandError> {
         let config = self.config().await?;
         let begun = Instant::now();
         let mut is_told = false;
@@ -273,12 +273,12 @@ impl ClusterTarget {
 }
 
 /// The cluster that the command of this process is for, once it is resolved.
-pub fn first_cluster() -> Option<&'static ClientConfig> {
+pub(crate) fn first_cluster() -> Option<&'static ClientConfig> {
     FIRST_CLUSTER.get()
 }
 
 /// Takes the bootstrap server that responds first.
-pub async fn connect_in_parallel(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
+pub(crate) async fn connect_in_parallel(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
     if config.bootstrap.len() < 2 {
         return ClusterClient::connect(config).await;
     }

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 /// The default watches no topic.
 #[derive(Default)]
-pub struct TopicIdentity {
+pub(crate) struct TopicIdentity {
     names: Vec<String>,
     ids: Vec<Uuid>,
     /// Offsets and line numbers from before are no place to resume from.

@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared};
 use storage::compress::{Codec, Compression};
 
-pub const BEFORE_MAX: &str = TopicSetting::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name;
-pub const AFTER_MAX: &str = TopicSetting::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name;
-pub const TIMESTAMP_TYPE: &str = TopicSetting::MESSAGE_TIMESTAMP_TYPE.name;
+pub(crate) const BEFORE_MAX: &str = TopicSetting::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name;
+pub(crate) const AFTER_MAX: &str = TopicSetting::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name;
+pub(crate) const TIMESTAMP_TYPE: &str = TopicSetting::MESSAGE_TIMESTAMP_TYPE.name;
 
 /// The effective settings of a topic. Empty if the user may not describe them.
 #[derive(Clone, Debug, Default)]
-pub struct TopicLimits {
+pub(crate) struct TopicLimits {
     pub values: BTreeMap<String, String>,
     pub policy: TopicPolicy,
 }
 
 /// The properties of records that are subject to limits.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RecordExtent {
+pub(crate) struct RecordExtent {
     /// The lowest and the highest timestamp.
     pub times: Option<(i64, i64)>,
     /// The size of the largest partition.
@@ -31,7 +31,7 @@ pub struct RecordExtent {
 
 impl RecordExtent {
     /// A negative timestamp stands for none.
-    pub fn add_time(&mut self, timestamp: i64) {
+    pub(crate) fn add_time(&mut self, timestamp: i64) {
         if timestamp >= 0 {
             let (lowest, highest) = self.times.unwrap_or((timestamp, timestamp));
             self.times = Some((lowest.min(timestamp), highest.max(timestamp)));
@@ -52,7 +52,7 @@ impl TopicLimits {
     }
 
     /// The size up to which records share a batch. It leaves room for the overhead of the batch and its codec.
-    pub fn batch_budget(&self, preferred: usize) -> usize {
+    pub(crate) fn batch_budget(&self, preferred: usize) -> usize {
         self.max_batch_bytes().map_or(preferred, |limit| preferred.min(limit / 2))
     }
 
@@ -98,7 +98,7 @@ impl TopicLimits {
     }
 
     /// Warns if the records will lose their timestamps.
-    pub fn warn_of_append_time(&self, topic: &str) {
+    pub(crate) fn warn_of_append_time(&self, topic: &str) {
         if self.has(TIMESTAMP_TYPE, "LogAppendTime") {
             crate::terminal::output::warn(&format!(
                 "{topic} uses {TIMESTAMP_TYPE}=LogAppendTime: the record timestamps will be overwritten"
@@ -108,7 +108,7 @@ impl TopicLimits {
 
     /// Builds a batch of existing records. Falls back to other codecs if it exceeds `max.message.bytes`, because the
     /// original producer may have used a more effective one.
-    pub fn fitting_batch(
+    pub(crate) fn fitting_batch(
         &self,
         codec: Codec,
         fill: &dyn Fn(BatchBuilder) -> BatchBuilder,
@@ -130,7 +130,7 @@ impl TopicLimits {
 }
 
 /// The command that gives a topic these settings.
-pub fn set_command(topic: &str, settings: &BTreeMap<&str, String>) -> String {
+pub(crate) fn set_command(topic: &str, settings: &BTreeMap<&str, String>) -> String {
     let assignments = settings.iter().map(|(key, value)| format!(" {key}={value}"));
     format!("drave topic set {topic}{}", assignments.collect::<String>())
 }

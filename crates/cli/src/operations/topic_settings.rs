@@ -5,7 +5,7 @@ use common::types::ErrorCode;
 use config::TopicSetting;
 use std::collections::BTreeMap;
 
-pub struct DescribedSettings(pub BTreeMap<String, String>);
+pub(crate) struct DescribedSettings(pub BTreeMap<String, String>);
 
 impl DescribedSettings {
     /// `None` if the user may not see them.
@@ -32,7 +32,7 @@ impl DescribedSettings {
     }
 }
 
-pub fn if_permitted<T>(outcome: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+pub(crate) fn if_permitted<T>(outcome: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match outcome {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
         outcome => outcome.map(Some),

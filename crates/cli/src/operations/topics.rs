@@ -4,7 +4,7 @@ pub mod dependents;
 mod description;
 
 pub use client::topics::{TIMEOUT_MS, creatable, create, delete};
-pub use description::{read_only_notes, show};
+pub(crate) use description::{read_only_notes, show};
 
 use client::{ClientError, ClusterClient, ClusterTopic, Destination, NamedPartition, OffsetAt};
 use common::types::counted;
@@ -49,7 +49,7 @@ pub fn contents(topic: &ClusterTopic, count: Option<i64>) -> String {
 }
 
 /// Counts offsets, so that transaction markers and records removed by compaction are included.
-pub async fn records_before(
+pub(crate) async fn records_before(
     cluster: &mut ClusterClient,
     partitions: &[(NamedPartition, i32)],
     end: OffsetAt,

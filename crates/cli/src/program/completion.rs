@@ -16,7 +16,7 @@ pub fn complete() {
 }
 
 /// Prints the script for a shell.
-pub fn print_script(shell: &str) -> Result<(), CommandError> {
+pub(crate) fn print_script(shell: &str) -> Result<(), CommandError> {
     let shells = Shells::builtins();
     let shell = shells
         .completer(shell)

@@ -1,9 +1,7 @@
 //! Durations on the command line: `500ms`, `30s`, `5m`, `2h`, `7d`, `1w`.
 
+pub use config::duration_text;
 use std::time::Duration;
-
-/// The units in milliseconds, the longest first.
-const UNITS: &[(&str, u64)] = &[("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// Parses the value of an option or a setting. The error is a message.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
@@ -15,12 +13,6 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         return Err("the duration is too long".into());
     }
     Ok(duration)
-}
-
-/// A duration for people, rounded down: in the longest unit of which it has two at least.
-pub fn duration_text(ms: u64) -> String {
-    let unit = UNITS.iter().find(|(_, unit_ms)| ms >= 2 * unit_ms);
-    unit.map_or(format!("{ms}ms"), |(name, unit_ms)| format!("{}{name}", ms / unit_ms))
 }
 
 // The name by which `kafka-consumer-groups --by-duration` calls it.
@@ -38,9 +30,14 @@ mod tests {
 
     #[test]
     fn durations_are_shown_in_one_unit() {
-        for (ms, text) in
-            [(0, "0ms"), (1_999, "1999ms"), (90_000, "90s"), (86_400_000, "24h"), (180_000_000, "2d")]
-        {
+        for (ms, text) in [
+            (0, "0ms"),
+            (1_999, "1999ms"),
+            (90_000, "90s"),
+            (86_400_000, "24h"),
+            (180_000_000, "2d"),
+            (1_814_400_000, "21d"),
+        ] {
             assert_eq!(duration_text(ms), text);
         }
     }

@@ -54,7 +54,7 @@ impl CommandError {
     }
 
     /// Adds what was done, or how to continue.
-    pub fn with_advice(self, advice: String) -> CommandError {
+    pub(crate) fn with_advice(self, advice: String) -> CommandError {
         CommandError::Incomplete { cause: Box::new(self), advice }
     }
 
@@ -130,7 +130,7 @@ impl CommandError {
     }
 
     /// The reader of the output has seen enough.
-    pub fn is_closed_pipe(&self) -> bool {
+    pub(crate) fn is_closed_pipe(&self) -> bool {
         matches!(self, CommandError::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 }

@@ -11,7 +11,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// The default never sees a signal. It is for commands that the console runs within a broker.
 #[derive(Default)]
-pub struct Interruption {
+pub(crate) struct Interruption {
     signals: Option<StopSignals>,
     is_received: bool,
 }
@@ -23,7 +23,7 @@ impl Interruption {
         Ok(Interruption { signals: Some(StopSignals::listen()?), is_received: false })
     }
 
-    pub fn is_received(&self) -> bool {
+    pub(crate) fn is_received(&self) -> bool {
         self.is_received
     }
 

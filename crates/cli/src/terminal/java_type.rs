@@ -5,7 +5,7 @@ use std::fmt::{Debug, UpperExp};
 const PACKAGE: &str = "org.apache.kafka.common.serialization.";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum JavaType {
+pub(crate) enum JavaType {
     /// Also text.
     #[default]
     Bytes,
@@ -19,7 +19,7 @@ pub enum JavaType {
 
 impl JavaType {
     /// The type that a class reads, such as `org.apache.kafka.common.serialization.LongDeserializer`.
-    pub fn of_deserializer(class: &str) -> Option<JavaType> {
+    pub(crate) fn of_deserializer(class: &str) -> Option<JavaType> {
         match class.trim().strip_prefix(PACKAGE)?.strip_suffix("Deserializer")? {
             "String" | "UUID" | "ByteArray" | "Bytes" | "ByteBuffer" => Some(JavaType::Bytes),
             "Boolean" => Some(JavaType::Boolean),

@@ -23,7 +23,7 @@ pub(super) fn terminal_width(descriptor: RawFd) -> Option<usize> {
 }
 
 /// The columns that a text fills. A Chinese character takes two, and a change of style none.
-pub fn text_width(text: &str) -> usize {
+pub(crate) fn text_width(text: &str) -> usize {
     strip_str(text).map(UnicodeWidthStr::width).sum()
 }
 
@@ -37,7 +37,7 @@ pub fn message(text: &str, width: usize) -> String {
 }
 
 /// Wraps `text` after a label, and aligns its lines.
-pub fn labelled(label: &str, text: &str, width: usize) -> String {
+pub(crate) fn labelled(label: &str, text: &str, width: usize) -> String {
     hanging(label, text, text_width(label), width)
 }
 

@@ -5,7 +5,7 @@ use common::seam::Clock;
 
 /// Parses `2026-12-21`, `yesterday` or `today`, each with an optional time such as `14:00`, or a time alone. The time
 /// is local unless `Z`, `UTC` or an offset follows it. Returns milliseconds since the epoch.
-pub fn parse_local_time(text: &str) -> Option<i64> {
+pub(crate) fn parse_local_time(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_uppercase();
     let day_len = match ["TODAY", "YESTERDAY"].iter().find(|day| text.starts_with(**day)) {
         Some(day) => day.len(),
@@ -48,7 +48,7 @@ pub fn parse_local_time(text: &str) -> Option<i64> {
 }
 
 /// `2026-12-21 14:00:00 +01:00`
-pub fn local_text(unix_ms: i64) -> String {
+pub(crate) fn local_text(unix_ms: i64) -> String {
     local(unix_ms).map_or(format!("@{unix_ms}"), |time| time.format("%Y-%m-%d %H:%M:%S %:z").to_string())
 }
 

@@ -16,7 +16,7 @@ static STDOUT_CLOSED: AtomicBool = AtomicBool::new(false);
 /// A standard stream that discards the output once its reader is gone. In `drave group seek … | head`, the command
 /// therefore still makes its change, and the exit status is that of the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StandardStream {
+pub(crate) enum StandardStream {
     Out,
     Error,
 }
@@ -36,12 +36,12 @@ pub fn tell(message: &str) -> io::Result<()> {
 }
 
 /// Like [`tell`], after an empty line.
-pub fn tell_apart(message: &str) -> io::Result<()> {
+pub(crate) fn tell_apart(message: &str) -> io::Result<()> {
     tell_lines(&format!("\n{}", visible(message)))
 }
 
 /// Keeps the line breaks of `text`, so the names in it must be escaped already.
-pub fn tell_lines(text: &str) -> io::Result<()> {
+pub(crate) fn tell_lines(text: &str) -> io::Result<()> {
     writeln!(stderr(), "{}", fitted_message(text))
 }
 
@@ -52,7 +52,7 @@ pub fn fitted_message(message: &str) -> String {
 }
 
 /// The width of help pages. A pager usually shows them in the terminal of standard error.
-pub fn help_width() -> usize {
+pub(crate) fn help_width() -> usize {
     let variable = || std::env::var("COLUMNS").ok()?.parse().ok().filter(|columns| *columns > 0);
     stdout().columns().or_else(variable).or_else(|| stderr().columns()).unwrap_or(HELP_WIDTH)
 }
@@ -74,7 +74,7 @@ pub fn warn(message: &str) {
 }
 
 /// Whether output has been discarded, so that a command that would print for ever can end.
-pub fn is_stdout_closed() -> bool {
+pub(crate) fn is_stdout_closed() -> bool {
     STDOUT_CLOSED.load(Ordering::Relaxed)
 }
 
@@ -124,7 +124,7 @@ impl Write for StandardStream {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum OutputFormat {
+pub(crate) enum OutputFormat {
     /// Aligned columns with a header
     Table,
     /// Columns separated by tabs, without a header
@@ -161,12 +161,12 @@ impl Table {
 
     /// The last column is a remark. People see it if any row has one. Tabs omit it, because scripts rely on their last
     /// field.
-    pub fn with_remark(columns: &'static [&'static str]) -> Table {
+    pub(crate) fn with_remark(columns: &'static [&'static str]) -> Table {
         Table::with_remarks(columns, 1)
     }
 
     /// Like [`Table::with_remark`], for several columns.
-    pub fn with_remarks(columns: &'static [&'static str], remarks: usize) -> Table {
+    pub(crate) fn with_remarks(columns: &'static [&'static str], remarks: usize) -> Table {
         Table { remarks, ..Table::new(columns) }
     }
 
@@ -188,16 +188,16 @@ impl Table {
     }
 
     /// Removes the remarks from a table whose heading sums them up.
-    pub fn clear_remarks(&mut self) {
+    pub(crate) fn clear_remarks(&mut self) {
         let first = self.columns.len() - self.remarks;
         self.rows.iter_mut().for_each(|row| row[first..].fill(Value::Null));
     }
 
-    pub fn add_heading(&mut self, line: String) {
+    pub(crate) fn add_heading(&mut self, line: String) {
         self.heading.push(line);
     }
 
-    pub fn add_fact(&mut self, name: &str, value: Value) {
+    pub(crate) fn add_fact(&mut self, name: &str, value: Value) {
         self.facts.insert(name.to_owned(), value);
     }
 
@@ -214,7 +214,7 @@ impl Table {
     }
 
     /// The table for the console. Numbers are texts, because browsers would round them.
-    pub fn into_json(self) -> Value {
+    pub(crate) fn into_json(self) -> Value {
         if let Some(table) = self.without_remark(OutputFormat::Table) {
             return table.into_json();
         }
@@ -224,7 +224,7 @@ impl Table {
     }
 
     /// The table for people.
-    pub fn to_text(&self) -> io::Result<String> {
+    pub(crate) fn to_text(&self) -> io::Result<String> {
         let mut out = vec![];
         self.write(OutputFormat::Table, UNLIMITED, &mut out)?;
         Ok(String::from_utf8_lossy(&out).into_owned())
@@ -258,7 +258,7 @@ impl Table {
 }
 
 /// Puts the next output at the top of a terminal.
-pub fn clear_terminal() -> io::Result<()> {
+pub(crate) fn clear_terminal() -> io::Result<()> {
     let mut out = io::stdout();
     if out.is_terminal() { write!(out, "\x1b[H\x1b[2J") } else { Ok(()) }
 }
@@ -286,7 +286,7 @@ fn with_unit(column: &str, value: &Value) -> TableCell {
 }
 
 /// A timestamp in UTC, to the second.
-pub fn time_text(ms: i64) -> Option<String> {
+pub(crate) fn time_text(ms: i64) -> Option<String> {
     Some(DateTime::from_timestamp_millis(ms)?.to_rfc3339_opts(SecondsFormat::Secs, true))
 }
 
@@ -314,7 +314,7 @@ pub fn visible(text: &str) -> String {
 }
 
 /// Like [`visible`], but keeps the indented items of a list, which cannot pass for messages of their own.
-pub fn visible_message(text: &str) -> String {
+pub(crate) fn visible_message(text: &str) -> String {
     Vec::from_iter(text.split("\n  ").map(visible)).join("\n  ")
 }
 
@@ -330,7 +330,7 @@ pub fn bytes(count: u64) -> String {
     format!("{value:.digits$} {}", units[unit])
 }
 
-pub fn node_list(nodes: &[i32]) -> String {
+pub(crate) fn node_list(nodes: &[i32]) -> String {
     nodes.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 

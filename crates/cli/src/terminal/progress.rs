@@ -27,7 +27,7 @@ impl Progress {
         Ok(progress)
     }
 
-    pub fn without_hint() -> Progress {
+    pub(crate) fn without_hint() -> Progress {
         Progress { begun: Instant::now(), first: None, shown: None, is_terminal: io::stderr().is_terminal() }
     }
 
@@ -36,7 +36,7 @@ impl Progress {
         self.show_line(&format!("{what}, {}", estimate(first, left, self.begun.elapsed())))
     }
 
-    pub fn show_line(&mut self, line: &str) -> io::Result<()> {
+    pub(crate) fn show_line(&mut self, line: &str) -> io::Result<()> {
         let line = &visible(line);
         if self.is_terminal {
             write!(stderr(), "\r\x1b[K{}", one_line(line, stderr().width()))?;

@@ -35,7 +35,7 @@ pub enum Part {
 
 /// The form of a key or value that Kafka's tool prints.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JavaFormat {
+pub(crate) struct JavaFormat {
     pub kind: JavaType,
     /// Stands for an absent value.
     pub null: String,
@@ -54,7 +54,7 @@ impl JavaFormat {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RecordFormat {
+pub(crate) enum RecordFormat {
     Json,
     Parts(Vec<Part>),
 }

@@ -13,14 +13,14 @@ static CLUSTER: OnceLock<String> = OnceLock::new();
 static REGISTRY: OnceLock<String> = OnceLock::new();
 
 #[derive(Debug)]
-pub enum Screen {
+pub(crate) enum Screen {
     Terminal(Option<OutputFormat>),
     Page(CommandPage),
 }
 
 /// A command that the console runs for its user, and what it has shown.
 #[derive(Debug, Default)]
-pub struct CommandPage {
+pub(crate) struct CommandPage {
     /// The user has seen the plan, and wants the change.
     pub is_confirmed: bool,
     /// Stands for standard input.
@@ -47,7 +47,7 @@ impl Screen {
     }
 
     /// Shows a second table, on standard error, so that scripts read rows of one shape.
-    pub fn show_aside(&mut self, table: Table) -> io::Result<()> {
+    pub(crate) fn show_aside(&mut self, table: Table) -> io::Result<()> {
         match self {
             Screen::Terminal(format) => {
                 let format = format.filter(|it| *it == OutputFormat::Json).unwrap_or(OutputFormat::Table);
@@ -58,12 +58,12 @@ impl Screen {
     }
 
     /// Whether results are printed as tables for people.
-    pub fn prints_tables(&self) -> bool {
+    pub(crate) fn prints_tables(&self) -> bool {
         matches!(self, Screen::Terminal(format) if OutputFormat::or_default(*format) == OutputFormat::Table)
     }
 
     /// Whether only a person reads the stream, so that a long list may be cut short.
-    pub fn may_abridge(&self, stream: StandardStream) -> bool {
+    pub(crate) fn may_abridge(&self, stream: StandardStream) -> bool {
         matches!(self, Screen::Terminal(None | Some(OutputFormat::Table))) && stream.is_terminal()
     }
 
@@ -85,7 +85,7 @@ impl Screen {
     }
 
     /// Sets the message for an interrupt from now on: the work that is done, and how to continue.
-    pub fn on_interrupt(&self, advice: &str) {
+    pub(crate) fn on_interrupt(&self, advice: &str) {
         if matches!(self, Screen::Terminal(_)) {
             on_interrupt(advice);
         }
@@ -104,7 +104,7 @@ impl Screen {
 
     /// Warns of the replicas or records that a change removes, and asks on a terminal. Unlike [`Screen::confirm`], it
     /// lets a script continue without `--yes`. A page asks with [`Screen::announce`].
-    pub fn confirm_losses(
+    pub(crate) fn confirm_losses(
         &mut self,
         losses: &[String],
         question: &str,
@@ -115,7 +115,7 @@ impl Screen {
     }
 
     /// Asks a person, but lets a script continue. A page asks with [`Screen::announce`].
-    pub fn confirm_on_terminal(&mut self, question: &str, yes: bool) -> Result<(), CommandError> {
+    pub(crate) fn confirm_on_terminal(&mut self, question: &str, yes: bool) -> Result<(), CommandError> {
         match self {
             Screen::Terminal(_) if io::stdin().is_terminal() => confirm(question, yes),
             Screen::Terminal(_) => Ok(name_target()?),
@@ -127,7 +127,7 @@ impl Screen {
     }
 
     /// Names the cluster below a plan that no question follows. A page names it in each dialog.
-    pub fn end_plan(&self) -> io::Result<()> {
+    pub(crate) fn end_plan(&self) -> io::Result<()> {
         if matches!(self, Screen::Terminal(_)) { name_target() } else { Ok(()) }
     }
 
@@ -140,7 +140,7 @@ impl Screen {
 
     /// Refuses a confirmation if the change now has a consequence that its plan lacked. A page runs the command twice,
     /// and so computes a second plan that its user does not see.
-    pub fn bind_consent(&mut self, consequences: BTreeSet<String>) -> Result<(), CommandError> {
+    pub(crate) fn bind_consent(&mut self, consequences: BTreeSet<String>) -> Result<(), CommandError> {
         let Screen::Page(page) = self else { return Ok(()) };
         let agreed = page.consequences.take().filter(|_| page.is_confirmed);
         if let Some(new) = agreed.and_then(|agreed| consequences.difference(&agreed).next().cloned()) {
@@ -164,7 +164,7 @@ impl Screen {
     }
 
     /// Shows results from all nodes, which are incomplete if any nodes were `silent`.
-    pub fn show_without(&mut self, table: Table, silent: &[i32]) -> Result<(), CommandError> {
+    pub(crate) fn show_without(&mut self, table: Table, silent: &[i32]) -> Result<(), CommandError> {
         self.show(table)?;
         if silent.is_empty() {
             return Ok(());
@@ -190,12 +190,12 @@ impl Screen {
     }
 
     /// Whether [`Screen::announce`] will ask, so that the plan is worth its requests.
-    pub fn wants_plan(&self) -> bool {
+    pub(crate) fn wants_plan(&self) -> bool {
         matches!(self, Screen::Page(page) if !page.is_confirmed)
     }
 
     /// Refuses a command that continues until the user stops it, or that needs much memory.
-    pub fn need_terminal(&self) -> Result<(), CommandError> {
+    pub(crate) fn need_terminal(&self) -> Result<(), CommandError> {
         match self {
             Screen::Terminal(_) => Ok(()),
             Screen::Page(_) => {
@@ -207,7 +207,7 @@ impl Screen {
 
 impl CommandPage {
     /// `is_plan`: the change waits for the consent of the user.
-    pub fn into_json(self, is_plan: bool) -> Value {
+    pub(crate) fn into_json(self, is_plan: bool) -> Value {
         let tables: Vec<Value> = self.tables.into_iter().map(Table::into_json).collect();
         let mut page = json!({ "isPlan": is_plan, "isDangerous": self.is_dangerous, "lines": self.lines, "tables": tables });
         if self.is_incomplete {
@@ -236,12 +236,12 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
 }
 
 /// Names the cluster of this process in its prompts. The first call counts: a second cluster is only read or added to.
-pub fn name_cluster(line: String) {
+pub(crate) fn name_cluster(line: String) {
     CLUSTER.get_or_init(|| line);
 }
 
 /// Names a schema registry in the prompts, in place of the cluster.
-pub fn name_registry(line: String) {
+pub(crate) fn name_registry(line: String) {
     REGISTRY.get_or_init(|| line);
 }
 

@@ -24,7 +24,7 @@ const DEFAULT_ADVICE: &str =
 static COMMAND_LISTENS: AtomicBool = AtomicBool::new(false);
 static ADVICE: Mutex<Option<String>> = Mutex::new(None);
 
-pub struct StopSignals {
+pub(crate) struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
 }
@@ -47,12 +47,12 @@ impl StopSignals {
 }
 
 /// Sets the message for an interrupt from now on: the work that is done, and how to continue.
-pub fn on_interrupt(advice: &str) {
+pub(crate) fn on_interrupt(advice: &str) {
     replace_advice(Some(advice.to_owned()));
 }
 
 /// Uses another message while `action` runs.
-pub fn with_advice<T>(advice: &str, action: impl FnOnce() -> T) -> T {
+pub(crate) fn with_advice<T>(advice: &str, action: impl FnOnce() -> T) -> T {
     let before = replace_advice(Some(advice.to_owned()));
     let outcome = action();
     replace_advice(before);
@@ -64,7 +64,7 @@ fn replace_advice(advice: Option<String>) -> Option<String> {
 }
 
 /// Handles the signals in a separate thread, because the command may be blocked on a pipe or a prompt.
-pub fn report_interrupts() -> io::Result<()> {
+pub(crate) fn report_interrupts() -> io::Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM])?;
     let watch = move || {
         let mut first = None;

@@ -20,7 +20,7 @@ impl<'a> ListenerReader<'a> {
     }
 
     /// The full name of a key that belongs only to this listener.
-    pub fn own_name(&self, key: &str) -> String {
+    pub(crate) fn own_name(&self, key: &str) -> String {
         format!("listener.name.{}.{key}", self.listener)
     }
 
@@ -56,7 +56,7 @@ impl<'a> ListenerReader<'a> {
     }
 
     /// The value that applies to a mechanism of this listener, and the name of its key. `None` if unset or empty.
-    pub fn text_for(&self, mechanism: &str, key: &'static str) -> (String, Option<String>) {
+    pub(crate) fn text_for(&self, mechanism: &str, key: &'static str) -> (String, Option<String>) {
         let qualified = format!("{mechanism}.{key}");
         let (name, value) = match self.own(&qualified) {
             Some(value) => (self.own_name(&qualified), Some(value.to_owned())),
@@ -66,7 +66,7 @@ impl<'a> ListenerReader<'a> {
     }
 
     /// The number that applies to a mechanism of this listener.
-    pub fn number_for(&self, mechanism: &str, key: &'static str) -> Result<i64, InvalidSetting> {
+    pub(crate) fn number_for(&self, mechanism: &str, key: &'static str) -> Result<i64, InvalidSetting> {
         let (name, value) = self.text_for(mechanism, key);
         let value = value.unwrap_or_default();
         value.parse().map_err(|_| refused(name, "expected an integer"))
@@ -91,7 +91,11 @@ impl<'a> ListenerReader<'a> {
     }
 
     /// The login modules for a mechanism, from the listener's key or else from the JAAS file.
-    pub fn login_module(&self, mechanism: &str, class: &str) -> Result<Option<LoginModule>, InvalidSetting> {
+    pub(crate) fn login_module(
+        &self,
+        mechanism: &str,
+        class: &str,
+    ) -> Result<Option<LoginModule>, InvalidSetting> {
         let key = format!("{}.sasl.jaas.config", mechanism.to_lowercase());
         let Some(text) = self.own(&key) else { return Ok(self.file.module(&self.listener, class)) };
         let name = self.own_name(&key);

@@ -19,9 +19,7 @@ pub use kerberos_rules::KerberosRules;
 pub use principal_rules::PrincipalRules;
 pub use sasl::{Mechanism, MechanismSettings, NodeLogin};
 pub use tls::{ClientAuth, StoreSettings, StoreSource, TlsSettings, TlsVersion};
-pub use tokens::{
-    DelegationTokenSettings, KeyLocation, SignedTokens, TokenSettings, host_and_port, without_secrets,
-};
+pub use tokens::{DelegationTokenSettings, KeyLocation, SignedTokens, TokenSettings};
 
 use super::check::InvalidSetting;
 use super::layers::Layers;

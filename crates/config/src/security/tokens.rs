@@ -213,13 +213,13 @@ impl KeyLocation {
 }
 
 /// The host and the port in a URL.
-pub fn host_and_port(url: &Uri) -> &str {
+pub(crate) fn host_and_port(url: &Uri) -> &str {
     let authority = url.authority().map_or("", |authority| authority.as_str());
     authority.rsplit_once('@').map_or(authority, |(_user_and_password, host)| host)
 }
 
 /// A URL for messages: without user, password and query.
-pub fn without_secrets(url: &Uri) -> String {
+pub(crate) fn without_secrets(url: &Uri) -> String {
     let scheme = url.scheme_str().map_or_else(String::new, |scheme| format!("{scheme}://"));
     format!("{scheme}{}{}", host_and_port(url), url.path())
 }

@@ -55,7 +55,7 @@ const OPTIONS: [ResourceOption; 5] = [
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AclResource {
+pub(crate) struct AclResource {
     pub target: AclTarget,
     pub name: String,
     pub is_prefix: bool,
@@ -63,7 +63,7 @@ pub struct AclResource {
 
 /// The named resources in the order of the command line.
 #[derive(Clone, Debug)]
-pub struct AclResources(pub Vec<AclResource>);
+pub(crate) struct AclResources(pub Vec<AclResource>);
 
 impl Args for AclResources {
     fn augment_args(command: Command) -> Command {
@@ -123,7 +123,7 @@ fn misplaced() -> Error {
 
 impl AclResources {
     /// Fails if there is none.
-    pub fn with_cluster(&self, is_cluster: bool) -> Result<Vec<AclResource>, CommandError> {
+    pub(crate) fn with_cluster(&self, is_cluster: bool) -> Result<Vec<AclResource>, CommandError> {
         let cluster = AclResource { target: AclTarget::Cluster, name: CLUSTER.to_owned(), is_prefix: false };
         let resources: Vec<AclResource> =
             self.0.iter().cloned().chain(is_cluster.then_some(cluster)).collect();

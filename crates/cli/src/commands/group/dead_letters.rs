@@ -87,7 +87,7 @@ impl DeadLetter {
     }
 
     /// Whether its topic is the one with this id, and not an earlier one of the same name.
-    pub fn is_of(&self, topic: Option<Uuid>) -> bool {
+    pub(crate) fn is_of(&self, topic: Option<Uuid>) -> bool {
         let Some(topic) = topic else { return false };
         self.topic_id.is_none_or(|own| kafka_uuid::are_related(own, topic))
     }

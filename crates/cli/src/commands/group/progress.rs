@@ -33,7 +33,7 @@ struct GroupProgress {
 }
 
 /// Describes the group in a line for each fact.
-pub async fn add_summary(
+pub(crate) async fn add_summary(
     cluster: &mut ClusterClient,
     name: &str,
     group: &ConsumerGroup,

@@ -14,13 +14,13 @@ use client::{ClusterClient, ConfigOwner, NamedPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum NewGroupType {
+pub(crate) enum NewGroupType {
     Consumer,
     Share,
 }
 
 /// New offsets of a group without members.
-pub struct SeekPlan {
+pub(crate) struct SeekPlan {
     group: StoppedGroup,
     to: SeekTarget,
     offsets: BTreeMap<NamedPartition, i64>,
@@ -52,7 +52,7 @@ async fn stopped_group(cluster: &mut ClusterClient, name: &str) -> Result<Stoppe
 }
 
 /// The broker refuses a reset or a deletion only while the group has members.
-pub async fn warn_of_sqs_workers(
+pub(crate) async fn warn_of_sqs_workers(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     group: &str,
@@ -116,7 +116,7 @@ async fn is_share_group(
 }
 
 /// The new offsets of the chosen partitions, or else of all topics that the group has read.
-pub async fn plan_seek(
+pub(crate) async fn plan_seek(
     cluster: &mut ClusterClient,
     name: &str,
     to: SeekTarget,

@@ -15,7 +15,7 @@ use storage::batch::{ProducerFields, RawBatch, TimestampType, next_sequence};
 
 /// The part of a partition that the cluster lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MissingRecords {
+pub(crate) struct MissingRecords {
     /// The offset of the first one in the directory.
     pub from: i64,
     /// The offset that it will have in the cluster.
@@ -36,7 +36,7 @@ pub enum Comparison {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum CompareError {
+pub(crate) enum CompareError {
     #[error(transparent)]
     Cluster(#[from] ClientError),
     #[error("{0}")]
@@ -166,7 +166,7 @@ fn has_same_content(stored: &ConsumedRecord, record: &ConsumedRecord) -> bool {
 
 /// The outcome for a partition, and the damage in the part of its files that was read.
 #[derive(Debug)]
-pub struct ComparedPartition {
+pub(crate) struct ComparedPartition {
     pub outcome: Comparison,
     pub damage: Option<String>,
 }

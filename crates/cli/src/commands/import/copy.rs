@@ -8,7 +8,7 @@ use storage::batch::next_sequence;
 use thiserror::Error;
 
 #[derive(Debug, Error)]
-pub enum PartitionCopyError {
+pub(crate) enum PartitionCopyError {
     #[error(transparent)]
     Cluster(#[from] ClientError),
     #[error("{0}")]
@@ -24,7 +24,7 @@ pub enum PartitionCopyError {
 
 impl PartitionCopyError {
     /// Whether no other partition can be copied either.
-    pub fn is_lost_cluster(&self) -> bool {
+    pub(crate) fn is_lost_cluster(&self) -> bool {
         let (PartitionCopyError::Cluster(error) | PartitionCopyError::Refused { why: error, .. }) = self
         else {
             return false;
@@ -52,7 +52,7 @@ fn remedy(error: &ClientError) -> &'static str {
 }
 
 /// Copies the missing records, and calls `on_batch` with the size of each batch. Returns the damage in the files.
-pub async fn copy_partition(
+pub(crate) async fn copy_partition(
     cluster: &mut ClusterClient,
     place: &NamedPartition,
     files: &PartitionFiles,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Partitions by the reason why some of their records are not in the cluster.
 #[derive(Debug, Default)]
-pub struct NotCopied(BTreeMap<String, BTreeSet<NamedPartition>>);
+pub(crate) struct NotCopied(BTreeMap<String, BTreeSet<NamedPartition>>);
 
 impl NotCopied {
     pub fn add(&mut self, place: &NamedPartition, why: impl ToString) {

@@ -20,7 +20,7 @@ const MAX_BATCH_BYTES: usize = storage::batch::MAX_DECOMPRESSED_BYTES;
 
 /// The segments of a partition, and its transactions.
 #[derive(Debug)]
-pub struct PartitionFiles {
+pub(crate) struct PartitionFiles {
     /// In the order of their offsets.
     segments: Vec<PathBuf>,
     pub bytes: u64,
@@ -49,7 +49,7 @@ struct ControlBatch {
 
 /// The headers of all batches, summed up.
 #[derive(Debug, Default)]
-pub struct BatchTotals {
+pub(crate) struct BatchTotals {
     /// The number of records in transactions without an end, by producer.
     open: BTreeMap<i64, i64>,
     /// The number of records in transactions whose end is damaged.
@@ -156,7 +156,11 @@ impl PartitionFiles {
     }
 
     /// The next batch with committed records at `from` or behind it.
-    pub fn next_committed(&self, batches: &mut StoredBatches, from: i64) -> Result<Option<RawBatch>, String> {
+    pub(crate) fn next_committed(
+        &self,
+        batches: &mut StoredBatches,
+        from: i64,
+    ) -> Result<Option<RawBatch>, String> {
         batches.next(&mut |header| self.is_committed(header) && header.last_offset() >= from)
     }
 
@@ -173,7 +177,7 @@ impl PartitionFiles {
 
 /// A position in the segments of a partition.
 #[derive(Debug, Default)]
-pub struct StoredBatches {
+pub(crate) struct StoredBatches {
     segments: VecDeque<PathBuf>,
     open: Option<OpenSegment>,
     /// The first place that could not be read. A crash can leave a part of a batch at the end.

@@ -7,7 +7,7 @@ use config::TopicSetting;
 use std::collections::BTreeMap;
 
 /// A new topic keeps everything until its owner decides otherwise, whatever the defaults of the cluster.
-pub const KEEP_EVERYTHING: [(&str, &str); 4] = [
+pub(crate) const KEEP_EVERYTHING: [(&str, &str); 4] = [
     (TopicSetting::CLEANUP_POLICY.name, "delete"),
     (TopicSetting::RETENTION_MS.name, "-1"),
     (TopicSetting::RETENTION_BYTES.name, "-1"),
@@ -16,7 +16,7 @@ pub const KEEP_EVERYTHING: [(&str, &str); 4] = [
 ];
 
 /// The settings of topics by name.
-pub type SettingsByTopic = BTreeMap<String, BTreeMap<String, String>>;
+pub(crate) type SettingsByTopic = BTreeMap<String, BTreeMap<String, String>>;
 
 pub async fn describe(
     cluster: &mut ClusterClient,

@@ -14,7 +14,7 @@ use transport::tls::{export_key, export_trusted};
 const UNLIMITED: u64 = u64::MAX;
 
 #[derive(Clone, Debug, Args)]
-pub struct MirrorSourceArgs {
+pub(crate) struct MirrorSourceArgs {
     /// Bootstrap servers of the source cluster
     #[arg(long, value_name = "host:port,…")]
     from_bootstrap: Option<String>,
@@ -24,7 +24,7 @@ pub struct MirrorSourceArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub struct MirrorOptionArgs {
+pub(crate) struct MirrorOptionArgs {
     /// Mirrors only the topics that match this regular expression; may be repeated
     #[arg(long, value_name = "pattern")]
     topic: Vec<String>,
@@ -55,7 +55,7 @@ fn parse_throttle(text: &str) -> Result<u64, &'static str> {
 
 impl MirrorOptionArgs {
     /// Puts the present patterns before the given ones.
-    pub fn added_to(mut self, present: &MirrorOptions) -> MirrorOptionArgs {
+    pub(crate) fn added_to(mut self, present: &MirrorOptions) -> MirrorOptionArgs {
         for (present, include, exclude) in [
             (&present.topics, &mut self.topic, &mut self.exclude_topic),
             (&present.groups, &mut self.group, &mut self.exclude_group),

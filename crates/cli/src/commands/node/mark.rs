@@ -12,7 +12,7 @@ use storage::dirs::{BOOT_FILE, LIFTED_GUARD, LOCK, RESTORE_GUARD};
 use storage::disk::{Disk, RealDisk};
 
 #[derive(Clone, Debug, Args)]
-pub struct MarkArgs {
+pub(crate) struct MarkArgs {
     /// The event to record in the directories
     event: DirectoryEvent,
     /// The node's directories from log.dirs and metadata.log.dir

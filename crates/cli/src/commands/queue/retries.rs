@@ -7,9 +7,9 @@ use config::{MAX_RECEIVES, ORDER_BY_KEY, RetryPolicy, SHARE_LOCK, SHARE_ORDER, S
 use std::time::Duration;
 
 /// Outlasts most outages, and a part of the night.
-pub const RECOMMENDED: Duration = Duration::from_hours(6);
+pub(crate) const RECOMMENDED: Duration = Duration::from_hours(6);
 
-pub struct QueueRetries {
+pub(crate) struct QueueRetries {
     group: String,
     policy: RetryPolicy,
     lock_ms: u64,

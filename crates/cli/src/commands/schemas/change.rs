@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Args)]
-pub struct NewSchemaArgs {
+pub(crate) struct NewSchemaArgs {
     /// Usually TOPIC-value or TOPIC-key
     subject: String,
     /// The schema file, or - for standard input. The output of drave schema show --output json is accepted too
@@ -30,7 +30,7 @@ pub struct NewSchemaArgs {
 
 #[derive(Clone, Debug, Args)]
 #[command(group(clap::ArgGroup::new("setting").required(true).multiple(true)))]
-pub struct SubjectSettingArgs {
+pub(crate) struct SubjectSettingArgs {
     /// The subject to change
     #[arg(required_unless_present = "global")]
     subject: Option<String>,
@@ -55,7 +55,7 @@ pub struct SubjectSettingArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub struct SchemaDeletionArgs {
+pub(crate) struct SchemaDeletionArgs {
     /// A subject with all its versions, or subject@version
     schema: String,
     /// Deletes permanently, so that records with this schema cannot be decoded until it is restored

@@ -19,7 +19,7 @@ const UNKNOWN_HIGHEST_ID: &str = "warning: the highest id of the registry cannot
 /// One line of an export. The last one has no subject, and holds the global configuration.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ExportedSubject {
+pub(crate) struct ExportedSubject {
     pub subject: Option<String>,
     pub config: Option<Map<String, Value>>,
     pub versions: Vec<SubjectVersion>,
@@ -65,7 +65,7 @@ pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> R
     Ok(screen.tell(format!("subjects exported: {}", subjects.len()))?)
 }
 
-pub async fn refuse_alias(
+pub(crate) async fn refuse_alias(
     registry: &mut RegistryClient<'_>,
     subject: &str,
     effect: &str,

@@ -41,7 +41,7 @@ fn decoded(bytes: &[u8]) -> Result<String, &'static str> {
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
-pub fn format_of_file(path: &Path) -> Option<SchemaType> {
+pub(crate) fn format_of_file(path: &Path) -> Option<SchemaType> {
     match &*path.extension()?.to_str()?.to_ascii_lowercase() {
         "avsc" => Some(SchemaType::Avro),
         "proto" => Some(SchemaType::Protobuf),
@@ -52,7 +52,7 @@ pub fn format_of_file(path: &Path) -> Option<SchemaType> {
 
 /// The schema inside a saved response, or inside the output of `drave schema show --output json`. The envelope itself
 /// would be a valid JSON Schema that accepts every value, and so would an error or a line of an export.
-pub fn unwrapped(text: &str) -> Result<Option<SchemaSource>, CommandError> {
+pub(crate) fn unwrapped(text: &str) -> Result<Option<SchemaSource>, CommandError> {
     let first = serde_json::Deserializer::from_str(text).into_iter::<Map<String, Value>>().next();
     let Some(Ok(object)) = first else { return Ok(None) };
     let refused =

@@ -91,7 +91,11 @@ impl SchemaArgs {
         }
     }
 
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         let http = self.registry.http(&self.cluster, screen).await?;
         self.action.perform(&mut RegistryClient::new(http.as_ref(), cluster), screen).await
     }

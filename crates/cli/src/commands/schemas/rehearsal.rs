@@ -22,7 +22,7 @@ struct RegistryCopy {
 }
 
 /// Fails if the registry would refuse a part of the file. Returns whether the registry is known to be Drave's.
-pub async fn rehearse(
+pub(crate) async fn rehearse(
     registry: &mut RegistryClient<'_>,
     subjects: &[ExportedSubject],
     screen: &mut Screen,

@@ -36,7 +36,7 @@ pub async fn subjects(registry: &mut RegistryClient<'_>) -> Result<Table, Comman
     Ok(table)
 }
 
-pub async fn deleted_subjects(registry: &mut RegistryClient<'_>) -> Result<Table, CommandError> {
+pub(crate) async fn deleted_subjects(registry: &mut RegistryClient<'_>) -> Result<Table, CommandError> {
     let (all, mut table) =
         (registry.get::<BTreeSet<String>>("/subjects?deleted=true".into()).await?, Table::new(&["subject"]));
     all.difference(&registry.get("/subjects".into()).await?).for_each(|name| table.push([json!(name)]));

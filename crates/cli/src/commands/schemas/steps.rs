@@ -6,7 +6,7 @@ use schema::SubjectVersion;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-pub struct ImportStep {
+pub(crate) struct ImportStep {
     /// The part of the file, for messages.
     pub place: String,
     pub method: &'static str,
@@ -23,7 +23,10 @@ impl ImportStep {
 
 /// One registration for each version, then the soft deletions, then the configuration. Only Drave takes a GUID from a
 /// request, and other registries may refuse the field.
-pub fn import_steps(subjects: &[ExportedSubject], sends_guids: bool) -> impl Iterator<Item = ImportStep> {
+pub(crate) fn import_steps(
+    subjects: &[ExportedSubject],
+    sends_guids: bool,
+) -> impl Iterator<Item = ImportStep> {
     let versions = references_first(subjects.iter().flat_map(|subject| &subject.versions).collect());
     let deleted = Vec::from_iter(versions.iter().rev().copied().filter(|it| it.deleted == Some(true)));
     let registrations = versions.into_iter().map(move |version| registration(version, sends_guids));

@@ -18,7 +18,7 @@ const UNKNOWN_HIGHEST_ID: &str = "warning: the highest ids were not compared, be
     has no readable schema; this registry may assign an id that the other one has used";
 
 #[derive(Clone, Debug, Args)]
-pub struct SchemaVerificationArgs {
+pub(crate) struct SchemaVerificationArgs {
     /// The URL of the other registry
     #[arg(long, value_name = "url")]
     against: String,

@@ -35,7 +35,7 @@ use storage::schema_id::RecordPart;
 const BATCH_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Debug, Args)]
-pub struct CopyArgs {
+pub(crate) struct CopyArgs {
     /// The topic to copy from
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,

@@ -2,7 +2,7 @@
 
 mod set_aside;
 
-pub use set_aside::SetAsideArgs;
+pub(crate) use set_aside::SetAsideArgs;
 
 use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::operations::schedules::{PendingRecords, ScheduleRole, schedule_role};

@@ -22,7 +22,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 /// After the loss of a leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-pub struct ReadReport {
+pub(crate) struct ReadReport {
     /// An error unless the whole selection was read.
     pub outcome: Result<(), CommandError>,
     pub count: u64,

@@ -19,7 +19,7 @@ const MAX_RECORDS: u64 = 500;
 const SETTLED: Duration = Duration::from_secs(2);
 
 /// The records to receive.
-pub struct SharedSelection<'a> {
+pub(crate) struct SharedSelection<'a> {
     pub group: &'a str,
     pub topics: &'a [String],
     /// Ends when the group has finished all records.
@@ -36,7 +36,7 @@ pub struct SharedSelection<'a> {
 }
 
 /// Prints records until the selection is complete or a signal stops the command. Returns their number.
-pub async fn consume_shared(
+pub(crate) async fn consume_shared(
     cluster: &mut ClusterClient,
     selection: &SharedSelection<'_>,
     format: &RecordFormat,

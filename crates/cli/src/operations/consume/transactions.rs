@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits briefly for the transactions before `ends`, and lowers `ends` to the last stable offsets. Returns a message if
 /// this cuts off records. The transactions' own records count only if `is_strict`.
-pub async fn limit_to_stable(
+pub(crate) async fn limit_to_stable(
     cluster: &mut ClusterClient,
     partitions: &[(NamedPartition, i32)],
     ends: &mut BTreeMap<NamedPartition, i64>,

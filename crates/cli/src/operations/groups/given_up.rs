@@ -7,7 +7,7 @@ pub use config::DEAD_LETTER_TOPIC;
 use std::collections::BTreeMap;
 
 /// With the ids of their topics.
-pub type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpList)>;
+pub(crate) type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpList)>;
 
 pub async fn dead_letter_topic(cluster: &mut ClusterClient, group: &str) -> Result<String, CommandError> {
     let configs = match cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await {
@@ -35,7 +35,7 @@ pub async fn awaiting_redrive(cluster: &mut ClusterClient, group: &str) -> i64 {
 
 /// The times since which a group has its states, for the partitions in which it has finished a record. `None` if they
 /// are unknown.
-pub struct StateTimes(Option<BTreeMap<NamedPartition, i64>>);
+pub(crate) struct StateTimes(Option<BTreeMap<NamedPartition, i64>>);
 
 impl StateTimes {
     pub async fn of(cluster: &mut ClusterClient, group: &str) -> StateTimes {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 impl SeekTarget {
     /// A warning if the target is in the future, or beyond the new `offsets` to which it was resolved.
-    pub fn overshoot(
+    pub(crate) fn overshoot(
         self,
         committed: &BTreeMap<NamedPartition, i64>,
         offsets: &BTreeMap<NamedPartition, i64>,
@@ -30,7 +30,7 @@ impl SeekTarget {
 }
 
 /// A warning if any of the new `offsets` is lower than the wanted one, because the partition ends there.
-pub fn beyond_end(
+pub(crate) fn beyond_end(
     offsets: &BTreeMap<NamedPartition, i64>,
     wanted: impl Fn(&NamedPartition) -> Option<i64>,
 ) -> Option<String> {

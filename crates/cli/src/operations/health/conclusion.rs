@@ -4,7 +4,7 @@ use super::StatusRow;
 use common::problems::ProblemEvidence::{self, *};
 
 /// The rows that no other row explains. What follows from them is omitted, or is among their effects.
-pub fn conclusions(rows: &[StatusRow]) -> Vec<StatusRow> {
+pub(crate) fn conclusions(rows: &[StatusRow]) -> Vec<StatusRow> {
     let mut causes = Vec::from_iter(rows.iter().filter(|row| !is_repetition(row, rows)).cloned());
     let mut at = 0;
     while at < causes.len() {

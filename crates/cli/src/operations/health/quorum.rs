@@ -24,7 +24,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 const RECONNECT_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub enum QuorumHealth {
+pub(crate) enum QuorumHealth {
     Described(DescribedQuorum),
     /// These voters do not respond, and the others are no majority. The list is empty if they are unknown.
     Lost(Vec<i32>),
@@ -152,7 +152,7 @@ pub fn lost_quorum(described: &Result<DescribedQuorum, ClientError>) -> Option<S
     described.as_ref().map_or_else(lacks_leader, is_lost).then(|| problems::lost_quorum().into())
 }
 
-pub fn no_quorum(silent: &[i32]) -> String {
+pub(crate) fn no_quorum(silent: &[i32]) -> String {
     format!(
         "the controllers have no quorum, because there is no answer from {}",
         named_nodes(&node_list(silent))
@@ -160,7 +160,7 @@ pub fn no_quorum(silent: &[i32]) -> String {
 }
 
 /// Names a lost quorum in the error of a command that may have failed for that reason.
-pub async fn explain_outage(error: CommandError) -> CommandError {
+pub(crate) async fn explain_outage(error: CommandError) -> CommandError {
     let Some(config) = first_cluster().filter(|_| error.may_be_outage()) else { return error };
     let Ok(Ok(mut cluster)) = timeout(RECONNECT_TIME, connect_in_parallel(config)).await else {
         return error;

@@ -9,7 +9,7 @@ use transport::wire::tagged;
 
 /// A state of the cluster that somebody should change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StatusRow {
+pub(crate) struct StatusRow {
     pub severity: Severity,
     pub problem: String,
     pub consequence: String,

@@ -12,7 +12,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A voter that does not respond to the active controller from now on, or lacks its committed records. A voter that has
 /// just stopped counts as silent only after seconds, in which a rolling restart would stop the next one.
-pub async fn unconfirmed_voter(cluster: &mut ClusterClient) -> Result<Option<StatusRow>, ClientError> {
+pub(crate) async fn unconfirmed_voter(cluster: &mut ClusterClient) -> Result<Option<StatusRow>, ClientError> {
     let before = match cluster.quorum().await {
         // A cluster with ZooKeeper.
         Err(ClientError::Unsupported { .. }) => return Ok(None),

@@ -36,7 +36,7 @@ struct ExportedHeader {
 }
 
 /// Whether the line has the fields of an exported record, and no others.
-pub fn is_exported(line: &[u8]) -> bool {
+pub(crate) fn is_exported(line: &[u8]) -> bool {
     line.starts_with(PREFIX)
         && matches!(
             serde_json::from_slice(line),
@@ -52,7 +52,7 @@ pub fn is_exported(line: &[u8]) -> bool {
 }
 
 /// Whether the start of an input names most fields of an exported record, in any order and layout.
-pub fn resembles_export(start: &[u8]) -> bool {
+pub(crate) fn resembles_export(start: &[u8]) -> bool {
     let text = String::from_utf8_lossy(&start[..start.len().min(INSPECTED_BYTES)]).to_lowercase();
     let has = |name: &&str| {
         text.split(&format!("\"{name}\"")).skip(1).any(|rest| rest.trim_start().starts_with(':'))

@@ -11,7 +11,7 @@ use std::hash::{DefaultHasher, Hasher};
 /// Bounds the memory of an import. A repetition of any later key goes unnoticed.
 const MAX_KEYS: usize = 100_000;
 
-pub enum ImportWarning {
+pub(crate) enum ImportWarning {
     None,
     /// The hashes of the first keys.
     RepeatedKey(BTreeSet<u64>),

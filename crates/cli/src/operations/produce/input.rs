@@ -16,7 +16,7 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 pub const MAX_LINE_BYTES: usize = 256 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum InputFormat {
+pub(crate) enum InputFormat {
     /// Each line is a value, or a key and a value
     Lines,
     /// Each line is a record in the format of drave consume --output json
@@ -24,9 +24,9 @@ pub enum InputFormat {
 }
 
 /// Records with their line numbers.
-pub type NumberedRecords = Vec<(u64, InputRecord)>;
+pub(crate) type NumberedRecords = Vec<(u64, InputRecord)>;
 
-pub struct InputReader {
+pub(crate) struct InputReader {
     pub lines: LineFormat,
     /// `None` if the first line decides.
     pub format: Option<InputFormat>,

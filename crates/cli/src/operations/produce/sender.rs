@@ -28,7 +28,7 @@ use tokio::time::Instant;
 /// Just below the default of `socket.request.max.bytes`, at which a broker closes the connection.
 const MAX_REQUEST_BYTES: usize = (100 << 20) - 1024;
 
-pub struct LineProducer<'a> {
+pub(crate) struct LineProducer<'a> {
     cluster: &'a mut ClusterClient,
     topic: &'a str,
     /// The partitions that can get records, with their leaders.
@@ -47,7 +47,7 @@ pub struct LineProducer<'a> {
     offsets: BTreeMap<i32, (i64, i64)>,
 }
 
-pub struct SendOptions {
+pub(crate) struct SendOptions {
     pub partition: Option<i32>,
     pub codec: Codec,
     pub batch_records: u32,
@@ -132,7 +132,7 @@ impl<'a> LineProducer<'a> {
         })
     }
 
-    pub async fn write_lines(
+    pub(crate) async fn write_lines(
         &mut self,
         lines: LineFormat,
         format: Option<InputFormat>,
@@ -188,12 +188,12 @@ impl<'a> LineProducer<'a> {
         outcome
     }
 
-    pub fn warn_of_ignored_delays(&mut self) {
+    pub(crate) fn warn_of_ignored_delays(&mut self) {
         self.options.warnings.extend(ignored_delay(self.topic, &self.limits));
     }
 
     /// Tells the user of a page where the records are.
-    pub fn report_offsets(&self, screen: &mut Screen) {
+    pub(crate) fn report_offsets(&self, screen: &mut Screen) {
         let Screen::Page(page) = screen else { return };
         page.lines.extend(self.offsets.iter().map(|(partition, (first, last))| match last - first {
             0 => format!("Produced to partition {partition} at offset {first}."),

@@ -13,7 +13,7 @@ const SAMPLED_PARTITIONS: usize = 16;
 const LAST_RECORDS: i64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TombstoneRoute {
+pub(crate) enum TombstoneRoute {
     /// A schedule ignores the cancellation of a key that it lacks. In other topics, a reader of all partitions could
     /// apply such a tombstone after a later record of the key.
     AllPartitions,
@@ -72,7 +72,7 @@ impl TombstoneRoute {
     }
 
     /// The partitions that get a tombstone in addition to `usual`, which gets the records with a value.
-    pub fn further_partitions(self, record: &InputRecord, usual: usize, count: usize) -> Vec<usize> {
+    pub(crate) fn further_partitions(self, record: &InputRecord, usual: usize, count: usize) -> Vec<usize> {
         let key = record.key.as_deref();
         let mut all = match self {
             TombstoneRoute::AllPartitions if is_cancellation(key, None, record.headers()) => {

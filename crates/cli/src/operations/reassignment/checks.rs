@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-pub fn check_distinct(nodes: &[i32]) -> Result<(), CommandError> {
+pub(crate) fn check_distinct(nodes: &[i32]) -> Result<(), CommandError> {
     match nodes.iter().enumerate().find(|&(at, node)| nodes[..at].contains(node)) {
         Some((_, node)) => Err(CommandError::Refused(format!("--to lists node {node} more than once"))),
         None => Ok(()),
@@ -40,7 +40,7 @@ pub async fn losses(
 }
 
 /// Refuses to reduce a partition to replicas that are all known to be damaged. A new replica verifies its records.
-pub async fn check_intact(
+pub(crate) async fn check_intact(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     planned: &PartitionMove,
@@ -60,7 +60,7 @@ pub async fn check_intact(
 }
 
 /// Refuses a move after which every replica is damaged.
-pub async fn check_undamaged(
+pub(crate) async fn check_undamaged(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     moves: &[PartitionMove],

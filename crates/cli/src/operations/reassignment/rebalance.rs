@@ -18,7 +18,7 @@ use placement::{NodeCondition, PlanScope};
 use tokio::time::sleep;
 
 #[derive(Clone, Debug, Args)]
-pub struct RebalanceArgs {
+pub(crate) struct RebalanceArgs {
     /// Moves all replicas off this node, so that it can be decommissioned; may be repeated
     #[arg(long, value_name = "node")]
     pub without: Vec<i32>,
@@ -204,7 +204,7 @@ async fn move_to_directories(
     Ok(())
 }
 
-pub async fn set_replication_factor(
+pub(crate) async fn set_replication_factor(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     topic: &str,

@@ -21,7 +21,7 @@ const WARNING_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Schemas")]
-pub struct EncodeArgs {
+pub(crate) struct EncodeArgs {
     /// Encodes each value from JSON, with the latest schema of the subject TOPIC-value
     #[arg(long)]
     encode: bool,
@@ -47,7 +47,7 @@ pub struct EncodeArgs {
     registry: RegistryArgs,
 }
 
-pub struct PartEncoder {
+pub(crate) struct PartEncoder {
     part: RecordPart,
     id: Vec<u8>,
     is_id_in_header: bool,

@@ -28,21 +28,21 @@ const HEADERS: [(&str, &str); 3] = [
 ];
 
 #[derive(Clone, Debug, Default, Args)]
-pub struct RegistryArgs {
+pub(crate) struct RegistryArgs {
     /// The URL of a schema registry. Defaults to schema.registry.url in the client properties, or to the cluster's
     /// built-in registry
     #[arg(long, value_name = "url", global = true)]
     pub registry: Option<String>,
 }
 
-pub enum RegistryClient<'a> {
+pub(crate) enum RegistryClient<'a> {
     Http(&'a HttpClient),
     Cluster(&'a mut ClusterClient),
 }
 
 /// An id, a GUID, `subject` or `subject@version`.
 #[derive(Clone, Debug)]
-pub enum SchemaName {
+pub(crate) enum SchemaName {
     Id(SchemaId),
     /// `None` for the latest version.
     Version(String, Option<i32>),
@@ -90,7 +90,7 @@ impl RegistryArgs {
 
     /// The client of [`RegistryArgs::http`], and one for a second registry, whose properties are in `other_file` or
     /// else in the same file. The two never share credentials.
-    pub async fn with_other(
+    pub(crate) async fn with_other(
         &self,
         other_url: &str,
         other_file: Option<&Path>,
@@ -191,7 +191,7 @@ impl<'a> RegistryClient<'a> {
     }
 
     /// The subject for which this one stands. `None` also if the user may not read its configuration.
-    pub async fn alias_target(&mut self, subject: &str) -> Result<Option<String>, CommandError> {
+    pub(crate) async fn alias_target(&mut self, subject: &str) -> Result<Option<String>, CommandError> {
         match self.get::<Value>(setting_of("config", Some(subject))).await {
             Err(CommandError::Registry(error)) if error.status() < 500 => Ok(None),
             config => Ok(config?["alias"].as_str().filter(|name| !name.is_empty()).map(Into::into)),
@@ -251,7 +251,7 @@ fn unexpected(error: serde_json::Error) -> CommandError {
     CommandError::Refused(format!("the response is not that of a schema registry: {error}"))
 }
 
-pub fn versions_of(subject: &str) -> String {
+pub(crate) fn versions_of(subject: &str) -> String {
     format!("/subjects/{}/versions", path_segment(subject))
 }
 

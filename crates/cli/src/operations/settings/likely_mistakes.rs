@@ -20,7 +20,11 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl SettingChanges<'_> {
     /// Skips any check that fails, for example because the user is not authorized.
-    pub async fn warn_of_mistakes(self, cluster: &mut ClusterClient, screen: &mut Screen) -> io::Result<()> {
+    pub(crate) async fn warn_of_mistakes(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> io::Result<()> {
         if screen.is_confirmed() {
             return Ok(());
         }

@@ -14,7 +14,7 @@ const RESPONSE_TIME: Duration = Duration::from_secs(3);
 
 /// The facts about all topics of a plan, as far as the user may see them.
 #[derive(Default)]
-pub struct TopicDependents {
+pub(crate) struct TopicDependents {
     /// The names of the groups with unread records, by topic.
     readers: BTreeMap<String, BTreeSet<String>>,
     /// The pending records of each schedule.

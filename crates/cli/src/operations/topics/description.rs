@@ -59,7 +59,7 @@ pub async fn show(
 }
 
 /// A line for each of the topics that a mirror makes read-only. Empty if the mirrors cannot be described.
-pub async fn read_only_notes(cluster: &mut ClusterClient, topics: &[String]) -> Vec<String> {
+pub(crate) async fn read_only_notes(cluster: &mut ClusterClient, topics: &[String]) -> Vec<String> {
     let Ok(Ok(mut report)) =
         timeout(MIRROR_TIMEOUT, cluster.optional().mirror(&MirrorRequest::Describe)).await
     else {

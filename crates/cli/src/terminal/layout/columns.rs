@@ -15,7 +15,7 @@ const BELOW: &str = "(below)";
 const DATA_COLUMNS: &[&str] = &["key", "value", "new value", "previous"];
 
 /// `None` is an absent value, which needs no line below its row.
-pub type TableCell = Option<String>;
+pub(crate) type TableCell = Option<String>;
 
 struct Column<'a> {
     name: &'a str,

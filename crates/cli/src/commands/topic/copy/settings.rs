@@ -17,7 +17,7 @@ use std::hash::{DefaultHasher, Hasher};
 use storage::batch::HEADER_LEN;
 
 /// The settings of the source topic. Empty if the user may not describe them.
-pub struct SourceSettings(Vec<DescribedConfig>);
+pub(crate) struct SourceSettings(Vec<DescribedConfig>);
 
 impl SourceSettings {
     pub async fn of(cluster: &mut ClusterClient, topic: &str) -> Result<SourceSettings, ClientError> {
@@ -74,7 +74,7 @@ impl SourceSettings {
     }
 
     /// Creates the target unless it exists. `overrides` take precedence over the source's settings.
-    pub async fn create_target(
+    pub(crate) async fn create_target(
         &self,
         cluster: &mut ClusterClient,
         source: &ClusterTopic,
@@ -129,7 +129,7 @@ impl SourceSettings {
 }
 
 /// A dry run of the copy.
-pub struct TargetCheck<'a> {
+pub(crate) struct TargetCheck<'a> {
     writer: &'a TopicWriter,
     /// The settings in which the target is stricter than the source.
     stricter: Vec<&'static str>,

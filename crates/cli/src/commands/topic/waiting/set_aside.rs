@@ -20,7 +20,7 @@ use transport::wire::tagged;
 const SHOWN_BYTES: usize = 1000;
 
 #[derive(Clone, Debug, Args)]
-pub struct SetAsideArgs {
+pub(crate) struct SetAsideArgs {
     /// The name of the topic
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,
@@ -52,7 +52,11 @@ struct Writer {
 }
 
 impl SetAsideArgs {
-    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    pub(crate) async fn perform(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
         // It reads the whole topic.
         screen.need_terminal()?;
         let mut partitions = schedule_partitions(cluster, &self.topic).await?;
