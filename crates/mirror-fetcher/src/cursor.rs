@@ -73,7 +73,7 @@ pub(super) enum CopyFailure {
 }
 
 impl CopyFailure {
-    pub fn grace(&self) -> Duration {
+    pub(crate) fn grace(&self) -> Duration {
         match self {
             CopyFailure::Source(ErrorCode::TopicAuthorizationFailed)
             | CopyFailure::Local(ErrorCode::CorruptMessage)
@@ -232,7 +232,7 @@ impl MirrorCursor {
     }
 
     /// Keeps the received markers from deciding transactions whose own markers are gone. See [`gaps`].
-    pub async fn settle_transactions(
+    pub(crate) async fn settle_transactions(
         &self,
         source: &mut ClusterClient,
         broker: i32,

@@ -7,6 +7,7 @@ use super::{MirrorFetchers, SourceRoute};
 use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches, SourceSession};
 use common::mirror::MirrorEvent;
 use common::quota::disk_turn;
+use common::retries::RetryBackoff;
 use common::types::{ErrorCode, FetchOrder, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +25,6 @@ const BUSY_RESPONSE_BYTES: usize = 8 << 10;
 const BUSY_MIN_FETCH_BYTES: u64 = 512 << 10;
 /// While the source is busy, or a partition waits for its followers.
 const SHORT_WAIT: Duration = Duration::from_millis(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// For the lag of the partitions that are not being fetched.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -59,6 +59,7 @@ pub(super) async fn run(
         last_response_bytes: 0,
         disk_share,
     };
+    let mut backoff = RetryBackoff::new(Duration::from_millis(500));
     while let Ok(has_changed) = assigned.has_changed() {
         if has_changed {
             fetcher.assign(assigned.borrow_and_update().clone());
@@ -66,7 +67,9 @@ pub(super) async fn run(
         if let Err(error) = fetcher.step(&mut source).await {
             fetcher.cursors.iter_mut().for_each(|cursor| cursor.fail(error.to_string(), GRACE_TIME));
             fetcher.shared.outdated.notify_one();
-            sleep(RETRY_INTERVAL).await;
+            backoff.wait().await;
+        } else {
+            backoff.restart();
         }
         disk_turn(&fetcher.disk_share).await;
     }

@@ -1,5 +1,5 @@
 //! Copies the records of mirrored partitions from their source. This is the only part of a mirror that runs for each
-//! batch, so it is optimised for speed. `drave-mirror` assigns the partitions, and explains the terms and invariants.
+//! batch. `drave-mirror` assigns the partitions, and explains the terms and invariants.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -16,7 +16,7 @@ use client::{ClusterClient, NamedPartition};
 use common::quota::Throttle;
 use common::seam;
 use common::types::{LeaderEpoch, Uuid};
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::BoxFuture;
 use host::LocalBroker;
 use metadata::change::MirrorDefinition;
 use metadata::controller::{ItemResult, MirrorEdit};
@@ -63,17 +63,10 @@ impl MirrorFetchers {
     }
 
     /// Fetches the assigned partitions from one broker of the source, on threads of their own.
-    pub fn run(
-        self: Arc<Self>,
-        broker: i32,
-        assigned: watch::Receiver<Vec<SourceRoute>>,
-    ) -> BoxFuture<'static, ()> {
-        self.deal_out(broker, assigned).boxed()
-    }
-
+    ///
     /// A partition stays with its fetcher, and a new one joins the fetcher that has the fewest. A fetcher starts with
     /// its first partition.
-    async fn deal_out(self: Arc<Self>, broker: i32, mut assigned: watch::Receiver<Vec<SourceRoute>>) {
+    pub async fn run(self: Arc<Self>, broker: i32, mut assigned: watch::Receiver<Vec<SourceRoute>>) {
         let count = seam::transfer_threads()
             .min(config::available_memory() / MEMORY_PER_FETCHER)
             .clamp(1, MAX_FETCHERS);

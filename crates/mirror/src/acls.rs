@@ -12,8 +12,7 @@ use metadata::MetadataImage;
 use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
-use metadata::controller::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls, MirrorEdit};
-use metadata::features::has_format_5;
+use metadata::controller::{CLUSTER_NAME, CreateAcls, MirrorEdit};
 use scope::AclScope;
 use std::collections::BTreeSet;
 
@@ -61,19 +60,16 @@ impl Mirror {
             return Ok(());
         }
         self.authorize(&definition.owner, &[], AclResourceType::Cluster, CLUSTER_NAME)?;
-        let (theirs, image) = (read_acls(source).await?, self.image());
-        let (local, mut last) = (BTreeSet::from_iter(image.acls.iter()), last_copy(&image, &self.name));
-        if !has_format_5(&image) {
-            // The last copy is then stored first, so an ACL that is missing here may never have been added.
-            last.retain(|acl| local.contains(acl) || !theirs.contains(acl));
-        }
+        let theirs = read_acls(source).await?;
+        let image = self.image();
+        let local = BTreeSet::from_iter(image.acls.iter());
+        let last = last_copy(&image, &self.name);
         let scope = AclScope::of(self, &definition.options, topics, &local)?;
         let (added, removed) = changes(&scope, &theirs, &local, &last);
         let (denials, grants): (Vec<_>, Vec<_>) = added.into_iter().partition(is_denial);
         let (lifted, revoked): (Vec<_>, Vec<_>) = removed.into_iter().partition(is_denial);
-        let (ranges, grants): (Vec<_>, Vec<_>) = grants
-            .into_iter()
-            .partition(|acl| has_format_5(&image) && acl.rule.needs_activation() && !local.contains(acl));
+        let (ranges, grants): (Vec<_>, Vec<_>) =
+            grants.into_iter().partition(|acl| acl.rule.needs_activation() && !local.contains(acl));
         self.add_acls(&denials, false).await?;
         self.add_acls(&grants, false).await?;
         self.remove_acls(&revoked).await?;
@@ -105,17 +101,10 @@ impl Mirror {
         self.add_acls(&active, true).await
     }
 
-    /// Below `drave.version` 7, this and the removal take two steps each. Their order ensures that an interruption
-    /// leaves no ACL that the mirror has forgotten.
     async fn add_acls(&self, acls: &[AclBinding], is_new: bool) -> MirrorResult<()> {
         for some in acls.chunks(ACLS_PER_COMMAND) {
             let command = CreateAcls { acls: some.to_vec(), is_new };
-            let outcomes = if has_format_5(&self.image()) {
-                self.edit(vec![MirrorEdit::AddAcls(command)]).await?
-            } else {
-                self.redefine(|it| it.copied_acls.extend(some.iter().cloned())).await?;
-                self.services.broker.metadata.submit(command).await?
-            };
+            let outcomes = self.edit(vec![MirrorEdit::AddAcls(command)]).await?;
             outcomes
                 .into_iter()
                 .collect::<Result<(), _>>()
@@ -126,13 +115,7 @@ impl Mirror {
 
     async fn remove_acls(&self, acls: &[AclBinding]) -> MirrorResult<()> {
         for some in acls.chunks(ACLS_PER_COMMAND) {
-            if has_format_5(&self.image()) {
-                self.edit_all(vec![MirrorEdit::RemoveAcls(some.to_vec())]).await?;
-            } else {
-                let filters = some.iter().cloned().map(exact_filter).collect();
-                self.services.broker.metadata.submit(DeleteAcls { filters }).await?;
-                self.redefine(|it| some.iter().for_each(|acl| _ = it.copied_acls.remove(acl))).await?;
-            }
+            self.edit_all(vec![MirrorEdit::RemoveAcls(some.to_vec())]).await?;
         }
         Ok(())
     }
@@ -156,18 +139,6 @@ fn binding(
         pattern: AclPattern { resource: AclResourceType::from_number(target as i8)?, kind, name },
         rule: AclRule { principal, host, operation: Operation::from_number(operation as i8)?, permission },
     })
-}
-
-fn exact_filter(AclBinding { pattern, rule }: AclBinding) -> AclFilter {
-    AclFilter {
-        resource: Some(pattern.resource),
-        pattern: AclPatternFilter::Only(pattern.kind),
-        name: Some(pattern.name),
-        principal: Some(rule.principal),
-        host: Some(rule.host),
-        operation: Some(rule.operation),
-        permission: Some(rule.permission),
-    }
 }
 
 #[cfg(test)]

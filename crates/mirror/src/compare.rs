@@ -50,7 +50,7 @@ impl ComparisonScope {
 
 impl ClusterComparison {
     /// Replaces the end offsets that the leaders last saw at the source.
-    pub fn update_source_ends(&self, topics: &mut [MirroredTopic]) {
+    pub(crate) fn update_source_ends(&self, topics: &mut [MirroredTopic]) {
         for topic in topics {
             let original = self.source.logs.topics.get(&topic.name);
             for (index, log) in &mut topic.positions {

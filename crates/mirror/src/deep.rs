@@ -90,10 +90,7 @@ impl PartitionComparison<'_> {
     async fn step(&mut self, from: Offset) -> MirrorResult<Option<Offset>> {
         let theirs = self.source.stable_offsets().await?;
         let own = local::read(&self.mirror.services, self.at, from.max(theirs.start)).await;
-        let own = own.map_err(|code| match code {
-            ErrorCode::UnsupportedVersion => MirrorError::OldLeader,
-            _ => MirrorError::Unreadable(code),
-        })?;
+        let own = own.map_err(MirrorError::Unreadable)?;
         let (from, end) = (own.offsets.start, own.offsets.end.min(theirs.end).min(self.promoted_at));
         let mut next = end;
         if from < end {

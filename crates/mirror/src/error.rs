@@ -59,8 +59,6 @@ pub(crate) enum MirrorError {
     Offline(String),
     #[error("{0} is offline at the target, or has too few in-sync replicas: see drave status")]
     Unsettled(String),
-    #[error("its leader at the target runs an earlier release; upgrade it")]
-    OldLeader,
     #[error("it cannot be read at the target ({0}); see drave status")]
     Unreadable(ErrorCode),
     #[error(
@@ -97,8 +95,6 @@ pub(crate) enum MirrorError {
     InvalidThrottle,
     #[error("this cluster would not enforce ACLs: set authorizer.class.name on all nodes")]
     NoAuthorizer,
-    #[error("{what} drave.version {level}: once all nodes run this release, run drave feature upgrade")]
-    NeedsLevel { what: &'static str, level: i16 },
     #[error("mirror {0} does not exist")]
     Unknown(String),
     #[error("mirror {0} exists: change it with drave mirror set, or choose another name")]

@@ -15,6 +15,7 @@ mod slice;
 mod state;
 mod store;
 
+pub(super) use arrival::WaitingCheckpoints;
 pub(super) use slice::GROUPS_PER_SLICE;
 pub(super) use state::ProgressState;
 
@@ -22,16 +23,13 @@ use super::report::gather;
 use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorError, MirrorResult, Patterns, item_error};
-use arrival::WaitingCheckpoints;
 use client::{ClusterClient, CoordinatedGroup, SourceGroup};
 use common::mirror::{MirrorState, MirroredTopic};
 use common::types::{Offset, TopicPartition, Uuid};
-use coordinator::mirrored::LastCopy;
 use failures::FailuresByGroup;
 use host::steps::StepError;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
-use metadata::features::has_format_5;
 use plan::{
     GroupPosition, LocalPositions, LogRanges, Plan, PositionChange, PositionChanges, PositionKey,
     SafeOffsets, SourceProgress,
@@ -42,14 +40,6 @@ use std::ops::Range;
 
 /// The topics of one mirror, by name.
 type Copies = BTreeMap<String, MirroredTopic>;
-
-/// Kept by the broker that supervises the mirrors.
-#[derive(Default)]
-pub(super) struct ProgressMemory {
-    /// Below `drave.version` 7, the coordinators do not store them.
-    last_copies: BTreeMap<PositionKey, LastCopy>,
-    waiting: WaitingCheckpoints,
-}
 
 /// The part of a pass that copies one slice of the groups.
 struct SlicePass<'a> {
@@ -70,13 +60,12 @@ impl Mirror {
         state: MirrorState,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        self.store_last_copies().await;
         let listed = source.groups_matching(&self.definition()?.options.groups.matcher()?).await?;
         let copies = self.copies().await;
         let logs = followed_logs(&copies, all, state);
         let slices = match self.slices(&topics_of(&logs), listed.len()).await {
             Err(_) if listed.is_empty() => return Ok(()),
-            slices => self.progress.lock().await.waiting.keep_division(slices?),
+            slices => self.progress.lock().await.keep_division(slices?),
         };
         for slice in slices {
             let pass = SlicePass { slice, all, state, copies: &copies, logs: &logs };
@@ -98,21 +87,21 @@ impl Mirror {
         let SlicePass { slice, all, state, copies, logs } = *pass;
         let names = self.definition()?.options.groups.matcher()?;
         let mut groups = source.read_groups(listed, state == MirrorState::Promoting).await?;
-        let mut local = self.local_positions(&topics_of(logs), slice).await?;
+        let mut local = self.stored_positions(&topics_of(logs), slice).await?;
         // A listing omits the groups of an offline coordinator, and those that the user may not describe.
         for (group, is_share) in unlisted(&groups, &local, logs).into_iter().filter(|it| names.matches(&it.0))
         {
             groups.push(source.unlisted_group(&group, is_share).await);
         }
         let mut progress = self.source_progress(groups, copies, logs, findings)?;
-        beyond::read_source(self, source, &mut progress, (copies, state), findings).await?;
+        beyond::read_source(source, &mut progress, (copies, state), findings).await?;
         beyond::read_local(self, &mut local, |key| progress.whole.contains(key)).await?;
         arrival::note_stopped(copies, &progress, findings);
-        let failures = failures::read(source, &progress, copies, state, &self.image(), findings).await?;
+        let failures = failures::read(source, &progress, copies, state, findings).await?;
         let Plan { changes, kept } = Plan::new(&progress, &progress.positions, &local, logs);
         drop(local);
         if changes.is_empty() {
-            self.progress.lock().await.waiting.forget(slice);
+            self.progress.lock().await.forget(slice);
             note_kept(kept, findings);
             return self.follow_failures((&failures, &progress), all, pass).await;
         }
@@ -141,10 +130,10 @@ impl Mirror {
             return Ok(());
         }
         // As in `merge_progress`, the states are read under the lock.
-        let memory = self.progress.lock().await;
+        let _progress = self.progress.lock().await;
         let copies = self.copies().await;
         let logs = followed_logs(&copies, topics, pass.state);
-        let local = memory.complete(self.stored_positions(&topics_of(&logs), pass.slice).await?);
+        let local = self.stored_positions(&topics_of(&logs), pass.slice).await?;
         failures::store(self, (found, &progress.whole), &local, (&logs, &copies)).await
     }
 
@@ -199,14 +188,14 @@ impl Mirror {
         &SlicePass { slice, state, .. }: &SlicePass<'_>,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let mut memory = self.progress.lock().await;
+        let _progress = self.progress.lock().await;
         // The states are read under the lock, so that an older pass cannot undo that of a promotion.
         let logs = followed_logs(&self.copies().await, topics, state);
-        let mut local = memory.complete(self.stored_positions(&topics_of(&logs), slice).await?);
+        let mut local = self.stored_positions(&topics_of(&logs), slice).await?;
         beyond::read_local(self, &mut local, |key| progress.whole.contains(key)).await?;
         let Plan { mut changes, mut kept } = Plan::new(progress, safe, &local, &logs);
         self.check_removals(&mut changes)?;
-        for (group, error) in self.write_changes(&changes, &mut memory).await {
+        for (group, error) in self.write_changes(&changes).await {
             match error {
                 StepError::HasMembers if state == MirrorState::Promoting && copies_any(&changes, &group) => {
                     let why = "it is in use at the target, so its final offsets cannot be stored; stop its members there";
@@ -219,7 +208,7 @@ impl Mirror {
         // The members here keep the offsets that the source has deleted.
         changes.retain(|key, change| *change == PositionChange::Remove && kept.contains(&key.group));
         changes.values_mut().for_each(|change| *change = PositionChange::Remember(None));
-        for (group, error) in self.write_changes(&changes, &mut memory).await {
+        for (group, error) in self.write_changes(&changes).await {
             findings.group_failed(&group, format!("its offsets cannot be stored: {error}"));
         }
         note_kept(kept, findings);
@@ -228,12 +217,10 @@ impl Mirror {
 
     /// An offset that cannot be removed becomes the group's own, and the comparison lists it.
     fn check_removals(&self, changes: &mut PositionChanges) -> MirrorResult<()> {
-        let (definition, can_remove) = (self.definition()?, has_format_5(&self.image()));
+        let definition = self.definition()?;
         for (key, change) in changes.iter_mut().filter(|(_, change)| **change == PositionChange::Remove) {
             let owner = &definition.owner;
-            if !can_remove
-                || self.authorize(owner, &[Operation::Delete], AclResourceType::Group, &key.group).is_err()
-            {
+            if self.authorize(owner, &[Operation::Delete], AclResourceType::Group, &key.group).is_err() {
                 *change = PositionChange::Remember(None);
             }
         }
@@ -248,12 +235,13 @@ impl Mirror {
         resets_shares: bool,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let (mut memory, topics) = (self.progress.lock().await, topics_of(ranges));
+        let _progress = self.progress.lock().await;
+        let topics = topics_of(ranges);
         for slice in self.slices(&topics, 0).await? {
             let mut stored = self.stored_positions(&topics, slice).await?;
             beyond::read_local(self, &mut stored, |key| ranges.contains_key(&key.at)).await?;
-            let changes = plan::clamped(memory.complete(stored), ranges, resets_shares);
-            for (group, error) in self.write_changes(&changes, &mut memory).await {
+            let changes = plan::clamped(stored, ranges, resets_shares);
+            for (group, error) in self.write_changes(&changes).await {
                 findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));
             }
         }
@@ -269,19 +257,19 @@ impl Mirror {
 
     /// Lets the source's progress replace the present one in these topics.
     pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
-        let mut memory = self.progress.lock().await;
+        let mut waiting = self.progress.lock().await;
         let (image, names) = (self.image(), self.definition()?.options.groups.matcher()?);
-        memory.waiting = WaitingCheckpoints::default();
+        *waiting = WaitingCheckpoints::default();
         let mut failed = BTreeMap::new();
         for slice in self.slices(topics, 0).await? {
             let mut changes = PositionChanges::new();
-            for (key, local) in memory.complete(self.stored_positions(topics, slice).await?) {
+            for (key, local) in self.stored_positions(topics, slice).await? {
                 if topics.contains(&key.at.topic) && names.matches(&key.group) {
                     let last_copy = local.superseded(self.promoted_at(&image, key.at));
                     changes.insert(key, PositionChange::Remember(Some(last_copy)));
                 }
             }
-            failed.extend(self.write_changes(&changes, &mut memory).await);
+            failed.extend(self.write_changes(&changes).await);
         }
         failed.pop_first().map_or(Ok(()), |(group, cause)| Err(MirrorError::OffsetsKept { group, cause }))
     }

@@ -68,7 +68,7 @@ use link::check_cluster;
 
 use common::mirror::MirrorSource;
 use common::types::{ErrorCode, TopicPartition, Uuid};
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::BoxFuture;
 use host::LocalBroker;
 use host::acls::{RecentDenials, absent_client, log_refusal, refusal};
 use host::lowest_broker;
@@ -127,12 +127,11 @@ struct Mirror {
     /// so that an older pass cannot undo that of a promotion.
     settings_pass: tokio::sync::Mutex<Option<i64>>,
     /// Held while offsets are compared and written, for the same reason.
-    progress: tokio::sync::Mutex<groups::ProgressMemory>,
+    progress: tokio::sync::Mutex<groups::WaitingCheckpoints>,
     /// The partitions that this broker copies.
     partitions: Mutex<BTreeMap<TopicPartition, Arc<CopiedPartition>>>,
     /// The outcome of the last pass, on the broker that supervises the mirrors.
     findings: Mutex<supervisor::SyncFindings>,
-    seen_brokers: Mutex<link::SeenBrokers>,
     /// The source's registry, if its `_schemas` is not mirrored.
     source_registry: Mutex<Option<schemas::SourceRegistry>>,
     denials: Mutex<RecentDenials>,
@@ -178,7 +177,6 @@ impl MirrorServices {
             progress: Default::default(),
             partitions: Mutex::default(),
             findings: Mutex::default(),
-            seen_brokers: Mutex::default(),
             source_registry: Mutex::default(),
             denials: Mutex::default(),
         });
@@ -189,11 +187,7 @@ impl MirrorServices {
 }
 
 /// Runs the tasks of all mirrors. Without mirrors, it wakes only for new metadata.
-pub fn run(services: Arc<MirrorServices>) -> BoxFuture<'static, ()> {
-    run_tasks(services).boxed()
-}
-
-async fn run_tasks(services: Arc<MirrorServices>) {
+pub async fn run(services: Arc<MirrorServices>) {
     let mut images = services.broker.metadata.watch();
     let mut running = BTreeMap::<String, MirrorTasks>::new();
     loop {

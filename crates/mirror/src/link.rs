@@ -8,7 +8,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::MetadataImage;
 use metadata::change::MirrorDefinition;
 use metadata::controller::MirrorEdit;
-use metadata::features::has_format_5;
 use mirror_fetcher::SourceError;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -18,33 +17,14 @@ const HEAD_START: Duration = Duration::from_millis(500);
 /// Bounds the time until a source counts as unreachable.
 const MAX_BROKERS: usize = 20;
 
-/// The source's brokers as this broker has seen them. Below `drave.version` 7, nothing else remembers them.
-#[derive(Default)]
-pub(super) struct SeenBrokers {
-    bootstrap: String,
-    cluster: String,
-    addresses: Vec<HostPort>,
-}
-
-impl SeenBrokers {
-    /// Empty if the definition has another source.
-    fn of(&self, definition: &MirrorDefinition) -> &[HostPort] {
-        let is_same =
-            self.bootstrap == definition.source.bootstrap() && self.cluster == definition.source_cluster;
-        if is_same { &self.addresses } else { &[] }
-    }
-}
-
 impl Mirror {
     /// Reuses `known`, or connects to the source.
     pub(super) async fn connect(&self, known: Option<ClusterClient>) -> MirrorResult<ClusterClient> {
         let definition = self.definition()?;
-        let source = match known.filter(|source| source.cluster_id == definition.source_cluster) {
-            Some(source) => source,
-            None => self.connect_with(&definition, &definition.source).await?,
-        };
-        self.note_brokers(&definition, &source);
-        Ok(source)
+        match known.filter(|source| source.cluster_id == definition.source_cluster) {
+            Some(source) => Ok(source),
+            None => self.connect_with(&definition, &definition.source).await,
+        }
     }
 
     /// Connects to the cluster of `definition` with these client settings. With another bootstrap address, their
@@ -71,34 +51,24 @@ impl Mirror {
 
     /// Stores the source's brokers, so that the mirror finds them after a restart.
     pub(super) async fn remember_brokers(&self, source: &ClusterClient) -> MirrorResult<()> {
-        let image = self.image();
-        let brokers = updated(&stored_brokers(&image, &self.name), listed_brokers(source));
-        let Some(brokers) = brokers.filter(|_| has_format_5(&image)) else { return Ok(()) };
+        let stored = stored_brokers(&self.image(), &self.name);
+        let Some(brokers) = updated(&stored, listed_brokers(source)) else { return Ok(()) };
         let (cluster, brokers) =
             (source.cluster_id.clone(), brokers.iter().map(HostPort::to_string).collect());
         self.edit_all(vec![MirrorEdit::RememberBrokers { cluster, brokers }]).await
     }
 
-    fn note_brokers(&self, definition: &MirrorDefinition, source: &ClusterClient) {
-        let mut seen = self.seen_brokers.lock();
-        if let Some(addresses) = updated(seen.of(definition), listed_brokers(source)) {
-            let (bootstrap, cluster) =
-                (definition.source.bootstrap().into(), definition.source_cluster.clone());
-            *seen = SeenBrokers { bootstrap, cluster, addresses };
-        }
-    }
-
     fn known_brokers(&self, definition: &MirrorDefinition) -> Vec<HostPort> {
-        let (image, mut known) = (self.image(), vec![]);
+        let image = self.image();
         let is_same_source = |present: &MirrorDefinition| {
             present.source.bootstrap() == definition.source.bootstrap()
                 && present.source_cluster == definition.source_cluster
         };
         if image.mirrors.get(&self.name).is_some_and(|present| is_same_source(present)) {
-            known = stored_brokers(&image, &self.name);
+            stored_brokers(&image, &self.name)
+        } else {
+            vec![]
         }
-        extend_distinct(&mut known, self.seen_brokers.lock().of(definition).iter().cloned());
-        known
     }
 }
 

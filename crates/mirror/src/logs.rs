@@ -54,7 +54,7 @@ impl LogCleanup {
 
     /// Whether the `local` log lacks first records of the `source`, which has these rules. Segments differ between the
     /// clusters, so records do not count that the source's retention may delete at any time.
-    pub fn misses_start(self, source: &MirrorPosition, local: &MirrorPosition) -> bool {
+    pub(crate) fn misses_start(self, source: &MirrorPosition, local: &MirrorPosition) -> bool {
         let is_full = self.retention_bytes.is_some_and(|limit| local.size >= limit);
         !is_full && source.start.max(source.retained_from.unwrap_or(0)) < local.start
     }
@@ -98,7 +98,7 @@ impl TopicLog {
 }
 
 impl LogState {
-    pub async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> LogState {
+    pub(crate) async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> LogState {
         let image = mirror.image();
         let topics = Vec::from_iter(scope.topics.keys().filter_map(|name| image.topics.by_name(name)));
         let mut found =
@@ -117,7 +117,7 @@ impl LogState {
         state
     }
 
-    pub async fn of_source(
+    pub(crate) async fn of_source(
         mirror: &Mirror,
         source: &mut ClusterClient,
         scope: &ComparisonScope,
@@ -246,7 +246,7 @@ impl LogState {
     }
 
     /// The partitions of the source that are not at rest, with the reason.
-    pub fn moving_partitions(&self, earlier: &LogState) -> Vec<(String, &'static str)> {
+    pub(crate) fn moving_partitions(&self, earlier: &LogState) -> Vec<(String, &'static str)> {
         let mut found = vec![];
         for (name, topic) in &self.topics {
             for (index, log) in topic.partitions.iter().enumerate() {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 pub(super) struct QuotaState(Result<BTreeSet<String>, String>);
 
 impl QuotaState {
-    pub async fn of_source(source: &mut ClusterClient) -> MirrorResult<Self> {
+    pub(crate) async fn of_source(source: &mut ClusterClient) -> MirrorResult<Self> {
         // A mirror does not require the permission, and each attempt would add a denial to the source's log.
         if !unless_outage(source.may_on_cluster(AclOperation::DescribeConfigs).await)?.unwrap_or(true) {
             return Ok(QuotaState(Err("the source hides them".into())));
@@ -26,7 +26,7 @@ impl QuotaState {
         })))
     }
 
-    pub fn of_local(mirror: &Mirror) -> Self {
+    pub(crate) fn of_local(mirror: &Mirror) -> Self {
         let image = mirror.image();
         let labels = image.quotas.iter().flat_map(|(entity, rates)| {
             rates.iter().map(move |(kind, rate)| label(&owner(entity), kind.name(), *rate))

@@ -4,12 +4,11 @@ use super::compare::{ComparisonScope, chosen_topics};
 use super::discard::ForkedTopic;
 use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, TOPIC_OPERATIONS};
-use super::{Mirror, MirrorError, MirrorResult};
+use super::{Mirror, MirrorResult};
 use client::{ClusterClient, SourceTopic};
 use common::mirror::*;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
-use metadata::features::has_format_5;
 use metadata::principals::ConfigRequester;
 
 impl Mirror {
@@ -19,9 +18,6 @@ impl Mirror {
         user: &ConfigRequester,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
-        if !has_format_5(&self.image()) {
-            return Err(MirrorError::NeedsLevel { what: "rejoin requires", level: 7 });
-        }
         let (definition, chosen, image) = (self.definition()?, chosen_topics(&request.topics)?, self.image());
         let linked = image.topics.mirrored_by(&self.name).into_iter().map(|(topic, _)| &topic.name);
         self.check_patterns(&request.topics, &Vec::from_iter(linked.chain(&definition.promoted_topics)))?;

@@ -69,11 +69,9 @@ fn describe_log(services: &MirrorServices, image: &MetadataImage, replica: &Repl
     // After an earlier promotion, this replica has forgotten markers that others may have recovered.
     let rejoined_at =
         link.filter(|link| link.partition(at.partition).truncation.is_some()).map(|it| it.since);
-    // Replicas of earlier releases do not check these offsets themselves before a truncation.
-    let is_upgraded = metadata::features::has_format_6(image);
     MirrorPosition {
-        unseen_by_cleaner: is_upgraded.then(|| replica.unseen_by_cleaner()),
-        local_start: is_upgraded.then(|| replica.local_log_start()),
+        unseen_by_cleaner: Some(replica.unseen_by_cleaner()),
+        local_start: Some(replica.local_log_start()),
         last_marker_at: log.last_marker_at.max(rejoined_at.unwrap_or(-1)),
         retained_from: replica.retained_from(clock.for_expiry(clock.now()).wall),
         ..log

@@ -7,9 +7,7 @@ use super::{Mirror, MirrorError, MirrorResult, Patterns};
 use crate::MirrorServices;
 use common::mirror::*;
 use common::problems::abridged;
-use futures_util::future::{BoxFuture, FutureExt};
 use metadata::controller::MirrorEdit;
-use metadata::features::has_format_4;
 use metadata::image::TopicImage;
 use metadata::principals::ConfigRequester;
 use std::sync::Arc;
@@ -18,15 +16,7 @@ const MIN_THROTTLE: u64 = 1024;
 
 pub(super) const UNDONE_RETURN: &str = "an interrupted failback or rejoin is undone, so its topics are writable with this cluster's own records; offsets, settings and ACLs that it has replaced are not restored";
 
-pub fn serve(
-    services: &Arc<MirrorServices>,
-    request: MirrorRequest,
-    user: ConfigRequester,
-) -> BoxFuture<'_, MirrorReport> {
-    respond(services, request, user).boxed()
-}
-
-async fn respond(
+pub async fn serve(
     services: &Arc<MirrorServices>,
     request: MirrorRequest,
     user: ConfigRequester,
@@ -74,9 +64,6 @@ impl Mirror {
         user: ConfigRequester,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
-        if !has_format_4(&self.image()) {
-            return Err(MirrorError::NeedsLevel { what: "mirrors require", level: 6 });
-        }
         match request {
             MirrorChangeRequest::Create(creation) => self.create(creation, user, report).await,
             MirrorChangeRequest::Promote(request) if request.is_failover => {

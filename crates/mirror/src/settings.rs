@@ -13,7 +13,6 @@ use super::{Mirror, MirrorError, MirrorResult, Patterns};
 use client::ClusterClient;
 use common::types::Uuid;
 use metadata::controller::MirrorEdit;
-use metadata::features::has_format_5;
 use std::collections::BTreeSet;
 
 impl Mirror {
@@ -48,8 +47,7 @@ impl Mirror {
         self.adopt_acls(topics.iter().filter_map(|id| Some(image.topics.by_id(*id)?.name.clone())).collect())
             .await?;
         let selected = self.definition()?.options.groups.matcher()?;
-        let groups =
-            image.configs.groups().filter(|(name, _)| has_format_5(&image) && selected.matches(name));
+        let groups = image.configs.groups().filter(|(name, _)| selected.matches(name));
         self.edit_all(groups.map(|(name, _)| MirrorEdit::AdoptGroup(name.into())).collect()).await
     }
 
@@ -59,8 +57,10 @@ impl Mirror {
     }
 
     async fn remember_acls_followed_at(&self, time: Option<i64>) -> MirrorResult<()> {
-        let is_new = has_format_5(&self.image()) && time != self.acls_followed_at();
-        self.edit_all(Vec::from_iter(is_new.then_some(MirrorEdit::RememberAclsFollowedAt(time)))).await
+        if time == self.acls_followed_at() {
+            return Ok(());
+        }
+        self.edit_all(vec![MirrorEdit::RememberAclsFollowedAt(time)]).await
     }
 
     /// The ACLs have followed at least until then, because they precede each topic.

@@ -17,7 +17,7 @@ pub(super) struct SourceLog<'a> {
 
 impl SourceLog<'_> {
     /// From the log start offset to the last stable offset.
-    pub async fn stable_offsets(&mut self) -> MirrorResult<Range<Offset>> {
+    pub(crate) async fn stable_offsets(&mut self) -> MirrorResult<Range<Offset>> {
         Ok(self.offset(OffsetAt::Start).await?..self.offset(OffsetAt::StableEnd).await?)
     }
 

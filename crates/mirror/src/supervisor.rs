@@ -38,11 +38,11 @@ pub(super) struct SyncFindings {
 }
 
 impl SyncFindings {
-    pub fn topic_failed(&mut self, name: &str, why: String) {
+    pub(crate) fn topic_failed(&mut self, name: &str, why: String) {
         self.topics.entry(why).or_default().push(name.into());
     }
 
-    pub fn group_failed(&mut self, name: &str, why: String) {
+    pub(crate) fn group_failed(&mut self, name: &str, why: String) {
         self.groups.entry(why).or_default().push(name.into());
     }
 

@@ -10,7 +10,6 @@ use client::ClusterClient;
 use common::mirror::DifferenceEffect::{LosesRecords, Warning};
 use common::mirror::*;
 use metadata::controller::MirrorEdit;
-use metadata::features::has_format_5;
 use mirror_fetcher::GRACE_TIME;
 use std::collections::BTreeSet;
 
@@ -95,7 +94,7 @@ impl Mirror {
             lasting.push(self.warning(format!("{omitted} further differences were not stored")));
         }
         let is_current = |it: MirrorComparison| it.differences == lasting && at - it.at < STORE_INTERVAL_MS;
-        if has_format_5(&self.image()) && !self.stored_comparison().is_some_and(is_current) {
+        if !self.stored_comparison().is_some_and(is_current) {
             self.edit_all(vec![MirrorEdit::RememberComparison(MirrorComparison {
                 at,
                 differences: lasting,

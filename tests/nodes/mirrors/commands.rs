@@ -1,10 +1,7 @@
 //! The output, prompts and exit statuses of `drave mirror`.
 
 use super::node;
-use crate::fixtures::mirrors::SMALL;
-use crate::fixtures::releases::releases;
 use crate::fixtures::user::{User, shell};
-use crate::support::cluster::{BOTH, Cluster};
 use serde_json::Value;
 
 #[test]
@@ -75,21 +72,4 @@ fn a_new_selection_is_planned_and_confirmed_only_on_a_terminal() {
     assert!(new.drave("mirror show m -o table").ok().contains("topics: all except cards logs;"));
     let replaced = new.drave("mirror set m --exclude-topic logs");
     assert!(replaced.status.success() && replaced.err.contains("cards"), "{replaced}");
-}
-
-#[test]
-#[ignore = "slow, needs earlier releases"]
-fn a_broker_of_0_4_0_accepts_a_new_selection_and_refuses_the_later_commands() {
-    let ((_source, old), cluster) = (node(), Cluster::running(&releases()[3], &[BOTH], &SMALL));
-    let new = User::of(&cluster.bootstrap());
-    new.drave(&format!("mirror create m --from-bootstrap {} --exclude-topic cards -y", old.address)).ok();
-    let changed = new.drave("mirror set m --exclude-topic logs");
-    assert!(
-        changed.status.success() && changed.err.contains("until now: topics: all except cards"),
-        "{changed}"
-    );
-    assert!(new.drave("mirror show m -o table").ok().contains("all except logs"));
-    ["mirror verify m", "mirror rejoin m -y"]
-        .iter()
-        .for_each(|command| new.refused(command, "earlier release"));
 }

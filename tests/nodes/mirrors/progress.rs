@@ -3,11 +3,12 @@
 use super::node;
 use crate::fixtures::admin::commit_offsets;
 use crate::fixtures::balancer::fill;
+use crate::fixtures::mirrors::SMALL;
 use crate::fixtures::releases::releases;
 use crate::fixtures::share::{Member, REJECT};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::port::Port;
+use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::wait_until;
 use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::OffsetFetchRequest;
@@ -118,15 +119,28 @@ fn failed_jobs_can_be_redriven_after_a_switch() {
 }
 
 #[test]
-#[ignore = "needs earlier releases"]
-fn jobs_that_an_earlier_release_retains_can_be_redriven_after_a_promotion() {
-    let port = Port::reserve();
-    let listener = format!("listeners=PLAINTEXT://127.0.0.1:{}", port.number());
-    let mut source = Broker::prepare(port, vec![listener]);
-    // 0.5.0
-    source.install(&releases()[4]);
-    source.restart();
-    redrive_after(&source, false, "promote");
+#[ignore = "slow, needs earlier releases"]
+fn a_source_of_an_earlier_release_is_mirrored_like_kafka() {
+    // From 0.3.0 on, the releases have share groups.
+    for released in &releases()[2..] {
+        let source = Cluster::running(released, &[BOTH], &SMALL);
+        let old = User::of(&source.bootstrap());
+        old.drave("topic create t -p 1 -c retention.ms=987654321").ok();
+        old.drave("config set group workers share.auto.offset.reset=earliest").ok();
+        old.write("t", 0..2);
+        old.values("t --group readers");
+        old.drave("consume t --share workers --count 2").ok();
+        old.write("t", 2..4);
+        let (_destination, new) = node();
+        new.follow(&old);
+        await_offset(&new, "readers", "t", 2);
+        await_offset(&new, "workers", "t", 2);
+        new.await_text("config show topic t", "retention.ms\t987654321");
+        new.await_success("mirror verify m --deep");
+        new.await_success("mirror promote m --yes");
+        assert_eq!(new.values("t --group readers"), "2 3", "{}", released.display());
+        assert_eq!(new.drave("consume t --share workers --count 2").ok(), "2\n3\n");
+    }
 }
 
 fn redrive_after(source: &Broker, copies: bool, switch: &str) {

@@ -1,6 +1,5 @@
-//! A mirror of 0.4.0 follows a node of 0.4.0 while its own cluster is upgraded.
+//! A mirror that an earlier release has created follows a node of that release, while its own cluster is upgraded.
 
-use super::feature_levels::replace;
 use crate::fixtures::mirrors::SMALL;
 use crate::fixtures::releases::releases;
 use crate::fixtures::settings::ACLS;
@@ -9,12 +8,13 @@ use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::{Running, wait_until};
 use crate::support::python::client_command;
+use std::path::Path;
 
 /// The broker with the lowest id copies all but the records. It has the old release beside a new node, and then the
 /// new release beside an old node.
 const UPGRADE_ORDER: [i32; 3] = [2, 1, 3];
 /// The first release with mirrors, in the list of all.
-const RELEASE: usize = 3;
+const FIRST_RELEASE: usize = 3;
 const JOBS_PER_PHASE: usize = 5;
 const SOURCE: [&str; 3] = [
     "topic create orders -p 3 -c segment.ms=987654321",
@@ -98,10 +98,32 @@ fn permission(phase: usize) -> String {
 
 #[test]
 #[ignore = "slow, needs Python clients, earlier releases"]
-fn a_mirror_of_an_earlier_release_follows_through_the_upgrade() {
-    let (released, settings) = (releases().remove(RELEASE), [&ACLS[..], &SMALL].concat());
-    let source = Cluster::running(&released, &[BOTH], &settings);
-    let mut cluster = Cluster::running(&released, &[BOTH; 3], &settings);
+fn a_mirror_of_the_first_release_with_mirrors_follows_after_a_full_stop() {
+    follow_through_upgrade(&releases()[FIRST_RELEASE], &[&UPGRADE_ORDER]);
+}
+
+#[test]
+#[ignore = "slow, needs Python clients, earlier releases"]
+fn a_mirror_of_the_previous_release_follows_through_a_rolling_upgrade() {
+    follow_through_upgrade(releases().last().unwrap(), &Vec::from_iter(UPGRADE_ORDER.chunks(1)));
+}
+
+/// Stops all these nodes, and then starts them with this build.
+fn upgrade(cluster: &mut Cluster, nodes: &[i32]) {
+    for id in nodes {
+        assert!(cluster.node(*id).terminate().success(), "node {id} does not stop cleanly");
+        cluster.node(*id).install(this_build());
+    }
+    nodes.iter().for_each(|id| cluster.node(*id).begin());
+    nodes.iter().for_each(|id| cluster.node(*id).await_ready());
+    cluster.until_whole();
+}
+
+/// Each of the `steps` has the nodes that are upgraded together.
+fn follow_through_upgrade(released: &Path, steps: &[&[i32]]) {
+    let settings = [&ACLS[..], &SMALL].concat();
+    let source = Cluster::running(released, &[BOTH], &settings);
+    let mut cluster = Cluster::running(released, &[BOTH; 3], &settings);
     let mut story =
         Story { source: User::of(&source.bootstrap()), standby: User::of(&cluster.bootstrap()), phases: 0 };
     SOURCE.iter().for_each(|words| _ = story.source.drave(words).ok());
@@ -110,13 +132,10 @@ fn a_mirror_of_an_earlier_release_follows_through_the_upgrade() {
     let mut producer = story.client(&["produce", "orders", "1000"]);
     let mut consumer = story.client(&["consume", "orders", "readers"]);
     story.check_phase();
-    for id in UPGRADE_ORDER {
-        replace(&mut cluster, id, this_build());
-        cluster.until_whole();
+    for nodes in steps {
+        upgrade(&mut cluster, nodes);
         story.check_phase();
     }
-    story.standby.await_success("feature upgrade drave.version=7 --yes");
-    story.check_phase();
     story.check_removals();
 
     let Story { source, standby, .. } = &story;

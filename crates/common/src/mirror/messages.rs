@@ -138,9 +138,9 @@ pub struct MirrorPosition {
     pub is_compacted: bool,
     /// The first offset that this cluster's `retention.ms` still obliges it to keep, by the guarded clock.
     pub retained_from: Option<Offset>,
-    /// No record from this offset on has made the cleaner remove another. Known from `drave.version` 8.
+    /// No record from this offset on has made the cleaner remove another.
     pub unseen_by_cleaner: Option<Offset>,
-    /// The first offset that is not only in the object store. Known from `drave.version` 8.
+    /// The first offset that is not only in the object store.
     pub local_start: Option<Offset>,
     /// The source has not responded lately, so `source_end` may be outdated.
     pub is_source_silent: bool,

@@ -57,11 +57,6 @@ impl MirrorSource {
             }
         }
     }
-
-    /// Whether it has settings that nodes below `drave.version` 7 refuse.
-    pub fn has_kerberos_settings(&self) -> bool {
-        self.0.keys().any(|key| key.contains("sasl.kerberos."))
-    }
 }
 
 impl fmt::Debug for MirrorSource {

@@ -5,7 +5,6 @@ use super::configs::{differences, values_of};
 use super::mirrors::{EditOutcome, MirrorEditor, as_values};
 use super::{Command, CreateAcls, Inputs, ItemResult, ReplaceConfigs, ResourceValues};
 use crate::change::{AclBinding, Change, GroupCopy, MirrorFact, TopicMirrorSet};
-use crate::features::has_format_5;
 use crate::image::ConfigResource;
 use crate::merge::merge_settings;
 use crate::principals::{is_principal_key, mirrored_principals, only_principals, without_principals};
@@ -66,22 +65,20 @@ impl MirrorEditor<'_> {
         Ok(changes)
     }
 
-    /// Below `drave.version` 7, the mirror's owner remains the principal that `changes` store.
+    /// `changes` name the mirror's owner as the principal, because it is their requester.
     pub(super) fn replace_principals(
         &self,
         resource: &ConfigResource,
         principals: &Overrides,
         changes: &mut Vec<Change>,
     ) {
-        if has_format_5(self.image) {
-            changes.retain(|change| match change {
-                Change::ConfigSet(set) => !is_principal_key(&set.key),
-                Change::ConfigRemoved(removed) => !is_principal_key(&removed.key),
-                _ => true,
-            });
-            let stored = only_principals(&values_of(self.image, resource));
-            changes.extend(differences(resource, &stored, principals));
-        }
+        changes.retain(|change| match change {
+            Change::ConfigSet(set) => !is_principal_key(&set.key),
+            Change::ConfigRemoved(removed) => !is_principal_key(&removed.key),
+            _ => true,
+        });
+        let stored = only_principals(&values_of(self.image, resource));
+        changes.extend(differences(resource, &stored, principals));
     }
 
     pub(super) fn add_acls(&self, create: &CreateAcls, inputs: &mut Inputs<'_>) -> EditOutcome {

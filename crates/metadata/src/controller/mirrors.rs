@@ -13,7 +13,6 @@ use crate::change::{
     AclBinding, Change, MirrorDefinition, MirrorFact, MirrorMemorySet, MirrorSet, PartitionMirrorSet,
     TopicMirrorSet,
 };
-use crate::features::{has_format_4, has_format_5};
 use crate::image::{ConfigResource, MetadataImage, PartitionImage, TopicImage};
 use crate::principals::{mirrored_principals, without_principals};
 use common::mirror::{MirrorComparison, MirrorEnd, MirrorEvent, MirrorState, PartitionMirror, TopicMirror};
@@ -78,7 +77,7 @@ pub enum MirrorEdit {
         topic: Uuid,
         ends: Vec<Offset>,
     },
-    /// This edit and the following ones need `drave.version` 7. `CancelFailback` undoes it.
+    /// `CancelFailback` undoes it.
     BeginRejoin {
         topic: Uuid,
     },
@@ -112,9 +111,6 @@ impl Command for EditMirror {
     type Answer = Vec<ItemResult<()>>;
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<Self::Answer> {
-        if !has_format_4(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         let (mut draft, mut answers, mut switched) = (Draft::new(image), vec![], vec![]);
         for edit in &self.edits {
             let outcome = MirrorEditor { name: &self.name, image: draft.image() }.apply(edit, inputs);
@@ -183,7 +179,6 @@ impl MirrorEditor<'_> {
                 Ok(transition(topic, was_promoted.then(|| TopicMirror { state: FailedOver, ..link.clone() })))
             }
             MirrorEdit::FailBack { topic, ends } => self.follow_again(*topic, ends, None),
-            _ if !has_format_5(self.image) => Err(ErrorCode::UnsupportedVersion.into()),
             MirrorEdit::BeginRejoin { topic } => {
                 let (topic, link) = self.topic(*topic, &[Promoted, FailedOver, Rejoining])?;
                 self.definition()?;
@@ -253,7 +248,7 @@ impl MirrorEditor<'_> {
             new.source.bootstrap() != old.source.bootstrap() || new.source_cluster != old.source_cluster;
         let forgotten = self.image.mirror_memory(self.name).filter(|_| is_moved);
         let mut changes = forgotten.map_or(Ok(vec![]), |_| self.remember(MirrorFact::Brokers(vec![])))?;
-        if has_format_5(self.image) && new.source == old.source {
+        if new.source == old.source {
             new.source.0.clear();
         }
         changes.push(Change::MirrorSet(MirrorSet { name: self.name.into(), definition: Some(new) }));
@@ -284,11 +279,6 @@ impl MirrorEditor<'_> {
 
     fn define(&self, old: Option<&MirrorDefinition>, new: Option<&MirrorDefinition>) -> EditOutcome {
         require([old, new].contains(&self.definition().ok().map(|present| &**present)))?;
-        if new.is_some_and(|new| new.source.has_kerberos_settings()) && !has_format_5(self.image) {
-            let message = "a source with Kerberos requires drave.version 7: once all nodes run this release, \
-                           run drave feature upgrade";
-            return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
-        }
         if let Some(new) = new.filter(|_| self.definition().is_ok()) {
             return self.redefine(|definition| definition.clone_from(new));
         }

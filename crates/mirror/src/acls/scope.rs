@@ -112,12 +112,12 @@ impl AclScope {
     }
 
     /// Whether the ACL is for a topic that follows already.
-    pub fn is_for_following_topic(&self, acl: &AclBinding) -> bool {
+    pub(crate) fn is_for_following_topic(&self, acl: &AclBinding) -> bool {
         covers(&acl.pattern, &self.topics.following)
     }
 
     /// Whether a local ACL serves nothing but mirrored applications, so that the source may remove it.
-    pub fn is_exclusive(&self, acl: &AclBinding) -> bool {
+    pub(crate) fn is_exclusive(&self, acl: &AclBinding) -> bool {
         let is_shared = match acl.pattern.resource {
             AclResourceType::Topic => covers(&acl.pattern, &self.topics.own),
             _ => concerns(acl, &self.resident),
@@ -127,7 +127,7 @@ impl AclScope {
 
     /// Whether a failback makes a local ACL part of the last copy. A revocation also reaches the grants that these
     /// topics share with others.
-    pub fn adopts(&self, acl: &AclBinding) -> bool {
+    pub(crate) fn adopts(&self, acl: &AclBinding) -> bool {
         let is_grant_on_topics =
             !is_denial(acl) && self.is_for_following_topic(acl) && !self.is_needed_by_owner(acl);
         self.follows(acl, false) && (self.is_exclusive(acl) || is_grant_on_topics)

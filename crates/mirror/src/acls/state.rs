@@ -25,7 +25,7 @@ pub(crate) struct AccessState {
 }
 
 impl AccessState {
-    pub async fn of_source(
+    pub(crate) async fn of_source(
         _mirror: &Mirror,
         source: &mut ClusterClient,
         scope: &ComparisonScope,
@@ -52,7 +52,7 @@ impl AccessState {
         })
     }
 
-    pub async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> MirrorResult<Self> {
+    pub(crate) async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> MirrorResult<Self> {
         let image = mirror.image();
         let (acls, mut copy) = (BTreeSet::from_iter(image.acls.iter()), None);
         if scope.options.copies_acls {

@@ -2,6 +2,7 @@
 
 use crate::MirrorServices;
 use bytes::Bytes;
+use common::retries::RetryBackoff;
 use common::seam;
 use common::types::{ErrorCode, Offset, TopicPartition};
 use host::LocalBroker;
@@ -12,7 +13,7 @@ use replication::partition::replica::{BatchSelection, Isolation, Replica};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use transport::wire::tagged;
 
 pub const RECORDS_CALL: PrivateCall<RecordsRequest, WithBatches<LocalChunk>> =
@@ -20,7 +21,6 @@ pub const RECORDS_CALL: PrivateCall<RecordsRequest, WithBatches<LocalChunk>> =
 const CHUNK_BYTES: usize = 1 << 20;
 /// Covers an election, or a download from the object store.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Serialize, Deserialize)]
 pub struct LocalChunk {
@@ -53,6 +53,7 @@ pub(super) async fn read(
 ) -> Result<LocalChunk, ErrorCode> {
     use ErrorCode::*;
     let deadline = Instant::now() + TIMEOUT;
+    let backoff = RetryBackoff::new(Duration::from_millis(50));
     loop {
         match read_at_leader(services, at, from).await {
             Err(
@@ -65,7 +66,7 @@ pub(super) async fn read(
             ) if Instant::now() < deadline => {}
             outcome => return outcome,
         }
-        sleep(RETRY_INTERVAL).await;
+        backoff.wait().await;
     }
 }
 

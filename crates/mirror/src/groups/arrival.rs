@@ -34,18 +34,18 @@ pub(super) struct Checkpoint {
 
 /// The oldest offsets whose records have yet to arrive.
 #[derive(Default)]
-pub(super) struct WaitingCheckpoints(BTreeMap<GroupSlice, Checkpoint>);
+pub(crate) struct WaitingCheckpoints(BTreeMap<GroupSlice, Checkpoint>);
 
 impl WaitingCheckpoints {
     /// Another division discards the checkpoints, so only a finer one than theirs is used.
-    pub fn keep_division(&mut self, slices: Vec<GroupSlice>) -> Vec<GroupSlice> {
+    pub(super) fn keep_division(&mut self, slices: Vec<GroupSlice>) -> Vec<GroupSlice> {
         let waiting = self.0.keys().next().map(|slice| slice.all());
         let slices = waiting.filter(|waiting| waiting.len() > slices.len()).unwrap_or(slices);
         self.0.retain(|slice, _| slice.is_of_same_division(slices[0]));
         slices
     }
 
-    pub fn forget(&mut self, slice: GroupSlice) {
+    pub(super) fn forget(&mut self, slice: GroupSlice) {
         self.0.remove(&slice);
     }
 
@@ -171,18 +171,18 @@ impl Mirror {
         findings: &mut SyncFindings,
     ) -> SafeOffsets {
         // Once an earlier slice has waited in vain, the mirror is known to lag.
-        let is_lagging = self.progress.lock().await.waiting.0.range(..slice).next().is_some();
+        let is_lagging = self.progress.lock().await.0.range(..slice).next().is_some();
         let mut copies = Copies::new();
         for pause in if is_lagging { &PAUSES_MS[..1] } else { &PAUSES_MS[..] } {
             sleep(Duration::from_millis(*pause)).await;
             copies = self.copies().await;
             if newest.awaited(&copies, known, state).is_empty() {
-                self.progress.lock().await.waiting.forget(slice);
+                self.progress.lock().await.forget(slice);
                 return newest.offsets;
             }
         }
         let budget = config::available_memory() / MEMORY_PER_ENTRY;
-        self.progress.lock().await.waiting.advance(slice, (newest, changed), budget, |oldest| {
+        self.progress.lock().await.advance(slice, (newest, changed), budget, |oldest| {
             let awaited = oldest.awaited(&copies, known, state);
             if oldest.read_at.elapsed() >= GRACE_TIME {
                 let text = "the offsets of groups wait for these partitions; after a failover, consumers repeat records";

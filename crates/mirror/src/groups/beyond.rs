@@ -12,7 +12,6 @@ use common::types::{
 use futures_util::future::try_join;
 use futures_util::future::try_join_all;
 use host::steps::{StepResult, retry_during_failover};
-use metadata::features::has_portable_progress;
 use std::collections::BTreeSet;
 
 const PARALLEL_READS: usize = 16;
@@ -20,15 +19,13 @@ const PARALLEL_READS: usize = 16;
 /// Replaces the start offsets in `progress` by the whole progress, where the source reports it. A group for which
 /// that fails is left out of the pass, because its start offset alone would erase the earlier copy.
 pub(super) async fn read_source(
-    mirror: &Mirror,
     source: &mut ClusterClient,
     progress: &mut SourceProgress,
     (copies, state): (&Copies, MirrorState),
     findings: &mut SyncFindings,
 ) -> MirrorResult<()> {
-    let (is_stored, topics) =
-        (has_portable_progress(&mirror.image()), BTreeSet::from_iter(copies.keys().map(String::as_str)));
-    let shared = progress.positions.keys().filter(|key| key.is_share && is_stored);
+    let topics = BTreeSet::from_iter(copies.keys().map(String::as_str));
+    let shared = progress.positions.keys().filter(|key| key.is_share);
     for group in BTreeSet::from_iter(shared.map(|key| key.group.clone())) {
         let found = match source.share_progress(&group, &topics).await {
             Ok(found) => found,
@@ -60,8 +57,8 @@ pub(super) async fn read_local(
     local: &mut LocalPositions,
     is_wanted: impl Fn(&PositionKey) -> bool,
 ) -> StepResult<()> {
-    let (states, is_stored) = (&mirror.services.steps.share_state, has_portable_progress(&mirror.image()));
-    let wanted = local.iter_mut().filter(|(key, _)| key.is_share && is_stored && is_wanted(key));
+    let states = &mirror.services.steps.share_state;
+    let wanted = local.iter_mut().filter(|(key, _)| key.is_share && is_wanted(key));
     for some in Vec::from_iter(wanted).chunks_mut(PARALLEL_READS) {
         let keys = Vec::from_iter(
             some.iter().map(|(key, _)| SharePartitionKey { group: key.group.clone(), partition: key.at }),

@@ -109,7 +109,6 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         digests: _,
         deviations,
         backlogs,
-        copies_whole_progress: _,
         whole,
         logs: _,
         redriven: _,

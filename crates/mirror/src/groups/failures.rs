@@ -5,26 +5,21 @@ use super::Copies;
 use super::plan::{LocalPositions, LogRanges, PositionKey, SourceProgress};
 use crate::supervisor::SyncFindings;
 use crate::{Mirror, MirrorResult, item_error};
-use client::{ClusterClient, NamedPartition, SourceFailures};
+use bytes::Bytes;
+use client::ClusterClient;
 use common::mirror::MirrorState;
 use common::types::{
-    ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LetterSpan, LoadedShareState, Offset, RedriveSource,
+    ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LetterSpan, LoadedShareState, Offset,
     SharePartitionKey, ShareStateChange, TopicPartition,
 };
 use coordinator::share::history;
 use host::steps::retry_during_failover;
 use metadata::MetadataImage;
-use metadata::features::has_format_7;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-const UNLISTED: &str = "the source does not list this group's failed records, so a queue retains all its finished \
-                        records and a redrive returns none; grant the mirror's user Read on the group";
-const NEEDS_SPANS: &str = "this group has too many failed records for this cluster's drave.version, so a redrive \
-                           returns only the latest; run `drave feature upgrade`";
-
-/// The failures at the source, by the local partition.
-pub(super) type FailuresByGroup = BTreeMap<PositionKey, SourceFailures>;
+/// The encoded failures at the source, by the local partition.
+pub(super) type FailuresByGroup = BTreeMap<PositionKey, Bytes>;
 
 /// The failures must be read after the positions in `progress`, so that none is missing below them. A promotion fails
 /// unless it knows all.
@@ -33,7 +28,6 @@ pub(super) async fn read(
     progress: &SourceProgress,
     copies: &Copies,
     state: MirrorState,
-    image: &MetadataImage,
     findings: &mut SyncFindings,
 ) -> MirrorResult<FailuresByGroup> {
     let (topics, mut found) =
@@ -43,17 +37,8 @@ pub(super) async fn read(
     for group in groups {
         match source.share_failures(group, &topics).await {
             Ok(partitions) => {
-                for (place, mut failures) in partitions {
+                for (place, failures) in partitions {
                     let Some(copy) = copies.get(&place.0) else { continue };
-                    if failures == SourceFailures::Unlisted {
-                        match list(source, group, &place).await {
-                            Some(index) => failures = SourceFailures::Offsets(index),
-                            None => findings.note(UNLISTED.into(), group),
-                        }
-                    }
-                    if !has_format_7(image) && has_spans(&failures) {
-                        findings.note(NEEDS_SPANS.into(), group);
-                    }
                     let at = TopicPartition { topic: copy.id, partition: place.1 };
                     found.insert(PositionKey { group: group.clone(), is_share: true, at }, failures);
                 }
@@ -65,18 +50,6 @@ pub(super) async fn read(
         }
     }
     Ok(found)
-}
-
-fn has_spans(failures: &SourceFailures) -> bool {
-    let SourceFailures::Listed(bytes) = failures else { return false };
-    history::decode(bytes).is_some_and(|(_, ranges)| ranges.iter().any(GivenUpRange::is_span))
-}
-
-/// Asks the partition's leader, as `drave group redrive` does.
-async fn list(source: &mut ClusterClient, group: &str, place: &NamedPartition) -> Option<GivenUpIndex> {
-    let topic = source.source_topics(Some(vec![place.0.clone()])).await.ok()?.remove(&place.0)?;
-    let (leader, _) = (*topic.leaders.get(place.1 as usize)?)?;
-    Some(source.given_up_at(leader, group, topic.id, place).await.ok()??.1)
 }
 
 /// Stores the failures below the `local` positions, and also those beyond them if the `whole` progress follows.
@@ -92,21 +65,10 @@ pub(super) async fn store(
             continue;
         };
         let finished = log.start..if whole.contains(key) { log.end } else { own.offset };
-        let wanted = match failures {
-            SourceFailures::Listed(bytes) => {
-                let (_, mut ranges) = history::decode(bytes).ok_or(ErrorCode::CorruptMessage)?;
-                let missing = ranges.iter_mut().filter(|it| whole.contains(key) && lacks_letters(copies, it));
-                missing.for_each(|range| *range = range.with_letters_in(None));
-                let topics = |at| local_letters(&image, &mirror.name, at);
-                translated(ranges, finished, has_format_7(&image), topics)
-            }
-            SourceFailures::Offsets(index) => {
-                let retained = |range| GivenUpRange { source: Some(RedriveSource::Retained), ..range };
-                translated(index.within(0, Offset::MAX).map(retained).collect(), finished, false, |_| None)
-            }
-            SourceFailures::Unlisted if is_queue(&image, key) => suspected(finished),
-            SourceFailures::Unlisted => continue,
-        };
+        let (_, mut ranges) = history::decode(failures).ok_or(ErrorCode::CorruptMessage)?;
+        let missing = ranges.iter_mut().filter(|it| whole.contains(key) && lacks_letters(copies, it));
+        missing.for_each(|range| *range = range.with_letters_in(None));
+        let wanted = translated(ranges, finished, |at| local_letters(&image, &mirror.name, at));
         retry_during_failover(|| write(mirror, key, &wanted)).await?;
     }
     Ok(())
@@ -118,10 +80,6 @@ fn lacks_letters(copies: &Copies, range: &GivenUpRange) -> bool {
         let copy = copies.values().find(|copy| copy.link.source_topic == at.topic);
         copy.and_then(|copy| copy.positions.get(&at.partition)).is_some_and(|log| log.end <= last)
     })
-}
-
-fn is_queue(image: &MetadataImage, key: &PositionKey) -> bool {
-    image.topics.by_id(key.at.topic).is_some_and(|topic| image.configs.is_queue_of(&topic.name, &key.group))
 }
 
 /// The copy of a partition of the source's dead-letter topic, and its leader epoch. Mirrored batches keep their
@@ -142,14 +100,13 @@ fn local_letters(
 fn translated(
     ranges: Vec<GivenUpRange>,
     finished: Range<Offset>,
-    stores_spans: bool,
     local_letters: impl Fn(TopicPartition) -> Option<(TopicPartition, LeaderEpoch)>,
 ) -> GivenUpIndex {
     let (mut index, mut places) = (GivenUpIndex::default(), BTreeMap::new());
     for mut range in ranges {
         if let Some(LetterSpan { at, .. }) = range.letters() {
             let place = *places.entry(at).or_insert_with(|| local_letters(at));
-            range = range.with_letters_in(place.filter(|_| stores_spans || !range.is_span()));
+            range = range.with_letters_in(place);
         }
         range.last = range.last.min(finished.end - 1);
         if range.letters().is_none() {
@@ -160,12 +117,6 @@ fn translated(
         }
     }
     index
-}
-
-/// Any finished record that the source's queue has not deleted can be one that it retains for a redrive.
-fn suspected(finished: Range<Offset>) -> GivenUpIndex {
-    let all = GivenUpRange { first: 0, last: finished.end, source: Some(RedriveSource::Merged) };
-    translated(vec![all], finished, false, |_| None)
 }
 
 /// Writes in place of the partition's leader, which has no members to serve.
@@ -186,7 +137,7 @@ async fn write(mirror: &Mirror, key: &PositionKey, wanted: &GivenUpIndex) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::Uuid;
+    use common::types::{RedriveSource, Uuid};
 
     fn copy(topic: u128, shift: i64, epoch: i32) -> Option<RedriveSource> {
         let at = TopicPartition { topic: Uuid::from_u128(topic), partition: 0 };
@@ -210,7 +161,7 @@ mod tests {
             (at.topic.as_u128() == 1)
                 .then_some((TopicPartition { topic: Uuid::from_u128(7), ..at }, LeaderEpoch(3)))
         };
-        let found = Vec::from_iter(translated(source, 10..20, true, mirrored).within(0, Offset::MAX));
+        let found = Vec::from_iter(translated(source, 10..20, mirrored).within(0, Offset::MAX));
         assert_eq!(found, ranges(&[(1, 2, copy(7, -1, 3)), (10, 12, retained), (18, 19, retained)]));
     }
 
@@ -221,19 +172,10 @@ mod tests {
             let span = LetterSpan { at, epoch, first: 0, last: 5, records: 4, width: 15 };
             ranges(&[(1, 15, Some(RedriveSource::Span(span)))])
         };
-        let found = |stores_spans, local| {
-            Vec::from_iter(translated(span(place(1)), 10..20, stores_spans, |_| local).within(0, Offset::MAX))
-        };
+        let found =
+            |local| Vec::from_iter(translated(span(place(1)), 10..20, |_| local).within(0, Offset::MAX));
         let merged = ranges(&[(10, 15, Some(RedriveSource::Merged))]);
-        assert_eq!(found(true, Some(place(7))), span(place(7)));
-        assert_eq!(found(true, None), merged);
-        assert_eq!(found(false, Some(place(7))), merged);
-    }
-
-    #[test]
-    fn the_finished_records_of_an_older_source_are_retained() {
-        let found = Vec::from_iter(suspected(10..20).within(0, Offset::MAX));
-        assert_eq!(found, ranges(&[(10, 19, Some(RedriveSource::Merged))]));
-        assert_eq!(suspected(20..20), GivenUpIndex::default());
+        assert_eq!(found(Some(place(7))), span(place(7)));
+        assert_eq!(found(None), merged);
     }
 }

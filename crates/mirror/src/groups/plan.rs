@@ -28,7 +28,7 @@ pub(super) struct LocalPosition {
     pub offset: Offset,
     pub metadata: String,
     pub last_copy: Option<LastCopy>,
-    /// In milliseconds since the epoch. 0 below `drave.version` 7.
+    /// In milliseconds since the epoch.
     pub changed_at: i64,
     /// As in [`GroupPosition`]. It is read only if the source reports its own.
     pub beyond: Option<Arc<PortableProgress>>,
@@ -111,7 +111,7 @@ impl LocalPosition {
     }
 
     /// A rejoin passes the time of the promotion, and also gives up the offsets that were committed since.
-    pub fn superseded(&self, promoted_at: Option<i64>) -> LastCopy {
+    pub(crate) fn superseded(&self, promoted_at: Option<i64>) -> LastCopy {
         let is_from_drill = promoted_at.is_some_and(|time| self.changed_at >= time);
         let safe = match self.last_copy {
             Some(LastCopy::Copied(offset)) => Some(offset),
@@ -122,7 +122,7 @@ impl LocalPosition {
     }
 
     /// A group that has moved here keeps its progress, also while its members restart, until the source overtakes it.
-    pub fn merge_with(&self, source: Option<Offset>) -> MergeStep {
+    pub(crate) fn merge_with(&self, source: Option<Offset>) -> MergeStep {
         let last = match self.last_copy {
             Some(LastCopy::Copied(offset)) => Some(offset),
             Some(LastCopy::Superseded(Some(_))) => Some(self.offset),

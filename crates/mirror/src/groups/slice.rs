@@ -21,7 +21,7 @@ pub(super) struct GroupSlice {
 impl GroupSlice {
     /// Enough slices for the source's `groups` and for the local `offsets`. Their number changes rarely, because it is
     /// a power of two or `partitions`.
-    pub fn divide(partitions: i32, groups: usize, offsets: usize) -> Vec<GroupSlice> {
+    pub(crate) fn divide(partitions: i32, groups: usize, offsets: usize) -> Vec<GroupSlice> {
         let partitions = if partitions > 0 { partitions } else { ASSUMED_PARTITIONS };
         let needed = groups.div_ceil(GROUPS_PER_SLICE).max(offsets.div_ceil(OFFSETS_PER_SLICE));
         GroupSlice { count: needed.next_power_of_two().min(partitions as usize), partitions, index: 0 }.all()
@@ -32,7 +32,7 @@ impl GroupSlice {
         (0..self.count).map(|index| GroupSlice { index, ..self }).collect()
     }
 
-    pub fn is_of_same_division(self, other: GroupSlice) -> bool {
+    pub(crate) fn is_of_same_division(self, other: GroupSlice) -> bool {
         (self.count, self.partitions) == (other.count, other.partitions)
     }
 
@@ -49,7 +49,7 @@ impl GroupSlice {
     }
 
     /// The partitions with its groups, if `__consumer_offsets` has `actual` partitions by now.
-    pub fn offsets_partitions(self, actual: i32) -> Vec<i32> {
+    pub(crate) fn offsets_partitions(self, actual: i32) -> Vec<i32> {
         let is_own = |partition: &i32| *partition as usize % self.count == self.index;
         (0..actual).filter(|partition| actual != self.partitions || is_own(partition)).collect()
     }

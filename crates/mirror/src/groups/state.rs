@@ -9,7 +9,6 @@ use crate::{Mirror, MirrorResult, item_error};
 use client::{ClientError, ClusterClient, CoordinatedGroup, NamedPartition, ShareBacklog, SourceGroup};
 use common::types::{ErrorCode, Offset, TopicPartition, Uuid};
 use metadata::controller::OFFSETS_TOPIC;
-use metadata::features::has_portable_progress;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
@@ -27,8 +26,7 @@ pub(crate) struct ProgressState {
     pub(super) deviations: Deviations,
     /// Only of the source, by share group.
     pub(super) backlogs: BTreeMap<String, BTreeMap<NamedPartition, ShareBacklog>>,
-    /// Only of the source: whether this cluster stores a share group's whole progress, and the groups that report it.
-    pub(super) copies_whole_progress: bool,
+    /// Only of the source: the share groups that report their whole progress.
     pub(super) whole: BTreeSet<String>,
     /// Only of this cluster.
     pub(super) logs: BTreeMap<NamedPartition, Range<Offset>>,
@@ -57,7 +55,6 @@ impl ProgressState {
         local: &mut ProgressState,
     ) -> MirrorResult<ProgressState> {
         let (image, mut state) = (mirror.image(), ProgressState::default());
-        state.copies_whole_progress = has_portable_progress(&image);
         let ids =
             BTreeSet::from_iter(scope.topics.keys().filter_map(|name| Some(image.topics.by_name(name)?.id)));
         let listed = state.list_source(source, scope).await;
@@ -156,7 +153,7 @@ impl ProgressState {
             }
         }
         let topics = BTreeSet::from_iter(positions.keys().map(|(topic, _)| topic.clone()));
-        if is_share && self.copies_whole_progress && !topics.is_empty() {
+        if is_share && !topics.is_empty() {
             let names = BTreeSet::from_iter(topics.iter().map(String::as_str));
             for (place, (whole, _)) in source.share_progress(name, &names).await? {
                 let GroupPosition { offset, beyond, .. } = GroupPosition::of_share(&whole, 0);
@@ -202,7 +199,7 @@ impl ProgressState {
             self.logs.extend(place(at).map(|place| (place, log.start..log.end)));
         }
         let local = async {
-            let mut local = mirror.local_positions(ids, slice).await?;
+            let mut local = mirror.stored_positions(ids, slice).await?;
             super::beyond::read_local(mirror, &mut local, |key| ids.contains(&key.at.topic))
                 .await
                 .map(|()| local)

@@ -1,19 +1,16 @@
 //! Reads and writes the progress of groups at this cluster's coordinators.
 
-use super::ProgressMemory;
 use super::plan::{
     GroupPosition, LocalPosition, LocalPositions, PositionChange, PositionChanges, PositionKey,
 };
 use super::slice::GroupSlice;
 use crate::Mirror;
-use common::types::{LoadedShareState, SharePartitionKey, TopicPartition, Uuid};
+use common::types::{SharePartitionKey, TopicPartition, Uuid};
 use coordinator::group::backup::SavedOffset;
 use coordinator::mirrored::{LastCopy, StoredPosition};
 use futures_util::future::{join_all, try_join_all};
 use host::steps::{BackupStep, MirrorStep, StepError, StepResult, retry_during_failover};
-use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use metadata::features::has_format_5;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,29 +19,6 @@ const PARALLEL_GROUPS: usize = 16;
 const OFFSETS_PER_COMMIT: usize = 100;
 
 type GroupChanges<'a> = [(TopicPartition, &'a PositionChange)];
-
-impl ProgressMemory {
-    /// Adds the last copies that the coordinators lack.
-    pub(super) fn complete(&self, mut stored: LocalPositions) -> LocalPositions {
-        for (key, position) in &mut stored {
-            position.last_copy = position.last_copy.or(self.last_copies.get(key).copied());
-        }
-        stored
-    }
-
-    fn record(&mut self, key: &PositionKey, change: &PositionChange, is_durable: bool) {
-        match change.last_copy().filter(|_| !is_durable) {
-            _ if matches!(change, PositionChange::Move(_)) => {}
-            Some(last_copy) => _ = self.last_copies.insert(key.clone(), last_copy),
-            None => _ = self.last_copies.remove(key),
-        }
-    }
-
-    fn forget_deleted(&mut self, image: &MetadataImage) {
-        self.last_copies
-            .retain(|key, _| image.topics.by_id(key.at.topic).is_some_and(|it| it.mirror.is_some()));
-    }
-}
 
 impl PositionChange {
     fn last_copy(&self) -> Option<LastCopy> {
@@ -57,35 +31,15 @@ impl PositionChange {
 }
 
 impl Mirror {
-    /// Hands the last copies over to the coordinators once they can store them. The next pass retries after an error.
-    pub(super) async fn store_last_copies(&self) {
-        if has_format_5(&self.image()) {
-            let mut memory = self.progress.lock().await;
-            let copies =
-                memory.last_copies.iter().map(|(key, it)| (key.clone(), PositionChange::Remember(Some(*it))));
-            let changes = BTreeMap::from_iter(copies);
-            self.write_changes(&changes, &mut memory).await;
-        }
-    }
-
     /// Slices for the offsets in these topics, and for so many `groups` of the source. Groups spread evenly over the
     /// partitions of `__consumer_offsets`, so the first partition stands for all.
     pub(super) async fn slices(&self, topics: &BTreeSet<Uuid>, groups: usize) -> StepResult<Vec<GroupSlice>> {
         let (partitions, mut sample) = (self.services.steps.partition_count(OFFSETS_TOPIC), 0);
-        if partitions > 0 && has_format_5(&self.image()) {
+        if partitions > 0 {
             let step = |partition| read_offsets(partition, topics);
             sample = self.read_partitions::<IgnoredAny>(OFFSETS_TOPIC, vec![0], step).await?.concat().len();
         }
         Ok(GroupSlice::divide(partitions, groups, sample * partitions as usize))
-    }
-
-    pub(super) async fn local_positions(
-        &self,
-        topics: &BTreeSet<Uuid>,
-        slice: GroupSlice,
-    ) -> StepResult<LocalPositions> {
-        let stored = self.stored_positions(topics, slice).await?;
-        Ok(self.progress.lock().await.complete(stored))
     }
 
     /// Has the positions of the slice's groups, at least in these topics.
@@ -99,17 +53,10 @@ impl Mirror {
         let of_shares = Vec::from_iter(
             (0..steps.partition_count(SHARE_STATE_TOPIC)).filter(|_| slice.has_share_groups()),
         );
-        let (offsets, starts) = if has_format_5(&self.image()) {
-            let offsets = |partition| read_offsets(partition, topics);
-            let starts = |partition| BackupStep::Mirror(MirrorStep::ReadShareStarts { partition });
-            (
-                self.read_partitions(OFFSETS_TOPIC, of_offsets, offsets).await?,
-                self.read_partitions(SHARE_STATE_TOPIC, of_shares, starts).await?,
-            )
-        } else {
-            let (offsets, starts) = self.positions_without_copies(of_offsets, of_shares).await?;
-            (vec![offsets], vec![starts])
-        };
+        let offsets_step = |partition| read_offsets(partition, topics);
+        let starts_step = |partition| BackupStep::Mirror(MirrorStep::ReadShareStarts { partition });
+        let offsets = self.read_partitions(OFFSETS_TOPIC, of_offsets, offsets_step).await?;
+        let starts = self.read_partitions(SHARE_STATE_TOPIC, of_shares, starts_step).await?;
         let keyed = |is_share| {
             move |StoredPosition { group, at, offset, metadata, last_copy, changed_at }| {
                 (
@@ -124,40 +71,6 @@ impl Mirror {
         Ok(all.filter(|(key, _)| slice.contains(&key.group, key.is_share)).collect())
     }
 
-    /// The committed offsets and the start offsets, by the steps that release 0.4.0 knows.
-    async fn positions_without_copies(
-        &self,
-        of_offsets: Vec<i32>,
-        of_shares: Vec<i32>,
-    ) -> StepResult<(Vec<StoredPosition>, Vec<StoredPosition>)> {
-        let (mut offsets, mut starts) = (vec![], vec![]);
-        let position = |group, at, offset, metadata| StoredPosition {
-            group,
-            at,
-            offset,
-            metadata,
-            last_copy: None,
-            changed_at: 0,
-        };
-        let committed =
-            self.read_partitions::<(String, Vec<SavedOffset>)>(OFFSETS_TOPIC, of_offsets, |partition| {
-                BackupStep::ReadOffsets { partition }
-            });
-        for (group, saved) in committed.await?.into_iter().flatten() {
-            offsets
-                .extend(saved.into_iter().map(|it| position(group.clone(), it.at, it.offset, it.metadata)));
-        }
-        let shared = self.read_partitions(SHARE_STATE_TOPIC, of_shares, |partition| {
-            BackupStep::ReadShareStates { partition }
-        });
-        for (SharePartitionKey { group, partition }, LoadedShareState { state, .. }) in
-            shared.await?.into_iter().flatten()
-        {
-            starts.extend(state.finished_end().map(|start| position(group, partition, start, String::new())));
-        }
-        Ok((offsets, starts))
-    }
-
     async fn read_partitions<T: DeserializeOwned>(
         &self,
         topic: &str,
@@ -168,13 +81,8 @@ impl Mirror {
     }
 
     /// Returns the errors by group.
-    pub(super) async fn write_changes(
-        &self,
-        changes: &PositionChanges,
-        memory: &mut ProgressMemory,
-    ) -> BTreeMap<String, StepError> {
+    pub(super) async fn write_changes(&self, changes: &PositionChanges) -> BTreeMap<String, StepError> {
         let (mut groups, mut failed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
-        let is_durable = has_format_5(&self.image());
         for (key, change) in changes {
             groups.entry((key.group.as_str(), key.is_share)).or_default().push((key.at, change));
         }
@@ -182,33 +90,22 @@ impl Mirror {
         for some in groups.chunks(PARALLEL_GROUPS) {
             let mut writes = vec![];
             for ((group, is_share), changes) in some {
-                writes.push(self.write_group(group, *is_share, changes, is_durable));
+                writes.push(self.write_group(group, *is_share, changes));
             }
             for (((group, _), _), outcome) in some.iter().zip(join_all(writes).await) {
                 failed.extend(outcome.err().map(|error| (group.to_string(), error)));
             }
         }
-        for (key, change) in changes.iter().filter(|(key, _)| !failed.contains_key(&key.group)) {
-            memory.record(key, change, is_durable);
-        }
-        memory.forget_deleted(&self.image());
         failed
     }
 
-    async fn write_group(
-        &self,
-        group: &str,
-        is_share: bool,
-        changes: &GroupChanges<'_>,
-        is_durable: bool,
-    ) -> StepResult<()> {
+    async fn write_group(&self, group: &str, is_share: bool, changes: &GroupChanges<'_>) -> StepResult<()> {
         for some in changes.chunks(OFFSETS_PER_COMMIT) {
-            let steps =
-                if is_share { share_steps(group, some) } else { offset_steps(group, some, is_durable) };
+            let steps = if is_share { share_steps(group, some) } else { offset_steps(group, some) };
             for step in steps {
                 self.services.steps.ask_coordinator::<()>(group, step).await?;
             }
-            if is_share && is_durable {
+            if is_share {
                 super::beyond::write(self, group, some).await?;
                 self.remember_share_starts(group, some).await?;
             }
@@ -255,7 +152,7 @@ fn share_steps(group: &str, changes: &GroupChanges<'_>) -> Vec<BackupStep> {
 }
 
 /// The last copies come first, because only they can change while the group has members.
-fn offset_steps(group: &str, changes: &GroupChanges<'_>, is_durable: bool) -> Vec<BackupStep> {
+fn offset_steps(group: &str, changes: &GroupChanges<'_>) -> Vec<BackupStep> {
     let (mut copies, mut copied, mut moved, mut partitions) = (vec![], vec![], vec![], vec![]);
     for (at, change) in changes {
         let saved = |position: &GroupPosition| SavedOffset {
@@ -264,10 +161,9 @@ fn offset_steps(group: &str, changes: &GroupChanges<'_>, is_durable: bool) -> Ve
             metadata: position.metadata.clone(),
         };
         match change {
-            PositionChange::Copy(position) if is_durable => copied.push(saved(position)),
-            PositionChange::Copy(position) | PositionChange::Move(position) => moved.push(saved(position)),
-            PositionChange::Remember(last_copy) if is_durable => copies.push((*at, *last_copy)),
-            PositionChange::Remember(_) => {}
+            PositionChange::Copy(position) => copied.push(saved(position)),
+            PositionChange::Move(position) => moved.push(saved(position)),
+            PositionChange::Remember(last_copy) => copies.push((*at, *last_copy)),
             PositionChange::Remove => partitions.push(*at),
         }
     }
@@ -297,20 +193,11 @@ mod tests {
     }
 
     #[test]
-    fn coordinators_of_release_0_4_get_no_last_copies() {
+    fn the_last_copies_are_written_before_the_offsets() {
         let position = || GroupPosition { offset: 7, ..Default::default() };
         let at = TopicPartition { topic: Default::default(), partition: 0 };
-        for (changes, is_durable, expected) in [
-            (
-                vec![Move(position()), Remove, Copy(position()), Remember(None)],
-                true,
-                "remember copy remove set",
-            ),
-            (vec![Copy(position()), Remember(None)], false, "set"),
-            (vec![Remember(None)], false, ""),
-        ] {
-            let steps = offset_steps("g", &Vec::from_iter(changes.iter().map(|it| (at, it))), is_durable);
-            assert_eq!(Vec::from_iter(steps.iter().map(step_name)).join(" "), expected);
-        }
+        let changes = [Move(position()), Remove, Copy(position()), Remember(None)];
+        let steps = offset_steps("g", &Vec::from_iter(changes.iter().map(|it| (at, it))));
+        assert_eq!(Vec::from_iter(steps.iter().map(step_name)), ["remember", "copy", "remove", "set"]);
     }
 }

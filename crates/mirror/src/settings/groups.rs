@@ -11,10 +11,7 @@ use common::mirror::NameMatcher;
 use config::{ORDER_BY_KEY, Overrides, QUEUE_GROUPS, SHARE_ORDER};
 use host::configs::overrides;
 use metadata::change::{AclResourceType, Operation};
-use metadata::controller::{
-    AlterConfigs, ConfigOperation, KeyChange, MirrorEdit, OFFSETS_TOPIC, ResourceChanges,
-};
-use metadata::features::has_format_5;
+use metadata::controller::{MirrorEdit, OFFSETS_TOPIC};
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::without_principals;
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,12 +152,7 @@ impl Mirror {
         if let Some(warning) = self.principal_warning(if next == last { &local } else { &next }) {
             findings.note(warning.into(), &subject);
         }
-        let is_current = if has_format_5(&image) {
-            next == last && copy.is_none_or(|it| !it.is_adopted)
-        } else {
-            next.iter().all(|(key, value)| local.get(key) == Some(value))
-        };
-        if is_current {
+        if next == last && copy.is_none_or(|it| !it.is_adopted) {
             return Ok(Ok(()));
         }
         if !is_required && is_local_group(&next, &local, &last) {
@@ -176,18 +168,8 @@ impl Mirror {
         if let Err(why) = self.check_order(name, [&next, &local, &last]).await {
             return Ok(Err(why));
         }
-        let outcomes = if has_format_5(&image) {
-            self.edit(vec![MirrorEdit::ConfigureGroup { group: name.into(), settings: next }]).await?
-        } else {
-            // Without a last copy, every value that the source has follows, and no removal.
-            let set = |(key, value)| KeyChange { key, operation: ConfigOperation::Set, value: Some(value) };
-            let changes =
-                next.into_iter().filter(|(key, value)| local.get(key) != Some(value)).map(set).collect();
-            let (resources, requester) =
-                (vec![ResourceChanges { resource, changes }], Some(definition.owner.clone()));
-            let command = AlterConfigs { resources, validate_only: false, requester };
-            self.services.broker.metadata.submit(command).await?.into_iter().map(|(_, it)| it).collect()
-        };
+        let outcomes =
+            self.edit(vec![MirrorEdit::ConfigureGroup { group: name.into(), settings: next }]).await?;
         Ok(outcomes.into_iter().try_for_each(|outcome| outcome.map_err(MirrorError::Rejected)))
     }
 

@@ -3,11 +3,11 @@
 use crate::{Mirror, MirrorResult};
 use client::{ClientError, ClusterClient, ConfigOwner, MirroredSettings, SourceConfigs};
 use common::mirror::{MirrorOptions, TopicSettingRule};
-use config::{Overrides, SHARE_ORDER, Scope, validate};
+use config::{Overrides, Scope, validate};
 use host::acls::refusal;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
-use metadata::features::{has_format_5, setting_needs};
+use metadata::features::setting_needs;
 use metadata::image::{AclRequester, ConfigResource, ResourceKind};
 use metadata::principals::{
     self, ConfigRequester, copy_target, has_same_copies, only_principals, with_unknown_principal,
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings of a topic or group at the source.
 #[derive(Debug, Default)]
-pub struct ReportedSettings {
+pub(crate) struct ReportedSettings {
     /// Without the principals.
     pub values: Overrides,
     /// The overrides that are not copied.
@@ -59,13 +59,9 @@ impl ReportedSettings {
         ReportedSettings { values, omitted, principals, above_level: BTreeSet::new() }
     }
 
-    /// One key above the cluster's level would make it refuse all others. That is right only if the copy would
-    /// deliver records in another order, or twice.
+    /// One key above the cluster's level would make it refuse all others.
     fn storable_in(mut self, image: &MetadataImage) -> ReportedSettings {
-        let is_indispensable = |key: &str| key == SHARE_ORDER || key.starts_with("drave.fifo.");
-        let too_new = self
-            .values
-            .extract_if(.., |key, _| setting_needs(image, key).is_some() && !is_indispensable(key));
+        let too_new = self.values.extract_if(.., |key, _| setting_needs(image, key).is_some());
         for (key, value) in too_new {
             self.above_level.insert(key.clone());
             self.omitted.insert(key, value);
@@ -95,9 +91,7 @@ impl Mirror {
         last: &Overrides,
     ) -> Overrides {
         let values = settings.after(last);
-        if !has_format_5(&self.image()) {
-            principals::without_principals(&values)
-        } else if options.copies_acls || self.may_owner_copy(resource, &values) {
+        if options.copies_acls || self.may_owner_copy(resource, &values) {
             values
         } else {
             with_unknown_principal(&values)
@@ -120,9 +114,7 @@ impl Mirror {
     /// Says why the copies that these values cause do not run as the principal that configured them.
     pub(crate) fn principal_warning(&self, values: &Overrides) -> Option<&'static str> {
         copy_target(values)?;
-        if !has_format_5(&self.image()) {
-            Some(OWNER_COPIES)
-        } else if !principals::is_unknown(values) {
+        if !principals::is_unknown(values) {
             None
         } else if self.services.broker.config.security.authorizer.is_some() {
             Some(COPIES_WAIT)
@@ -132,26 +124,12 @@ impl Mirror {
     }
 }
 
-const OWNER_COPIES: &str = "its schedule or dead letters have the mirror's owner as their principal at the target; run drave feature upgrade to let the source's principal follow";
 const COPIES_WAIT: &str = "its schedule or dead letters have no principal at the target, because the source names none, or the mirror has no --acls and its owner may not make these copies; they wait until an authorized user sets their target topic again in this cluster";
 const COPIES_UNCHECKED: &str = "the source names no principal for its schedule or dead letters; set their target topic again in this cluster before you enable an authorizer";
 
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-
-    #[test]
-    fn keys_above_the_level_are_omitted_unless_they_order_or_deduplicate() {
-        let features = [(metadata::change::DRAVE_VERSION.to_owned(), 8)].into_iter().collect();
-        let keys = ["drave.fifo.enable", "drave.sqs.tags", "share.record.lock.duration.ms"];
-        let settings = ReportedSettings {
-            values: keys.map(|key| (key.into(), "1".into())).into(),
-            ..Default::default()
-        };
-        let settings = settings.storable_in(&MetadataImage { features, ..MetadataImage::default() });
-        assert_eq!(Vec::from_iter(settings.values.keys()), [keys[0], keys[2]]);
-        assert_eq!(Vec::from_iter(settings.omitted.keys()), [keys[1]]);
-    }
 
     /// From `key=value;key=value`.
     pub fn values(text: &str) -> Overrides {

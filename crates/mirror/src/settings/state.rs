@@ -55,7 +55,7 @@ struct Settings {
 type Aggregated = BTreeMap<(DifferenceEffect, DifferenceKind, String, bool), Vec<String>>;
 
 impl SettingsState {
-    pub async fn of_source(
+    pub(crate) async fn of_source(
         mirror: &Mirror,
         source: &mut ClusterClient,
         scope: &ComparisonScope,
@@ -141,7 +141,7 @@ impl SettingsState {
         Ok(())
     }
 
-    pub async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> MirrorResult<Self> {
+    pub(crate) async fn of_local(mirror: &Mirror, scope: &ComparisonScope) -> MirrorResult<Self> {
         let image = mirror.image();
         let is_failback = scope.topics.keys().any(|name| awaits_failback(&image, &mirror.name, name));
         let broker = effective(&mirror.services.broker.config, &image);

@@ -5,7 +5,7 @@ use crate::controller::*;
 use crate::image::ConfigResource;
 use crate::principals::{self, ConfigRequester, with_unknown_principal};
 use common::mirror::{MirrorEnd, MirrorEvent, MirrorSource, MirrorState, TopicMirror};
-use common::types::{ErrorCode, TopicPartition, Uuid};
+use common::types::{TopicPartition, Uuid};
 use config::Overrides;
 
 const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name=dlq.a";
@@ -30,9 +30,9 @@ fn user(name: &str) -> ConfigRequester {
 }
 
 impl Standby {
-    fn at_level(level: i16) -> Standby {
+    fn new() -> Standby {
         let mut standby = Standby(World::default());
-        for command in [&format!("stored-feature drave.version={level}"), "register 1", "unfence 1"] {
+        for command in ["stored-feature drave.version=10", "register 1", "unfence 1"] {
             standby.0.run(command);
         }
         let definition = MirrorDefinition {
@@ -49,12 +49,8 @@ impl Standby {
         standby
     }
 
-    fn try_edit(&mut self, edit: MirrorEdit) -> ItemResult<()> {
-        self.0.decide(EditMirror { name: "m".into(), edits: vec![edit] }).unwrap().1.remove(0)
-    }
-
     fn edit(&mut self, edit: MirrorEdit) {
-        self.try_edit(edit).unwrap();
+        self.0.decide(EditMirror { name: "m".into(), edits: vec![edit] }).unwrap().1.remove(0).unwrap();
     }
 
     fn add_topic(&mut self, settings: Overrides) -> Uuid {
@@ -94,7 +90,7 @@ impl Standby {
 
 #[test]
 fn a_removed_group_setting_follows_and_a_local_one_stays() {
-    let (mut standby, group) = (Standby::at_level(7), ConfigResource::group("g"));
+    let (mut standby, group) = (Standby::new(), ConfigResource::group("g"));
     standby.copy_group(&["drave.share.filter=key=a", "drave.share.backoff.ms=1"]);
     standby.set(group.clone(), "ann", &["drave.share.backoff.ms=2"]);
     standby.copy_group(&["drave.share.backoff.ms=1"]);
@@ -106,7 +102,7 @@ fn a_removed_group_setting_follows_and_a_local_one_stays() {
 
 #[test]
 fn each_setting_keeps_the_principal_that_chose_it() {
-    let (mut standby, group) = (Standby::at_level(7), ConfigResource::group("g"));
+    let (mut standby, group) = (Standby::new(), ConfigResource::group("g"));
     standby.copy_group(&[DEAD_LETTERS, BY_ANN]);
     assert_eq!(standby.principals(&group), ["ann"]);
     standby.copy_group(&[DEAD_LETTERS, BY_BOB]);
@@ -120,7 +116,7 @@ fn each_setting_keeps_the_principal_that_chose_it() {
 
 #[test]
 fn a_new_principal_at_the_source_does_not_approve_a_local_ttl() {
-    let (mut standby, group) = (Standby::at_level(7), ConfigResource::group("g"));
+    let (mut standby, group) = (Standby::new(), ConfigResource::group("g"));
     standby.copy_group(&[DEAD_LETTERS, BY_ANN]);
     standby.set(group.clone(), "eve", &[TTL]);
     standby.copy_group(&[DEAD_LETTERS, BY_BOB]);
@@ -129,7 +125,7 @@ fn a_new_principal_at_the_source_does_not_approve_a_local_ttl() {
 
 #[test]
 fn an_unknown_principal_stays_until_a_user_sets_the_target_again() {
-    let (mut standby, resource) = (Standby::at_level(7), ConfigResource::topic("t"));
+    let (mut standby, resource) = (Standby::new(), ConfigResource::topic("t"));
     let topic = standby.add_topic(with_unknown_principal(&values(&[SCHEDULE])));
     assert!(principals::is_unknown(&standby.stored(&resource)));
     standby.set(resource.clone(), "ann", &[SCHEDULE]);
@@ -138,21 +134,20 @@ fn an_unknown_principal_stays_until_a_user_sets_the_target_again() {
     assert_eq!(standby.principals(&resource), ["ann"]);
 }
 
+/// Release 0.4.0 has stored the mirror's owner as the principal, and none in the last copy.
 #[test]
-fn the_sources_principal_replaces_the_owner_after_an_upgrade() {
-    let (mut standby, resource) = (Standby::at_level(6), ConfigResource::topic("t"));
+fn the_sources_principal_replaces_a_stored_owner() {
+    let (mut standby, resource) = (Standby::new(), ConfigResource::topic("t"));
     let topic = standby.add_topic(values(&[SCHEDULE]));
+    standby.set(resource.clone(), "owner", &[SCHEDULE]);
     assert_eq!(standby.principals(&resource), ["owner"]);
-    let refused = standby.try_edit(MirrorEdit::AdoptGroup("g".into())).unwrap_err();
-    assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-    standby.0.run("stored-feature drave.version=7");
     standby.edit(MirrorEdit::Configure { topic, settings: values(&[SCHEDULE, BY_ANN]) });
     assert_eq!(standby.principals(&resource), ["ann"]);
 }
 
 #[test]
 fn the_memory_survives_a_snapshot_and_ends_with_the_mirror() {
-    let mut standby = Standby::at_level(7);
+    let mut standby = Standby::new();
     standby.copy_group(&[TTL]);
     standby.edit(MirrorEdit::RememberBrokers { cluster: "other".into(), brokers: vec!["b:1".into()] });
     let mut bytes = vec![];
@@ -167,7 +162,7 @@ fn the_memory_survives_a_snapshot_and_ends_with_the_mirror() {
 
 #[test]
 fn a_rejoin_keeps_the_losses_of_the_records_that_remain() {
-    let mut standby = Standby::at_level(7);
+    let mut standby = Standby::new();
     let topic = standby.add_topic(Overrides::new());
     let epoch = |standby: &Standby| standby.0.topic("t").partition(0).unwrap().leader_epoch;
     let (at, leader_epoch) = (TopicPartition { topic, partition: 0 }, epoch(&standby));
