@@ -135,7 +135,7 @@ impl ClusterClient {
         OptionalRequests { cluster: self, was_optional }
     }
 
-    /// The names for which an optional request would be denied. Kafka and releases before 0.7.0 report none.
+    /// The names for which an optional request would be denied. Kafka reports none.
     pub(super) async fn forbidden(
         &mut self,
         to: Destination,
@@ -148,7 +148,7 @@ impl ClusterClient {
             let query = serde_json::to_vec(&(operation as i8, target as i8, names)).unwrap_or_default();
             let request = DescribeClusterRequest::default()
                 .with_unknown_tagged_field(tagged::PERMISSIONS, query.into());
-            let response = match Box::pin(self.call(to, i16::MAX, &request)).await {
+            let response = match self.call(to, i16::MAX, &request).await {
                 Err(ClientError::Unsupported { .. }) => break,
                 response => response?,
             };

@@ -4,10 +4,10 @@ use super::acls::{AclOperation, AclTarget};
 use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
+use super::retries::{FAILOVER_TIME, RetryBudget};
 use common::types::NamedPartition;
 use common::types::{ErrorCode, FetchOrder, PartitionTurn, Wall};
 use config::{ClientConfig, HostPort};
-use futures_util::future::BoxFuture;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -20,7 +20,6 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
 use transport::dialer::Dialer;
 use transport::wire::tagged;
 
@@ -28,12 +27,6 @@ use transport::wire::tagged;
 pub(super) const METADATA: i16 = 12;
 /// First version of DescribeCluster that can include fenced brokers.
 const FENCED_SINCE: i16 = 2;
-
-/// For reads of damaged records. A repair, or a change of the leader, takes less time.
-pub(super) const REPAIR_ATTEMPTS: u32 = ATTEMPTS / 2;
-/// 10 s in total: the first group of a cluster waits for `__consumer_offsets`.
-pub(super) const ATTEMPTS: u32 = 100;
-pub(super) const ATTEMPT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Stands for a broker of which only the address is known.
 const UNKNOWN: i32 = -1;
@@ -130,15 +123,13 @@ impl ClusterClient {
     }
 
     /// A client that a broker runs within its process.
-    pub fn within(host: Arc<dyn HostBroker>) -> BoxFuture<'static, Result<ClusterClient, ClientError>> {
-        Box::pin(async move {
-            let id = host.id();
-            let connector = Connector::Process(host);
-            // The address is only for messages.
-            let address = HostPort { host: "this node".into(), port: 0 };
-            let first = ClientConnection::open(&connector, id, &address).await?;
-            ClusterClient::of(connector, id, first).await
-        })
+    pub async fn within(host: Arc<dyn HostBroker>) -> Result<ClusterClient, ClientError> {
+        let id = host.id();
+        let connector = Connector::Process(host);
+        // The address is only for messages.
+        let address = HostPort { host: "this node".into(), port: 0 };
+        let first = ClientConnection::open(&connector, id, &address).await?;
+        ClusterClient::of(connector, id, first).await
     }
 
     pub(super) fn is_within_broker(&self) -> bool {
@@ -223,8 +214,7 @@ impl ClusterClient {
         Ok(fenced.map(broker).collect())
     }
 
-    /// Describes the node at a broker's address, if it is not that broker. Kafka and earlier releases report only
-    /// their cluster id.
+    /// Describes the node at a broker's address, if it is not that broker. Kafka reports only its cluster id.
     pub async fn other_node_at(&mut self, broker: i32) -> Result<Option<String>, ClientError> {
         let request =
             DescribeClusterRequest::default().with_unknown_tagged_field(tagged::NODE_ID, Default::default());
@@ -333,13 +323,12 @@ impl ClusterClient {
         can_pass: impl Fn(&ClientError) -> bool,
         attempt: impl AsyncFn(&mut ClusterClient) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let mut attempts = 1;
+        let mut budget = RetryBudget::new(FAILOVER_TIME);
         loop {
             match attempt(self).await {
-                Err(error) if attempts < ATTEMPTS && can_pass(&error) => sleep(ATTEMPT_INTERVAL).await,
+                Err(error) if budget.allows_retry() && can_pass(&error) => budget.wait().await,
                 outcome => return outcome,
             }
-            attempts += 1;
         }
     }
 
@@ -395,30 +384,23 @@ impl ClusterClient {
     }
 
     /// These topics, in the given order. Fails for the first that does not exist.
-    pub fn topics<'a>(
-        &'a mut self,
-        names: &'a [String],
-    ) -> BoxFuture<'a, Result<Vec<ClusterTopic>, ClientError>> {
-        Box::pin(async move {
-            let wanted = |name: &String| {
-                MetadataRequestTopic::default()
-                    .with_name(Some(TopicName(StrBytes::from_string(name.clone()))))
-            };
-            self.require(AclOperation::Describe, AclTarget::Topic, names).await?;
-            let mut topics = self.describe(Some(names.iter().map(wanted).collect())).await?;
-            let mut in_order = vec![];
-            for name in names {
-                let at = topics
-                    .iter()
-                    .position(|topic| topic.name.as_ref().is_some_and(|found| **found == **name));
-                let topic = at.map(|at| topics.swap_remove(at)).unwrap_or_default();
-                let code =
-                    if at.is_some() { topic.error_code } else { ErrorCode::UnknownTopicOrPartition.code() };
-                ClientError::check(&format!("topic {name}"), code, None)?;
-                in_order.push(ClusterTopic::of(&topic));
-            }
-            Ok(in_order)
-        })
+    pub async fn topics(&mut self, names: &[String]) -> Result<Vec<ClusterTopic>, ClientError> {
+        let wanted = |name: &String| {
+            MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(name.clone()))))
+        };
+        self.require(AclOperation::Describe, AclTarget::Topic, names).await?;
+        let mut topics = self.describe(Some(names.iter().map(wanted).collect())).await?;
+        let mut in_order = vec![];
+        for name in names {
+            let at =
+                topics.iter().position(|topic| topic.name.as_ref().is_some_and(|found| **found == **name));
+            let topic = at.map(|at| topics.swap_remove(at)).unwrap_or_default();
+            let code =
+                if at.is_some() { topic.error_code } else { ErrorCode::UnknownTopicOrPartition.code() };
+            ClientError::check(&format!("topic {name}"), code, None)?;
+            in_order.push(ClusterTopic::of(&topic));
+        }
+        Ok(in_order)
     }
 
     /// The leader of a partition, also of a new one.

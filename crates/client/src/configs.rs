@@ -5,7 +5,6 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use clap::ValueEnum;
 use config::ListChange;
-use futures_util::future::BoxFuture;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsSynonym,
@@ -180,34 +179,32 @@ impl ClusterClient {
     }
 
     /// Sets values, and resets others to their defaults.
-    pub fn set_configs<'a>(
-        &'a mut self,
+    pub async fn set_configs(
+        &mut self,
         owner: ConfigOwner,
-        name: &'a str,
-        values: &'a [(String, String)],
-        reset: &'a [String],
-    ) -> BoxFuture<'a, Result<(), ClientError>> {
-        Box::pin(async move { self.alter_configs(owner, name, alterations(values, reset), false).await })
+        name: &str,
+        values: &[(String, String)],
+        reset: &[String],
+    ) -> Result<(), ClientError> {
+        self.alter_configs(owner, name, alterations(values, reset), false).await
     }
 
     /// Adds items to a list, or removes them. Concurrent changes of other items are kept.
-    pub fn change_list<'a>(
-        &'a mut self,
+    pub async fn change_list(
+        &mut self,
         owner: ConfigOwner,
-        name: &'a str,
-        (key, change): (&'a str, ListChange),
-        items: &'a [String],
-    ) -> BoxFuture<'a, Result<(), ClientError>> {
-        Box::pin(async move {
-            if items.is_empty() {
-                return Ok(());
-            }
-            let change = AlterableConfig::default()
-                .with_name(text(key))
-                .with_config_operation(if change == ListChange::Append { APPEND } else { SUBTRACT })
-                .with_value(Some(text(items.join(","))));
-            self.alter_configs(owner, name, vec![change], false).await
-        })
+        name: &str,
+        (key, change): (&str, ListChange),
+        items: &[String],
+    ) -> Result<(), ClientError> {
+        if items.is_empty() {
+            return Ok(());
+        }
+        let change = AlterableConfig::default()
+            .with_name(text(key))
+            .with_config_operation(if change == ListChange::Append { APPEND } else { SUBTRACT })
+            .with_value(Some(text(items.join(","))));
+        self.alter_configs(owner, name, vec![change], false).await
     }
 
     /// Fails if [`ClusterClient::set_configs`] would fail.

@@ -6,7 +6,6 @@ use crate::error::TlsRequired;
 use bytes::{Bytes, BytesMut};
 use common::types::Wall;
 use config::HostPort;
-use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use std::collections::BTreeMap;
@@ -56,37 +55,35 @@ impl ClientConnection {
     }
 
     /// Connects to the broker with this id at its address.
-    pub(super) fn open<'a>(
-        connector: &'a Connector,
+    pub(super) async fn open(
+        connector: &Connector,
         id: i32,
-        address: &'a HostPort,
-    ) -> BoxFuture<'a, Result<ClientConnection, ClientError>> {
-        Box::pin(async move {
-            // A broker id comes from a response of the cluster, so the security settings have worked before.
-            let is_bootstrap = id < 0;
-            let cause = if is_bootstrap { CloseCause::NoResponse } else { CloseCause::Stopped };
-            let opened = timeout(CONNECT_TIMEOUT, connector.open(id, address)).await;
-            let OpenLink { link, expires } = match opened {
-                Ok(Ok(opened)) => opened,
-                Ok(Err(error)) => return Err(failed(address, &error, cause)),
-                Err(_) => return Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
-            };
-            let mut connection = ClientConnection {
-                address: address.clone(),
-                link,
-                client_id: connector.client_id(),
-                versions: BTreeMap::new(),
-                correlation_id: 0,
-                is_bootstrap,
-                last_used: Instant::now(),
-                expires,
-                next_timeout: None,
-            };
-            match timeout(FIRST_RESPONSE_TIMEOUT, connection.negotiate()).await {
-                Ok(negotiated) => negotiated.map(|()| connection),
-                Err(_) => Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
-            }
-        })
+        address: &HostPort,
+    ) -> Result<ClientConnection, ClientError> {
+        // A broker id comes from a response of the cluster, so the security settings have worked before.
+        let is_bootstrap = id < 0;
+        let cause = if is_bootstrap { CloseCause::NoResponse } else { CloseCause::Stopped };
+        let opened = timeout(CONNECT_TIMEOUT, connector.open(id, address)).await;
+        let OpenLink { link, expires } = match opened {
+            Ok(Ok(opened)) => opened,
+            Ok(Err(error)) => return Err(failed(address, &error, cause)),
+            Err(_) => return Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
+        };
+        let mut connection = ClientConnection {
+            address: address.clone(),
+            link,
+            client_id: connector.client_id(),
+            versions: BTreeMap::new(),
+            correlation_id: 0,
+            is_bootstrap,
+            last_used: Instant::now(),
+            expires,
+            next_timeout: None,
+        };
+        match timeout(FIRST_RESPONSE_TIMEOUT, connection.negotiate()).await {
+            Ok(negotiated) => negotiated.map(|()| connection),
+            Err(_) => Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
+        }
     }
 
     /// Whether the broker may close this connection soon, so that a request could be lost.

@@ -7,7 +7,6 @@ use super::outcomes::ItemOutcomes;
 use bytes::{Buf, Bytes};
 use common::types::ErrorCode;
 use common::types::NamedPartition;
-use futures_util::future::BoxFuture;
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, Member};
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::offset_commit_request::{
@@ -134,24 +133,22 @@ impl ConsumerGroup {
 
 impl ClusterClient {
     /// The groups of all brokers, by name.
-    pub fn groups(&mut self) -> BoxFuture<'_, Result<Vec<CoordinatedGroup>, ClientError>> {
-        Box::pin(async move {
-            let mut groups = vec![];
-            for broker in self.brokers.keys().copied().collect::<Vec<_>>() {
-                let response =
-                    self.call(Destination::Broker(broker), i16::MAX, &ListGroupsRequest::default()).await?;
-                ClientError::check(&format!("broker {broker}"), response.error_code, None)?;
-                groups.extend(response.groups.iter().map(|group| CoordinatedGroup {
-                    group: group.group_id.to_string(),
-                    state: group.group_state.to_string(),
-                    coordinator: broker,
-                    protocol: group.protocol_type.to_string(),
-                    kind: group.group_type.to_string(),
-                }));
-            }
-            groups.sort_by(|a, b| a.group.cmp(&b.group));
-            Ok(groups)
-        })
+    pub async fn groups(&mut self) -> Result<Vec<CoordinatedGroup>, ClientError> {
+        let mut groups = vec![];
+        for broker in self.brokers.keys().copied().collect::<Vec<_>>() {
+            let response =
+                self.call(Destination::Broker(broker), i16::MAX, &ListGroupsRequest::default()).await?;
+            ClientError::check(&format!("broker {broker}"), response.error_code, None)?;
+            groups.extend(response.groups.iter().map(|group| CoordinatedGroup {
+                group: group.group_id.to_string(),
+                state: group.group_state.to_string(),
+                coordinator: broker,
+                protocol: group.protocol_type.to_string(),
+                kind: group.group_type.to_string(),
+            }));
+        }
+        groups.sort_by(|a, b| a.group.cmp(&b.group));
+        Ok(groups)
     }
 
     pub async fn share_groups(&mut self) -> Result<Vec<CoordinatedGroup>, ClientError> {

@@ -3,14 +3,14 @@
 use super::cluster::ClusterClient;
 use super::error::ClientError;
 use bytes::Bytes;
+use common::retries::RetryBackoff;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// Long enough for the restart of a broker.
 const MAX_OUTAGE: Duration = Duration::from_secs(30);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 impl ClusterClient {
     /// Appends a batch of an idempotent producer. Repeats the request while brokers restart, and updates `leader`.
@@ -33,10 +33,11 @@ impl ClusterClient {
         tag: Option<i32>,
     ) -> Result<i64, ClientError> {
         let begun = Instant::now();
+        let backoff = RetryBackoff::new(Duration::from_millis(200));
         loop {
             match self.produce_tagged(place, *leader, batch.clone(), tag).await {
                 Err(error) if can_pass(&error) && begun.elapsed() < MAX_OUTAGE => {
-                    sleep(RETRY_INTERVAL).await;
+                    backoff.wait().await;
                     *leader = self.leader(place).await.unwrap_or(*leader);
                 }
                 outcome => return outcome,

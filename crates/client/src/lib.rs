@@ -5,8 +5,6 @@
 //!   commands ─┬─► ClusterClient ──► ClientConnection ─┬─► Dialer: over the network
 //!   console ──┘                     for each broker   └─► HostBroker: within its process
 //! ```
-//!
-//! The methods that the SQS listener uses return boxed futures, so that they are compiled once, here, and for size.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -33,6 +31,7 @@ mod quorum;
 mod quotas;
 mod records;
 mod reopen;
+mod retries;
 mod saved_group;
 #[cfg(any(test, feature = "testing"))]
 pub mod scripted_broker;
@@ -74,7 +73,7 @@ pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
 pub use reopen::{GivenUpList, RedriveOutcome, offset_runs};
 pub use saved_group::restore_queue_group;
-pub use share_backlog::{ShareBacklog, ShareHistoryCounts, SourceFailures};
+pub use share_backlog::{ShareBacklog, ShareHistoryCounts};
 pub use share_groups::{DescribedShareGroup, SharedOffsets};
 pub use share_membership::ShareMembership;
 pub use shared_records::{AcknowledgeType, SharedRecords};

@@ -38,19 +38,19 @@ pub trait HostBroker: Debug + Send + Sync {
 
 /// Opens the connections of a client.
 #[derive(Clone, Debug)]
-pub enum Connector {
+pub(crate) enum Connector {
     Network(Dialer),
     Process(Arc<dyn HostBroker>),
 }
 
 #[derive(Debug)]
-pub enum Link {
+pub(crate) enum Link {
     Network(Stream),
     Process(Arc<dyn HostBroker>),
 }
 
 #[derive(Debug)]
-pub struct OpenLink {
+pub(crate) struct OpenLink {
     pub link: Link,
     /// The end of the login, with a margin. `None` if it does not end.
     pub expires: Option<Instant>,

@@ -7,9 +7,10 @@
 //! ```
 //! The coordinator chooses a member as the leader, which assigns the partitions of all.
 
-use super::cluster::{ATTEMPT_INTERVAL, ATTEMPTS, ClusterClient, Destination};
+use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{assigned, commit_request, id, subject};
+use super::retries::{self, FAILOVER_TIME, RetryBudget};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::ErrorCode;
 use common::types::NamedPartition;
@@ -24,7 +25,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use transport::wire::text;
 
 /// As in Java clients.
@@ -89,11 +90,12 @@ impl ClusterClient {
     /// Joins the group, also again after [`ClusterClient::keep_alive`] has returned false, and waits for the
     /// partitions.
     pub async fn join(&mut self, member: &mut GroupMembership) -> Result<(), ClientError> {
-        for _ in 1..ATTEMPTS {
+        let mut budget = RetryBudget::new(FAILOVER_TIME);
+        while budget.allows_retry() {
             match self.try_join(member).await {
-                Err(error) if is_outdated(&error) || error.is_transient() => sleep(ATTEMPT_INTERVAL).await,
+                Err(error) if is_outdated(&error) || error.is_transient() => budget.wait().await,
                 // The coordinator has stopped, or the other members take longer than this client waits.
-                Err(error) if error.is_outage() => sleep(ATTEMPT_INTERVAL).await,
+                Err(error) if error.is_outage() => budget.wait().await,
                 outcome => return outcome,
             }
         }
@@ -185,7 +187,8 @@ impl ClusterClient {
         let request = commit_request(&member.group, offsets)
             .with_member_id(member.member.clone())
             .with_generation_id_or_member_epoch(member.generation);
-        let deadline = Instant::now() + ATTEMPT_INTERVAL * ATTEMPTS;
+        let deadline = Instant::now() + FAILOVER_TIME;
+        let backoff = retries::backoff();
         loop {
             let error = match self.send_commit(&member.group, &request).await {
                 Err(error) if is_outdated(&error) => return Ok(()),
@@ -196,7 +199,7 @@ impl ClusterClient {
             if self.coordinator(&member.group).await.is_err_and(|it| it.is_outage()) {
                 return Err(error);
             }
-            sleep(ATTEMPT_INTERVAL).await;
+            backoff.wait().await;
         }
     }
 

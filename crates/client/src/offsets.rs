@@ -6,7 +6,6 @@ use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
-use futures_util::future::{BoxFuture, LocalBoxFuture};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
 use transport::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -56,20 +55,18 @@ impl OffsetAt {
 
 impl ClusterClient {
     /// The offsets of partitions, each with its leader.
-    pub fn offsets<'a>(
-        &'a mut self,
-        partitions: &'a [(NamedPartition, i32)],
+    pub async fn offsets(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
         at: OffsetAt,
-    ) -> LocalBoxFuture<'a, Result<BTreeMap<NamedPartition, i64>, ClientError>> {
-        Box::pin(async move {
-            let mut found = self.existing_offsets(partitions, at).await?;
-            let is_missing = |partition: &&(NamedPartition, i32)| !found.contains_key(&partition.0);
-            let missing: Vec<_> = partitions.iter().filter(is_missing).cloned().collect();
-            if !missing.is_empty() {
-                found.extend(self.existing_offsets(&missing, OffsetAt::End).await?);
-            }
-            Ok(found)
-        })
+    ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+        let mut found = self.existing_offsets(partitions, at).await?;
+        let is_missing = |partition: &&(NamedPartition, i32)| !found.contains_key(&partition.0);
+        let missing: Vec<_> = partitions.iter().filter(is_missing).cloned().collect();
+        if !missing.is_empty() {
+            found.extend(self.existing_offsets(&missing, OffsetAt::End).await?);
+        }
+        Ok(found)
     }
 
     /// Like [`ClusterClient::offsets`], without the partitions that have no such record.
@@ -253,50 +250,44 @@ impl ClusterClient {
     }
 
     /// Deletes the records of partitions before these offsets. Returns the new log start offsets.
-    pub fn delete_records<'a>(
-        &'a mut self,
-        before: &'a BTreeMap<NamedPartition, i64>,
-    ) -> BoxFuture<'a, Result<BTreeMap<NamedPartition, i64>, ClientError>> {
-        Box::pin(async move {
-            let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).collect();
-            let topics = self.topics(&names.into_iter().collect::<Vec<_>>()).await?;
-            let mut leaders = vec![];
-            for topic in &topics {
-                leaders.extend(topic.leaders_of(|index| before.contains_key(&(topic.name.clone(), index)))?);
-            }
-            let mut starts = BTreeMap::new();
-            let mut outcomes = ItemOutcomes::default();
-            for (place, leader) in &leaders {
-                let partition = DeleteRecordsPartition::default().with_partition_index(place.1);
-                let topic = DeleteRecordsTopic::default()
-                    .with_name(TopicName(StrBytes::from_string(place.0.clone())))
-                    .with_partitions(vec![partition.with_offset(before[place])]);
-                let request =
-                    DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-                let subject = format!("partition {}-{}", place.0, place.1);
-                let response = match self.call(Destination::Broker(*leader), i16::MAX, &request).await {
-                    Ok(response) => response,
-                    Err(error) => {
-                        outcomes.add(subject, Err(error));
-                        break;
-                    }
-                };
-                for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                    if partition.error_code == ErrorCode::PolicyViolation.code() {
-                        outcomes.check(
-                            format!("topic {}", place.0),
-                            partition.error_code,
-                            Some(NOT_DELETABLE),
-                        );
-                    } else {
-                        outcomes.check(subject.clone(), partition.error_code, None);
-                    }
-                    starts.insert(place.clone(), partition.low_watermark);
+    pub async fn delete_records(
+        &mut self,
+        before: &BTreeMap<NamedPartition, i64>,
+    ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+        let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).collect();
+        let topics = self.topics(&names.into_iter().collect::<Vec<_>>()).await?;
+        let mut leaders = vec![];
+        for topic in &topics {
+            leaders.extend(topic.leaders_of(|index| before.contains_key(&(topic.name.clone(), index)))?);
+        }
+        let mut starts = BTreeMap::new();
+        let mut outcomes = ItemOutcomes::default();
+        for (place, leader) in &leaders {
+            let partition = DeleteRecordsPartition::default().with_partition_index(place.1);
+            let topic = DeleteRecordsTopic::default()
+                .with_name(TopicName(StrBytes::from_string(place.0.clone())))
+                .with_partitions(vec![partition.with_offset(before[place])]);
+            let request =
+                DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+            let subject = format!("partition {}-{}", place.0, place.1);
+            let response = match self.call(Destination::Broker(*leader), i16::MAX, &request).await {
+                Ok(response) => response,
+                Err(error) => {
+                    outcomes.add(subject, Err(error));
+                    break;
                 }
+            };
+            for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+                if partition.error_code == ErrorCode::PolicyViolation.code() {
+                    outcomes.check(format!("topic {}", place.0), partition.error_code, Some(NOT_DELETABLE));
+                } else {
+                    outcomes.check(subject.clone(), partition.error_code, None);
+                }
+                starts.insert(place.clone(), partition.low_watermark);
             }
-            outcomes.finish("records deleted")?;
-            Ok(starts)
-        })
+        }
+        outcomes.finish("records deleted")?;
+        Ok(starts)
     }
 }
 

@@ -4,7 +4,6 @@ use crate::topics::{TIMEOUT_MS, creatable, create};
 use crate::{ClientError, ClusterClient, ConfigOwner, Destination};
 use common::types::ErrorCode;
 use config::Overrides;
-use futures_util::future::BoxFuture;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
@@ -26,29 +25,27 @@ pub struct PlannedResource {
 }
 
 impl PlannedResource {
-    pub fn read<'a>(
-        cluster: &'a mut ClusterClient,
+    pub async fn read(
+        cluster: &mut ClusterClient,
         owner: ConfigOwner,
-        name: &'a str,
-    ) -> BoxFuture<'a, Result<PlannedResource, ClientError>> {
-        Box::pin(async move {
-            let name = name.to_owned();
-            let described = match cluster.configs(owner, std::slice::from_ref(&name)).await {
-                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
-                described => Some(described?),
-            };
-            let exists = described.is_some();
-            let (mut own, mut effective) = (Overrides::new(), Overrides::new());
-            for config in described.into_iter().flatten().flat_map(|(_, configs)| configs) {
-                let Some(value) = config.value else { continue };
-                if config.source.is_own(owner, false) {
-                    own.insert(config.name.clone(), value.clone());
-                }
-                effective.insert(config.name, value);
+        name: &str,
+    ) -> Result<PlannedResource, ClientError> {
+        let name = name.to_owned();
+        let described = match cluster.configs(owner, std::slice::from_ref(&name)).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
+            described => Some(described?),
+        };
+        let exists = described.is_some();
+        let (mut own, mut effective) = (Overrides::new(), Overrides::new());
+        for config in described.into_iter().flatten().flat_map(|(_, configs)| configs) {
+            let Some(value) = config.value else { continue };
+            if config.source.is_own(owner, false) {
+                own.insert(config.name.clone(), value.clone());
             }
-            let (partitions, replicas, planned, reset) = (None, None, vec![], vec![]);
-            Ok(PlannedResource { owner, name, exists, partitions, replicas, own, effective, planned, reset })
-        })
+            effective.insert(config.name, value);
+        }
+        let (partitions, replicas, planned, reset) = (None, None, vec![], vec![]);
+        Ok(PlannedResource { owner, name, exists, partitions, replicas, own, effective, planned, reset })
     }
 
     /// An empty value counts as none.
@@ -67,13 +64,13 @@ impl PlannedResource {
     }
 
     /// Sets a value unless the resource has its own.
-    pub fn set_default(&mut self, key: &'static str, value: &str) {
+    pub(crate) fn set_default(&mut self, key: &'static str, value: &str) {
         let value = self.own(key).unwrap_or(value).to_owned();
         self.set(key, value);
     }
 
     /// Sets the value of an option. Without one, an own value is kept and shown.
-    pub fn set_option(&mut self, key: &'static str, value: Option<impl ToString>) {
+    pub(crate) fn set_option(&mut self, key: &'static str, value: Option<impl ToString>) {
         let kept = self.own(key).map(str::to_owned);
         if let Some(value) = value.map(|value| value.to_string()).or(kept) {
             self.set(key, value);
@@ -81,7 +78,7 @@ impl PlannedResource {
     }
 
     /// Like [`PlannedResource::set_option`] for two keys that exclude each other. An option removes the other key.
-    pub fn set_either(&mut self, options: [(&'static str, Option<i128>); 2]) {
+    pub(crate) fn set_either(&mut self, options: [(&'static str, Option<i128>); 2]) {
         for [(key, value), (_, other)] in [options, [options[1], options[0]]] {
             if other.is_none() {
                 self.set_option(key, value);
@@ -118,43 +115,39 @@ impl PlannedResource {
     }
 
     /// Fails if the cluster would refuse the change.
-    pub fn check<'a>(&'a mut self, cluster: &'a mut ClusterClient) -> BoxFuture<'a, Result<(), ClientError>> {
-        Box::pin(async move {
-            if !self.is_changed() {
-                return Ok(());
+    pub async fn check(&mut self, cluster: &mut ClusterClient) -> Result<(), ClientError> {
+        if !self.is_changed() {
+            return Ok(());
+        }
+        if self.exists {
+            return cluster.check_configs(self.owner, &self.name, &self.changes(), &self.reset).await;
+        }
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![self.new_topic()])
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_validate_only(true);
+        for topic in cluster.call(Destination::Controller, i16::MAX, &request).await?.topics {
+            if topic.error_code != ErrorCode::TopicAlreadyExists.code() {
+                let subject = self.owner.subject(&self.name);
+                ClientError::check(&subject, topic.error_code, topic.error_message.as_deref())?;
             }
-            if self.exists {
-                return cluster.check_configs(self.owner, &self.name, &self.changes(), &self.reset).await;
-            }
-            let request = CreateTopicsRequest::default()
-                .with_topics(vec![self.new_topic()])
-                .with_timeout_ms(TIMEOUT_MS)
-                .with_validate_only(true);
-            for topic in cluster.call(Destination::Controller, i16::MAX, &request).await?.topics {
-                if topic.error_code != ErrorCode::TopicAlreadyExists.code() {
-                    let subject = self.owner.subject(&self.name);
-                    ClientError::check(&subject, topic.error_code, topic.error_message.as_deref())?;
-                }
-                let configs = topic.configs.into_iter().flatten();
-                self.effective.extend(
-                    configs.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))),
-                );
-            }
-            Ok(())
-        })
+            let configs = topic.configs.into_iter().flatten();
+            self.effective.extend(
+                configs.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))),
+            );
+        }
+        Ok(())
     }
 
     /// Returns false, and changes nothing, if a topic that was missing exists after all.
-    pub fn apply<'a>(&'a self, cluster: &'a mut ClusterClient) -> BoxFuture<'a, Result<bool, ClientError>> {
-        Box::pin(async move {
-            if !self.exists {
-                return Ok(create(cluster, vec![self.new_topic()], true).await? > 0);
-            }
-            if self.is_changed() {
-                cluster.set_configs(self.owner, &self.name, &self.changes(), &self.reset).await?;
-            }
-            Ok(true)
-        })
+    pub async fn apply(&self, cluster: &mut ClusterClient) -> Result<bool, ClientError> {
+        if !self.exists {
+            return Ok(create(cluster, vec![self.new_topic()], true).await? > 0);
+        }
+        if self.is_changed() {
+            cluster.set_configs(self.owner, &self.name, &self.changes(), &self.reset).await?;
+        }
+        Ok(true)
     }
 
     fn new_topic(&self) -> CreatableTopic {

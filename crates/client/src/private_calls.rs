@@ -52,14 +52,9 @@ impl ClusterClient {
 
     /// Returns `false` if the clocks of most nodes disagree.
     pub async fn confirm_clock(&mut self, node: i32) -> Result<bool, ClientError> {
-        match self.integrity(node, &IntegrityRequest::ConfirmClock).await {
-            Ok(IntegrityResponse::ClockConfirmed(is_confirmed)) => Ok(is_confirmed),
-            Ok(_) => Err(malformed(node)),
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Err(ClientError::Unsupported {
-                address: format!("node {node}"),
-                api: "this command, which needs Drave 0.6.0 or later".into(),
-            }),
-            Err(error) => Err(error),
+        match self.integrity(node, &IntegrityRequest::ConfirmClock).await? {
+            IntegrityResponse::ClockConfirmed(is_confirmed) => Ok(is_confirmed),
+            _ => Err(malformed(node)),
         }
     }
 
@@ -70,12 +65,9 @@ impl ClusterClient {
         topic: Uuid,
         partition: i32,
     ) -> Result<Option<i32>, ClientError> {
-        match self.integrity(node, &IntegrityRequest::ResolveConflict { topic, partition }).await {
-            Ok(IntegrityResponse::ConflictResolved(leader)) => Ok(leader),
-            Ok(_) => Err(malformed(node)),
-            // The replicas of earlier releases refuse no truncation.
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok(None),
-            Err(error) => Err(error),
+        match self.integrity(node, &IntegrityRequest::ResolveConflict { topic, partition }).await? {
+            IntegrityResponse::ConflictResolved(leader) => Ok(leader),
+            _ => Err(malformed(node)),
         }
     }
 
@@ -98,7 +90,7 @@ impl ClusterClient {
             .map_err(|_| malformed(node))
     }
 
-    /// `None` without an object store or the permission, and for Kafka and earlier releases.
+    /// `None` without an object store or the permission, and for Kafka.
     pub async fn backup_overview(&mut self) -> Option<BackupOverview> {
         let first = self.backup_overview_at(Destination::Any).await?;
         let Some(node) = first.ask_broker else { return Some(first) };

@@ -7,7 +7,6 @@ use config::{
     DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, TopicSetting, has_share_settings,
     schedule_target,
 };
-use futures_util::future::{BoxFuture, LocalBoxFuture};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -160,26 +159,24 @@ impl QueueInventory {
 
 impl QueueRemoval {
     /// Does not look for readers of the dead letters: see [`QueueRemoval::keep_read_topics`].
-    pub fn prepare<'a>(
-        cluster: &'a mut ClusterClient,
-        inventory: &'a QueueInventory,
-        queue: &'a str,
-        group: &'a str,
-    ) -> LocalBoxFuture<'a, Result<QueueRemoval, ClientError>> {
-        Box::pin(async move {
-            let other_use = match inventory.other_use_of_group(queue, group) {
-                None => use_beyond(cluster, group, queue).await?,
-                listed => listed,
-            };
-            let group_keys =
-                inventory.groups.get(group).into_iter().flat_map(|own| own.keys().cloned()).collect();
-            let group = QueuePart { name: group.to_owned(), other_use };
-            let dead_letters = inventory.dead_letter_topics_of(queue).into_iter().map(|topic| QueuePart {
-                name: topic.to_owned(),
-                other_use: inventory.other_use_of_dead_letters(topic, &group),
-            });
-            Ok(QueueRemoval { dead_letters: dead_letters.collect(), group, group_keys })
-        })
+    pub async fn prepare(
+        cluster: &mut ClusterClient,
+        inventory: &QueueInventory,
+        queue: &str,
+        group: &str,
+    ) -> Result<QueueRemoval, ClientError> {
+        let other_use = match inventory.other_use_of_group(queue, group) {
+            None => use_beyond(cluster, group, queue).await?,
+            listed => listed,
+        };
+        let group_keys =
+            inventory.groups.get(group).into_iter().flat_map(|own| own.keys().cloned()).collect();
+        let group = QueuePart { name: group.to_owned(), other_use };
+        let dead_letters = inventory.dead_letter_topics_of(queue).into_iter().map(|topic| QueuePart {
+            name: topic.to_owned(),
+            other_use: inventory.other_use_of_dead_letters(topic, &group),
+        });
+        Ok(QueueRemoval { dead_letters: dead_letters.collect(), group, group_keys })
     }
 
     /// Keeps the dead-letter topics that other groups read. Returns such a group for every topic that has one.
@@ -210,7 +207,7 @@ impl QueueRemoval {
             .collect()
     }
 
-    /// Lets `drave topic restore` bring back a group that is about to be deleted. Needs `drave.version` 10.
+    /// Lets `drave topic restore` bring back a group that is about to be deleted.
     pub async fn save_group(
         &self,
         cluster: &mut ClusterClient,
@@ -224,20 +221,15 @@ impl QueueRemoval {
     }
 
     /// Deletes the group with its settings, unless it has another use. With members, it fails after the settings.
-    pub fn delete_group<'a>(
-        &'a self,
-        cluster: &'a mut ClusterClient,
-    ) -> BoxFuture<'a, Result<(), ClientError>> {
-        Box::pin(async move {
-            if self.group.other_use.is_some() {
-                return Ok(());
-            }
-            cluster.set_configs(ConfigOwner::Group, &self.group.name, &[], &self.group_keys).await?;
-            match cluster.delete_group(&self.group.name).await {
-                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
-                deleted => deleted,
-            }
-        })
+    pub async fn delete_group(&self, cluster: &mut ClusterClient) -> Result<(), ClientError> {
+        if self.group.other_use.is_some() {
+            return Ok(());
+        }
+        cluster.set_configs(ConfigOwner::Group, &self.group.name, &[], &self.group_keys).await?;
+        match cluster.delete_group(&self.group.name).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
+            deleted => deleted,
+        }
     }
 }
 
@@ -255,25 +247,23 @@ async fn use_beyond(
 }
 
 /// The topics in which a group has offsets or assignments. `None` if it does not exist.
-fn topics_read_by<'a>(
-    cluster: &'a mut ClusterClient,
-    group: &'a str,
+async fn topics_read_by(
+    cluster: &mut ClusterClient,
+    group: &str,
     is_share_group: bool,
-) -> LocalBoxFuture<'a, Result<Option<BTreeSet<String>>, ClientError>> {
-    Box::pin(async move {
-        let partitions = if is_share_group {
-            cluster.shared_offsets(group).await.map(|offsets| Vec::from_iter(offsets.into_keys()))
-        } else {
-            cluster.group(group).await.map(|found| {
-                let assigned = found.members.into_iter().flat_map(|member| member.partitions);
-                found.committed.into_keys().chain(assigned).collect()
-            })
-        };
-        match partitions {
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
-            partitions => Ok(Some(partitions?.into_iter().map(|(topic, _)| topic).collect())),
-        }
-    })
+) -> Result<Option<BTreeSet<String>>, ClientError> {
+    let partitions = if is_share_group {
+        cluster.shared_offsets(group).await.map(|offsets| Vec::from_iter(offsets.into_keys()))
+    } else {
+        cluster.group(group).await.map(|found| {
+            let assigned = found.members.into_iter().flat_map(|member| member.partitions);
+            found.committed.into_keys().chain(assigned).collect()
+        })
+    };
+    match partitions {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
+        partitions => Ok(Some(partitions?.into_iter().map(|(topic, _)| topic).collect())),
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use config::{
     DEAD_LETTER_TOPIC, FIFO, GroupSetting, MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_FILTER,
     SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy, TopicSetting, is_fifo,
 };
-use futures_util::future::{BoxFuture, LocalBoxFuture};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -21,14 +20,6 @@ const MAX_MESSAGE_BYTES: &str = TopicSetting::MAX_MESSAGE_BYTES.name;
 const SQS_DEAD_LETTER_MS: &str = "1209600000";
 /// Bytes for the headers that a dead letter adds to its record.
 const HEADER_ROOM: i32 = 64 << 10;
-/// First level of `drave.version` at which a record that the queue has deleted can be redriven from its copy.
-const COPIES_SINCE: i16 = 6;
-/// First level of `drave.version` with `drave.share.record.limit.enable`.
-const RECORD_LIMIT_SINCE: i16 = 7;
-/// First level of `drave.version` with `drave.share.lock.duration.ms` and `drave.share.retry.ms`.
-const LONG_TIMES_SINCE: i16 = 8;
-/// The level with FIFO queues.
-const FIFO_SINCE: i16 = 9;
 /// The end of a connection or session releases jobs at once, so the lock only has to catch a worker that hangs.
 const LOCK: Duration = Duration::from_mins(30);
 /// Listing groups needs every broker, but the command has to work while one hangs.
@@ -104,54 +95,51 @@ pub struct QueuePlan {
 
 impl QueuePlan {
     /// Changes nothing, but fails if the cluster would refuse any step.
-    pub fn prepare<'a>(
-        cluster: &'a mut ClusterClient,
-        options: &'a QueueSpec,
-    ) -> LocalBoxFuture<'a, Result<QueuePlan, QueuePlanError>> {
-        Box::pin(async move {
-            let level = feature_level(cluster).await?;
-            refuse_consumer_group(cluster, &options.group).await?;
-            let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
-            let (options, not_fifo) = &plan_fifo(&mut queue, options, level)?;
-            plan_queue(&mut queue, options);
-            queue.check(cluster).await?;
+    pub async fn prepare(
+        cluster: &mut ClusterClient,
+        options: &QueueSpec,
+    ) -> Result<QueuePlan, QueuePlanError> {
+        require_drave(cluster).await?;
+        refuse_consumer_group(cluster, &options.group).await?;
+        let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
+        let (options, not_fifo) = &plan_fifo(&mut queue, options)?;
+        plan_queue(&mut queue, options);
+        queue.check(cluster).await?;
 
-            let mut group = PlannedResource::read(cluster, ConfigOwner::Group, &options.group).await?;
-            let named = options.dead_letter_topic.as_deref().or(group.own(DEAD_LETTER_TOPIC));
-            let name = named.map_or_else(|| dead_letter_name(&options.topic), str::to_owned);
-            if name == options.topic {
-                return Err(QueuePlanError::Usage(format!(
-                    "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
-                )));
-            }
-            // Every earlier run of this command has set a dead-letter topic.
-            let is_new =
-                group.own(DEAD_LETTER_TOPIC).is_none() && !has_started(cluster, &options.group).await;
-            plan_group(&mut group, options, &name, level);
-            plan_timing(&mut group, options, is_new, level);
-            group.check(cluster).await?;
+        let mut group = PlannedResource::read(cluster, ConfigOwner::Group, &options.group).await?;
+        let named = options.dead_letter_topic.as_deref().or(group.own(DEAD_LETTER_TOPIC));
+        let name = named.map_or_else(|| dead_letter_name(&options.topic), str::to_owned);
+        if name == options.topic {
+            return Err(QueuePlanError::Usage(format!(
+                "topic {name} cannot be its own dead-letter topic: choose another with --dead-letter-topic"
+            )));
+        }
+        // Every earlier run of this command has set a dead-letter topic.
+        let is_new = group.own(DEAD_LETTER_TOPIC).is_none() && !has_started(cluster, &options.group).await;
+        plan_group(&mut group, options, &name);
+        plan_timing(&mut group, options, is_new);
+        group.check(cluster).await?;
 
-            let mut warnings = adopt_layout(cluster, &mut queue).await?;
-            let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
-            warnings.extend(not_fifo.iter().cloned().chain(queue_warnings(&queue, &options.group)));
-            warnings.extend(group_warnings(&group, is_new, level));
-            // The dead-letter queue of a redrive policy is a queue of its own.
-            if group.own(MAX_RECEIVES).and(dead_letters.own(QUEUE_GROUPS)).is_none() {
-                plan_dead_letters(&mut dead_letters, &queue);
-                dead_letters.check(cluster).await?;
-                warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
-                warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
-            }
-            let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
-            Ok(QueuePlan {
-                is_started_by_broker: level >= LONG_TIMES_SINCE,
-                dead_letters,
-                group,
-                queue,
-                converts_topic,
-                can_retry_long: level >= LONG_TIMES_SINCE,
-                warnings,
-            })
+        let mut warnings = adopt_layout(cluster, &mut queue).await?;
+        let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
+        warnings.extend(not_fifo.iter().cloned().chain(queue_warnings(&queue, &options.group)));
+        warnings.extend(group_warnings(&group));
+        // The dead-letter queue of a redrive policy is a queue of its own.
+        if group.own(MAX_RECEIVES).and(dead_letters.own(QUEUE_GROUPS)).is_none() {
+            plan_dead_letters(&mut dead_letters, &queue);
+            dead_letters.check(cluster).await?;
+            warnings.extend(shared_dead_letters(cluster, &dead_letters, &options.group).await);
+            warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
+        }
+        let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
+        Ok(QueuePlan {
+            is_started_by_broker: true,
+            dead_letters,
+            group,
+            queue,
+            converts_topic,
+            can_retry_long: true,
+            warnings,
         })
     }
 
@@ -176,52 +164,42 @@ impl QueuePlan {
     }
 
     /// Plans only a dead-letter topic, for a queue that exists.
-    pub fn dead_letter_topic<'a>(
-        cluster: &'a mut ClusterClient,
-        queue: &'a str,
-        name: &'a str,
-    ) -> BoxFuture<'a, Result<PlannedResource, QueuePlanError>> {
-        Box::pin(async move {
-            let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, queue).await?;
-            adopt_layout(cluster, &mut queue).await?;
-            let mut topic = PlannedResource::read(cluster, ConfigOwner::Topic, name).await?;
-            plan_dead_letters(&mut topic, &queue);
-            Ok(topic)
-        })
+    pub async fn dead_letter_topic(
+        cluster: &mut ClusterClient,
+        queue: &str,
+        name: &str,
+    ) -> Result<PlannedResource, QueuePlanError> {
+        let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, queue).await?;
+        adopt_layout(cluster, &mut queue).await?;
+        let mut topic = PlannedResource::read(cluster, ConfigOwner::Topic, name).await?;
+        plan_dead_letters(&mut topic, &queue);
+        Ok(topic)
     }
 
     /// Has the coordinator start a group in its queue. Fails with UNKNOWN_TOPIC_OR_PARTITION until it knows the queue.
-    pub fn start_group<'a>(
-        cluster: &'a mut ClusterClient,
-        topic: &'a str,
-        group: &'a str,
-    ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
-        Box::pin(async move {
-            match cluster.start_in_queue(group, topic).await {
-                // The coordinator does not know the queue yet.
-                Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {}
-                started => started?,
-            }
-            if cluster.shared_offsets(group).await?.keys().any(|(name, _)| name == topic) {
-                return Ok(());
-            }
-            let (code, why) =
-                (ErrorCode::UnknownTopicOrPartition, "its coordinator has not started it".into());
-            Err(ClientError::Refused { subject: format!("group {group}"), code, why })
-        })
+    pub async fn start_group(
+        cluster: &mut ClusterClient,
+        topic: &str,
+        group: &str,
+    ) -> Result<(), ClientError> {
+        match cluster.start_in_queue(group, topic).await {
+            // The coordinator does not know the queue yet.
+            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {}
+            started => started?,
+        }
+        if cluster.shared_offsets(group).await?.keys().any(|(name, _)| name == topic) {
+            return Ok(());
+        }
+        let (code, why) = (ErrorCode::UnknownTopicOrPartition, "its coordinator has not started it".into());
+        Err(ClientError::Refused { subject: format!("group {group}"), code, why })
     }
 }
 
-async fn feature_level(cluster: &mut ClusterClient) -> Result<i16, QueuePlanError> {
-    let features = cluster.features(Destination::Any).await?.features;
-    match features.iter().find(|feature| feature.name == "drave.version").map(|feature| feature.level) {
-        Some(level) if level >= COPIES_SINCE => Ok(level),
-        Some(level) => Err(QueuePlanError::Refused(format!(
-            "a queue needs drave.version {COPIES_SINCE}, but the cluster has {level}: upgrade all nodes, and \
-             run drave feature upgrade"
-        ))),
-        None => Err(QueuePlanError::Refused("queue topics require a Drave cluster".into())),
+async fn require_drave(cluster: &mut ClusterClient) -> Result<(), QueuePlanError> {
+    if !cluster.features(Destination::Any).await?.is_drave() {
+        return Err(QueuePlanError::Refused("queue topics require a Drave cluster".into()));
     }
+    Ok(())
 }
 
 /// Skips the check if the groups cannot be listed.
@@ -262,30 +240,23 @@ fn is_listed(groups: &str, group: &str) -> bool {
 }
 
 /// Returns the options, with those that a FIFO queue implies, and a warning if the name suggests one in vain. An
-/// existing topic keeps its kind. Release 0.6.0 accepted all options for such names.
+/// existing topic keeps its kind.
 fn plan_fifo(
     queue: &mut PlannedResource,
     options: &QueueSpec,
-    level: i16,
 ) -> Result<(QueueSpec, Option<String>), QueuePlanError> {
     let name = &options.topic;
     let is_fifo = if queue.exists { is_fifo(&queue.effective) } else { name.ends_with(FIFO_SUFFIX) };
     if !is_fifo {
         return Ok((options.clone(), None));
     }
-    let standard =
-        |why: &str| Ok((options.clone(), Some(format!("{name} is a standard queue, because {why}"))));
     if options.partitions > Some(1) || options.order.as_ref().is_some_and(|order| order != ORDER_BY_KEY) {
         let rule = "has one partition, and is ordered by key: omit --partitions and --order";
-        return if queue.exists {
-            Err(QueuePlanError::Usage(format!("FIFO queue {name} {rule}")))
-        } else {
-            standard(&format!("a FIFO queue {rule} to get one"))
-        };
-    }
-    // CreateQueue has asked for a FIFO queue explicitly, and must get the cluster's refusal.
-    if level < FIFO_SINCE && options.dead_letter_topic != Some(sqs_dead_letter_name(name)) {
-        return standard("this cluster has no FIFO queues before `drave feature upgrade`");
+        if queue.exists {
+            return Err(QueuePlanError::Usage(format!("FIFO queue {name} {rule}")));
+        }
+        let warning = format!("{name} is a standard queue, because a FIFO queue {rule} to get one");
+        return Ok((options.clone(), Some(warning)));
     }
     queue.set(FIFO, "true".into());
     Ok((QueueSpec { partitions: Some(1), order: Some(ORDER_BY_KEY.into()), ..options.clone() }, None))
@@ -307,7 +278,7 @@ fn plan_queue(queue: &mut PlannedResource, options: &QueueSpec) {
     (queue.partitions, queue.replicas) = (options.partitions, options.replicas);
 }
 
-fn plan_group(group: &mut PlannedResource, options: &QueueSpec, dead_letter_topic: &str, level: i16) {
+fn plan_group(group: &mut PlannedResource, options: &QueueSpec, dead_letter_topic: &str) {
     group.set(DEAD_LETTER_TOPIC, dead_letter_topic.to_owned());
     group.set_default(GroupSetting::DEAD_LETTER_COPY_RECORD_ENABLE.name, "true");
     group.set_default(GroupSetting::SHARE_AUTO_OFFSET_RESET.name, "earliest");
@@ -323,15 +294,13 @@ fn plan_group(group: &mut PlannedResource, options: &QueueSpec, dead_letter_topi
     // The maximum bounds the time to recover from an outage, but must not cut short the pauses that a user has chosen.
     let is_tuned = [BACKOFF, MAX_BACKOFF, BREAKER].iter().any(|key| group.own(key).is_some());
     group.set_option(MAX_BACKOFF, (!is_tuned).then_some(60_000));
-    if level >= RECORD_LIMIT_SINCE {
-        group.set_default(GroupSetting::SHARE_RECORD_LIMIT_ENABLE.name, "true");
-    }
+    group.set_default(GroupSetting::SHARE_RECORD_LIMIT_ENABLE.name, "true");
     group.set_option(GroupSetting::SHARE_TTL_MS.name, options.ttl.map(|ttl| ttl.as_millis()));
     group.set_option(SHARE_ORDER, options.order.as_ref());
 }
 
 /// An existing group gets only what an option specifies.
-fn plan_timing(group: &mut PlannedResource, options: &QueueSpec, is_new: bool, level: i16) {
+fn plan_timing(group: &mut PlannedResource, options: &QueueSpec, is_new: bool) {
     let ms = |duration: Option<Duration>| {
         duration.map(|it| if it == FOREVER { -1 } else { it.as_millis() as i128 })
     };
@@ -340,7 +309,7 @@ fn plan_timing(group: &mut PlannedResource, options: &QueueSpec, is_new: bool, l
         (SHARE_RETRY.1, options.attempts.map(i128::from)),
     ]);
     let needs_lock = is_new && group.own(SHARE_LOCK.0).or(group.own(SHARE_LOCK.1)).is_none();
-    let lock = options.lock.or((needs_lock && level >= LONG_TIMES_SINCE).then_some(LOCK));
+    let lock = options.lock.or(needs_lock.then_some(LOCK));
     group.set_either([(SHARE_LOCK.0, ms(lock)), (SHARE_LOCK.1, None)]);
     group.set_option(ISOLATION, (is_new && group.own(ISOLATION).is_none()).then_some("read_committed"));
 }
@@ -411,21 +380,9 @@ fn queue_warnings(queue: &PlannedResource, group: &str) -> Vec<String> {
     warnings
 }
 
-fn group_warnings(group: &PlannedResource, is_new: bool, level: i16) -> Vec<String> {
+fn group_warnings(group: &PlannedResource) -> Vec<String> {
     let name = &group.name;
     let mut warnings = vec![];
-    if level < RECORD_LIMIT_SINCE {
-        warnings.push(format!(
-            "below drave.version {RECORD_LIMIT_SINCE}, a worker can receive more than max.poll.records: run the \
-             command again after drave feature upgrade"
-        ));
-    }
-    if is_new && level < LONG_TIMES_SINCE {
-        warnings.push(format!(
-            "below drave.version {LONG_TIMES_SINCE}, slow jobs outlast their lock and run again: repeat the command \
-             with --lock 30m after drave feature upgrade"
-        ));
-    }
     if let Some(filter) = group.own(SHARE_FILTER) {
         warnings.push(format!(
             "group {name} has {SHARE_FILTER}={filter}: the queue deletes jobs that do not match"

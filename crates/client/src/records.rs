@@ -1,9 +1,9 @@
 //! Reads and writes records.
 
 use super::acls::{AclOperation, AclTarget};
-use super::cluster::{ATTEMPT_INTERVAL, REPAIR_ATTEMPTS};
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
+use super::retries::{REPAIR_TIME, RetryBudget};
 use bytes::Bytes;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
@@ -213,7 +213,7 @@ impl ClusterClient {
             .with_max_bytes(FETCH_BYTES)
             .with_isolation_level(i8::from(committed))
             .with_topics(topics.collect());
-        let mut attempts = 1;
+        let mut budget = RetryBudget::new(REPAIR_TIME);
         loop {
             let response = self.call(Destination::Broker(leader), FETCH, &request).await?;
             let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -221,11 +221,10 @@ impl ClusterClient {
             // A throttled response is empty (KIP-219). The console limits the time of the whole request.
             if response.throttle_time_ms > 0 && is_empty && self.is_within_broker() {
                 sleep(Duration::from_millis(response.throttle_time_ms as u64)).await;
-            } else if attempts < REPAIR_ATTEMPTS
+            } else if budget.allows_retry()
                 && partitions().any(|read| read.error_code == ErrorCode::KafkaStorageError.code())
             {
-                attempts += 1;
-                sleep(ATTEMPT_INTERVAL).await;
+                budget.wait().await;
             } else {
                 return Ok(response);
             }

@@ -91,19 +91,8 @@ impl RedriveOutcome {
 }
 
 impl ClusterClient {
-    /// Has a share group deliver records of a partition again, as if they were new. The offsets are in ascending order.
-    /// `None` if the leader runs release 0.3.0, which reports no numbers.
-    pub async fn reopen(
-        &mut self,
-        group: &str,
-        topic: Uuid,
-        place: &NamedPartition,
-        offsets: &[i64],
-    ) -> Result<Option<RedriveOutcome>, ClientError> {
-        self.reopen_runs(group, topic, place, &offset_runs(offsets)).await
-    }
-
-    /// Like [`ClusterClient::reopen`], for the failed records among runs of offsets.
+    /// Has a share group deliver the failed records among runs of offsets again, as if they were new. The runs are in
+    /// ascending order. `None` if the leader reports no numbers.
     pub async fn reopen_runs(
         &mut self,
         group: &str,
@@ -114,9 +103,7 @@ impl ClusterClient {
         let batches = || runs.iter().map(|run| batch(*run.start(), *run.end(), REOPEN)).collect();
         let outcome =
             self.retry(async |client| client.acknowledge_once(group, topic, place, batches()).await).await;
-        let numbers = outcome.map_err(|error| {
-            explained(group, error, "redriving records requires drave.version 5 or later")
-        })?;
+        let numbers = outcome.map_err(|error| explained(group, error))?;
         Ok(numbers.first_chunk().map(|&[changed, deleted, skipped]| RedriveOutcome {
             changed,
             deleted,
@@ -124,7 +111,7 @@ impl ClusterClient {
         }))
     }
 
-    /// `None` if the leader cannot list the records: Apache Kafka, or release 0.3.0.
+    /// `None` if the leader cannot list the records, as in Apache Kafka.
     pub async fn list_given_up(
         &mut self,
         group: &str,
@@ -138,27 +125,6 @@ impl ClusterClient {
             client.list_at(leader, group, topic, place).await
         })
         .await
-    }
-
-    /// Like [`ClusterClient::list_given_up`], without the spans.
-    pub async fn given_up(
-        &mut self,
-        group: &str,
-        topic: Uuid,
-        place: &NamedPartition,
-    ) -> Result<Option<(i64, GivenUpIndex)>, ClientError> {
-        Ok(self.list_given_up(group, topic, place).await?.map(|list| (list.start, list.index)))
-    }
-
-    /// Like [`ClusterClient::given_up`], in one attempt at the broker that leads the partition.
-    pub async fn given_up_at(
-        &mut self,
-        leader: i32,
-        group: &str,
-        topic: Uuid,
-        place: &NamedPartition,
-    ) -> Result<Option<(i64, GivenUpIndex)>, ClientError> {
-        Ok(self.list_at(leader, group, topic, place).await?.map(|list| (list.start, list.index)))
     }
 
     async fn list_at(
@@ -188,9 +154,7 @@ impl ClusterClient {
         let all = || vec![batch(offset.unwrap_or(0), offset.unwrap_or(i64::MAX - 1), DISCARD)];
         let outcome =
             self.retry(async |client| client.acknowledge_once(group, topic, place, all()).await).await;
-        let outcome = outcome.map_err(|error| {
-            explained(group, error, "discarding records requires drave.version 6 or later")
-        })?;
+        let outcome = outcome.map_err(|error| explained(group, error))?;
         Ok(outcome.first().copied().unwrap_or_default())
     }
 
@@ -247,13 +211,14 @@ fn numbers(fields: &ReplyFields, tag: i32) -> Vec<i64> {
 }
 
 /// Names the cause of an error that the protocol does not distinguish.
-fn explained(group: &str, error: ClientError, needs: &str) -> ClientError {
-    let needs = format!("{needs}: see drave feature list");
+fn explained(group: &str, error: ClientError) -> ClientError {
     let (code, why) = match error.code() {
         Some(code @ ErrorCode::InvalidRequest) => {
             (code, "only a Drave cluster can redrive or discard a share group's records")
         }
-        Some(code @ ErrorCode::UnsupportedVersion) => (code, needs.as_str()),
+        Some(code @ ErrorCode::UnsupportedVersion) => {
+            (code, "the cluster lacks a feature for this: see drave feature list")
+        }
         // The leader finds no state of the group for this partition.
         Some(code @ ErrorCode::UnknownServerError) => (code, "the group does not consume this partition"),
         Some(code @ ErrorCode::OffsetNotAvailable) => {

@@ -4,8 +4,7 @@ use super::cluster::ClusterClient;
 use super::groups::{id, subject};
 use super::{ClientError, OffsetAt, SourceTopic};
 use bytes::Bytes;
-use common::types::{ErrorCode, GivenUpIndex, NamedPartition, Offset, PortableProgress};
-use futures_util::future::BoxFuture;
+use common::types::{ErrorCode, NamedPartition, Offset, PortableProgress};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use transport::messages::DescribeShareGroupOffsetsRequest;
@@ -20,7 +19,7 @@ pub struct ShareBacklog {
     pub redriven: i64,
     /// An upper limit of the finished records in the log from the start offset on. 0 if all are finished.
     pub finished: i64,
-    /// Kafka and releases up to 0.4.0 do not report it.
+    /// Kafka does not report it.
     pub history: Option<ShareHistoryCounts>,
 }
 
@@ -30,17 +29,6 @@ pub struct ShareHistoryCounts {
     pub attempted: i64,
     /// Dead-lettered records that a redrive would return.
     pub given_up: i64,
-}
-
-/// The records that a share group has given up in one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SourceFailures {
-    /// The value of `SHARE_GIVEN_UP`.
-    Listed(Bytes),
-    /// A source below `drave.version` 8 lists the records, but not the places of their dead letters.
-    Offsets(GivenUpIndex),
-    /// Such a source has dead-lettered records, and this user may not list them.
-    Unlisted,
 }
 
 impl ShareBacklog {
@@ -61,45 +49,43 @@ impl ShareBacklog {
 
 impl ClusterClient {
     /// Omits the partitions that the group has not begun. Fails if one of the others is unavailable.
-    pub fn share_backlogs<'a>(
-        &'a mut self,
-        group: &'a str,
-        topics: &'a BTreeMap<String, SourceTopic>,
-    ) -> BoxFuture<'a, Result<BTreeMap<NamedPartition, ShareBacklog>, ClientError>> {
-        Box::pin(async move {
-            // The starts precede the lag and the ends follow it, so that a busy queue seems to have no redriven
-            // records.
-            let starts = self.source_offsets(topics, OffsetAt::Start).await?;
-            let partitions =
-                self.shared_partitions(group, &[SHARE_COUNTS], |topic| topics.contains_key(topic)).await?;
-            let (ends, mut found) = (self.source_offsets(topics, OffsetAt::End).await?, BTreeMap::new());
-            for (place, it) in partitions {
-                let (start, end) = starts.get(&place).zip(ends.get(&place)).ok_or_else(|| offline(&place))?;
-                found.insert(place, ShareBacklog::of(it.start_offset, it.lag, *start..*end, &counts(&it)));
-            }
-            Ok(found)
-        })
+    pub async fn share_backlogs(
+        &mut self,
+        group: &str,
+        topics: &BTreeMap<String, SourceTopic>,
+    ) -> Result<BTreeMap<NamedPartition, ShareBacklog>, ClientError> {
+        // The starts precede the lag and the ends follow it, so that a busy queue seems to have no redriven
+        // records.
+        let starts = self.source_offsets(topics, OffsetAt::Start).await?;
+        let partitions =
+            self.shared_partitions(group, &[SHARE_COUNTS], |topic| topics.contains_key(topic)).await?;
+        let (ends, mut found) = (self.source_offsets(topics, OffsetAt::End).await?, BTreeMap::new());
+        for (place, it) in partitions {
+            let (start, end) = starts.get(&place).zip(ends.get(&place)).ok_or_else(|| offline(&place))?;
+            found.insert(place, ShareBacklog::of(it.start_offset, it.lag, *start..*end, &counts(&it)));
+        }
+        Ok(found)
     }
 
-    /// Omits the partitions for which the source reports none. Fails if a partition of these topics is unavailable.
+    /// The records that a share group has given up, as values of `SHARE_GIVEN_UP`. Omits the partitions for which the
+    /// source reports none. Fails if a partition of these topics is unavailable.
     pub async fn share_failures(
         &mut self,
         group: &str,
         topics: &BTreeSet<&str>,
-    ) -> Result<BTreeMap<NamedPartition, SourceFailures>, ClientError> {
+    ) -> Result<BTreeMap<NamedPartition, Bytes>, ClientError> {
         let mut found = BTreeMap::new();
-        let tags = [SHARE_COUNTS, SHARE_GIVEN_UP];
+        let tags = [SHARE_GIVEN_UP];
         for (place, it) in self.shared_partitions(group, &tags, |topic| topics.contains(topic)).await? {
-            let listed = it.unknown_tagged_fields.get(&SHARE_GIVEN_UP).cloned().map(SourceFailures::Listed);
-            let unlisted =
-                counts(&it).get(2).is_some_and(|given_up| *given_up > 0).then_some(SourceFailures::Unlisted);
-            found.extend(listed.or(unlisted).map(|failures| (place, failures)));
+            if let Some(failures) = it.unknown_tagged_fields.get(&SHARE_GIVEN_UP) {
+                found.insert(place, failures.clone());
+            }
         }
         Ok(found)
     }
 
     /// The whole progress in each partition, with the runs of failed records that their dead letters do not contain.
-    /// Kafka and clusters below `drave.version` 10 report none.
+    /// Kafka reports none.
     pub async fn share_progress(
         &mut self,
         group: &str,

@@ -6,7 +6,6 @@ use super::groups::{DEAD, GroupConsumer, id, subject};
 use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
 use common::types::{ErrorCode, NamedPartition, ShareOutcomes};
-use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeMap;
 use transport::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -48,24 +47,19 @@ pub struct SharedOffsets {
     pub problem: Option<String>,
     /// Set if the coordinator could not read the offsets.
     pub error: Option<ErrorCode>,
-    /// Only Drave counts them, from `drave.version` 7 on.
+    /// Only Drave counts them.
     pub outcomes: Option<ShareOutcomes>,
 }
 
 impl ClusterClient {
     /// `None` if there is no share group with this name.
-    pub fn share_group<'a>(
-        &'a mut self,
-        group: &'a str,
-    ) -> LocalBoxFuture<'a, Result<Option<DescribedShareGroup>, ClientError>> {
-        Box::pin(async move {
-            let described = self.retry(async |client| client.describe_share_group(group).await).await;
-            match described {
-                Err(ClientError::Unsupported { .. }) => Ok(None),
-                Err(error) if error.code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
-                described => Ok(described?.filter(|group| group.state != DEAD)),
-            }
-        })
+    pub async fn share_group(&mut self, group: &str) -> Result<Option<DescribedShareGroup>, ClientError> {
+        let described = self.retry(async |client| client.describe_share_group(group).await).await;
+        match described {
+            Err(ClientError::Unsupported { .. }) => Ok(None),
+            Err(error) if error.code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
+            described => Ok(described?.filter(|group| group.state != DEAD)),
+        }
     }
 
     async fn describe_share_group(
@@ -81,11 +75,11 @@ impl ClusterClient {
     }
 
     /// The partitions that a share group reads.
-    pub fn shared_offsets<'a>(
-        &'a mut self,
-        group: &'a str,
-    ) -> LocalBoxFuture<'a, Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError>> {
-        Box::pin(async move { self.retry(async |client| client.read_shared_offsets(group).await).await })
+    pub async fn shared_offsets(
+        &mut self,
+        group: &str,
+    ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
+        self.retry(async |client| client.read_shared_offsets(group).await).await
     }
 
     /// Likewise, but fails unless the offsets of every partition can be read.
@@ -133,74 +127,65 @@ impl ClusterClient {
     }
 
     /// Sets the start offsets of a share group without members.
-    pub fn set_shared_offsets<'a>(
-        &'a mut self,
-        group: &'a str,
-        offsets: &'a BTreeMap<NamedPartition, i64>,
-    ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
-        self.set_share_progress(group, offsets, BTreeMap::new())
+    pub async fn set_shared_offsets(
+        &mut self,
+        group: &str,
+        offsets: &BTreeMap<NamedPartition, i64>,
+    ) -> Result<(), ClientError> {
+        self.set_share_progress(group, offsets, BTreeMap::new()).await
     }
 
     /// The same for one topic, with the encoded `PortableProgress` of some partitions.
-    pub(crate) fn set_share_progress<'a>(
-        &'a mut self,
-        group: &'a str,
-        offsets: &'a BTreeMap<NamedPartition, i64>,
+    pub(crate) async fn set_share_progress(
+        &mut self,
+        group: &str,
+        offsets: &BTreeMap<NamedPartition, i64>,
         mut progress: BTreeMap<i32, Vec<u8>>,
-    ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
-        Box::pin(async move {
-            let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
-            for ((topic, index), offset) in offsets {
-                let mut partition =
-                    AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*index);
-                let beyond = progress.remove(index).map(|bytes| (SHARE_PROGRESS, bytes.into()));
-                partition.unknown_tagged_fields.extend(beyond);
-                topics.entry(topic).or_default().push(partition.with_start_offset(*offset));
-            }
-            let topic = |(name, partitions): (&str, Vec<AlterShareGroupOffsetsRequestPartition>)| {
-                let topic =
-                    AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(name)));
-                topic.with_partitions(partitions)
-            };
-            let request = AlterShareGroupOffsetsRequest::default()
-                .with_group_id(id(group))
-                .with_topics(topics.into_iter().map(topic).collect());
-            self.retry(async |client| {
-                let coordinator = client.coordinator(group).await?;
-                let response = client.call(coordinator, i16::MAX, &request).await?;
-                ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
-                let mut outcomes = ItemOutcomes::default();
-                for topic in &response.responses {
-                    for partition in &topic.partitions {
-                        let subject =
-                            format!("partition {}-{}", topic.topic_name.as_str(), partition.partition_index);
-                        outcomes.check(subject, partition.error_code, partition.error_message.as_deref());
-                    }
+    ) -> Result<(), ClientError> {
+        let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
+        for ((topic, index), offset) in offsets {
+            let mut partition =
+                AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*index);
+            let beyond = progress.remove(index).map(|bytes| (SHARE_PROGRESS, bytes.into()));
+            partition.unknown_tagged_fields.extend(beyond);
+            topics.entry(topic).or_default().push(partition.with_start_offset(*offset));
+        }
+        let topic = |(name, partitions): (&str, Vec<AlterShareGroupOffsetsRequestPartition>)| {
+            let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(name)));
+            topic.with_partitions(partitions)
+        };
+        let request = AlterShareGroupOffsetsRequest::default()
+            .with_group_id(id(group))
+            .with_topics(topics.into_iter().map(topic).collect());
+        self.retry(async |client| {
+            let coordinator = client.coordinator(group).await?;
+            let response = client.call(coordinator, i16::MAX, &request).await?;
+            ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
+            let mut outcomes = ItemOutcomes::default();
+            for topic in &response.responses {
+                for partition in &topic.partitions {
+                    let subject =
+                        format!("partition {}-{}", topic.topic_name.as_str(), partition.partition_index);
+                    outcomes.check(subject, partition.error_code, partition.error_message.as_deref());
                 }
-                outcomes.finish("moved").map(drop)
-            })
-            .await
+            }
+            outcomes.finish("moved").map(drop)
         })
+        .await
     }
 
     /// Has the coordinator start a share group in the partitions of its queue in which it has no offset. A coordinator
-    /// that does not know the queue yet, or that runs release 0.5.0 or earlier, changes nothing.
-    pub fn start_in_queue<'a>(
-        &'a mut self,
-        group: &'a str,
-        queue: &'a str,
-    ) -> LocalBoxFuture<'a, Result<(), ClientError>> {
-        Box::pin(async move {
-            let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(queue)));
-            let request =
-                AlterShareGroupOffsetsRequest::default().with_group_id(id(group)).with_topics(vec![topic]);
-            self.retry(async |client| {
-                let coordinator = client.coordinator(group).await?;
-                let response = client.call(coordinator, i16::MAX, &request).await?;
-                ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())
-            })
-            .await
+    /// that does not know the queue yet changes nothing.
+    pub async fn start_in_queue(&mut self, group: &str, queue: &str) -> Result<(), ClientError> {
+        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(queue)));
+        let request =
+            AlterShareGroupOffsetsRequest::default().with_group_id(id(group)).with_topics(vec![topic]);
+        self.retry(async |client| {
+            let coordinator = client.coordinator(group).await?;
+            let response = client.call(coordinator, i16::MAX, &request).await?;
+            ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())
         })
+        .await
     }
 
     /// Deletes the offsets of a share group without members, topic by topic. Returns the errors of single topics.

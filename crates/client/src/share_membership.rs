@@ -6,10 +6,10 @@
 //! Each leader has a session with the partitions that the member reads there. It ends with the connection, and the
 //! records that the member has not acknowledged are then delivered again.
 
-use super::cluster::REPAIR_ATTEMPTS;
-use super::cluster::{ATTEMPT_INTERVAL, ClusterClient, Destination};
+use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::groups::{id, subject};
+use super::retries::{FIRST_PAUSE, REPAIR_TIME};
 use super::shared_records::SharedRecords;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, TopicPartition, Uuid};
@@ -234,7 +234,9 @@ impl ClusterClient {
         let wait = wait / member.leaders.len() as u32;
         match self.fetch_shared(member, leader, most, wait).await {
             Err(error) if is_passing(&error) => member.last_heartbeat = None,
-            Err(error) if has_code(&error, STORAGE_ERROR) && member.storage_errors < REPAIR_ATTEMPTS => {
+            Err(error)
+                if has_code(&error, STORAGE_ERROR) && FIRST_PAUSE * member.storage_errors < REPAIR_TIME =>
+            {
                 member.storage_errors += 1;
             }
             Ok(received) if !received.ranges.is_empty() => {
@@ -243,7 +245,7 @@ impl ClusterClient {
             }
             outcome => return outcome,
         }
-        sleep(ATTEMPT_INTERVAL).await;
+        sleep(FIRST_PAUSE).await;
         Ok(SharedRecords::default())
     }
 

@@ -19,7 +19,7 @@ const MAX_PRINCIPAL_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub struct SourceConfigs {
     pub configs: Vec<DescribedConfig>,
-    /// `None` from Kafka, and from Drave before 0.5.0.
+    /// `None` from Kafka.
     pub principals: Option<Overrides>,
 }
 

@@ -8,7 +8,6 @@ use common::mirror::TopicSettingRule;
 use common::types::NamedPartition;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use config::Overrides;
-use futures_util::future::BoxFuture;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -68,27 +67,23 @@ pub struct SourceSession {
 
 impl ClusterClient {
     /// The named topics, or all.
-    pub fn source_topics(
+    pub async fn source_topics(
         &mut self,
         names: Option<Vec<String>>,
-    ) -> BoxFuture<'_, Result<BTreeMap<String, SourceTopic>, ClientError>> {
-        Box::pin(async move {
-            let version = self.newest_version(Destination::Any, MetadataRequest::KEY).await?;
-            let named = |name| MetadataRequestTopic::default().with_name(Some(text(name).into()));
-            let request = MetadataRequest::default()
-                .with_include_topic_authorized_operations(
-                    names.is_none() && version >= METADATA_WITH_PERMISSIONS,
-                )
-                .with_topics(names.map(|names| names.into_iter().map(named).collect()))
-                .with_allow_auto_topic_creation(false);
-            let response = self.call(Destination::Any, METADATA, &request).await?;
-            self.update(&response);
-            Ok(response
-                .topics
-                .into_iter()
-                .filter_map(|it| Some((it.name.as_ref()?.to_string(), SourceTopic::of(it))))
-                .collect())
-        })
+    ) -> Result<BTreeMap<String, SourceTopic>, ClientError> {
+        let version = self.newest_version(Destination::Any, MetadataRequest::KEY).await?;
+        let named = |name| MetadataRequestTopic::default().with_name(Some(text(name).into()));
+        let request = MetadataRequest::default()
+            .with_include_topic_authorized_operations(names.is_none() && version >= METADATA_WITH_PERMISSIONS)
+            .with_topics(names.map(|names| names.into_iter().map(named).collect()))
+            .with_allow_auto_topic_creation(false);
+        let response = self.call(Destination::Any, METADATA, &request).await?;
+        self.update(&response);
+        Ok(response
+            .topics
+            .into_iter()
+            .filter_map(|it| Some((it.name.as_ref()?.to_string(), SourceTopic::of(it))))
+            .collect())
     }
 
     /// Omits the partitions that are offline or respond with an error.

@@ -3,7 +3,6 @@
 use crate::{AclOperation, AclTarget, ClientError, ClusterClient, Destination, ItemOutcomes};
 use bytes::Bytes;
 use common::types::ErrorCode;
-use futures_util::future::BoxFuture;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, TopicName};
 use transport::wire::{tagged, text};
@@ -34,52 +33,48 @@ pub fn creatable(
 }
 
 /// Returns the number of new topics. With `if_missing`, the others may exist already.
-pub fn create(
+pub async fn create(
     cluster: &mut ClusterClient,
     topics: Vec<CreatableTopic>,
     if_missing: bool,
-) -> BoxFuture<'_, Result<usize, ClientError>> {
-    Box::pin(async move {
-        let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-        let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
-        let mut outcomes = ItemOutcomes::default();
-        for topic in &response.topics {
-            if topic.error_code != ErrorCode::TopicAlreadyExists.code() || !if_missing {
-                let subject = format!("topic {}", topic.name.as_str());
-                outcomes.check(subject, topic.error_code, topic.error_message.as_deref());
-            }
+) -> Result<usize, ClientError> {
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
+    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
+    let mut outcomes = ItemOutcomes::default();
+    for topic in &response.topics {
+        if topic.error_code != ErrorCode::TopicAlreadyExists.code() || !if_missing {
+            let subject = format!("topic {}", topic.name.as_str());
+            outcomes.check(subject, topic.error_code, topic.error_message.as_deref());
         }
-        outcomes.finish("created")
-    })
+    }
+    outcomes.finish("created")
 }
 
 /// Unless the deletion `is_final`, the topics can be restored for some time.
-pub fn delete<'a>(
-    cluster: &'a mut ClusterClient,
-    topics: &'a [String],
+pub async fn delete(
+    cluster: &mut ClusterClient,
+    topics: &[String],
     is_final: bool,
-) -> BoxFuture<'a, Result<(), ClientError>> {
-    Box::pin(async move {
-        cluster.require(AclOperation::Delete, AclTarget::Topic, topics).await?;
-        let names = topics.iter().map(|topic| name(topic)).collect();
-        let mut request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(TIMEOUT_MS);
-        if is_final {
-            request.unknown_tagged_fields.insert(tagged::FINAL, Bytes::new());
-        }
-        let response = cluster.call(Destination::Controller, DELETE_TOPICS, &request).await?;
-        let (mut outcomes, mut kept) = (ItemOutcomes::default(), vec![]);
-        for topic in &response.responses {
-            let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-            outcomes.check(format!("topic {name}"), topic.error_code, topic.error_message.as_deref());
-            kept.extend(topic.unknown_tagged_fields.contains_key(&tagged::KEPT_IN_BACKUPS).then_some(name));
-        }
-        outcomes.finish("deleted")?;
-        if kept.is_empty() {
-            return Ok(());
-        }
-        let why = "deleted, but backups keep the records. Erasing them requires the Alter permission on the cluster: have \
+) -> Result<(), ClientError> {
+    cluster.require(AclOperation::Delete, AclTarget::Topic, topics).await?;
+    let names = topics.iter().map(|topic| name(topic)).collect();
+    let mut request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(TIMEOUT_MS);
+    if is_final {
+        request.unknown_tagged_fields.insert(tagged::FINAL, Bytes::new());
+    }
+    let response = cluster.call(Destination::Controller, DELETE_TOPICS, &request).await?;
+    let (mut outcomes, mut kept) = (ItemOutcomes::default(), vec![]);
+    for topic in &response.responses {
+        let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+        outcomes.check(format!("topic {name}"), topic.error_code, topic.error_message.as_deref());
+        kept.extend(topic.unknown_tagged_fields.contains_key(&tagged::KEPT_IN_BACKUPS).then_some(name));
+    }
+    outcomes.finish("deleted")?;
+    if kept.is_empty() {
+        return Ok(());
+    }
+    let why = "deleted, but backups keep the records. Erasing them requires the Alter permission on the cluster: have \
                an administrator run `drave backup erase --topic <topic>`";
-        let (subject, code) = (format!("topic {}", kept.join(", ")), ErrorCode::ClusterAuthorizationFailed);
-        Err(ClientError::Refused { subject, code, why: why.into() })
-    })
+    let (subject, code) = (format!("topic {}", kept.join(", ")), ErrorCode::ClusterAuthorizationFailed);
+    Err(ClientError::Refused { subject, code, why: why.into() })
 }

@@ -25,15 +25,6 @@ pub struct BusyClient {
 
 impl ClusterClient {
     /// The connections with the most bytes in the next second. `None` for brokers that do not tell it, such as Kafka's.
-    pub async fn busiest_clients(
-        &mut self,
-        broker: i32,
-        count: u32,
-    ) -> Result<Option<Vec<BusyClient>>, ClientError> {
-        self.busiest_connections(broker, count, false).await
-    }
-
-    /// Brokers before 0.8.0 ignore `omits_nodes`.
     pub async fn busiest_connections(
         &mut self,
         broker: i32,

@@ -1,0 +1,53 @@
+//! The pauses between the attempts of a request.
+
+use common::retries::RetryBackoff;
+use std::time::Duration;
+
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The first group of a cluster waits for `__consumer_offsets`.
+pub(super) const FAILOVER_TIME: Duration = Duration::from_secs(10);
+/// For reads of damaged records. A repair, or a change of the leader, takes less time.
+pub(super) const REPAIR_TIME: Duration = Duration::from_secs(5);
+
+pub(super) fn backoff() -> RetryBackoff {
+    RetryBackoff::between(FIRST_PAUSE, LONGEST_PAUSE)
+}
+
+/// A back-off that ends. Only its pauses count, so that an attempt that was slow is repeated too.
+pub(super) struct RetryBudget {
+    backoff: RetryBackoff,
+    remaining: Duration,
+}
+
+impl RetryBudget {
+    pub(super) fn new(total: Duration) -> RetryBudget {
+        RetryBudget { backoff: backoff(), remaining: total }
+    }
+
+    pub(super) fn allows_retry(&self) -> bool {
+        !self.remaining.is_zero()
+    }
+
+    pub(super) async fn wait(&mut self) {
+        self.remaining = self.remaining.saturating_sub(self.backoff.interval());
+        self.backoff.wait().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{Instant, sleep};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_pauses_use_up_the_budget() {
+        let mut budget = RetryBudget::new(FAILOVER_TIME);
+        sleep(2 * FAILOVER_TIME).await;
+        let begun = Instant::now();
+        while budget.allows_retry() {
+            budget.wait().await;
+        }
+        assert_eq!(begun.elapsed(), FAILOVER_TIME);
+    }
+}
