@@ -1,7 +1,7 @@
 //! The output, prompts and exit statuses of `drave mirror`.
 
 use super::node;
-use crate::fixtures::user::{User, shell};
+use crate::fixtures::user::shell;
 use serde_json::Value;
 
 #[test]
