@@ -1,4 +1,4 @@
-//! A mirror's last copy of a committed offset or of a share group's start offset, from `drave.version` 7 on.
+//! A mirror's last copy of a committed offset or of a share group's start offset.
 //! Nodes exchange these types as JSON.
 
 use bytes::{Buf, Bytes};
@@ -30,7 +30,7 @@ pub struct StoredPosition {
 }
 
 impl LastCopy {
-    /// The tag in offset commits and in snapshots of share partitions. Kafka and earlier releases ignore it.
+    /// The tag in offset commits and in snapshots of share partitions. Kafka ignores it.
     pub(crate) const TAG: u32 = 10_001;
 
     /// The value is the kind (u8) and the offset (i64), which is -1 for `None`.

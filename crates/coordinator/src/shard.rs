@@ -3,6 +3,7 @@
 use super::log::ShardLog;
 use super::machine::{BatchKind, CoordinatorMachine, StepOutput, Ticket};
 use super::runtime::coordinator_error;
+use common::retries::RetryBackoff;
 use common::seam::{self, Clock};
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset};
 use std::any::Any;
@@ -243,7 +244,7 @@ impl<M: CoordinatorMachine> Shard<M> {
 
     /// Reads the log until that succeeds. Returns `false` once the shard is closed or its epoch is over.
     async fn load(self: Arc<Self>, load_finished: &Notify) -> bool {
-        let mut backoff = RETRY_BACKOFF;
+        let backoff = RetryBackoff::between(RETRY_BACKOFF, RETRY_BACKOFF_MAX);
         loop {
             let shard = self.clone();
             // A panic on a corrupt record must not stop the process: every later leader would read the same record.
@@ -258,8 +259,7 @@ impl<M: CoordinatorMachine> Shard<M> {
                 return is_open;
             }
             // `close` wakes it. An early retry is harmless.
-            let _ = tokio::time::timeout(backoff, self.wake.notified()).await;
-            backoff = RETRY_BACKOFF_MAX.min(2 * backoff);
+            let _ = tokio::time::timeout(backoff.interval(), self.wake.notified()).await;
         }
     }
 

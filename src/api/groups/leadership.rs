@@ -9,6 +9,7 @@
 //!   round trip if all of them have replication streams.
 
 use crate::api::context::BrokerContext;
+use common::retries::RetryBackoff;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use futures_util::future::join_all;
@@ -26,8 +27,8 @@ const FETCHES_IN_FLIGHT: usize = 2;
 /// Time before fetches count. If this process was suspended, it also reads the fetches that have arrived meanwhile:
 /// their senders may have been elected since.
 const CONTROLLER_TIME: Duration = Duration::from_millis(500);
-/// Between two attempts.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// Between two looks at the replica, and before the first retry at the controller.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs `read` on the coordinator. NOT_COORDINATOR if another broker may have coordinated the group by then.
 pub(super) async fn read_as_coordinator<T>(
@@ -66,7 +67,7 @@ async fn still_leads(node: &BrokerContext, replica: &Replica, epoch: LeaderEpoch
 /// Returns once this broker has resigned, for example because it stops. Its clients must not wait for a proof then.
 async fn resigned(replica: &Replica, epoch: LeaderEpoch) {
     while replica.check_leader(epoch).is_ok() {
-        sleep(RETRY_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -87,7 +88,7 @@ async fn followed(clock: Clock, last_fetch: impl Fn() -> Option<Mono>) {
     for _ in 0..=FETCHES_IN_FLIGHT {
         let since = clock.mono();
         while last_fetch().is_some_and(|fetched| fetched <= since) {
-            sleep(RETRY_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -98,8 +99,9 @@ async fn reconciled(node: &BrokerContext) {
     let clock = node.clock;
     let refresh = || node.leader_proof.refresh_since(called, || clock.mono(), catch_up(&node.metadata));
     // The controller may be replaced meanwhile.
+    let backoff = RetryBackoff::new(POLL_INTERVAL);
     while refresh().await.is_err() {
-        sleep(RETRY_INTERVAL).await;
+        backoff.wait().await;
     }
     node.replicas.roles_assigned(node.metadata.image().applied.index).await;
 }

@@ -39,10 +39,9 @@ pub struct SchemaLogChunk {
     pub high_watermark: Offset,
     /// Records above the high watermark may have been acknowledged.
     pub is_in_doubt: bool,
-    #[serde(default)]
     pub has_open_transaction: bool,
-    /// The base offsets of the aborted batches. `None` from release 0.4.0, which also serves open transactions.
-    pub aborted: Option<Vec<Offset>>,
+    /// The base offsets of the aborted batches.
+    pub aborted: Vec<Offset>,
     /// Empty if there is none below the high watermark.
     #[serde(skip)]
     pub batches: Bytes,
@@ -63,7 +62,7 @@ impl SchemaLogChunk {
             high_watermark: end,
             is_in_doubt: end < log_end,
             has_open_transaction: end < high_watermark,
-            aborted: Some(vec![]),
+            aborted: vec![],
             batches: Bytes::new(),
         }
     }
@@ -113,7 +112,8 @@ impl SchemaRegistry {
         if start < end {
             let found = seam::read_file_data(replica.clone(), move |log| read(log, epoch, start, end)).await;
             let (batches, aborted) = found.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found)?;
-            (chunk.batches, chunk.aborted) = (batches, Some(aborted));
+            chunk.batches = batches;
+            chunk.aborted = aborted;
         }
         replica.check_leader(epoch).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         Ok(chunk)
@@ -150,7 +150,7 @@ fn read(
     Ok((load(found.slice)?, aborted.collect()))
 }
 
-pub(super) fn has_transactions(bytes: &Bytes) -> bool {
+fn has_transactions(bytes: &Bytes) -> bool {
     batches(bytes).flatten().any(|batch| batch.header.attributes.is_transactional())
 }
 
@@ -173,11 +173,18 @@ mod tests {
         }
     }
 
+    /// Brokers of release 0.8.0 send and expect these members.
     #[test]
-    fn a_chunk_of_release_0_4_is_readable() {
-        let head = serde_json::json!({"from": SchemaLogPosition::default(), "high_watermark": 3, "is_in_doubt": false});
+    fn a_chunk_keeps_its_members() {
+        let head = serde_json::json!({
+            "from": SchemaLogPosition::default(),
+            "high_watermark": 3,
+            "is_in_doubt": false,
+            "has_open_transaction": false,
+            "aborted": [1],
+        });
         let WithBatches::<SchemaLogChunk>(chunk, _) =
             Payload::from_field(format!("{head}\n").into()).unwrap();
-        assert_eq!((chunk.doubt(), chunk.aborted), (None, None));
+        assert_eq!(serde_json::to_value(&chunk).unwrap(), head);
     }
 }

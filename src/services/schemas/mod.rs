@@ -19,6 +19,7 @@ pub use problems::RegistryStatus;
 pub use write::SCHEMA_CHANGE_CALL;
 
 use common::audit::AuditedClient;
+use common::retries::RetryBackoff;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use futures_util::future::{BoxFuture, FutureExt};
@@ -27,7 +28,6 @@ use host::acls;
 use host::metadata_wait::MetadataWait;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
-use metadata::features::has_format_4;
 use metadata::image::AclRequester;
 use metadata::principals::ConfigRequester;
 use mirror::LocalRegistry;
@@ -147,10 +147,6 @@ impl SchemaRegistry {
         if !self.is_enabled() {
             return Err(RegistryCode::NotPermitted.because(DISABLED));
         }
-        if !has_format_4(&self.broker.metadata.peek()) {
-            return Err(RegistryCode::Store
-                .because(format!("The schema registry requires drave.version 6: {}", problems::UPGRADE)));
-        }
         if request.0.body.len() + request.0.target.len() > MAX_BODY_BYTES {
             return Err(too_large());
         }
@@ -162,6 +158,7 @@ impl SchemaRegistry {
                 return Ok(response);
             }
         }
+        // Boxed, because lookups by id need no memory for it.
         Box::pin(self.serve_current(request, client)).await
     }
 
@@ -241,6 +238,11 @@ impl SchemaRegistry {
         let cluster_id = image.cluster_id.as_deref().unwrap_or_default();
         work(&RegistryContext { cluster_id, copy: copy_id(&image), permits })
     }
+}
+
+/// For requests that wait for a leader of the topic.
+fn leader_backoff() -> RetryBackoff {
+    RetryBackoff::new(Duration::from_millis(20))
 }
 
 fn leader(image: &MetadataImage) -> Option<BrokerId> {

@@ -7,12 +7,10 @@ use common::types::{ErrorCode, Mono};
 use host::LocalBroker;
 use host::configs;
 use metadata::MetadataImage;
-use metadata::features::has_format_4;
 use replication::partition::replica::Replica;
 use schema::registry::{RegistryResponse, RegistryTotals, SCHEMAS_TOPIC};
 use std::time::Duration;
 
-pub(super) const UPGRADE: &str = "once all nodes run this release, run drave feature upgrade";
 const NO_REGISTRATIONS: &str = "new schemas cannot be registered";
 const FAILOVER_TIME: Duration = Duration::from_secs(5);
 const DEAD_LETTER_WARNING_TIME: Duration = Duration::from_secs(3600);
@@ -64,16 +62,6 @@ impl SchemaRegistry {
         }
         if !self.is_enabled() {
             return found;
-        }
-        if !has_format_4(&image) {
-            found.push(
-                Problem::new(
-                    "the schema registry requires drave.version 6",
-                    "it refuses all requests",
-                    UPGRADE,
-                )
-                .warning(),
-            );
         }
         if status.totals.is_closed {
             let summary = "the schema registry is in read-only or import mode";

@@ -1,14 +1,13 @@
 //! Keeps this broker's state up to date with the log.
 
-use super::log::{SchemaLogChunk, SchemaLogPosition, has_transactions};
+use super::log::{SchemaLogChunk, SchemaLogPosition};
 use super::parse::{ChunkError, ParsedBatches, parse_chunk};
-use super::{MAX_DECISIONS, SchemaRegistry};
+use super::{MAX_DECISIONS, SchemaRegistry, leader_backoff};
 use common::metrics::RepeatedWarning;
 use common::seam;
 use common::types::{ErrorCode, Mono, Uuid};
 use futures_util::future::join;
 use host::metadata_wait;
-use metadata::features::has_format_4;
 use schema::registry::{RegistryState, SCHEMAS_TOPIC};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +17,6 @@ use tokio::time::{sleep, timeout};
 /// Bounds how long a deleted schema is still served by id, and accepted from producers.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// After a longer interruption, the log is read from its start, because compaction may have removed tombstones.
 const MAX_INTERRUPTION: Duration = Duration::from_secs(600);
 
@@ -29,8 +27,6 @@ pub(super) struct ReplayedLog {
     pub position: SchemaLogPosition,
     /// The replay has reached a high watermark.
     pub is_loaded: bool,
-    /// A leader of release 0.4.0 has served transactional records. The log is read again once a later release leads.
-    may_have_aborted: bool,
 }
 
 struct ParsedChunk {
@@ -39,9 +35,6 @@ struct ParsedChunk {
     /// It reaches the high watermark.
     is_last: bool,
     doubt: Option<ErrorCode>,
-    /// The leader tells which batches are aborted.
-    has_outcomes: bool,
-    may_have_aborted: bool,
     parts: Vec<ParsedBatches>,
 }
 
@@ -79,7 +72,7 @@ impl SchemaRegistry {
         let mut retirements = RetirementWarnings::default();
         loop {
             let is_idle = self.topic_id().is_none() && self.replayed.read().await.position.topic.is_nil();
-            if !is_idle && has_format_4(&self.broker.metadata.image()) {
+            if !is_idle {
                 let failure = timeout(CATCH_UP_TIMEOUT, self.replay())
                     .await
                     .unwrap_or(Err(ErrorCode::RequestTimedOut))
@@ -98,12 +91,13 @@ impl SchemaRegistry {
     pub(super) async fn catch_up(&self) -> Result<(), ErrorCode> {
         let (now, mut cause) = (|| self.broker.clock.mono(), ErrorCode::RequestTimedOut);
         let asked_at = now();
+        let backoff = leader_backoff();
         let retries = async {
             while let Err(code) =
                 self.catching_up.refresh_since(asked_at, now, self.replay_from_current_leader()).await
             {
                 cause = code;
-                sleep(RETRY_INTERVAL).await;
+                backoff.wait().await;
             }
         };
         timeout(CATCH_UP_TIMEOUT, retries).await.map_err(|_| cause)
@@ -122,14 +116,9 @@ impl SchemaRegistry {
 
     async fn replay(&self) -> Result<(), ErrorCode> {
         let (_only, begun) = (self.replaying.lock().await, self.broker.clock.mono());
-        let ReplayedLog { position: known, is_loaded, may_have_aborted, .. } = *self.replayed.read().await;
+        let ReplayedLog { position: known, is_loaded, .. } = *self.replayed.read().await;
         let is_recent = self.status.lock().read_at.is_some_and(|time| begun.since(time) < MAX_INTERRUPTION);
         let mut chunk = self.chunk_at(if is_recent { known } else { SchemaLogPosition::default() }).await?;
-        if may_have_aborted && chunk.has_outcomes {
-            chunk = self.chunk_at(SchemaLogPosition::default()).await?;
-            // The state can differ at the same position.
-            self.status.lock().position = None;
-        }
         let is_unchanged = is_loaded && chunk.start == known && chunk.end == known;
         while !chunk.is_last {
             // Only one thread can apply records, so the others parse the next chunk meanwhile.
@@ -184,14 +173,13 @@ impl SchemaRegistry {
 
 impl ParsedChunk {
     async fn of(chunk: SchemaLogChunk) -> Result<ParsedChunk, ChunkError> {
-        let (doubt, has_outcomes) = (chunk.doubt(), chunk.aborted.is_some());
+        let doubt = chunk.doubt();
         let SchemaLogChunk { from: start, high_watermark, aborted, batches, .. } = chunk;
-        let may_have_aborted = !has_outcomes && has_transactions(&batches);
-        let cursor = BatchCursor::new(&batches, start.offset).with_aborted(aborted.unwrap_or_default());
+        let cursor = BatchCursor::new(&batches, start.offset).with_aborted(aborted);
         let parts = parse_chunk(cursor).await?;
         let offset = parts.last().map_or(start.offset.max(high_watermark), |last| last.end);
         let (end, is_last) = (SchemaLogPosition { offset, ..start }, offset >= high_watermark);
-        Ok(ParsedChunk { start, end, is_last, doubt, has_outcomes, may_have_aborted, parts })
+        Ok(ParsedChunk { start, end, is_last, doubt, parts })
     }
 }
 
@@ -205,7 +193,6 @@ impl ReplayedLog {
             records.into_iter().for_each(|record| state.apply(record));
             aborted.into_iter().for_each(|record| state.apply_aborted(record));
         }
-        self.may_have_aborted |= chunk.may_have_aborted;
         self.position = chunk.end;
         self.is_loaded |= chunk.is_last;
     }
@@ -225,13 +212,11 @@ mod tests {
         batch.push(0, Some(key), Some(br#"{"id":5,"schema":"\"int\""}"#), &[]);
         let batches = batch.finish().unwrap().to_bytes();
         let mut log = ReplayedLog::default();
-        for (aborted, expected) in
-            [(None, (1, 0, true)), (Some(vec![0]), (0, 1, false)), (Some(vec![]), (1, 0, false))]
-        {
+        for (aborted, expected) in [(vec![0], (0, 1)), (vec![], (1, 0))] {
             let chunk = SchemaLogChunk { aborted, batches: batches.clone(), ..Default::default() };
             log.apply(ParsedChunk::of(chunk).await.unwrap());
             let retirements = log.state.aborted_retirements().count();
-            assert_eq!((log.state.totals().schemas, retirements, log.may_have_aborted), expected);
+            assert_eq!((log.state.totals().schemas, retirements), expected);
         }
     }
 }

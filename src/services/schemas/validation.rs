@@ -1,25 +1,23 @@
 //! Gives the leaders of topics with schema validation the ids of their subjects.
 
 use super::SchemaRegistry;
-use futures_util::future::BoxFuture;
 use replication::partition::replica::{AcceptedSchemas, Replica};
 use schema::registry::RegistryState;
 use std::sync::{Arc, Weak};
 use storage::schema_id::{RecordPart, SchemaId};
 
 impl SchemaRegistry {
-    /// Boxed, because other appends need no memory for it.
-    pub fn update_accepted<'a>(&'a self, replica: &'a Arc<Replica>) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            self.validating.lock().insert(replica.id(), Arc::downgrade(replica));
-            self.first_validation.notify_one();
-            // After a failure, the known ids are accepted, and others cause a retriable error.
-            let _ = self.catch_up().await;
-            let replayed = self.replayed.read().await;
-            if replayed.is_loaded {
-                self.set_accepted(replica, &replayed.state);
-            }
-        })
+    pub async fn update_accepted(&self, replica: &Arc<Replica>) {
+        self.validating.lock().insert(replica.id(), Arc::downgrade(replica));
+        self.first_validation.notify_one();
+        // Boxed, because other appends need no memory for it.
+        let catching_up = Box::pin(self.catch_up());
+        // After a failure, the known ids are accepted, and others cause a retriable error.
+        let _ = catching_up.await;
+        let replayed = self.replayed.read().await;
+        if replayed.is_loaded {
+            self.set_accepted(replica, &replayed.state);
+        }
     }
 
     pub(super) fn validating_replicas(&self) -> Vec<Arc<Replica>> {

@@ -2,8 +2,7 @@
 
 use super::log::SchemaLogPosition;
 use super::problems::topic_problem;
-use super::replay::RETRY_INTERVAL;
-use super::{Decision, SchemaRegistry, UserRequest, leader, unavailable};
+use super::{Decision, SchemaRegistry, UserRequest, leader, leader_backoff, unavailable};
 use crate::services::topics::auto_create;
 use common::types::ErrorCode;
 use coordinator::log::ShardLog;
@@ -17,7 +16,7 @@ use peer::LeaderRoute;
 use schema::registry::{RegistryCode, RegistryError, RegistryResponse, SCHEMAS_TOPIC, SchemaRecord};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use transport::wire::tagged;
 
 pub const SCHEMA_CHANGE_CALL: PrivateCall<UserRequest, RegistryResponse> =
@@ -34,12 +33,11 @@ impl SchemaRegistry {
     ) -> Result<RegistryResponse, RegistryError> {
         self.create_topic().await?;
         let deadline = Instant::now() + TIMEOUT;
+        let backoff = leader_backoff();
         loop {
             match self.forward(request).await {
                 // Nothing was appended.
-                Err(ErrorCode::NotLeaderOrFollower) if Instant::now() < deadline => {
-                    sleep(RETRY_INTERVAL).await
-                }
+                Err(ErrorCode::NotLeaderOrFollower) if Instant::now() < deadline => backoff.wait().await,
                 outcome => {
                     let response = outcome.map_err(unavailable)?;
                     // The change is committed either way. Lookups by id do not catch up themselves.

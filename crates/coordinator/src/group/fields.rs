@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub type PartitionSet = BTreeSet<TopicPartition>;
 
-/// The tag, in the record of a group epoch, of the time when the last member left. Kafka and releases up to 0.4.0
-/// ignore it, and drop it with the next epoch.
+/// The tag, in the record of a group epoch, of the time when the last member left. Kafka ignores it, and drops it
+/// with the next epoch.
 pub const EMPTY_SINCE: u32 = 10_000;
 
 pub fn empty_since_tag(since: Wall) -> (u32, Bytes) {

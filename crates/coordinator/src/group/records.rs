@@ -207,7 +207,7 @@ impl OffsetKey {
 }
 
 impl OffsetCommit {
-    /// The tag of `observed_epoch`. Kafka and earlier releases ignore it.
+    /// The tag of `observed_epoch`. Kafka ignores it.
     const OBSERVED_EPOCH: u32 = 10_000;
 
     fn encode(&self) -> Bytes {

@@ -143,7 +143,7 @@ impl RegistryState {
     }
 
     fn leave_out(&mut self, key: RecordKey, value: &RecordValue) {
-        // Release 0.4.0 serves these ids, so they must not be assigned.
+        // Records may carry these ids, which release 0.4.0 served, so they must not be assigned.
         if let RecordValue::Version { id, .. } = *value {
             self.max_id = self.max_id.max(id);
             self.left_out_ids.insert(id);

@@ -121,9 +121,6 @@ fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), &'static str> {
 
 fn command(cx: &Context, request: &StreamsGroupHeartbeatRequest) -> Result<StreamsHeartbeat, Refused> {
     check(request).map_err(|why| (ErrorCode::InvalidRequest, why.to_owned()))?;
-    if request.instance_id.is_some() && !features::has_static_streams_members(&cx.image()) {
-        return Err((ErrorCode::InvalidRequest, features::static_streams_members_need()));
-    }
     let endpoint = request.user_endpoint.as_ref();
     let tags = request.client_tags.as_ref();
     Ok(StreamsHeartbeat {

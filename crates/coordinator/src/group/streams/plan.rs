@@ -3,7 +3,7 @@
 use super::command::{StreamsStatus, StreamsStatusCode};
 use super::topology::{CopartitionGroup, InternalTopic, StreamsTopology, Subtopology};
 use crate::group::subscribed::topics_hash;
-use metadata::{MetadataImage, features};
+use metadata::MetadataImage;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -140,11 +140,7 @@ impl<'a> PartitionCounts<'a> {
         let fixed = internal.filter(|topic| topic.partitions > 0);
         counts.extend(fixed.map(|topic| (topic.name.as_str(), topic.partitions)));
         let mut counts = PartitionCounts(counts);
-        if features::has_format_4(image) {
-            counts.derive_in_order(&topology.subtopologies);
-        } else {
-            counts.derive_in_rounds(&topology.subtopologies);
-        }
+        counts.derive_in_order(&topology.subtopologies);
         for subtopology in &topology.subtopologies {
             counts.adopt_existing(subtopology, image);
             for group in &subtopology.copartition_groups {
@@ -173,30 +169,6 @@ impl<'a> PartitionCounts<'a> {
                 let next = readers.get(name).into_iter().flatten();
                 visits.extend(next.map(|reader| (pass + usize::from(*reader < at), *reader)));
             }
-        }
-    }
-
-    /// Sizes repartition topics as 0.3.0 does, which refuses other sizes: a size is used only from the next round on.
-    fn derive_in_rounds(&mut self, subtopologies: &'a [Subtopology]) {
-        let readers = readers(subtopologies);
-        let mut is_new = vec![true; subtopologies.len()];
-        let mut reached: Vec<usize> = (0..subtopologies.len()).collect();
-        while !reached.is_empty() {
-            let mut decided: BTreeMap<&str, i32> = BTreeMap::new();
-            for at in reached {
-                let Some(width) = self.width(&subtopologies[at]) else { continue };
-                if !std::mem::replace(&mut is_new[at], false) {
-                    continue;
-                }
-                for name in subtopologies[at].repartition_sinks.iter().map(String::as_str) {
-                    if !self.0.contains_key(name) {
-                        let count = decided.entry(name).or_default();
-                        *count = width.max(*count);
-                    }
-                }
-            }
-            reached = decided.keys().filter_map(|name| readers.get(name)).flatten().copied().collect();
-            self.0.extend(decided);
         }
     }
 

@@ -9,7 +9,7 @@ use common::testing::START;
 use common::types::{Mono, Now, Wall};
 use config::BrokerConfig;
 use metadata::MetadataImage;
-use metadata::change::{Change, ConfigResource, ConfigSet, FeatureLevel};
+use metadata::change::{Change, ConfigResource, ConfigSet};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -100,15 +100,6 @@ impl Driver {
         let (key, value) = setting.split_once('=').unwrap();
         let set = ConfigSet { resource: ConfigResource::group(&group), key: key.into(), value: value.into() };
         Arc::make_mut(&mut *self.image.lock()).apply_all(&[Change::ConfigSet(set)]).unwrap();
-    }
-
-    /// Sets the level, until the topics are replaced.
-    pub fn set_drave_version(&mut self, level: i16) {
-        let level = FeatureLevel { name: "drave.version".into(), level };
-        let mut newest = self.image.lock();
-        let image = Arc::make_mut(&mut *newest);
-        image.apply_all(&[Change::FeatureLevel(level)]).unwrap();
-        image.last_entry += 1;
     }
 
     pub fn set_expiry_lag(&mut self, ms: u64) {

@@ -53,7 +53,6 @@ impl Runner {
             "clock" => self.driver.step_clock(caller.parse().unwrap()),
             "expiry-lag" => self.driver.set_expiry_lag(caller.parse().unwrap()),
             "group-config" => self.driver.set_group_config(args.group(), caller),
-            "drave-version" => self.driver.set_drave_version(caller.parse().unwrap()),
             "topics" => self.driver.set_topics(&words[1..]),
             verb => {
                 let command =
