@@ -1,7 +1,8 @@
 //! ConsumerGroupHeartbeat (KIP-848).
 
-use super::{authorize, call, client_host, client_id, explained, find_coordinator, string, text};
-use crate::api::authorizer::{Authorized, Resource};
+use super::heartbeat::{HeartbeatApi, interval_ms};
+use super::{client_host, client_id, string, text};
+use crate::api::authorizer::Resource;
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
 use common::seam;
@@ -26,31 +27,31 @@ const MEMBER_ID_SINCE: i16 = 1;
 /// Limit of topics and of partitions in a request. Each takes much more memory in a set than on the wire.
 const LIST_MAX: usize = 1_000_000;
 
+static HEARTBEATS: HeartbeatApi<ConsumerGroupHeartbeatResponse> = HeartbeatApi {
+    kind: "consumer",
+    is_enabled,
+    explanation,
+    failed: |code, message| {
+        ConsumerGroupHeartbeatResponse::default().with_error_code(code).with_error_message(message)
+    },
+};
+
 impl Api for ConsumerGroupHeartbeatRequest {
     async fn handle(self, cx: Context) -> Handled<ConsumerGroupHeartbeatResponse> {
-        let right = authorize_heartbeat(&cx, &self)?;
+        let topics = self.subscribed_topic_names.iter().flatten().map(|topic| topic.as_str());
+        let right = HEARTBEATS.authorize(&cx, &self.group_id, topics)?;
         if let Err(why) = check(&self, cx.version()) {
-            let invalid = Self::refuse(ErrorCode::InvalidRequest);
-            return Ok(ApiReply::Now(invalid.with_error_message(Some(text(why)))));
+            return Ok(ApiReply::Now(HEARTBEATS.refusal(ErrorCode::InvalidRequest, Some(text(why)))));
         }
         let heartbeat = command(&cx, self).await?;
-        find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
         let group = heartbeat.group.clone();
-        let respond = move |(reply, reason): (_, Option<_>)| {
-            let mut response = response(member, reply);
-            response.error_message = reason.or(response.error_message);
-            response
-        };
-        let client = cx.clone();
-        let run = |groups| explained(&cx, group, "consumer", execute(groups, client, heartbeat));
-        Ok(call(&cx, right, run, respond).await)
+        let run = |groups| execute(groups, cx.clone(), heartbeat);
+        Ok(HEARTBEATS.serve(&cx, right, group, run, |accepted| response(member, accepted)).await)
     }
 
     fn refuse(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {
-        ConsumerGroupHeartbeatResponse::default()
-            .with_error_code(code.code())
-            .with_error_message(explanation(code).map(text))
+        HEARTBEATS.refusal(code, None)
     }
 }
 
@@ -71,24 +72,6 @@ pub fn serve_bare_heartbeat(cx: &Context, body: &[u8]) -> Option<Outgoing> {
 
 pub(super) fn is_enabled(cx: &Context, image: &MetadataImage) -> bool {
     features::has_consumer_protocol(image) && cx.node.config.consumer_groups.is_enabled()
-}
-
-/// Checks the rights to the group and to the topics that the client names.
-fn authorize_heartbeat(
-    cx: &Context,
-    request: &ConsumerGroupHeartbeatRequest,
-) -> Result<Authorized, ErrorCode> {
-    let image = cx.image();
-    if !is_enabled(cx, &image) {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
-    let right = authorize(cx, Operation::Read, &request.group_id)?;
-    let mut topics = request.subscribed_topic_names.iter().flatten();
-    if topics.all(|topic| cx.may(&image, Operation::Describe, Resource::Topic(topic))) {
-        Ok(right)
-    } else {
-        Err(ErrorCode::TopicAuthorizationFailed)
-    }
 }
 
 /// Checks the fields that the protocol requires. The error is the reason for the client.
@@ -210,17 +193,11 @@ async fn resolve_again(cx: &Context, regexes: &[String]) -> Option<Vec<(String, 
     Some(resolved).filter(|resolved| !resolved.is_empty())
 }
 
-fn response(member: String, reply: ConsumerHeartbeatReply) -> ConsumerGroupHeartbeatResponse {
-    let accepted = match reply {
-        Ok(accepted) => accepted,
-        Err(code) => return ConsumerGroupHeartbeatRequest::refuse(code),
-    };
-    // A member that leaves sends no more heartbeats.
-    let interval = if accepted.epoch < 0 { 0 } else { accepted.interval.as_millis() as i32 };
+fn response(member: String, accepted: ConsumerHeartbeatAccepted) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(text(member)))
         .with_member_epoch(accepted.epoch)
-        .with_heartbeat_interval_ms(interval)
+        .with_heartbeat_interval_ms(interval_ms(accepted.epoch, accepted.interval))
         .with_assignment(accepted.assignment.map(assignment))
 }
 
@@ -230,7 +207,6 @@ fn assignment(partitions: PartitionSet) -> Assignment {
     Assignment::default().with_topic_partitions(topics.map(topic).collect())
 }
 
-/// Advice for the user of a client, which logs it.
 fn explanation(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
         ErrorCode::UnsupportedVersion => {

@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe (KIP-848).
 
-use super::describe::{DescribeRequest, Description, assigned_topics, describe, may_see};
+use super::describe::{Description, assigned_topics, describe, may_see};
 use super::text;
 use crate::api::context::Context;
 use crate::api::{Api, Handled};
@@ -22,10 +22,14 @@ const CONSUMER_MEMBER: i8 = 1;
 
 impl Api for ConsumerGroupDescribeRequest {
     async fn handle(self, cx: Context) -> Handled<ConsumerGroupDescribeResponse> {
-        let request =
-            DescribeRequest { groups: self.group_ids, has_operations: self.include_authorized_operations };
         let response = |groups| ConsumerGroupDescribeResponse::default().with_groups(groups);
-        describe::<ConsumerGroupDescription, _>(cx, request, response).await
+        describe::<ConsumerGroupDescription, _>(
+            cx,
+            self.group_ids,
+            self.include_authorized_operations,
+            response,
+        )
+        .await
     }
 }
 

@@ -34,19 +34,14 @@ pub(super) trait Description: Sized + Send + 'static {
     fn failed(id: GroupId, code: i16, message: Option<StrBytes>) -> Self::Group;
 }
 
-/// The fields that the requests have in common.
-pub(super) struct DescribeRequest {
-    pub groups: Vec<GroupId>,
-    pub has_operations: bool,
-}
-
 /// Describes the groups, and makes a response of them.
 pub(super) async fn describe<D: Description, T: Send + 'static>(
     cx: Context,
-    request: DescribeRequest,
+    groups: Vec<GroupId>,
+    has_operations: bool,
     response: fn(Vec<D::Group>) -> T,
 ) -> Handled<T> {
-    let requested = names(request.groups);
+    let requested = names(groups);
     if !D::is_enabled(&cx) {
         let refused = requested.into_iter().map(|name| failed::<D>(name, ErrorCode::UnsupportedVersion));
         return Ok(ApiReply::Now(response(refused.collect())));
@@ -54,7 +49,7 @@ pub(super) async fn describe<D: Description, T: Send + 'static>(
     let (right, names, denied) = cx.authorize_groups(Operation::Describe, requested);
     let client = cx.clone();
     let respond = move |found| {
-        let permitted = permitted::<D>(&client, request.has_operations, found);
+        let permitted = permitted::<D>(&client, has_operations, found);
         let denied = denied.into_iter().map(|name| failed::<D>(name, ErrorCode::GroupAuthorizationFailed));
         response(permitted.into_iter().chain(denied).collect())
     };

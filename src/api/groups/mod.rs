@@ -7,6 +7,7 @@ mod consumer_describe;
 mod describe;
 mod displaced_offsets;
 mod find_coordinator;
+mod heartbeat;
 mod history;
 mod leadership;
 mod membership;
@@ -54,37 +55,6 @@ where
 {
     let reply = command(cx.node.services.groups.clone());
     ApiReply::of(async move { response(reply.await) }).await
-}
-
-/// Runs a heartbeat for a group of this `kind`. Also returns the reason for a refusal whose error code stands for
-/// several. Only a client that may describe the group learns whether it exists.
-fn explained<T, F: Future<Output = Result<T, ErrorCode>>>(
-    cx: &Context,
-    group: String,
-    kind: &'static str,
-    heartbeat: F,
-) -> impl Future<Output = (Result<T, ErrorCode>, Option<StrBytes>)> + use<T, F> {
-    let (cx, since) = (cx.clone(), cx.now().mono);
-    async move {
-        let reply = heartbeat.await;
-        let groups = &cx.node.services.groups;
-        let reason = match reply.as_ref().err().copied() {
-            Some(ErrorCode::GroupMaxSizeReached) if groups.has_reached_memory_limit(&group, since) => {
-                Some(text(
-                    "The group has reached its coordinator's memory limit for group members. Raise \
-                 drave.group.member.memory.bytes on the brokers.",
-                ))
-            }
-            Some(ErrorCode::GroupIdNotFound)
-                if cx.may(&cx.image(), Operation::Describe, Resource::Group(&group)) =>
-            {
-                let found = groups.query(&group, |machine| machine.kind_of(&group)).await;
-                found.ok().and_then(|found| not_found(&group, kind, found))
-            }
-            _ => None,
-        };
-        (reply, reason)
-    }
 }
 
 /// The message of GROUP_ID_NOT_FOUND for a request that wanted a group of this `kind`, and `found` another or none.

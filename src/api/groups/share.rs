@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat (KIP-932).
 
-use super::{authorize, call, client_host, client_id, explained, find_coordinator, string, text};
-use crate::api::authorizer::{Authorized, Resource};
+use super::heartbeat::{HeartbeatApi, interval_ms};
+use super::{client_host, client_id, string, text};
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
 use common::types::ErrorCode;
@@ -9,55 +9,40 @@ use coordinator::group::consumer::records::{PartitionSet, numbers_by_topic};
 use coordinator::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::machine::GroupMachine;
-use coordinator::group::share::command::{ShareHeartbeat, ShareHeartbeatReply};
+use coordinator::group::share::command::{ShareHeartbeat, ShareHeartbeatAccepted, ShareHeartbeatReply};
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use metadata::change::Operation;
 use metadata::features;
 use std::sync::Arc;
 
 /// The longest member id, in characters. Clients send a UUID.
 const MEMBER_ID_MAX: usize = 36;
 
+static HEARTBEATS: HeartbeatApi<ShareGroupHeartbeatResponse> = HeartbeatApi {
+    kind: "share",
+    is_enabled: |_, image| features::has_share_groups(image),
+    explanation,
+    failed: |code, message| {
+        ShareGroupHeartbeatResponse::default().with_error_code(code).with_error_message(message)
+    },
+};
+
 impl Api for ShareGroupHeartbeatRequest {
     async fn handle(self, cx: Context) -> Handled<ShareGroupHeartbeatResponse> {
-        let right = authorize_heartbeat(&cx, &self)?;
+        let topics = self.subscribed_topic_names.iter().flatten().map(|topic| topic.as_str());
+        let right = HEARTBEATS.authorize(&cx, &self.group_id, topics)?;
         if let Err(why) = check(&self) {
-            let invalid = Self::refuse(ErrorCode::InvalidRequest);
-            return Ok(ApiReply::Now(invalid.with_error_message(Some(text(why)))));
+            return Ok(ApiReply::Now(HEARTBEATS.refusal(ErrorCode::InvalidRequest, Some(text(why)))));
         }
         let heartbeat = command(&cx, self);
-        find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
         let group = heartbeat.group.clone();
-        let respond = move |(reply, reason): (_, Option<_>)| {
-            let mut response = response(member, reply);
-            response.error_message = reason.or(response.error_message);
-            response
-        };
-        Ok(call(&cx, right, |groups| explained(&cx, group, "share", execute(groups, heartbeat)), respond)
-            .await)
+        let run = |groups| execute(groups, heartbeat);
+        Ok(HEARTBEATS.serve(&cx, right, group, run, |accepted| response(member, accepted)).await)
     }
 
     fn refuse(code: ErrorCode) -> ShareGroupHeartbeatResponse {
-        ShareGroupHeartbeatResponse::default()
-            .with_error_code(code.code())
-            .with_error_message(explanation(code).map(text))
-    }
-}
-
-/// Checks the rights to the group and to the topics that the client names.
-fn authorize_heartbeat(cx: &Context, request: &ShareGroupHeartbeatRequest) -> Result<Authorized, ErrorCode> {
-    let image = cx.image();
-    if !features::has_share_groups(&image) {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
-    let right = authorize(cx, Operation::Read, &request.group_id)?;
-    let mut topics = request.subscribed_topic_names.iter().flatten();
-    if topics.all(|topic| cx.may(&image, Operation::Describe, Resource::Topic(topic))) {
-        Ok(right)
-    } else {
-        Err(ErrorCode::TopicAuthorizationFailed)
+        HEARTBEATS.refusal(code, None)
     }
 }
 
@@ -99,17 +84,11 @@ async fn execute(groups: Arc<GroupCoordinator>, heartbeat: ShareHeartbeat) -> Sh
     groups.execute(&heartbeat.group, beat).await.flatten()
 }
 
-fn response(member: String, reply: ShareHeartbeatReply) -> ShareGroupHeartbeatResponse {
-    let accepted = match reply {
-        Ok(accepted) => accepted,
-        Err(code) => return ShareGroupHeartbeatRequest::refuse(code),
-    };
-    // A member that leaves sends no more heartbeats.
-    let interval = if accepted.epoch < 0 { 0 } else { accepted.interval.as_millis() as i32 };
+fn response(member: String, accepted: ShareHeartbeatAccepted) -> ShareGroupHeartbeatResponse {
     ShareGroupHeartbeatResponse::default()
         .with_member_id(Some(text(member)))
         .with_member_epoch(accepted.epoch)
-        .with_heartbeat_interval_ms(interval)
+        .with_heartbeat_interval_ms(interval_ms(accepted.epoch, accepted.interval))
         .with_assignment(accepted.assignment.map(assignment))
 }
 
@@ -137,7 +116,6 @@ pub(super) fn explanation(code: ErrorCode) -> Option<&'static str> {
 mod tests {
     use super::*;
     use common::types::{TopicPartition, Uuid};
-    use coordinator::group::share::command::ShareHeartbeatAccepted;
     use kafka_protocol::messages::TopicName;
     use std::time::Duration;
 
@@ -169,7 +147,7 @@ mod tests {
         let at = |topic, partition| TopicPartition { topic, partition };
         let assignment = Some([at(first, 0), at(first, 2), at(second, 1)].into());
         let accepted = ShareHeartbeatAccepted { epoch: 4, interval: Duration::from_secs(5), assignment };
-        let response = response("m".to_owned(), Ok(accepted));
+        let response = response("m".to_owned(), accepted);
         assert_eq!(
             (response.error_code, response.member_epoch, response.heartbeat_interval_ms),
             (0, 4, 5000)

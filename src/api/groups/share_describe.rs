@@ -1,6 +1,6 @@
 //! ShareGroupDescribe (KIP-932).
 
-use super::describe::{DescribeRequest, Description, assigned_topics, describe, may_see};
+use super::describe::{Description, assigned_topics, describe, may_see};
 use super::text;
 use crate::api::context::Context;
 use crate::api::{Api, Handled};
@@ -18,10 +18,9 @@ use metadata::{MetadataImage, features};
 
 impl Api for ShareGroupDescribeRequest {
     async fn handle(self, cx: Context) -> Handled<ShareGroupDescribeResponse> {
-        let request =
-            DescribeRequest { groups: self.group_ids, has_operations: self.include_authorized_operations };
         let response = |groups| ShareGroupDescribeResponse::default().with_groups(groups);
-        describe::<ShareGroupDescription, _>(cx, request, response).await
+        describe::<ShareGroupDescription, _>(cx, self.group_ids, self.include_authorized_operations, response)
+            .await
     }
 }
 

@@ -3,9 +3,11 @@
 use super::classic::ClassicGroup;
 use super::command::CommitOffsets;
 use super::consumer::ConsumerProtocolGroup;
+use super::membership::MemberRules;
 use super::records::GroupEvent;
 use super::share::ShareProtocolGroup;
 use super::streams::StreamsProtocolGroup;
+use super::timers::MemberTimerKind;
 use common::types::{ErrorCode, TopicPartition, Wall};
 use std::ops::Deref;
 
@@ -88,6 +90,44 @@ impl AnyGroup {
             AnyGroup::Consumer(group) => group.members.contains_key(member),
             AnyGroup::Share(group) => group.members.contains_key(member),
             AnyGroup::Streams(group) => group.members.contains_key(member),
+        }
+    }
+
+    /// Whether a timer that is due removes its member.
+    pub(super) fn is_late(&self, member: &str, kind: &MemberTimerKind) -> bool {
+        match self {
+            AnyGroup::Classic(_) => false,
+            AnyGroup::Consumer(group) => group.is_late(member, kind),
+            AnyGroup::Share(group) => group.members.contains_key(member),
+            AnyGroup::Streams(group) => group.is_late(member, kind),
+        }
+    }
+
+    /// The events that remove this group, so that one of another protocol can take its id.
+    pub(super) fn removal(&self, id: &str) -> Vec<GroupEvent> {
+        match self {
+            AnyGroup::Classic(classic) if classic.is_removable() => vec![],
+            _ => self.tombstones(id),
+        }
+    }
+
+    /// Whether the event is a change of a consumer, share or streams group, and this group has that protocol.
+    pub(super) fn is_changed_by(&self, event: &GroupEvent) -> bool {
+        matches!(
+            (self, event),
+            (AnyGroup::Consumer(_), GroupEvent::Consumer { .. })
+                | (AnyGroup::Share(_), GroupEvent::Share { .. })
+                | (AnyGroup::Streams(_), GroupEvent::Streams { .. })
+        )
+    }
+
+    /// Ignores an event for which [`AnyGroup::is_changed_by`] is false.
+    pub(super) fn apply_change(&mut self, event: &GroupEvent) {
+        match (self, event) {
+            (AnyGroup::Consumer(group), GroupEvent::Consumer { change, .. }) => group.apply(change),
+            (AnyGroup::Share(group), GroupEvent::Share { change, .. }) => group.apply(change),
+            (AnyGroup::Streams(group), GroupEvent::Streams { change, .. }) => group.apply(change),
+            _ => {}
         }
     }
 }

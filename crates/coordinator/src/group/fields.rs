@@ -1,6 +1,7 @@
-//! Fields that the records of consumer groups and of share groups have in common.
+//! Fields that the records of consumer, share and streams groups have in common.
 
 use crate::codec::{SchemaReader, SchemaWrite};
+use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::{TopicPartition, Uuid, Wall};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,33 @@ pub const EMPTY_SINCE: u32 = 10_000;
 
 pub fn empty_since_tag(since: Wall) -> (u32, Bytes) {
     (EMPTY_SINCE, Bytes::copy_from_slice(&since.unix_ms().to_be_bytes()))
+}
+
+/// A record about a whole group. `kind` begins its key.
+pub fn group_record(kind: i16, group: &str, value: Option<Bytes>) -> CoordinatorRecord {
+    CoordinatorRecord { key: key(kind, &[group]), value }
+}
+
+/// A record about one member or regular expression of a group.
+pub fn named_record(kind: i16, group: &str, name: &str, value: Option<Bytes>) -> CoordinatorRecord {
+    CoordinatorRecord { key: key(kind, &[group, name]), value }
+}
+
+fn key(kind: i16, names: &[&str]) -> Bytes {
+    let names_bytes: usize = names.iter().map(|name| 2 + name.len()).sum();
+    let mut key = BytesMut::with_capacity(2 + names_bytes);
+    key.put_i16(kind);
+    for name in names {
+        key.string(name);
+    }
+    key.freeze()
+}
+
+/// Reads the content of a tagged field.
+pub fn tag_reader(field: &Bytes) -> SchemaReader {
+    let mut reader = SchemaReader::new(field.clone());
+    reader.flexible = true;
+    reader
 }
 
 /// The outer `None` means malformed, the inner one a tombstone. All values have version 0, which is flexible.
@@ -58,6 +86,30 @@ pub fn put_numbers(out: &mut BytesMut, numbers: impl ExactSizeIterator<Item = i3
 
 pub fn numbers(value: &mut SchemaReader) -> Option<Vec<i32>> {
     (0..value.array()?).map(|_| value.i32()).collect()
+}
+
+/// Ends a structure with the member epochs in which a member got its partitions or tasks (KIP-1251).
+pub fn put_epochs_tag(out: &mut BytesMut, epochs: impl ExactSizeIterator<Item = i32>) {
+    let mut field = BytesMut::new();
+    put_numbers(&mut field, epochs);
+    out.tags(&[field.freeze()]);
+}
+
+/// Reads the end of a structure: the numbers of partitions, and the epoch of each. Records of earlier releases of Kafka
+/// have no such epochs: `member_epoch` applies.
+pub fn numbers_with_epochs(value: &mut SchemaReader, member_epoch: i32) -> Option<Vec<(i32, i32)>> {
+    let partitions = numbers(value)?;
+    let mut epochs = None;
+    value.tags(|tag, field| {
+        if tag == 0 {
+            epochs = numbers(&mut tag_reader(field));
+        }
+    })?;
+    let epochs = match epochs {
+        Some(epochs) if epochs.len() == partitions.len() => epochs,
+        _ => vec![member_epoch; partitions.len()],
+    };
+    Some(partitions.into_iter().zip(epochs).collect())
 }
 
 /// Partitions by topic, as in all messages.

@@ -9,11 +9,11 @@ use super::consumer::ConsumerProtocolGroup;
 use super::history::RebalanceHistory;
 use super::memory::MemoryRefusals;
 use super::offsets::GroupOffsets;
-use super::records::{GroupEvent, GroupMetadata};
+use super::records::{GroupEvent, GroupMetadata, Removed};
 use super::share::ShareWorkQueue;
 use super::step::GroupStep;
 use super::streams::reported::StateReports;
-use super::timers::MemberTimers;
+use super::timers::{MemberTimer, MemberTimerKind, MemberTimers};
 use crate::connection_order::NewestConnection;
 use crate::machine::{BatchKind, CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput, Ticket};
 use common::types::{ErrorCode, Mono, Now};
@@ -255,6 +255,36 @@ impl GroupMachine {
         out
     }
 
+    /// Runs the first timer of a consumer, share or streams group, if it is due.
+    fn run_member_timer(&mut self, now: Now) -> GroupOutput {
+        let Some(timer) = self.member_timers.expired(now.mono) else { return StepOutput::default() };
+        let events = if timer.kind == MemberTimerKind::FirstAssignment {
+            self.member_timers.cancel(&timer);
+            self.assign_first_tasks(timer.group(), now)
+        } else {
+            self.expire_member(&timer, now)
+        };
+        StepOutput { events, ..StepOutput::default() }
+    }
+
+    /// Removes a member that missed its session or rebalance timeout. The timer is cancelled when the log has the
+    /// removal.
+    fn expire_member(&mut self, timer: &MemberTimer, now: Now) -> Vec<GroupEvent> {
+        let group = timer.group();
+        let member = timer.member();
+        let Some(found) = self.group(group).filter(|found| found.is_late(member, &timer.kind)) else {
+            self.member_timers.cancel(timer);
+            return vec![];
+        };
+        tracing::info!(group, member, timer = ?timer.kind, "a member did not respond in time: removing it");
+        match found {
+            AnyGroup::Classic(_) => vec![],
+            AnyGroup::Consumer(found) => self.expire_consumer_member(group, (**found).clone(), member, now),
+            AnyGroup::Share(found) => self.expire_share_member(group, (**found).clone(), member, now),
+            AnyGroup::Streams(found) => self.expire_streams_member(group, (**found).clone(), member, now),
+        }
+    }
+
     /// Ends a transaction of a producer in this partition. Its pending offsets then take effect or are dropped.
     pub fn end_transaction(&mut self, marker: TransactionMarker, ticket: Ticket<()>) -> GroupOutput {
         let TransactionMarker { producer, committed, .. } = marker;
@@ -296,6 +326,31 @@ impl GroupMachine {
         });
     }
 
+    /// Applies a record of a consumer, share or streams group. `new_group` makes the group for its first record.
+    fn apply_change(
+        &mut self,
+        group: &str,
+        event: &GroupEvent,
+        removed: Option<Removed<'_>>,
+        new_group: impl FnOnce(&mut Self) -> AnyGroup,
+    ) {
+        let exists = self.group(group).is_some_and(|found| found.is_changed_by(event));
+        if !exists {
+            // A group of another protocol has replaced this one, or compaction has left only its tombstones.
+            if removed.is_some() {
+                return;
+            }
+            let new = new_group(self);
+            self.change_group(group, |found| *found = new);
+        }
+        self.change_group(group, |found| found.apply_change(event));
+        match removed {
+            Some(Removed::Member(member)) => self.member_timers.cancel_all(group, member),
+            Some(Removed::Group) => self.forget_group(group),
+            Some(Removed::Part) | None => {}
+        }
+    }
+
     /// Remaining offsets still belong to a group, now without members.
     pub(super) fn forget_group(&mut self, group: &str) {
         let removed = self.groups.remove(group);
@@ -303,6 +358,20 @@ impl GroupMachine {
         if self.offsets.of(group).is_some() {
             self.groups.entry(group.to_owned()).or_default();
         }
+    }
+}
+
+/// Answers a request that is either accepted, with the output of its step, or refused without any.
+pub(super) fn answer<T: Send + 'static>(
+    ticket: Ticket<Result<T, ErrorCode>>,
+    outcome: Result<(T, GroupOutput), ErrorCode>,
+) -> GroupOutput {
+    match outcome {
+        Ok((accepted, mut output)) => {
+            output.replies.push(ticket.answer(Ok(accepted)));
+            output
+        }
+        Err(error) => StepOutput::reply(ticket, Err(error)),
     }
 }
 
@@ -360,9 +429,16 @@ impl CoordinatorMachine for GroupMachine {
             GroupEvent::TransactionEnded { producer_id, committed } => {
                 self.offsets.end_transaction(*producer_id, *committed);
             }
-            GroupEvent::Consumer { group, change } => self.apply_to_consumer_group(group, change),
-            GroupEvent::Share { group, change } => self.apply_to_share_group(group, change),
-            GroupEvent::Streams { group, change } => self.apply_to_streams_group(group, change),
+            GroupEvent::Consumer { group, change } => {
+                self.apply_change(group, event, change.removed(), |_| AnyGroup::Consumer(Box::default()));
+            }
+            GroupEvent::Share { group, change } => {
+                self.share_work.follow(group, change);
+                self.apply_change(group, event, change.removed(), |_| AnyGroup::Share(Box::default()));
+            }
+            GroupEvent::Streams { group, change } => {
+                self.apply_change(group, event, change.removed(), |machine| machine.new_streams_group(group));
+            }
         }
     }
 

@@ -3,12 +3,16 @@
 //!
 //! A static member (KIP-345) has an instance id, and a new member id in each process. It pauses instead of leaving, and
 //! keeps its assignment until its next process takes it over, or its session ends.
+//!
+//! The functions at the end also serve share groups.
 
+use super::any::MemberEpochs;
+use super::classic::MEMBER_OVERHEAD_BYTES;
 use super::command::CommitOffsets;
 use super::consumer::records::{CurrentAssignment, ReconciliationState};
 use super::consumer::{JOIN_EPOCH, PAUSE_EPOCH};
 use super::timers::{MemberTimerKind, MemberTimers};
-use common::types::{ErrorCode, Mono, millis};
+use common::types::{ErrorCode, Mono, TopicPartition, millis};
 use rpds::RedBlackTreeMapSync;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -92,6 +96,9 @@ pub(super) trait MemberRules {
 
     fn roster(&self) -> &Roster<Unit<Self>>;
 
+    /// The unit whose holder commits the offsets of `at`, a partition of `topic`.
+    fn unit_of(&self, topic: &str, at: TopicPartition) -> Option<Unit<Self>>;
+
     fn current(&self, member: &str) -> Arc<CurrentAssignment<Unit<Self>>> {
         self.roster().current.get(member).cloned().unwrap_or_default()
     }
@@ -102,8 +109,7 @@ pub(super) trait MemberRules {
 
     /// The units that a member may still use, including those that it has not revoked yet.
     fn held(&self, member: &str) -> BTreeSet<Unit<Self>> {
-        let current = self.current(member);
-        current.assigned.keys().chain(current.revoking.keys()).cloned().collect()
+        self.current(member).held().cloned().collect()
     }
 
     fn is_paused(&self, member: &str) -> bool {
@@ -211,12 +217,18 @@ pub(super) trait MemberRules {
             }
     }
 
-    /// Checks whether this sender may commit offsets at all.
-    fn check_committing_member(
-        &self,
-        commit: &CommitOffsets,
-        is_transactional: bool,
-    ) -> Result<(), ErrorCode> {
+    /// The error for a member that names another epoch than its own.
+    fn wrong_epoch(&self, member: &str) -> ErrorCode {
+        match self.members().get(member) {
+            None => ErrorCode::UnknownMemberId,
+            Some(known) if known.is_classic() => ErrorCode::IllegalGeneration,
+            Some(_) => ErrorCode::StaleMemberEpoch,
+        }
+    }
+}
+
+impl<G: MemberRules> MemberEpochs for G {
+    fn check_committer(&self, commit: &CommitOffsets, is_transactional: bool) -> Result<(), ErrorCode> {
         if commit.generation < 0 && self.members().is_empty() {
             return Ok(());
         }
@@ -227,34 +239,48 @@ pub(super) trait MemberRules {
     }
 
     /// A late commit is valid for a unit that the member has had since then (KIP-1251).
-    fn check_commit_epoch(
+    fn check_commit(
         &self,
         member: &str,
         epoch: i32,
-        unit: impl FnOnce() -> Option<Unit<Self>>,
+        topic: &str,
+        at: TopicPartition,
     ) -> Result<(), ErrorCode> {
         if epoch < 0 && self.members().is_empty() {
             return Ok(());
         }
         let current = self.current(member);
         let since = |unit| current.assigned.get(&unit).or_else(|| current.revoking.get(&unit));
-        let has_had = || epoch < current.epoch && unit().and_then(since).is_some_and(|since| *since <= epoch);
+        let has_had = || {
+            epoch < current.epoch
+                && self.unit_of(topic, at).and_then(since).is_some_and(|since| *since <= epoch)
+        };
         if epoch == current.epoch || has_had() { Ok(()) } else { Err(self.wrong_epoch(member)) }
     }
 
-    fn check_fetch_epoch(&self, member: &str, epoch: i32) -> Result<(), ErrorCode> {
+    fn check_fetch(&self, member: &str, epoch: i32) -> Result<(), ErrorCode> {
         let is_current = self.members().contains_key(member) && epoch == self.current(member).epoch;
         if is_current { Ok(()) } else { Err(self.wrong_epoch(member)) }
     }
+}
 
-    /// The error for a member that names another epoch than its own.
-    fn wrong_epoch(&self, member: &str) -> ErrorCode {
-        match self.members().get(member) {
-            None => ErrorCode::UnknownMemberId,
-            Some(known) if known.is_classic() => ErrorCode::IllegalGeneration,
-            Some(_) => ErrorCode::StaleMemberEpoch,
-        }
-    }
+/// The new target assignments that need a record.
+pub(super) fn changed_targets<T: PartialEq>(
+    previous: &ByMember<T>,
+    targets: impl IntoIterator<Item = (String, T)>,
+) -> Vec<(String, T)> {
+    let has_changed = |(id, target): &(String, T)| previous.get(id).is_none_or(|known| **known != *target);
+    targets.into_iter().filter(has_changed).collect()
+}
+
+/// Whether the last target assignment was computed less than `interval` ago.
+pub(super) fn was_just_assigned(assigned_at: Option<Mono>, interval: Duration, now: Mono) -> bool {
+    assigned_at.is_some_and(|at| now < at.plus(interval))
+}
+
+/// Approximate memory of a member, in bytes. `texts` has its strings other than the id.
+pub(super) fn member_size<'a>(id: &str, texts: impl Iterator<Item = &'a String>) -> usize {
+    MEMBER_OVERHEAD_BYTES + 4 * id.len() + texts.map(String::len).sum::<usize>()
 }
 
 pub(super) fn put<V: Clone>(map: &mut ByMember<V>, key: &str, value: &Option<V>) {

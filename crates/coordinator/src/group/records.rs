@@ -17,13 +17,31 @@ use crate::codec::{self, SchemaReader, SchemaWrite};
 use crate::machine::{CoordinatorRecord, Replayed};
 use crate::mirrored::LastCopy;
 use bytes::{BufMut, Bytes, BytesMut};
-use common::types::{LeaderEpoch, Uuid, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Uuid, Wall};
 
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;
 const NO_PRODUCER: i64 = -1;
 /// The written versions encode string lengths as an i16.
 pub const STRING_MAX_BYTES: usize = i16::MAX as usize;
+
+/// Checks that the strings of a request fit into the records of the log.
+pub(super) fn check_lengths<'a>(mut strings: impl Iterator<Item = &'a String>) -> Result<(), ErrorCode> {
+    if strings.any(|text| text.len() > STRING_MAX_BYTES) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    Ok(())
+}
+
+/// The subject of a tombstone of a consumer, share or streams group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Removed<'a> {
+    /// The epoch is the last record of a group to go.
+    Group,
+    Member(&'a str),
+    /// Any other record.
+    Part,
+}
 
 /// A change of a shard's durable state. An event without a value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! The topics to which the members of a group subscribe.
 
+use common::types::Uuid;
 use metadata::MetadataImage;
 use metadata::image::TopicImage;
 use rpds::RedBlackTreeMapSync;
@@ -133,6 +134,14 @@ pub fn topics_hash<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> i64
         crc32c::crc32c_append(hash, &topic.partition_count().to_be_bytes())
     });
     hash.into()
+}
+
+/// The ids of those topics that exist.
+pub(super) fn topic_ids<'a>(
+    names: impl Iterator<Item = &'a String>,
+    image: &MetadataImage,
+) -> BTreeSet<Uuid> {
+    names.filter_map(|name| image.topics.by_name(name)).map(|topic| topic.id).collect()
 }
 
 /// Counts one more or one less member with `name`. Ignores an empty name.

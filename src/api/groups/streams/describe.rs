@@ -3,7 +3,7 @@
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
 use crate::api::groups::authorize;
-use crate::api::groups::describe::{DescribeRequest, Description, describe};
+use crate::api::groups::describe::{Description, describe};
 use crate::api::{Api, ApiReply, Handled};
 use common::types::ErrorCode;
 use coordinator::group::machine::GroupMachine;
@@ -27,11 +27,15 @@ const NOT_STORED: i8 = 1;
 
 impl Api for StreamsGroupDescribeRequest {
     async fn handle(self, cx: Context) -> Handled<StreamsGroupDescribeResponse> {
-        let request =
-            DescribeRequest { groups: self.group_ids, has_operations: self.include_authorized_operations };
         let respond =
             if self.include_topology_description { response_without_descriptions } else { response };
-        describe::<StreamsGroupDescription, _>(cx, request, respond).await
+        describe::<StreamsGroupDescription, _>(
+            cx,
+            self.group_ids,
+            self.include_authorized_operations,
+            respond,
+        )
+        .await
     }
 }
 

@@ -4,8 +4,8 @@ mod describe;
 mod internal_topics;
 mod topology;
 
-use super::{authorize, call, client_host, client_id, explained, find_coordinator, string, text};
-use crate::api::authorizer::{Authorized, Resource};
+use super::heartbeat::{HeartbeatApi, interval_ms};
+use super::{client_host, client_id, string, text};
 use crate::api::context::Context;
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
@@ -19,8 +19,7 @@ use coordinator::group::streams::command::*;
 use coordinator::group::streams::records::UserEndpoint;
 use coordinator::group::streams::reported::TaskOffsets;
 use coordinator::group::streams::tasks::{Task, TaskId, TaskRole, TaskSet, by_subtopology};
-use metadata::change::Operation;
-use metadata::features;
+use metadata::{MetadataImage, features};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use transport::messages::streams_group_heartbeat_request::TaskOffset;
@@ -35,53 +34,40 @@ const MEMBER_SETTINGS_SINCE: i16 = 1;
 /// The error for a request, and the reason for the user of the client, which logs it.
 type Refused = (ErrorCode, String);
 
+static HEARTBEATS: HeartbeatApi<StreamsGroupHeartbeatResponse> = HeartbeatApi {
+    kind: STREAMS,
+    is_enabled,
+    explanation,
+    failed: |code, message| {
+        StreamsGroupHeartbeatResponse::default().with_error_code(code).with_error_message(message)
+    },
+};
+
 impl Api for StreamsGroupHeartbeatRequest {
     async fn handle(self, cx: Context) -> Handled<StreamsGroupHeartbeatResponse> {
-        let right = authorize_heartbeat(&cx, &self)?;
+        let topics = self.topology.iter().flat_map(topology::topics).map(|topic| topic.as_str());
+        let right = HEARTBEATS.authorize(&cx, &self.group_id, topics)?;
         let heartbeat = match command(&cx, &self) {
             Ok(heartbeat) => heartbeat,
-            Err((code, why)) => {
-                return Ok(ApiReply::Now(Self::refuse(code).with_error_message(message(why))));
-            }
+            Err((code, why)) => return Ok(ApiReply::Now(HEARTBEATS.refusal(code, message(why)))),
         };
-        find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
         let group = heartbeat.group.clone();
-        let settings = (cx.version() >= MEMBER_SETTINGS_SINCE && heartbeat.epoch > LEAVE_EPOCH)
-            .then(|| cx.image().configs.streams_members(&heartbeat.group, &cx.node.config.streams_groups));
-        let respond = move |(reply, reason): (_, Option<_>)| {
-            let mut response = response(member, reply, settings);
-            response.error_message = reason.or(response.error_message);
-            response
-        };
-        let client = cx.clone();
-        let run = |groups| explained(&cx, group, STREAMS, execute(groups, client, heartbeat));
-        Ok(call(&cx, right, run, respond).await)
+        let needs_settings = cx.version() >= MEMBER_SETTINGS_SINCE && heartbeat.epoch > LEAVE_EPOCH;
+        let run = |groups| execute(groups, cx.clone(), heartbeat);
+        let settings = needs_settings
+            .then(|| cx.image().configs.streams_members(&group, &cx.node.config.streams_groups));
+        let respond = move |accepted| response(member, accepted, settings);
+        Ok(HEARTBEATS.serve(&cx, right, group, run, respond).await)
     }
 
     fn refuse(code: ErrorCode) -> StreamsGroupHeartbeatResponse {
-        StreamsGroupHeartbeatResponse::default()
-            .with_error_code(code.code())
-            .with_error_message(explanation(code).map(text))
+        HEARTBEATS.refusal(code, None)
     }
 }
 
-/// Checks the rights to the group and to the topics that the client names.
-fn authorize_heartbeat(
-    cx: &Context,
-    request: &StreamsGroupHeartbeatRequest,
-) -> Result<Authorized, ErrorCode> {
-    let image = cx.image();
-    if !features::has_streams_groups(&image) || !cx.node.config.consumer_groups.has_protocol(STREAMS) {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
-    let right = authorize(cx, Operation::Read, &request.group_id)?;
-    let mut topics = request.topology.iter().flat_map(topology::topics);
-    if topics.all(|topic| cx.may(&image, Operation::Describe, Resource::Topic(topic))) {
-        Ok(right)
-    } else {
-        Err(ErrorCode::TopicAuthorizationFailed)
-    }
+fn is_enabled(cx: &Context, image: &MetadataImage) -> bool {
+    features::has_streams_groups(image) && cx.node.config.consumer_groups.has_protocol(STREAMS)
 }
 
 /// Checks the fields that the protocol requires. The error is the reason for the client.
@@ -176,28 +162,22 @@ async fn execute(
 
 fn response(
     member: String,
-    reply: StreamsHeartbeatReply,
+    mut accepted: StreamsHeartbeatAccepted,
     settings: Option<StreamsMemberSettings>,
 ) -> StreamsGroupHeartbeatResponse {
-    let mut accepted = match reply {
-        Ok(accepted) => accepted,
-        Err(code) => return StreamsGroupHeartbeatRequest::refuse(code),
-    };
     let mut response = StreamsGroupHeartbeatResponse::default();
     if let Some(settings) = settings {
         response.acceptable_recovery_lag = settings.acceptable_recovery_lag;
         response.task_offset_interval_ms = settings.task_offset_interval_ms;
         accepted.statuses.extend(missing_tags(settings.required_tags, &accepted.tag_keys));
     }
-    // A member that leaves sends no more heartbeats.
-    let interval = if accepted.epoch < 0 { 0 } else { accepted.interval.as_millis() as i32 };
     let tasks = accepted.tasks.as_ref();
     let [active, standby, warmup] = TaskRole::ALL.map(|role| tasks.map(|tasks| task_ids(tasks, role)));
     let endpoints = accepted.endpoints.map(|all| all.into_iter().map(endpoint).collect());
     response
         .with_member_id(text(member))
         .with_member_epoch(accepted.epoch)
-        .with_heartbeat_interval_ms(interval)
+        .with_heartbeat_interval_ms(interval_ms(accepted.epoch, accepted.interval))
         .with_status(Some(accepted.statuses.into_iter().map(status).collect()))
         .with_active_tasks(active)
         .with_standby_tasks(standby)
@@ -244,7 +224,6 @@ fn endpoint(at: EndpointPartitions) -> EndpointToPartitions {
         .with_standby_partitions(partitions(at.standby))
 }
 
-/// Advice for the user of a client, which logs it.
 fn explanation(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
         ErrorCode::UnsupportedVersion => {

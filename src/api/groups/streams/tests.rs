@@ -126,7 +126,7 @@ fn a_response_has_tasks_by_role_and_subtopology() {
         task(TaskRole::Standby, 1, 0),
     ];
     let accepted = StreamsHeartbeatAccepted { epoch: 4, tasks: Some(tasks.into()), ..Default::default() };
-    let response = response("m".to_owned(), Ok(accepted), None);
+    let response = response("m".to_owned(), accepted, None);
     let listed = |tasks: Option<Vec<TaskIds>>| {
         let tasks = tasks.unwrap().into_iter();
         tasks.map(|tasks| (tasks.subtopology_id.to_string(), tasks.partitions)).collect::<Vec<_>>()

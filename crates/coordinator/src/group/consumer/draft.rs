@@ -4,7 +4,8 @@ use super::ConsumerProtocolGroup;
 use super::assignor::{Assignor, assign};
 use super::reconcile::Reconciliation;
 use super::records::*;
-use crate::group::membership::{MemberChange, MemberRules};
+use crate::group::membership::{MemberChange, MemberRules, changed_targets};
+use crate::group::subscribed::topic_ids;
 use common::types::{ErrorCode, Now, TopicPartition, Uuid};
 use metadata::MetadataImage;
 use std::collections::BTreeSet;
@@ -95,10 +96,9 @@ impl<'a> GroupDraft<'a> {
             return;
         }
         self.group.assigned_at = Some(self.now.mono);
-        for (id, target) in assign(&self.group, self.image, self.assignors) {
-            if self.group.roster.target.get(&id).is_none_or(|previous| **previous != target) {
-                self.change(ConsumerGroupChange::Target(id, Some(target)));
-            }
+        let targets = assign(&self.group, self.image, self.assignors);
+        for (id, target) in changed_targets(&self.group.roster.target, targets) {
+            self.change(ConsumerGroupChange::Target(id, Some(target)));
         }
         self.change(ConsumerGroupChange::TargetEpoch(Some(epoch)));
     }
@@ -118,9 +118,7 @@ impl<'a> GroupDraft<'a> {
         let topics = self.group.topics_of(id, self.image);
         let target = self.group.target(id);
         let is_subscribed = |at: &TopicPartition| topics.contains(&at.topic);
-        let owns =
-            |at: &TopicPartition| current.assigned.contains_key(at) || current.revoking.contains_key(at);
-        let is_free = |at: &TopicPartition| self.group.owner_count(at) == usize::from(owns(at));
+        let is_free = |at: &TopicPartition| self.group.owner_count(at) == usize::from(current.holds(at));
         let reconciliation = Reconciliation {
             current: &current,
             target_epoch,
@@ -142,7 +140,6 @@ impl ConsumerProtocolGroup {
     pub(super) fn topics_of(&self, id: &str, image: &MetadataImage) -> BTreeSet<Uuid> {
         let member = self.members.get(id).cloned().unwrap_or_default();
         let resolved: Arc<ResolvedRegex> = self.regexes.get(&member.regex).cloned().unwrap_or_default();
-        let names = member.topics.iter().chain(&resolved.topics);
-        names.filter_map(|name| Some(image.topics.by_name(name)?.id)).collect()
+        topic_ids(member.topics.iter().chain(&resolved.topics), image)
     }
 }

@@ -5,9 +5,9 @@ use super::records::*;
 use super::{ConsumerProtocolGroup, JOIN_EPOCH, LEAVE_EPOCH, PAUSE_EPOCH};
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::*;
-use crate::group::machine::{GroupMachine, GroupOutput};
+use crate::group::machine::{GroupMachine, GroupOutput, answer};
 use crate::group::membership::MemberRules;
-use crate::group::records::{GroupEvent, STRING_MAX_BYTES};
+use crate::group::records::{GroupEvent, check_lengths};
 use crate::group::timers::{MemberTimer, heartbeat_interval};
 use crate::machine::{Reply, StepOutput, Ticket};
 use common::types::{ErrorCode, Mono, Now, millis};
@@ -27,13 +27,7 @@ impl GroupMachine {
         now: Now,
     ) -> GroupOutput {
         let image = (self.metadata)();
-        match self.accept_heartbeat(heartbeat, &image, now) {
-            Ok((accepted, mut output)) => {
-                output.replies.push(ticket.answer(Ok(accepted)));
-                output
-            }
-            Err(error) => StepOutput::reply(ticket, Err(error)),
-        }
+        answer(ticket, self.accept_heartbeat(heartbeat, &image, now))
     }
 
     /// Serves a heartbeat without news from a member of a stable group, as nearly all are. Returns the time until the
@@ -125,9 +119,7 @@ impl GroupMachine {
                     taken_over.ok_or(ErrorCode::GroupIdNotFound)?;
                     tracing::info!(group = heartbeat.group, "converting the group to the consumer protocol");
                 }
-                let removed =
-                    if classic.is_removable() { vec![] } else { found.tombstones(&heartbeat.group) };
-                Ok((draft, removed))
+                Ok((draft, found.removal(&heartbeat.group)))
             }
         }
     }
@@ -246,27 +238,6 @@ impl GroupMachine {
         StepOutput { events: self.finished(&resolved.group, draft, now, reason), ..done }
     }
 
-    pub(in crate::group) fn apply_to_consumer_group(&mut self, group: &str, change: &ConsumerGroupChange) {
-        // A classic group, whose first record comes next, has replaced this one.
-        if self.consumer(group).is_none() && change.is_tombstone() {
-            return;
-        }
-        if let ConsumerGroupChange::Member(member, None) = change {
-            self.member_timers.cancel_all(group, member);
-        }
-        self.change_group(group, |found| {
-            if !matches!(found, AnyGroup::Consumer(_)) {
-                *found = AnyGroup::Consumer(Box::default());
-            }
-            if let AnyGroup::Consumer(found) = found {
-                found.apply(change);
-            }
-        });
-        if *change == ConsumerGroupChange::Epoch(None) {
-            self.forget_group(group);
-        }
-    }
-
     /// Starts full sessions after loading.
     pub(in crate::group) fn start_consumer_sessions(&mut self, group: &str, now: Now) {
         let Some(found) = self.consumer(group).cloned() else { return };
@@ -277,29 +248,18 @@ impl GroupMachine {
         self.note_conversion(group, &found);
     }
 
-    /// Removes a member that missed its session or rebalance timeout. The timer is cancelled when the log has the
-    /// removal.
-    pub(in crate::group) fn run_member_timer(&mut self, now: Now) -> GroupOutput {
-        let Some(timer) = self.member_timers.expired(now.mono) else { return StepOutput::default() };
-        let group = timer.group();
-        let member = timer.member();
-        let kind = &timer.kind;
-        match self.group(group) {
-            Some(AnyGroup::Share(_)) => return self.expire_share_member(&timer, now),
-            Some(AnyGroup::Streams(_)) => return self.run_streams_timer(&timer, now),
-            _ => {}
-        }
-        let Some(found) = self.consumer(group).filter(|found| found.is_late(member, kind)).cloned() else {
-            self.member_timers.cancel(&timer);
-            return StepOutput::default();
-        };
-        tracing::info!(group, member, timer = ?kind, "a member did not respond in time: removing it");
+    pub(in crate::group) fn expire_consumer_member(
+        &mut self,
+        group: &str,
+        found: ConsumerProtocolGroup,
+        member: &str,
+        now: Now,
+    ) -> Vec<GroupEvent> {
         let image = (self.metadata)();
         let config = self.config.clone();
         let mut draft = GroupDraft::new(found, &image, &config.assignors, now);
         draft.remove(&[member.to_owned()]);
-        let reason = || format!("{member} timed out");
-        StepOutput { events: self.finished(group, draft, now, reason), ..StepOutput::default() }
+        self.finished(group, draft, now, || format!("{member} timed out"))
     }
 }
 
@@ -313,28 +273,9 @@ impl ConsumerHeartbeat {
         }
     }
 
-    /// Checks that every string fits into the records of the log.
     fn check_string_lengths(&self) -> Result<(), ErrorCode> {
         let optional = self.instance.iter().chain(&self.rack).chain(&self.regex).chain(&self.assignor);
         let strings = [&self.group, &self.member, &self.client_id, &self.client_host].into_iter();
-        let fits = |text: &String| text.len() <= STRING_MAX_BYTES;
-        if strings.chain(optional).chain(self.topics.iter().flatten()).all(fits) {
-            Ok(())
-        } else {
-            Err(ErrorCode::InvalidRequest)
-        }
-    }
-}
-
-impl ConsumerGroupChange {
-    fn is_tombstone(&self) -> bool {
-        match self {
-            ConsumerGroupChange::Epoch(value) => value.is_none(),
-            ConsumerGroupChange::TargetEpoch(value) => value.is_none(),
-            ConsumerGroupChange::Member(_, value) => value.is_none(),
-            ConsumerGroupChange::Target(_, value) => value.is_none(),
-            ConsumerGroupChange::Current(_, value) => value.is_none(),
-            ConsumerGroupChange::Regex(_, value) => value.is_none(),
-        }
+        check_lengths(strings.chain(optional).chain(self.topics.iter().flatten()))
     }
 }

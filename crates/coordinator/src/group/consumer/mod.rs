@@ -20,15 +20,15 @@ mod machine;
 pub(super) mod reconcile;
 pub mod records;
 
-use super::any::{Group, MemberEpochs};
-use super::classic::MEMBER_OVERHEAD_BYTES;
-use super::command::CommitOffsets;
-use super::membership::{ByMember, MemberChange, MemberRecord, MemberRules, Roster, put};
+use super::any::Group;
+use super::membership::{
+    ByMember, MemberChange, MemberRecord, MemberRules, Roster, member_size, put, was_just_assigned,
+};
 use super::records::GroupEvent;
 use super::subscribed::{NameCounts, SubscribedTopics, count};
 use super::subscription;
 pub use assignor::Assignor;
-use common::types::{ErrorCode, Mono, TopicPartition, Wall};
+use common::types::{Mono, TopicPartition, Wall};
 use records::*;
 use rpds::RedBlackTreeMapSync;
 use std::sync::Arc;
@@ -156,6 +156,10 @@ impl MemberRules for ConsumerProtocolGroup {
     fn roster(&self) -> &Roster<TopicPartition> {
         &self.roster
     }
+
+    fn unit_of(&self, _: &str, at: TopicPartition) -> Option<TopicPartition> {
+        Some(at)
+    }
 }
 
 impl From<MemberChange<ConsumerMember>> for ConsumerGroupChange {
@@ -168,20 +172,6 @@ impl From<MemberChange<ConsumerMember>> for ConsumerGroupChange {
     }
 }
 
-impl MemberEpochs for ConsumerProtocolGroup {
-    fn check_committer(&self, commit: &CommitOffsets, is_transactional: bool) -> Result<(), ErrorCode> {
-        self.check_committing_member(commit, is_transactional)
-    }
-
-    fn check_commit(&self, member: &str, epoch: i32, _: &str, at: TopicPartition) -> Result<(), ErrorCode> {
-        self.check_commit_epoch(member, epoch, || Some(at))
-    }
-
-    fn check_fetch(&self, member: &str, epoch: i32) -> Result<(), ErrorCode> {
-        self.check_fetch_epoch(member, epoch)
-    }
-}
-
 impl ConsumerProtocolGroup {
     fn is_large(&self) -> bool {
         self.members.size() > LARGE_GROUP
@@ -189,7 +179,7 @@ impl ConsumerProtocolGroup {
 
     /// The epoch of the target assignment that a member gets if it joins now.
     fn next_target_epoch(&self, now: Mono) -> i32 {
-        let is_early = self.assigned_at.is_some_and(|at| now < at.plus(ASSIGNMENT_INTERVAL));
+        let is_early = was_just_assigned(self.assigned_at, ASSIGNMENT_INTERVAL, now);
         if is_early && self.is_large() { self.target_epoch } else { self.epoch.epoch }
     }
 
@@ -259,13 +249,13 @@ impl ConsumerProtocolGroup {
 
     fn put_current(&mut self, id: &str, value: &Option<CurrentAssignment>) {
         let previous = self.current(id);
-        for at in previous.assigned.keys().chain(previous.revoking.keys()) {
+        for at in previous.held() {
             match self.owner_count(at) {
                 0 | 1 => _ = self.owners.remove_mut(at),
                 owners => self.owners.insert_mut(*at, owners - 1),
             }
         }
-        for at in value.iter().flat_map(|value| value.assigned.keys().chain(value.revoking.keys())) {
+        for at in value.iter().flat_map(CurrentAssignment::held) {
             self.owners.insert_mut(*at, self.owner_count(at) + 1);
         }
         let is_behind = |current: &CurrentAssignment| !current.has_reached(self.target_epoch);
@@ -289,14 +279,9 @@ impl ConsumerProtocolGroup {
 
 /// Approximate memory of a member without its topics, in bytes.
 fn heap_size(id: &str, member: &ConsumerMember) -> usize {
-    let optional = [&member.instance, &member.rack, &member.assignor].into_iter().flatten().map(String::len);
-    let classic = member.classic.iter().flat_map(|classic| &classic.protocols);
-    let classic = classic.map(|(name, metadata)| name.len() + metadata.len());
-    let texts = optional.chain(classic).sum::<usize>();
-    MEMBER_OVERHEAD_BYTES
-        + 4 * id.len()
-        + member.client_id.len()
-        + member.client_host.len()
-        + texts
-        + member.regex.len()
+    let texts = [&member.client_id, &member.client_host, &member.regex].into_iter();
+    let texts = texts.chain(&member.instance).chain(&member.rack).chain(&member.assignor);
+    let protocols = member.classic.iter().flat_map(|classic| &classic.protocols);
+    let protocols_size: usize = protocols.map(|(name, metadata)| name.len() + metadata.len()).sum();
+    member_size(id, texts) + protocols_size
 }

@@ -29,6 +29,15 @@ impl<K: Ord> CurrentAssignment<K> {
         }
     }
 
+    /// The partitions that the member may still read, including those that it has not revoked yet.
+    pub(in crate::group) fn held(&self) -> impl Iterator<Item = &K> {
+        self.assigned.keys().chain(self.revoking.keys())
+    }
+
+    pub(in crate::group) fn holds(&self, at: &K) -> bool {
+        self.assigned.contains_key(at) || self.revoking.contains_key(at)
+    }
+
     /// Whether the member has its whole target assignment.
     pub fn has_reached(&self, target_epoch: i32) -> bool {
         self.state == ReconciliationState::Stable && self.epoch == target_epoch

@@ -13,10 +13,11 @@
 
 use crate::codec::{SchemaReader, SchemaWrite};
 use crate::group::fields::{
-    EMPTY_SINCE, decode_partitions, decoded, empty_since_tag, encode_epoch, encode_partitions, names,
-    numbers, put_names, put_numbers, value,
+    EMPTY_SINCE, decode_partitions, decoded, empty_since_tag, encode_epoch, encode_partitions, group_record,
+    named_record, names, numbers_with_epochs, put_epochs_tag, put_names, put_numbers, tag_reader, value,
 };
 pub use crate::group::fields::{PartitionSet, by_topic, numbers_by_topic};
+use crate::group::records::Removed;
 use crate::group::subscribed::TopicNames;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -133,51 +134,62 @@ pub struct ResolvedRegex {
 }
 
 impl ConsumerGroupChange {
+    /// `None` unless the change is a tombstone.
+    pub(in crate::group) fn removed(&self) -> Option<Removed<'_>> {
+        match self {
+            Self::Epoch(None) => Some(Removed::Group),
+            Self::Member(id, None) => Some(Removed::Member(id)),
+            Self::TargetEpoch(None)
+            | Self::Target(_, None)
+            | Self::Current(_, None)
+            | Self::Regex(_, None) => Some(Removed::Part),
+            _ => None,
+        }
+    }
+
     pub fn encode(&self, group: &str) -> CoordinatorRecord {
-        let (kind, detail, value) = match self {
-            ConsumerGroupChange::Epoch(value) => (EPOCH_KEY, None, value.as_ref().map(GroupEpoch::encode)),
-            ConsumerGroupChange::Member(member, value) => {
-                (MEMBER_KEY, Some(member), value.as_ref().map(ConsumerMember::encode))
+        match self {
+            Self::Epoch(value) => group_record(EPOCH_KEY, group, value.as_ref().map(GroupEpoch::encode)),
+            Self::Member(id, value) => {
+                named_record(MEMBER_KEY, group, id, value.as_ref().map(ConsumerMember::encode))
             }
-            ConsumerGroupChange::TargetEpoch(value) => (TARGET_EPOCH_KEY, None, value.map(encode_epoch)),
-            ConsumerGroupChange::Target(member, value) => {
-                (TARGET_KEY, Some(member), value.as_ref().map(encode_partitions))
+            Self::TargetEpoch(value) => group_record(TARGET_EPOCH_KEY, group, value.map(encode_epoch)),
+            Self::Target(id, value) => {
+                named_record(TARGET_KEY, group, id, value.as_ref().map(encode_partitions))
             }
-            ConsumerGroupChange::Current(member, value) => {
-                (CURRENT_KEY, Some(member), value.as_ref().map(CurrentAssignment::encode))
+            Self::Current(id, value) => {
+                named_record(CURRENT_KEY, group, id, value.as_ref().map(CurrentAssignment::encode))
             }
-            ConsumerGroupChange::Regex(regex, value) => {
-                (REGEX_KEY, Some(regex), value.as_ref().map(ResolvedRegex::encode))
+            Self::Regex(regex, value) => {
+                named_record(REGEX_KEY, group, regex, value.as_ref().map(ResolvedRegex::encode))
             }
-        };
-        let mut key = BytesMut::with_capacity(6 + group.len() + detail.map_or(0, String::len));
-        key.put_i16(kind);
-        key.string(group);
-        detail.into_iter().for_each(|detail| key.string(detail));
-        CoordinatorRecord { key: key.freeze(), value }
+        }
     }
 
     /// Reads a record whose key begins with `kind`. `None` if it is not of such a group, or malformed.
     pub fn decode(kind: i16, key: &mut SchemaReader, value: Option<Bytes>) -> Option<(String, Self)> {
         let group = key.string()?;
         let change = match kind {
-            EPOCH_KEY => ConsumerGroupChange::Epoch(decoded(value, GroupEpoch::decode)?),
-            MEMBER_KEY => ConsumerGroupChange::Member(key.string()?, decoded(value, ConsumerMember::decode)?),
-            TARGET_EPOCH_KEY => ConsumerGroupChange::TargetEpoch(decoded(value, SchemaReader::i32)?),
-            TARGET_KEY => ConsumerGroupChange::Target(key.string()?, decoded(value, decode_partitions)?),
-            CURRENT_KEY => {
-                ConsumerGroupChange::Current(key.string()?, decoded(value, CurrentAssignment::decode)?)
-            }
-            REGEX_KEY => ConsumerGroupChange::Regex(key.string()?, decoded(value, ResolvedRegex::decode)?),
+            EPOCH_KEY => Self::Epoch(decoded(value, GroupEpoch::decode)?),
+            MEMBER_KEY => Self::Member(key.string()?, decoded(value, ConsumerMember::decode)?),
+            TARGET_EPOCH_KEY => Self::TargetEpoch(decoded(value, SchemaReader::i32)?),
+            TARGET_KEY => Self::Target(key.string()?, decoded(value, decode_partitions)?),
+            CURRENT_KEY => Self::Current(key.string()?, decoded(value, CurrentAssignment::decode)?),
+            REGEX_KEY => Self::Regex(key.string()?, decoded(value, ResolvedRegex::decode)?),
             _ => return None,
         };
         Some((group, change))
     }
 }
 
+/// The group epoch after `epoch`, which is 0 in a group without a record.
+pub(in crate::group) fn next_epoch(epoch: i32) -> i32 {
+    epoch.max(FIRST_EPOCH).saturating_add(1)
+}
+
 impl GroupEpoch {
     pub fn next(self, topics_hash: i64) -> GroupEpoch {
-        GroupEpoch { epoch: self.epoch.max(FIRST_EPOCH).saturating_add(1), topics_hash, empty_since: None }
+        GroupEpoch { epoch: next_epoch(self.epoch), topics_hash, empty_since: None }
     }
 
     fn encode(&self) -> Bytes {
@@ -194,7 +206,7 @@ impl GroupEpoch {
     fn decode(value: &mut SchemaReader) -> Option<Self> {
         let mut epoch = GroupEpoch { epoch: value.i32()?, ..GroupEpoch::default() };
         value.tags(|tag, bytes| {
-            let number = SchemaReader::new(bytes.clone()).i64();
+            let number = tag_reader(bytes).i64();
             match tag {
                 0 => epoch.topics_hash = number.unwrap_or_default(),
                 EMPTY_SINCE => epoch.empty_since = number.map(Wall::from_unix_ms),
@@ -264,8 +276,7 @@ impl ClassicProtocols {
     }
 
     fn decode(bytes: &Bytes) -> Option<Self> {
-        let mut value = SchemaReader::new(bytes.clone());
-        value.flexible = true;
+        let mut value = tag_reader(bytes);
         value.i8().filter(|mark| *mark == PRESENT)?;
         let session_timeout_ms = value.i32()?;
         let mut protocols = Vec::new();
@@ -341,30 +352,18 @@ fn put_partitions(out: &mut BytesMut, partitions: &PartitionEpochs) {
     for (topic, partitions) in topics {
         out.put_slice(topic.as_bytes());
         put_numbers(out, partitions.iter().map(|(index, _)| *index));
-        let mut epochs = BytesMut::new();
-        put_numbers(&mut epochs, partitions.iter().map(|(_, epoch)| *epoch));
-        out.tags(&[epochs.freeze()]);
+        put_epochs_tag(out, partitions.iter().map(|(_, epoch)| *epoch));
     }
 }
 
-/// Reads partitions by topic. Records of earlier releases of Kafka have no epochs of the partitions: `epoch` applies.
+/// Reads partitions by topic. `epoch` applies to those without one.
 fn partitions(value: &mut SchemaReader, epoch: i32) -> Option<PartitionEpochs> {
     let mut all = PartitionEpochs::new();
     for _ in 0..value.array()? {
         let topic = value.uuid()?;
-        let indexes = numbers(value)?;
-        let mut epochs = None;
-        value.tags(|tag, bytes| {
-            if tag == 0 {
-                let mut bytes = SchemaReader::new(bytes.clone());
-                bytes.flexible = true;
-                epochs = numbers(&mut bytes);
-            }
-        })?;
-        let epochs = epochs.filter(|epochs| epochs.len() == indexes.len());
-        let epochs = epochs.unwrap_or_else(|| vec![epoch; indexes.len()]);
-        let at = |partition| TopicPartition { topic, partition };
-        all.extend(indexes.into_iter().map(at).zip(epochs));
+        for (partition, since) in numbers_with_epochs(value, epoch)? {
+            all.insert(TopicPartition { topic, partition }, since);
+        }
     }
     Some(all)
 }

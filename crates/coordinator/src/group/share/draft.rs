@@ -8,7 +8,8 @@ use super::states::ShareGroupStates;
 use crate::group::consumer::JOIN_EPOCH;
 use crate::group::consumer::assignor::Subscriber;
 use crate::group::fields::PartitionSet;
-use crate::group::subscribed::topics_hash;
+use crate::group::membership::{changed_targets, was_just_assigned};
+use crate::group::subscribed::{topic_ids, topics_hash};
 use common::types::{ErrorCode, Mono, Uuid};
 use config::ShareGroupSettings;
 use metadata::MetadataImage;
@@ -147,9 +148,9 @@ impl ShareDraft<'_> {
 
     /// Computes the target assignment for a new epoch.
     fn assign(&mut self) {
-        let interval = self.assignment_interval;
         let is_alone = self.group.members.size() == 1;
-        let is_early = !is_alone && self.group.assigned_at.is_some_and(|at| self.now < at.plus(interval));
+        let is_early =
+            !is_alone && was_just_assigned(self.group.assigned_at, self.assignment_interval, self.now);
         let epoch = self.group.epoch.epoch;
         if epoch == self.group.target_epoch || is_early {
             return;
@@ -158,10 +159,9 @@ impl ShareDraft<'_> {
         // The first partitions must not wait because there were none before.
         self.group.assigned_at = (!partitions.is_empty()).then_some(self.now);
         let prioritized = self.prioritized().map(|topic| topic.id).collect();
-        for (id, target) in self.group.targets(&partitions, &prioritized, self.image) {
-            if self.group.target.get(&id).is_none_or(|previous| **previous != target) {
-                self.change(ShareGroupChange::Target(id, Some(target)));
-            }
+        let targets = self.group.targets(&partitions, &prioritized, self.image);
+        for (id, target) in changed_targets(&self.group.target, targets) {
+            self.change(ShareGroupChange::Target(id, Some(target)));
         }
         self.change(ShareGroupChange::TargetEpoch(Some(epoch)));
     }
@@ -215,7 +215,7 @@ impl ShareProtocolGroup {
     /// The existing topics to which a member subscribes.
     fn topics_of(&self, id: &str, image: &MetadataImage) -> BTreeSet<Uuid> {
         let names = self.members.get(id).into_iter().flat_map(|member| member.topics.iter());
-        names.filter_map(|name| Some(image.topics.by_name(name)?.id)).collect()
+        topic_ids(names, image)
     }
 
     /// The next target assignment of each member.

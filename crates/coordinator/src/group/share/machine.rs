@@ -7,8 +7,8 @@ use super::records::ShareGroupChange;
 use super::states::ShareGroupStates;
 use crate::group::any::{AnyGroup, Group};
 use crate::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
-use crate::group::machine::{GroupMachine, GroupOutput};
-use crate::group::records::{GroupEvent, STRING_MAX_BYTES};
+use crate::group::machine::{GroupMachine, GroupOutput, answer};
+use crate::group::records::{GroupEvent, check_lengths};
 use crate::group::timers::{MemberTimer, heartbeat_interval};
 use crate::machine::{StepOutput, Ticket};
 use common::types::{ErrorCode, Now, Uuid};
@@ -39,17 +39,14 @@ impl GroupMachine {
         ticket: Ticket<ShareHeartbeatReply>,
         now: Now,
     ) -> GroupOutput {
-        match self.accept_share_heartbeat(heartbeat, now) {
-            Ok((accepted, events)) => StepOutput { events, ..StepOutput::reply(ticket, Ok(accepted)) },
-            Err(error) => StepOutput::reply(ticket, Err(error)),
-        }
+        answer(ticket, self.accept_share_heartbeat(heartbeat, now))
     }
 
     fn accept_share_heartbeat(
         &mut self,
         heartbeat: &ShareHeartbeat,
         now: Now,
-    ) -> Result<(ShareHeartbeatAccepted, Vec<GroupEvent>), ErrorCode> {
+    ) -> Result<(ShareHeartbeatAccepted, GroupOutput), ErrorCode> {
         heartbeat.check_string_lengths()?;
         if heartbeat.epoch != JOIN_EPOCH && self.share(&heartbeat.group).is_none() {
             return Err(ErrorCode::GroupIdNotFound);
@@ -74,7 +71,8 @@ impl GroupMachine {
         let waits = !draft.group.is_settled();
         let interval = heartbeat_interval(settings.heartbeat_interval, waits, draft.group.member_count());
         let events = self.finish_share(&heartbeat.group, draft);
-        Ok((ShareHeartbeatAccepted { epoch, interval, assignment }, events))
+        let accepted = ShareHeartbeatAccepted { epoch, interval, assignment };
+        Ok((accepted, StepOutput { events, ..StepOutput::default() }))
     }
 
     fn share_settings(&self, group: &str, image: &MetadataImage) -> ShareGroupSettings {
@@ -121,29 +119,6 @@ impl GroupMachine {
         draft.changes.into_iter().map(event).collect()
     }
 
-    pub(in crate::group) fn apply_to_share_group(&mut self, group: &str, change: &ShareGroupChange) {
-        if self.share(group).is_none() && change.is_tombstone() {
-            return;
-        }
-        match change {
-            ShareGroupChange::Member(member, None) => self.member_timers.cancel_all(group, member),
-            ShareGroupChange::Epoch(Some(_)) => self.share_work.epoch_started(),
-            ShareGroupChange::States(Some(states)) if states.is_changing() => self.share_work.begin(group),
-            _ => {}
-        }
-        self.change_group(group, |found| {
-            if !matches!(found, AnyGroup::Share(_)) {
-                *found = AnyGroup::Share(Box::default());
-            }
-            if let AnyGroup::Share(found) = found {
-                found.apply(change);
-            }
-        });
-        if *change == ShareGroupChange::Epoch(None) {
-            self.forget_group(group);
-        }
-    }
-
     /// Starts full sessions after loading.
     pub(in crate::group) fn start_share_sessions(&mut self, group: &str, now: Now) {
         let Some(found) = self.share(group).cloned() else { return };
@@ -153,16 +128,13 @@ impl GroupMachine {
         }
     }
 
-    /// Removes a member that missed its session timeout. The timer is cancelled when the log has the removal.
-    pub(in crate::group) fn expire_share_member(&mut self, timer: &MemberTimer, now: Now) -> GroupOutput {
-        let group = timer.group();
-        let member = timer.member();
-        let found = self.share(group).filter(|found| found.members.contains_key(member)).cloned();
-        let Some(found) = found else {
-            self.member_timers.cancel(timer);
-            return StepOutput::default();
-        };
-        tracing::info!(group, member, "a member did not respond in time: removing it");
+    pub(in crate::group) fn expire_share_member(
+        &mut self,
+        group: &str,
+        found: ShareProtocolGroup,
+        member: &str,
+        now: Now,
+    ) -> Vec<GroupEvent> {
         let image = (self.metadata)();
         let mut draft = self.share_draft(group, found, &image, now);
         draft.remove(member);
@@ -170,7 +142,7 @@ impl GroupMachine {
         if draft.settings.record_lock_duration > draft.settings.session_timeout {
             self.share_work.member_expired(group, member);
         }
-        StepOutput { events: self.finish_share(group, draft), ..StepOutput::default() }
+        self.finish_share(group, draft)
     }
 
     /// ShareGroupDescribe.
@@ -207,11 +179,9 @@ impl GroupMachine {
 }
 
 impl ShareHeartbeat {
-    /// Checks that every string fits into the records of the log.
     fn check_string_lengths(&self) -> Result<(), ErrorCode> {
         let strings = [&self.group, &self.member, &self.client_id, &self.client_host].into_iter();
         let others = self.rack.iter().chain(self.topics.iter().flatten());
-        let fits = strings.chain(others).all(|text| text.len() <= STRING_MAX_BYTES);
-        if fits { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
+        check_lengths(strings.chain(others))
     }
 }

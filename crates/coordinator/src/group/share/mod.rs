@@ -20,10 +20,9 @@ pub mod states;
 mod work;
 
 use super::any::Group;
-use super::classic::MEMBER_OVERHEAD_BYTES;
 use super::consumer::records::GroupEpoch;
 use super::fields::PartitionSet;
-use super::membership::put;
+use super::membership::{member_size, put};
 use super::records::GroupEvent;
 use super::subscribed::SubscribedTopics;
 pub use assignor::SIMPLE;
@@ -114,7 +113,7 @@ impl Group for ShareProtocolGroup {
 
 impl ShareProtocolGroup {
     /// The records may come in any order: compaction removes some of them.
-    fn apply(&mut self, change: &ShareGroupChange) {
+    pub(super) fn apply(&mut self, change: &ShareGroupChange) {
         match change {
             ShareGroupChange::Epoch(value) => self.epoch = value.unwrap_or_default(),
             ShareGroupChange::TargetEpoch(value) => self.target_epoch = value.unwrap_or_default(),
@@ -168,7 +167,5 @@ impl ShareProtocolGroup {
 
 /// Approximate memory of a member without its topics, in bytes.
 fn heap_size(id: &str, member: &ShareGroupMember) -> usize {
-    let texts =
-        member.client_id.len() + member.client_host.len() + member.rack.as_ref().map_or(0, String::len);
-    MEMBER_OVERHEAD_BYTES + 4 * id.len() + texts
+    member_size(id, [&member.client_id, &member.client_host].into_iter().chain(&member.rack))
 }

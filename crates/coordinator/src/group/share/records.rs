@@ -13,9 +13,10 @@ use super::states::{ShareGroupStates, ShareGroupTopic};
 use crate::codec::{SchemaReader, SchemaWrite};
 use crate::group::consumer::records::GroupEpoch;
 use crate::group::fields::{
-    PartitionSet, decode_partitions, decoded, encode_epoch, encode_partitions, names, numbers, put_names,
-    put_numbers, put_partitions, value,
+    PartitionSet, decode_partitions, decoded, encode_epoch, encode_partitions, group_record, named_record,
+    names, numbers, put_names, put_numbers, put_partitions, value,
 };
+use crate::group::records::Removed;
 use crate::group::subscribed::TopicNames;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -63,53 +64,47 @@ pub struct ShareMemberAssignment {
 }
 
 impl ShareGroupChange {
-    pub fn is_tombstone(&self) -> bool {
+    /// `None` unless the change is a tombstone.
+    pub(in crate::group) fn removed(&self) -> Option<Removed<'_>> {
         match self {
-            ShareGroupChange::Member(_, value) => value.is_none(),
-            ShareGroupChange::Epoch(value) => value.is_none(),
-            ShareGroupChange::TargetEpoch(value) => value.is_none(),
-            ShareGroupChange::Target(_, value) => value.is_none(),
-            ShareGroupChange::Current(_, value) => value.is_none(),
-            ShareGroupChange::States(value) => value.is_none(),
+            Self::Epoch(None) => Some(Removed::Group),
+            Self::Member(id, None) => Some(Removed::Member(id)),
+            Self::TargetEpoch(None) | Self::Target(_, None) | Self::Current(_, None) | Self::States(None) => {
+                Some(Removed::Part)
+            }
+            _ => None,
         }
     }
 
     pub fn encode(&self, group: &str) -> CoordinatorRecord {
-        let (kind, member, value) = match self {
-            ShareGroupChange::Member(id, value) => {
-                (MEMBER_KEY, Some(id), value.as_ref().map(ShareGroupMember::encode))
+        match self {
+            Self::Member(id, value) => {
+                named_record(MEMBER_KEY, group, id, value.as_ref().map(ShareGroupMember::encode))
             }
-            ShareGroupChange::Epoch(value) => (EPOCH_KEY, None, value.as_ref().map(encode_group_epoch)),
-            ShareGroupChange::TargetEpoch(value) => (TARGET_EPOCH_KEY, None, value.map(encode_epoch)),
-            ShareGroupChange::Target(id, value) => {
-                (TARGET_KEY, Some(id), value.as_ref().map(encode_partitions))
+            Self::Epoch(value) => group_record(EPOCH_KEY, group, value.as_ref().map(encode_group_epoch)),
+            Self::TargetEpoch(value) => group_record(TARGET_EPOCH_KEY, group, value.map(encode_epoch)),
+            Self::Target(id, value) => {
+                named_record(TARGET_KEY, group, id, value.as_ref().map(encode_partitions))
             }
-            ShareGroupChange::Current(id, value) => {
-                (CURRENT_KEY, Some(id), value.as_ref().map(ShareMemberAssignment::encode))
+            Self::Current(id, value) => {
+                named_record(CURRENT_KEY, group, id, value.as_ref().map(ShareMemberAssignment::encode))
             }
-            ShareGroupChange::States(value) => {
-                (STATES_KEY, None, value.as_ref().map(ShareGroupStates::encode))
+            Self::States(value) => {
+                group_record(STATES_KEY, group, value.as_ref().map(ShareGroupStates::encode))
             }
-        };
-        let mut key = BytesMut::with_capacity(6 + group.len() + member.map_or(0, String::len));
-        key.put_i16(kind);
-        key.string(group);
-        member.into_iter().for_each(|member| key.string(member));
-        CoordinatorRecord { key: key.freeze(), value }
+        }
     }
 
     /// Reads a record whose key begins with `kind`. `None` if it is not of a share group, or malformed.
     pub fn decode(kind: i16, key: &mut SchemaReader, value: Option<Bytes>) -> Option<(String, Self)> {
         let group = key.string()?;
         let change = match kind {
-            MEMBER_KEY => ShareGroupChange::Member(key.string()?, decoded(value, ShareGroupMember::decode)?),
-            EPOCH_KEY => ShareGroupChange::Epoch(decoded(value, decode_group_epoch)?),
-            TARGET_EPOCH_KEY => ShareGroupChange::TargetEpoch(decoded(value, SchemaReader::i32)?),
-            TARGET_KEY => ShareGroupChange::Target(key.string()?, decoded(value, decode_partitions)?),
-            CURRENT_KEY => {
-                ShareGroupChange::Current(key.string()?, decoded(value, ShareMemberAssignment::decode)?)
-            }
-            STATES_KEY => ShareGroupChange::States(decoded(value, ShareGroupStates::decode)?),
+            MEMBER_KEY => Self::Member(key.string()?, decoded(value, ShareGroupMember::decode)?),
+            EPOCH_KEY => Self::Epoch(decoded(value, decode_group_epoch)?),
+            TARGET_EPOCH_KEY => Self::TargetEpoch(decoded(value, SchemaReader::i32)?),
+            TARGET_KEY => Self::Target(key.string()?, decoded(value, decode_partitions)?),
+            CURRENT_KEY => Self::Current(key.string()?, decoded(value, ShareMemberAssignment::decode)?),
+            STATES_KEY => Self::States(decoded(value, ShareGroupStates::decode)?),
             _ => return None,
         };
         Some((group, change))

@@ -5,6 +5,7 @@
 
 use super::ShareProtocolGroup;
 use super::command::*;
+use super::records::ShareGroupChange;
 use crate::group::any::Group;
 use crate::group::fields::PartitionSet;
 use crate::group::machine::{GroupMachine, GroupOutput};
@@ -80,6 +81,15 @@ impl AdminChange {
 }
 
 impl ShareWorkQueue {
+    /// The log has a change of a group.
+    pub(in crate::group) fn follow(&mut self, group: &str, change: &ShareGroupChange) {
+        match change {
+            ShareGroupChange::Epoch(Some(_)) => self.epoch_started(),
+            ShareGroupChange::States(Some(states)) if states.is_changing() => self.begin(group),
+            _ => {}
+        }
+    }
+
     /// A group may have new work.
     pub fn begin(&mut self, group: &str) {
         if !self.under_way.contains_key(group) {
@@ -111,7 +121,7 @@ impl ShareWorkQueue {
     }
 
     /// The log has the epoch that the last step started.
-    pub(super) fn epoch_started(&mut self) {
+    fn epoch_started(&mut self) {
         let Some(admin) = self.begun.take() else { return };
         if let Some(work) = self.under_way.get_mut(&admin.group) {
             work.is_obsolete |= !admin.change.delete.is_empty();

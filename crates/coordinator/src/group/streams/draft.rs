@@ -8,9 +8,11 @@ use super::records::*;
 use super::tasks::{Task, TaskSet};
 use super::topology::StreamsTopology;
 use crate::group::consumer::reconcile::Reconciliation;
-use crate::group::consumer::records::{FIRST_EPOCH, ReconciliationState};
+use crate::group::consumer::records::{FIRST_EPOCH, ReconciliationState, next_epoch};
 use crate::group::consumer::{JOIN_EPOCH, PAUSE_EPOCH};
-use crate::group::membership::{HeartbeatMember, MemberChange, MemberRules};
+use crate::group::membership::{
+    HeartbeatMember, MemberChange, MemberRules, changed_targets, was_just_assigned,
+};
 use common::types::{ErrorCode, Now};
 use config::StreamsGroupSettings;
 use metadata::MetadataImage;
@@ -76,8 +78,7 @@ impl StreamsDraft<'_> {
         let is_known = |task: &Task| {
             let planned = plan.subtopologies.get(&task.id.subtopology);
             planned.is_some_and(|planned| (0..planned.tasks).contains(&task.id.partition))
-                || current.assigned.contains_key(task)
-                || current.revoking.contains_key(task)
+                || current.holds(task)
         };
         let is_valid = !plan.is_ready() || heartbeat.owned.iter().flatten().all(is_known);
         if is_valid { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
@@ -191,7 +192,7 @@ impl StreamsDraft<'_> {
             empty_since: self.group.members.is_empty().then_some(self.now.wall),
         };
         if has_changed || newest != known {
-            let epoch = known.epoch.max(FIRST_EPOCH).saturating_add(1);
+            let epoch = next_epoch(known.epoch);
             self.change(StreamsGroupChange::Epoch(Some(StreamsGroupEpoch { epoch, ..newest })));
         }
     }
@@ -201,7 +202,7 @@ impl StreamsDraft<'_> {
         let interval = self.settings.assignment_interval;
         let is_alone = self.group.members.size() == 1;
         let last = self.group.volatile.assigned_at;
-        let is_early = !is_alone && last.is_some_and(|at| self.now.mono < at.plus(interval));
+        let is_early = !is_alone && was_just_assigned(last, interval, self.now.mono);
         let epoch = self.group.epoch.epoch;
         if epoch == self.group.target_epoch || is_early || self.is_delayed {
             return;
@@ -209,10 +210,8 @@ impl StreamsDraft<'_> {
         let plan = self.plan();
         // The first tasks must not wait because there were none before.
         self.group.volatile.assigned_at = plan.is_ready().then_some(self.now.mono);
-        for (id, target) in self.targets(&plan) {
-            if self.group.roster.target.get(&id).is_none_or(|previous| **previous != target) {
-                self.change(StreamsGroupChange::Target(id, Some(target)));
-            }
+        for (id, target) in changed_targets(&self.group.roster.target, self.targets(&plan)) {
+            self.change(StreamsGroupChange::Target(id, Some(target)));
         }
         self.change(StreamsGroupChange::TargetEpoch(Some(epoch)));
     }

@@ -3,16 +3,15 @@
 use super::StreamsProtocolGroup;
 use super::command::*;
 use super::draft::StreamsDraft;
-use super::records::StreamsGroupChange;
 use super::reported::TaskOffsets;
 use super::tasks::TaskSet;
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::{JoinGroup, JoinRefused, JoinReply};
 use crate::group::consumer::records::ReconciliationState;
 use crate::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH, PAUSE_EPOCH};
-use crate::group::machine::{GroupMachine, GroupOutput};
+use crate::group::machine::{GroupMachine, GroupOutput, answer};
 use crate::group::membership::MemberRules;
-use crate::group::records::{GroupEvent, STRING_MAX_BYTES};
+use crate::group::records::{GroupEvent, check_lengths};
 use crate::group::timers::{MemberTimer, MemberTimerKind, heartbeat_interval};
 use crate::machine::{StepOutput, Ticket};
 use common::types::{ErrorCode, Now};
@@ -32,17 +31,14 @@ impl GroupMachine {
         ticket: Ticket<StreamsHeartbeatReply>,
         now: Now,
     ) -> GroupOutput {
-        match self.accept_streams_heartbeat(heartbeat, now) {
-            Ok((accepted, events)) => StepOutput { events, ..StepOutput::reply(ticket, Ok(accepted)) },
-            Err(error) => StepOutput::reply(ticket, Err(error)),
-        }
+        answer(ticket, self.accept_streams_heartbeat(heartbeat, now))
     }
 
     fn accept_streams_heartbeat(
         &mut self,
         heartbeat: &StreamsHeartbeat,
         now: Now,
-    ) -> Result<(StreamsHeartbeatAccepted, Vec<GroupEvent>), ErrorCode> {
+    ) -> Result<(StreamsHeartbeatAccepted, GroupOutput), ErrorCode> {
         heartbeat.check_string_lengths()?;
         let (found, mut events) = self.streams_or_new(heartbeat)?;
         let image = (self.metadata)();
@@ -58,7 +54,7 @@ impl GroupMachine {
             draft.leave(heartbeat)?;
             events.extend(self.finish_streams(group, draft));
             let accepted = StreamsHeartbeatAccepted { epoch: heartbeat.epoch, ..Default::default() };
-            return Ok((accepted, events));
+            return Ok((accepted, StepOutput { events, ..StepOutput::default() }));
         }
         let delay = draft.settings.initial_rebalance_delay;
         draft.is_delayed |= is_first && !delay.is_zero();
@@ -73,7 +69,7 @@ impl GroupMachine {
         self.start_streams_timers(group, member, &draft, now);
         let accepted = accepted(heartbeat, tasks, &mut draft);
         events.extend(self.finish_streams(group, draft));
-        Ok((accepted, events))
+        Ok((accepted, StepOutput { events, ..StepOutput::default() }))
     }
 
     /// The group of a heartbeat, and the events that remove an empty classic group in its place.
@@ -86,9 +82,7 @@ impl GroupMachine {
             _ if heartbeat.epoch != JOIN_EPOCH => Err(ErrorCode::GroupIdNotFound),
             None => Ok((StreamsProtocolGroup::default(), vec![])),
             Some(found @ AnyGroup::Classic(classic)) if classic.is_empty() => {
-                let removed =
-                    if classic.is_removable() { vec![] } else { found.tombstones(&heartbeat.group) };
-                Ok((StreamsProtocolGroup::default(), removed))
+                Ok((StreamsProtocolGroup::default(), found.removal(&heartbeat.group)))
             }
             Some(AnyGroup::Classic(_) | AnyGroup::Consumer(_) | AnyGroup::Share(_)) => {
                 Err(ErrorCode::GroupIdNotFound)
@@ -134,28 +128,13 @@ impl GroupMachine {
         draft.changes.into_iter().map(event).collect()
     }
 
-    pub(in crate::group) fn apply_to_streams_group(&mut self, group: &str, change: &StreamsGroupChange) {
-        // Another group has replaced this one.
-        if self.streams(group).is_none() && change.is_tombstone() {
-            return;
+    /// A group without records, but with the report of its first member.
+    pub(in crate::group) fn new_streams_group(&mut self, group: &str) -> AnyGroup {
+        let mut new = Box::<StreamsProtocolGroup>::default();
+        if let Some((_, reports)) = self.first_report.take_if(|(name, _)| name == group) {
+            new.volatile.reports = reports;
         }
-        if let StreamsGroupChange::Member(member, None) = change {
-            self.member_timers.cancel_all(group, member);
-        }
-        let first_report = self.first_report.take_if(|(name, _)| name == group);
-        self.change_group(group, |found| {
-            if !matches!(found, AnyGroup::Streams(_)) {
-                let mut new = Box::<StreamsProtocolGroup>::default();
-                new.volatile.reports = first_report.map(|(_, reports)| reports).unwrap_or_default();
-                *found = AnyGroup::Streams(new);
-            }
-            if let AnyGroup::Streams(found) = found {
-                found.apply(change);
-            }
-        });
-        if *change == StreamsGroupChange::Epoch(None) {
-            self.forget_group(group);
-        }
+        AnyGroup::Streams(new)
     }
 
     /// Starts full sessions after loading.
@@ -168,32 +147,26 @@ impl GroupMachine {
         }
     }
 
-    /// Removes a member that missed its session or rebalance timeout, or ends the wait for the first members. The timer
-    /// of a member is cancelled when the log has the removal.
-    pub(in crate::group) fn run_streams_timer(&mut self, timer: &MemberTimer, now: Now) -> GroupOutput {
-        let group = timer.group();
-        let member = timer.member();
-        let kind = &timer.kind;
-        let assigns = *kind == MemberTimerKind::FirstAssignment;
-        let matters =
-            |found: &&StreamsProtocolGroup| assigns && !found.is_empty() || found.is_late(member, kind);
-        let Some(found) = self.streams(group).filter(matters).cloned() else {
-            self.member_timers.cancel(timer);
-            return StepOutput::default();
-        };
-        if assigns {
-            self.member_timers.cancel(timer);
-        } else {
-            tracing::info!(group, member, timer = ?kind, "a member did not respond in time: removing it");
-        }
+    /// Ends the wait for the first members.
+    pub(in crate::group) fn assign_first_tasks(&mut self, group: &str, now: Now) -> Vec<GroupEvent> {
+        let Some(found) = self.streams(group).filter(|found| !found.is_empty()) else { return vec![] };
+        let image = (self.metadata)();
+        let mut draft = self.streams_draft(group, found.clone(), &image, now);
+        draft.assign();
+        self.finish_streams(group, draft)
+    }
+
+    pub(in crate::group) fn expire_streams_member(
+        &mut self,
+        group: &str,
+        found: StreamsProtocolGroup,
+        member: &str,
+        now: Now,
+    ) -> Vec<GroupEvent> {
         let image = (self.metadata)();
         let mut draft = self.streams_draft(group, found, &image, now);
-        if assigns {
-            draft.assign();
-        } else {
-            draft.remove(member);
-        }
-        StepOutput { events: self.finish_streams(group, draft), ..StepOutput::default() }
+        draft.remove(member);
+        self.finish_streams(group, draft)
     }
 
     /// JoinGroup: a member of the classic protocol replaces a streams group without members.
@@ -266,11 +239,9 @@ impl StreamsHeartbeat {
         })
     }
 
-    /// Checks that every string fits into the records of the log.
     fn check_string_lengths(&self) -> Result<(), ErrorCode> {
         let strings = [&self.group, &self.member, &self.client_id, &self.client_host].into_iter();
         let others = self.rack.iter().chain(&self.process).chain(&self.instance);
-        let fits = strings.chain(others).all(|text| text.len() <= STRING_MAX_BYTES);
-        if fits { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
+        check_lengths(strings.chain(others))
     }
 }

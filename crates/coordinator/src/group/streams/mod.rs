@@ -19,13 +19,11 @@ pub mod reported;
 pub mod tasks;
 pub mod topology;
 
-use super::any::{Group, MemberEpochs};
-use super::classic::MEMBER_OVERHEAD_BYTES;
-use super::command::CommitOffsets;
-use super::membership::{ByMember, MemberChange, MemberRecord, MemberRules, Roster, put};
+use super::any::Group;
+use super::membership::{ByMember, MemberChange, MemberRecord, MemberRules, Roster, member_size, put};
 use super::records::GroupEvent;
 use super::subscribed::pairs_size;
-use common::types::{ErrorCode, Mono, TopicPartition, Wall};
+use common::types::{Mono, TopicPartition, Wall};
 use plan::TopologyPlan;
 use records::*;
 use reported::StateReports;
@@ -151,6 +149,10 @@ impl MemberRules for StreamsProtocolGroup {
     fn roster(&self) -> &Roster<Task> {
         &self.roster
     }
+
+    fn unit_of(&self, topic: &str, at: TopicPartition) -> Option<Task> {
+        Some(Task::new(TaskRole::Active, self.readers.get(topic)?, at.partition))
+    }
 }
 
 impl From<MemberChange<StreamsMember>> for StreamsGroupChange {
@@ -163,31 +165,9 @@ impl From<MemberChange<StreamsMember>> for StreamsGroupChange {
     }
 }
 
-impl MemberEpochs for StreamsProtocolGroup {
-    fn check_committer(&self, commit: &CommitOffsets, is_transactional: bool) -> Result<(), ErrorCode> {
-        self.check_committing_member(commit, is_transactional)
-    }
-
-    fn check_commit(
-        &self,
-        member: &str,
-        epoch: i32,
-        topic: &str,
-        at: TopicPartition,
-    ) -> Result<(), ErrorCode> {
-        self.check_commit_epoch(member, epoch, || {
-            Some(Task::new(TaskRole::Active, self.readers.get(topic)?, at.partition))
-        })
-    }
-
-    fn check_fetch(&self, member: &str, epoch: i32) -> Result<(), ErrorCode> {
-        self.check_fetch_epoch(member, epoch)
-    }
-}
-
 impl StreamsProtocolGroup {
     /// The records may come in any order: compaction removes some of them.
-    fn apply(&mut self, change: &StreamsGroupChange) {
+    pub(super) fn apply(&mut self, change: &StreamsGroupChange) {
         match change {
             StreamsGroupChange::Epoch(value) => self.epoch = value.unwrap_or_default(),
             StreamsGroupChange::TargetEpoch(value) => self.target_epoch = value.unwrap_or_default(),
@@ -231,10 +211,10 @@ impl StreamsProtocolGroup {
 
     fn put_current(&mut self, id: &str, value: &Option<CurrentTasks>) {
         let previous = self.current(id);
-        for task in previous.assigned.keys().chain(previous.revoking.keys()) {
+        for task in previous.held() {
             self.hold(task, id, false);
         }
-        for task in value.iter().flat_map(|value| value.assigned.keys().chain(value.revoking.keys())) {
+        for task in value.iter().flat_map(CurrentTasks::held) {
             self.hold(task, id, true);
         }
         put(&mut self.roster.current, id, value);
@@ -277,6 +257,5 @@ fn heap_size(id: &str, member: &StreamsMember) -> usize {
     let texts = [&member.client_id, &member.client_host, &member.process].into_iter();
     let texts = texts.chain(member.instance.iter()).chain(member.rack.iter());
     let texts = texts.chain(member.endpoint.iter().map(|endpoint| &endpoint.host));
-    let texts: usize = texts.map(String::len).sum();
-    MEMBER_OVERHEAD_BYTES + 4 * id.len() + texts + pairs_size(&member.tags)
+    member_size(id, texts) + pairs_size(&member.tags)
 }

@@ -14,8 +14,10 @@ use super::topology::StreamsTopology;
 use crate::codec::{SchemaReader, SchemaWrite};
 use crate::group::consumer::records::{CurrentAssignment, ReconciliationState};
 use crate::group::fields::{
-    EMPTY_SINCE, decoded, empty_since_tag, encode_epoch, numbers, put_numbers, value,
+    EMPTY_SINCE, decoded, empty_since_tag, encode_epoch, group_record, named_record, numbers_with_epochs,
+    put_epochs_tag, put_numbers, tag_reader, value,
 };
+use crate::group::records::Removed;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::Wall;
@@ -85,53 +87,48 @@ pub struct UserEndpoint {
 }
 
 impl StreamsGroupChange {
-    pub fn is_tombstone(&self) -> bool {
+    /// `None` unless the change is a tombstone.
+    pub(in crate::group) fn removed(&self) -> Option<Removed<'_>> {
         match self {
-            StreamsGroupChange::Epoch(value) => value.is_none(),
-            StreamsGroupChange::Member(_, value) => value.is_none(),
-            StreamsGroupChange::TargetEpoch(value) => value.is_none(),
-            StreamsGroupChange::Target(_, value) => value.is_none(),
-            StreamsGroupChange::Current(_, value) => value.is_none(),
-            StreamsGroupChange::Topology(value) => value.is_none(),
+            Self::Epoch(None) => Some(Removed::Group),
+            Self::Member(id, None) => Some(Removed::Member(id)),
+            Self::TargetEpoch(None)
+            | Self::Target(_, None)
+            | Self::Current(_, None)
+            | Self::Topology(None) => Some(Removed::Part),
+            _ => None,
         }
     }
 
     pub fn encode(&self, group: &str) -> CoordinatorRecord {
-        let (kind, member, value) = match self {
-            StreamsGroupChange::Epoch(value) => {
-                (EPOCH_KEY, None, value.as_ref().map(StreamsGroupEpoch::encode))
+        match self {
+            Self::Epoch(value) => {
+                group_record(EPOCH_KEY, group, value.as_ref().map(StreamsGroupEpoch::encode))
             }
-            StreamsGroupChange::Member(id, value) => {
-                (MEMBER_KEY, Some(id), value.as_ref().map(StreamsMember::encode))
+            Self::Member(id, value) => {
+                named_record(MEMBER_KEY, group, id, value.as_ref().map(StreamsMember::encode))
             }
-            StreamsGroupChange::TargetEpoch(value) => (TARGET_EPOCH_KEY, None, value.map(encode_epoch)),
-            StreamsGroupChange::Target(id, value) => {
-                (TARGET_KEY, Some(id), value.as_ref().map(encode_target))
+            Self::TargetEpoch(value) => group_record(TARGET_EPOCH_KEY, group, value.map(encode_epoch)),
+            Self::Target(id, value) => named_record(TARGET_KEY, group, id, value.as_ref().map(encode_target)),
+            Self::Current(id, value) => {
+                named_record(CURRENT_KEY, group, id, value.as_ref().map(encode_current))
             }
-            StreamsGroupChange::Current(id, value) => {
-                (CURRENT_KEY, Some(id), value.as_ref().map(encode_current))
+            Self::Topology(value) => {
+                group_record(TOPOLOGY_KEY, group, value.as_ref().map(StreamsTopology::encode))
             }
-            StreamsGroupChange::Topology(value) => {
-                (TOPOLOGY_KEY, None, value.as_ref().map(StreamsTopology::encode))
-            }
-        };
-        let mut key = BytesMut::with_capacity(6 + group.len() + member.map_or(0, String::len));
-        key.put_i16(kind);
-        key.string(group);
-        member.into_iter().for_each(|member| key.string(member));
-        CoordinatorRecord { key: key.freeze(), value }
+        }
     }
 
     /// Reads a record whose key begins with `kind`. `None` if it is not of a streams group, or malformed.
     pub fn decode(kind: i16, key: &mut SchemaReader, value: Option<Bytes>) -> Option<(String, Self)> {
         let group = key.string()?;
         let change = match kind {
-            EPOCH_KEY => StreamsGroupChange::Epoch(decoded(value, StreamsGroupEpoch::decode)?),
-            MEMBER_KEY => StreamsGroupChange::Member(key.string()?, decoded(value, StreamsMember::decode)?),
-            TARGET_EPOCH_KEY => StreamsGroupChange::TargetEpoch(decoded(value, SchemaReader::i32)?),
-            TARGET_KEY => StreamsGroupChange::Target(key.string()?, decoded(value, decode_target)?),
-            CURRENT_KEY => StreamsGroupChange::Current(key.string()?, decoded(value, decode_current)?),
-            TOPOLOGY_KEY => StreamsGroupChange::Topology(decoded(value, StreamsTopology::decode)?),
+            EPOCH_KEY => Self::Epoch(decoded(value, StreamsGroupEpoch::decode)?),
+            MEMBER_KEY => Self::Member(key.string()?, decoded(value, StreamsMember::decode)?),
+            TARGET_EPOCH_KEY => Self::TargetEpoch(decoded(value, SchemaReader::i32)?),
+            TARGET_KEY => Self::Target(key.string()?, decoded(value, decode_target)?),
+            CURRENT_KEY => Self::Current(key.string()?, decoded(value, decode_current)?),
+            TOPOLOGY_KEY => Self::Topology(decoded(value, StreamsTopology::decode)?),
             _ => return None,
         };
         Some((group, change))
@@ -163,8 +160,7 @@ impl StreamsGroupEpoch {
             ..StreamsGroupEpoch::default()
         };
         value.tags(|tag, bytes| {
-            let mut bytes = SchemaReader::new(bytes.clone());
-            bytes.flexible = true;
+            let mut bytes = tag_reader(bytes);
             match tag {
                 0 => epoch.validated_topology = bytes.i32().filter(|epoch| *epoch >= 0),
                 1 => {
@@ -300,9 +296,7 @@ fn put_tasks<'a>(out: &mut BytesMut, role: TaskRole, tasks: impl Iterator<Item =
         if epochs.is_empty() {
             out.tags(&[]);
         } else {
-            let mut encoded = BytesMut::new();
-            put_numbers(&mut encoded, epochs.into_iter());
-            out.tags(&[encoded.freeze()]);
+            put_epochs_tag(out, epochs.into_iter());
         }
     }
 }
@@ -312,19 +306,9 @@ fn tasks(value: &mut SchemaReader, role: TaskRole, epoch: i32) -> Option<BTreeMa
     let mut all = BTreeMap::new();
     for _ in 0..value.array()? {
         let subtopology: Arc<str> = value.string()?.into();
-        let partitions = numbers(value)?;
-        let mut epochs = None;
-        value.tags(|tag, bytes| {
-            if tag == 0 {
-                let mut bytes = SchemaReader::new(bytes.clone());
-                bytes.flexible = true;
-                epochs = numbers(&mut bytes);
-            }
-        })?;
-        let epochs = epochs.filter(|epochs| epochs.len() == partitions.len());
-        let epochs = epochs.unwrap_or_else(|| vec![epoch; partitions.len()]);
-        let tasks = partitions.into_iter().map(|partition| Task::new(role, &subtopology, partition));
-        all.extend(tasks.zip(epochs));
+        for (partition, since) in numbers_with_epochs(value, epoch)? {
+            all.insert(Task::new(role, &subtopology, partition), since);
+        }
     }
     Some(all)
 }
