@@ -1,7 +1,10 @@
 //! `kafka-share-groups.sh`
 
 use super::columns::{Columns, or_none, partition_list};
-use super::consumer_groups::{NAME_WIDTH, delete, list_by_state, milliseconds, offsets_from_file, table};
+use super::consumer_groups::{
+    ChosenGroups, GroupDeletion, GroupStateRow, GroupViewOptions, NAME_WIDTH, list_by_state, member_columns,
+    milliseconds, offsets_from_file, partition_columns, table,
+};
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
 use crate::operations::groups::SeekTarget;
 use crate::operations::partitions::{PartitionChoice, leaders};
@@ -25,6 +28,7 @@ const STATES: &[&str] = &["Dead", "Empty", "Stable"];
     group(ArgGroup::new("position")),
     group(ArgGroup::new("extent"))
 )]
+#[command(mut_arg("group", |arg| arg.help("The share group; may be repeated")))]
 pub struct ShareGroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
@@ -43,11 +47,8 @@ pub struct ShareGroupsOptions {
     /// Deletes the offsets of a share group for whole topics
     #[arg(long, group = "action", requires = "topic")]
     delete_offsets: bool,
-    /// The share group; may be repeated
-    #[arg(long)]
-    group: Vec<String>,
-    #[arg(long, conflicts_with = "group")]
-    all_groups: bool,
+    #[command(flatten)]
+    groups: ChosenGroups,
     /// A topic, or a topic with partitions such as orders:0,1; may be repeated
     #[arg(long, group = "extent")]
     topic: Vec<PartitionChoice>,
@@ -71,28 +72,15 @@ pub struct ShareGroupsOptions {
     /// Only shows the new offsets
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// With --describe, shows the members
-    #[arg(long, group = "view")]
-    members: bool,
-    /// With --describe, shows the offsets (the default)
-    #[arg(long, group = "view")]
-    offsets: bool,
-    /// With --list, shows each group's state or filters by these states; with --describe, shows only the state
-    #[arg(long, num_args = 0..=1, default_missing_value = "", value_name = "states", conflicts_with = "view")]
-    state: Option<String>,
-    /// With --describe, shows additional columns
-    #[arg(long)]
-    verbose: bool,
-    /// Accepted for compatibility; has no effect
-    #[arg(long = "timeout", value_name = "timeout (ms)")]
-    _timeout: Option<u64>,
+    #[command(flatten)]
+    view: GroupViewOptions,
 }
 
 impl ToolOptions for ShareGroupsOptions {
     const FAILURE: &'static str = "\nError: Executing share group command failed due to ";
 
     async fn run(self) -> Result<(), CommandError> {
-        print_failure(Self::FAILURE, self.describe && self.group.len() == 1, self.execute().await)
+        print_failure(Self::FAILURE, self.describe && self.groups.only().is_some(), self.execute().await)
     }
 }
 
@@ -100,18 +88,16 @@ impl ShareGroupsOptions {
     async fn execute(self) -> Result<(), CommandError> {
         let mut cluster = self.connection.connect().await?;
         if self.list {
-            return list_by_state(cluster.share_groups(), self.state.as_deref(), STATES).await;
+            return list_by_state(cluster.share_groups(), self.view.state.as_deref(), STATES).await;
         }
-        if self.group.is_empty() && !self.all_groups {
-            return Err(CommandError::Usage("expected --group or --all-groups".into()));
-        }
+        self.groups.check()?;
         if self.delete {
             return self.delete(&mut cluster).await;
         }
         if self.describe {
             return self.describe(&mut cluster).await;
         }
-        let [group] = &*self.group else {
+        let Some(group) = self.groups.only() else {
             return Err(CommandError::Usage("changing offsets requires exactly one --group".into()));
         };
         if self.delete_offsets {
@@ -122,11 +108,7 @@ impl ShareGroupsOptions {
     }
 
     async fn describe(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
-        let groups: BTreeSet<String> = if self.all_groups {
-            cluster.share_groups().await?.into_iter().map(|group| group.group).collect()
-        } else {
-            self.group.iter().cloned().collect()
-        };
+        let groups = BTreeSet::from_iter(self.groups.names(cluster.share_groups()).await?);
         // An unknown group fails before the first one is printed.
         let mut described = vec![];
         for name in &groups {
@@ -135,19 +117,19 @@ impl ShareGroupsOptions {
         }
         for (name, group) in described {
             let is_empty = group.members.is_empty();
-            let table = if self.members {
-                members(name, &group, self.verbose)
-            } else if self.state.is_some() {
-                state(cluster, name, &group, self.verbose)
+            let table = if self.view.members {
+                members(name, &group, self.view.verbose)
+            } else if self.view.state.is_some() {
+                state(cluster, name, &group, self.view.verbose)
             } else {
-                offsets(name, &cluster.complete_shared_offsets(name).await?, self.verbose)
+                offsets(name, &cluster.complete_shared_offsets(name).await?, self.view.verbose)
             };
-            if is_empty && (self.members || self.state.is_some()) {
+            if is_empty && (self.view.members || self.view.state.is_some()) {
                 tell_apart(&format!("Share group '{name}' has no active members."))?;
             }
             if !table.is_empty() {
                 writeln!(stdout(), "\n{table}")?;
-            } else if !self.members {
+            } else if !self.view.members {
                 writeln!(stdout(), "\nShare group '{name}' has no offset information.")?;
             }
         }
@@ -156,24 +138,10 @@ impl ShareGroupsOptions {
 
     async fn delete(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
         let known = cluster.share_groups().await?;
-        let named = if self.all_groups {
-            known.iter().map(|group| group.group.clone()).collect()
-        } else {
-            self.group.clone()
-        };
-        let mut groups = vec![];
-        let mut refused = vec![];
-        for name in named {
-            match known.iter().find(|group| group.group == name) {
-                None => refused.push((name.clone(), format!("Group '{name}' is not a share group."))),
-                Some(group) if group.state != "Empty" => {
-                    refused.push((name.clone(), format!("Share group '{name}' is not EMPTY.")));
-                }
-                Some(_) => groups.push(name),
-            }
-        }
-        let count = groups.len() + refused.len();
-        succeed_if(delete(cluster, "share", &groups, refused).await?.len() == count)
+        let named = self.groups.names_with(&known);
+        let mut deletion = GroupDeletion::checked("Share", named, &known, "is not a share group");
+        deletion.run(cluster).await?;
+        succeed_if(deletion.is_complete())
     }
 
     async fn reset(&self, cluster: &mut ClusterClient, group: &str) -> Result<(), CommandError> {
@@ -222,13 +190,10 @@ impl ShareGroupsOptions {
 }
 
 fn offsets(name: &str, offsets: &BTreeMap<NamedPartition, SharedOffsets>, verbose: bool) -> Columns {
-    let mut columns = Columns::default();
     if offsets.is_empty() {
-        return columns;
+        return Columns::default();
     }
-    columns.add("GROUP", 15, offsets.keys().map(|_| name.to_owned()));
-    columns.add("TOPIC", 15, offsets.keys().map(|(topic, _)| topic.clone()));
-    columns.add("PARTITION", 10, offsets.keys().map(|(_, partition)| partition.to_string()));
+    let mut columns = partition_columns(name, offsets.keys());
     if verbose {
         columns.add("LEADER-EPOCH", 13, offsets.values().map(|offsets| or_none(offsets.leader_epoch)));
     }
@@ -238,17 +203,12 @@ fn offsets(name: &str, offsets: &BTreeMap<NamedPartition, SharedOffsets>, verbos
 }
 
 fn members(name: &str, group: &DescribedShareGroup, verbose: bool) -> Columns {
-    let mut columns = Columns::default();
-    let mut members: Vec<_> = group.members.iter().collect();
-    if members.is_empty() {
-        return columns;
+    if group.members.is_empty() {
+        return Columns::default();
     }
-    members.sort_by_key(|member| &member.id);
-    columns.add("GROUP", 15, members.iter().map(|_| name.to_owned()));
-    columns.add("CONSUMER-ID", 15, members.iter().map(|member| member.id.clone()));
-    columns.add("HOST", 15, members.iter().map(|member| format!("/{}", member.host)));
-    columns.add("CLIENT-ID", 15, members.iter().map(|member| member.client_id.clone()));
-    columns.add("#PARTITIONS", 12, members.iter().map(|member| member.partitions.len().to_string()));
+    let mut members = group.members.clone();
+    members.sort_by(|one, other| one.id.cmp(&other.id));
+    let mut columns = member_columns(name, &members, 12);
     if verbose {
         columns.add("MEMBER-EPOCH", 13, members.iter().map(|member| or_none(member.epoch)));
     }
@@ -257,19 +217,13 @@ fn members(name: &str, group: &DescribedShareGroup, verbose: bool) -> Columns {
 }
 
 fn state(cluster: &ClusterClient, name: &str, group: &DescribedShareGroup, verbose: bool) -> Columns {
-    let address = cluster.brokers.get(&group.coordinator).map(|broker| broker.address.to_string());
-    let coordinator = format!("{}  ({})", address.unwrap_or_default(), group.coordinator);
-    let mut columns = Columns::default();
-    let mut add = |title, width, cell: String| columns.add(title, width, [cell].into_iter());
-    add("GROUP", 15, name.to_owned());
-    add("COORDINATOR (ID)", 25, coordinator);
-    add("STATE", 15, group.state.clone());
+    let mut row = GroupStateRow::new(cluster, name, group.coordinator, "  ");
+    row.add("STATE", 15, &group.state);
     if verbose {
-        add("GROUP-EPOCH", 12, group.epoch.to_string());
-        add("ASSIGNMENT-EPOCH", 17, group.assignment_epoch.to_string());
+        row.add("GROUP-EPOCH", 12, group.epoch);
+        row.add("ASSIGNMENT-EPOCH", 17, group.assignment_epoch);
     }
-    add("#MEMBERS", 0, group.members.len().to_string());
-    columns
+    row.finish(group.members.len())
 }
 
 fn not_found(group: &str) -> String {

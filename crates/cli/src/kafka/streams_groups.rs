@@ -1,7 +1,10 @@
 //! `kafka-streams-groups.sh`
 
 use super::columns::{Columns, or_none};
-use super::consumer_groups::{ResetOptions, delete, delete_offsets, list_by_state, print_resets};
+use super::consumer_groups::{
+    ChosenGroups, GroupDeletion, GroupStateRow, GroupViewOptions, ResetMode, ResetOptions, delete_offsets,
+    list_by_state, only_group, partition_columns, print_resets,
+};
 use super::{ConnectionOptions, ToolOptions, succeed_if};
 use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::operations::topics;
@@ -25,6 +28,7 @@ const STATES: &[&str] = &["Empty", "NotReady", "Stable", "Assigning", "Reconcili
     group(ArgGroup::new("view").requires("describe")),
     group(ArgGroup::new("extent"))
 )]
+#[command(mut_arg("group", |arg| arg.help("The streams group; may be repeated")))]
 pub struct StreamsGroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
@@ -43,11 +47,8 @@ pub struct StreamsGroupsOptions {
     /// Deletes the offsets of a streams group with no active members
     #[arg(long, group = "action", requires = "extent")]
     delete_offsets: bool,
-    /// The streams group; may be repeated
-    #[arg(long)]
-    group: Vec<String>,
-    #[arg(long, conflicts_with = "group")]
-    all_groups: bool,
+    #[command(flatten)]
+    groups: ChosenGroups,
     /// An input topic, or an input topic with partitions such as orders:0,1; may be repeated
     #[arg(long, group = "extent")]
     input_topic: Vec<PartitionChoice>,
@@ -62,29 +63,10 @@ pub struct StreamsGroupsOptions {
     /// Also deletes all of the application's internal topics
     #[arg(long, conflicts_with = "delete_internal_topic")]
     delete_all_internal_topics: bool,
-    /// Applies the offset reset; otherwise the new offsets are only shown
-    #[arg(long)]
-    execute: bool,
-    #[arg(long, conflicts_with = "execute")]
-    dry_run: bool,
-    /// Shows the new offsets in the format of --from-file
-    #[arg(long)]
-    export: bool,
-    /// With --describe, shows the members
-    #[arg(long, group = "view")]
-    members: bool,
-    /// With --describe, shows the offsets (the default)
-    #[arg(long, group = "view")]
-    offsets: bool,
-    /// With --list, shows each group's state or filters by these states; with --describe, shows only the state
-    #[arg(long, num_args = 0..=1, default_missing_value = "", value_name = "states", conflicts_with = "view")]
-    state: Option<String>,
-    /// With --describe, shows additional columns
-    #[arg(long)]
-    verbose: bool,
-    /// Accepted for compatibility; has no effect
-    #[arg(long = "timeout", value_name = "timeout (ms)")]
-    _timeout: Option<u64>,
+    #[command(flatten)]
+    mode: ResetMode,
+    #[command(flatten)]
+    view: GroupViewOptions,
 }
 
 impl ToolOptions for StreamsGroupsOptions {
@@ -99,24 +81,16 @@ impl StreamsGroupsOptions {
     async fn execute(self) -> Result<(), CommandError> {
         let mut cluster = self.connection.connect().await?;
         if self.list {
-            return list_by_state(cluster.streams_groups(), self.state.as_deref(), STATES).await;
+            return list_by_state(cluster.streams_groups(), self.view.state.as_deref(), STATES).await;
         }
-        if self.group.is_empty() && !self.all_groups {
-            return Err(CommandError::Usage("expected --group or --all-groups".into()));
-        }
-        let groups = if self.all_groups {
-            cluster.streams_groups().await?.into_iter().map(|group| group.group).collect()
-        } else {
-            self.group.clone()
-        };
+        self.groups.check()?;
+        let groups = self.groups.names(cluster.streams_groups()).await?;
         if self.describe {
             self.describe(&mut cluster, &groups).await
         } else if self.delete {
             self.delete(&mut cluster, groups).await
         } else if self.delete_offsets {
-            let [group] = &*groups else {
-                return Err(CommandError::Usage("--delete-offsets requires exactly one --group".into()));
-            };
+            let group = only_group(&groups)?;
             let chosen = if self.all_input_topics {
                 read_by(&mut cluster, group).await?
             } else {
@@ -133,17 +107,17 @@ impl StreamsGroupsOptions {
             let group = cluster.streams_group(name).await?;
             let group = group.ok_or_else(|| CommandError::NotFound(format!("Group {name} not found.")))?;
             let is_empty = group.members.is_empty();
-            if is_empty && self.state.is_some() {
+            if is_empty && self.view.state.is_some() {
                 writeln!(stdout(), "\nError: Streams group '{name}' has no active members.")?;
             }
-            let table = if self.state.is_some() {
-                state(cluster, name, &group, self.verbose)
+            let table = if self.view.state.is_some() {
+                state(cluster, name, &group, self.view.verbose)
             } else if is_empty {
                 continue;
-            } else if self.members {
-                members(name, &group, self.verbose)
+            } else if self.view.members {
+                members(name, &group, self.view.verbose)
             } else {
-                offsets(cluster, name, &group, self.verbose).await?
+                offsets(cluster, name, &group, self.view.verbose).await?
             };
             writeln!(stdout(), "{table}")?;
         }
@@ -152,31 +126,17 @@ impl StreamsGroupsOptions {
 
     async fn delete(&self, cluster: &mut ClusterClient, named: Vec<String>) -> Result<(), CommandError> {
         let known = cluster.streams_groups().await?;
+        let unknown = "does not exist or is not a streams group";
+        let mut deletion = GroupDeletion::checked("Streams", named, &known, unknown);
         let mut internal = BTreeMap::new();
-        let mut groups = vec![];
-        let mut refused = vec![];
-        for name in named {
-            match known.iter().find(|group| group.group == name) {
-                None => {
-                    let why = format!("Group '{name}' does not exist or is not a streams group.");
-                    refused.push((name, why));
-                }
-                Some(group) if group.state != "Empty" => {
-                    let why = format!("Streams group '{name}' is not EMPTY.");
-                    refused.push((name, why));
-                }
-                Some(_) => {
-                    internal.insert(name.clone(), self.internal_topics(cluster, &name).await?);
-                    groups.push(name);
-                }
-            }
+        for name in deletion.groups() {
+            internal.insert(name.clone(), self.internal_topics(cluster, name).await?);
         }
-        let count = groups.len() + refused.len();
+        deletion.run(cluster).await?;
         // A group that could not be deleted may still need its topics.
-        let deleted = delete(cluster, "streams", &groups, refused).await?;
-        let topics = deleted.iter().filter_map(|group| internal.remove(group)).flatten();
+        let topics = deletion.groups().iter().filter_map(|group| internal.remove(group)).flatten();
         delete_topics(cluster, topics.collect()).await?;
-        succeed_if(deleted.len() == count)
+        succeed_if(deletion.is_complete())
     }
 
     async fn reset(&self, cluster: &mut ClusterClient, groups: &[String]) -> Result<(), CommandError> {
@@ -188,13 +148,13 @@ impl StreamsGroupsOptions {
         let mut internal = BTreeSet::new();
         for name in groups {
             let Some(offsets) = self.new_offsets(cluster, name, groups.len() == 1).await? else { continue };
-            if self.execute && !offsets.is_empty() {
+            if self.mode.execute && !offsets.is_empty() {
                 cluster.commit(name, &offsets).await?;
                 internal.extend(self.internal_topics(cluster, name).await?);
             }
             resets.push((name.clone(), offsets));
         }
-        print_resets(&resets, self.export, RESET_NAME_WIDTH)?;
+        print_resets(&resets, self.mode.export, RESET_NAME_WIDTH)?;
         delete_topics(cluster, internal).await?;
         succeed_if(resets.len() == groups.len())
     }
@@ -302,10 +262,7 @@ async fn offsets(
     verbose: bool,
 ) -> Result<Columns, CommandError> {
     let rows = read_partitions(cluster, name, group).await?;
-    let mut columns = Columns::default();
-    columns.add("GROUP", 15, rows.iter().map(|_| name.to_owned()));
-    columns.add("TOPIC", 15, rows.iter().map(|row| row.place.0.clone()));
-    columns.add("PARTITION", 10, rows.iter().map(|row| row.place.1.to_string()));
+    let mut columns = partition_columns(name, rows.iter().map(|row| &row.place));
     if verbose {
         columns.add("CURRENT-OFFSET", 15, rows.iter().map(|row| or_none(row.committed)));
         columns.add("LEADER-EPOCH", 15, rows.iter().map(|row| or_none(row.leader_epoch)));
@@ -359,19 +316,13 @@ fn tasks(tasks: &ThreadTasks, prefix: &str) -> String {
 }
 
 fn state(cluster: &ClusterClient, name: &str, group: &DescribedStreamsGroup, verbose: bool) -> Columns {
-    let address = cluster.brokers.get(&group.coordinator).map(|broker| broker.address.to_string());
-    let coordinator = format!("{} ({})", address.unwrap_or_default(), group.coordinator);
-    let mut columns = Columns::default();
-    let mut add = |title, width, cell: String| columns.add(title, width, [cell].into_iter());
-    add("GROUP", 15, name.to_owned());
-    add("COORDINATOR (ID)", 25, coordinator);
-    add("STATE", 25, group.state.clone());
+    let mut row = GroupStateRow::new(cluster, name, group.coordinator, " ");
+    row.add("STATE", 25, &group.state);
     if verbose {
-        add("GROUP-EPOCH", 15, group.epoch.to_string());
-        add("TARGET-ASSIGNMENT-EPOCH", 25, group.assignment_epoch.to_string());
+        row.add("GROUP-EPOCH", 15, group.epoch);
+        row.add("TARGET-ASSIGNMENT-EPOCH", 25, group.assignment_epoch);
     }
-    add("#MEMBERS", 0, group.members.len().to_string());
-    columns
+    row.finish(group.members.len())
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `--describe`
 
+use super::tables::{GroupStateRow, member_columns, partition_columns};
 use crate::kafka::columns::{Columns, or_none, partition_list};
 use crate::operations::groups::{GroupLagRow, lag};
 use crate::terminal::error::CommandError;
@@ -37,15 +38,12 @@ pub async fn offsets(
         None => (0, String::new()),
     };
     rows.sort_by_key(order);
-    let mut columns = Columns::default();
     if rows.is_empty() {
-        return Ok(columns);
+        return Ok(Columns::default());
     }
     let owner =
         |get: fn(&GroupConsumer) -> String| rows.iter().map(move |row| or_none(row.owner.as_ref().map(get)));
-    columns.add("GROUP", 15, rows.iter().map(|_| name.to_owned()));
-    columns.add("TOPIC", 15, rows.iter().map(|row| row.place.0.clone()));
-    columns.add("PARTITION", 10, rows.iter().map(|row| row.place.1.to_string()));
+    let mut columns = partition_columns(name, rows.iter().map(|row| &row.place));
     if verbose {
         let epoch = |row: &GroupLagRow| group.leader_epochs.get(&row.place).filter(|epoch| **epoch >= 0);
         columns.add("LEADER-EPOCH", 15, rows.iter().map(|row| or_none(epoch(row))));
@@ -67,12 +65,7 @@ pub async fn members(
     let group = cluster.group(name).await?;
     check_group(name, &group)?;
     let members = &group.members;
-    let mut columns = Columns::default();
-    columns.add("GROUP", 15, members.iter().map(|_| name.to_owned()));
-    columns.add("CONSUMER-ID", 15, members.iter().map(|member| member.id.clone()));
-    columns.add("HOST", 15, members.iter().map(|member| format!("/{}", member.host)));
-    columns.add("CLIENT-ID", 15, members.iter().map(|member| member.client_id.clone()));
-    columns.add("#PARTITIONS", 15, members.iter().map(|member| member.partitions.len().to_string()));
+    let mut columns = member_columns(name, members, 15);
     if verbose {
         let target = |member: &GroupConsumer| or_none(member.target.as_deref().map(assignment));
         let epoch = |member: &GroupConsumer| or_none(member.epoch);
@@ -95,19 +88,13 @@ fn assignment(partitions: &[NamedPartition]) -> String {
 pub async fn state(cluster: &mut ClusterClient, name: &str, verbose: bool) -> Result<Columns, CommandError> {
     let group = cluster.group(name).await?;
     check_group(name, &group)?;
-    let address = cluster.brokers.get(&group.coordinator).map(|broker| broker.address.to_string());
-    let coordinator = format!("{}  ({})", address.unwrap_or_default(), group.coordinator);
     let assignor = Some(&group.assignor).filter(|assignor| !assignor.is_empty());
-    let mut columns = Columns::default();
-    let mut add = |title, width, cell: String| columns.add(title, width, [cell].into_iter());
-    add("GROUP", 15, name.to_owned());
-    add("COORDINATOR (ID)", 25, coordinator);
-    add("ASSIGNMENT-STRATEGY", 20, or_none(assignor));
-    add("STATE", 20, group.state.clone());
+    let mut row = GroupStateRow::new(cluster, name, group.coordinator, "  ");
+    row.add("ASSIGNMENT-STRATEGY", 20, or_none(assignor));
+    row.add("STATE", 20, &group.state);
     if verbose {
-        add("GROUP-EPOCH", 15, or_none(group.epochs.map(|(epoch, _)| epoch)));
-        add("TARGET-ASSIGNMENT-EPOCH", 25, or_none(group.epochs.map(|(_, target)| target)));
+        row.add("GROUP-EPOCH", 15, or_none(group.epochs.map(|(epoch, _)| epoch)));
+        row.add("TARGET-ASSIGNMENT-EPOCH", 25, or_none(group.epochs.map(|(_, target)| target)));
     }
-    add("#MEMBERS", 0, group.members.len().to_string());
-    Ok(columns)
+    Ok(row.finish(group.members.len()))
 }

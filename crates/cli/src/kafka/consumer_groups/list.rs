@@ -21,7 +21,7 @@ pub async fn list(
     let mut groups = cluster.consumer_groups().await?;
     groups.retain(|group| contains(&wanted_states, &group.state) && contains(&wanted_kinds, &group.kind));
     if states.is_none() && kinds.is_none() {
-        return Ok(groups.iter().try_for_each(|group| writeln!(stdout(), "{}", group.group))?);
+        return print_names(&groups);
     }
     let longest = groups.iter().map(|group| group.group.len()).max().unwrap_or(0).max(15);
     let mut columns = Columns::default();
@@ -47,12 +47,19 @@ pub async fn list_by_state(
     let mut groups = groups.await?;
     groups.retain(|group| contains(&wanted, &group.state));
     if states.is_none() {
-        return Ok(groups.iter().try_for_each(|group| writeln!(stdout(), "{}", group.group))?);
+        return print_names(&groups);
     }
     let mut columns = Columns::default();
     columns.add("GROUP", 15, groups.iter().map(|group| group.group.clone()));
     columns.add("STATE", 0, groups.iter().map(|group| group.state.clone()));
     Ok(writeln!(stdout(), "{columns}")?)
+}
+
+fn print_names(groups: &[CoordinatedGroup]) -> Result<(), CommandError> {
+    for group in groups {
+        writeln!(stdout(), "{}", group.group)?;
+    }
+    Ok(())
 }
 
 /// The names in a list, which may ignore case.

@@ -1,14 +1,20 @@
-//! `kafka-consumer-groups.sh`
+//! `kafka-consumer-groups.sh`, and its parts that also serve the tools for share and streams groups.
 
 mod csv;
+mod delete;
 mod describe;
 mod list;
 mod offsets;
+mod options;
+mod tables;
 
+pub(super) use delete::GroupDeletion;
 pub(super) use list::list_by_state;
 pub(super) use offsets::{
     NAME_WIDTH, ResetOptions, delete as delete_offsets, milliseconds, offsets_from_file, print_resets, table,
 };
+pub(super) use options::{ChosenGroups, GroupViewOptions, ResetMode, only_group};
+pub(super) use tables::{GroupStateRow, member_columns, partition_columns};
 
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
 use crate::operations::partitions::PartitionChoice;
@@ -23,6 +29,7 @@ use std::io::Write;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-consumer-groups.sh", about = "Manages consumer groups and their committed offsets")]
 #[command(group(ArgGroup::new("action").required(true)), group(ArgGroup::new("view")))]
+#[command(mut_arg("group", |arg| arg.help("The consumer group; may be repeated")))]
 pub struct GroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
@@ -44,11 +51,8 @@ pub struct GroupsOptions {
     /// Checks whether a regular expression is valid for a consumer subscription. Requires no server
     #[arg(long, group = "action", value_name = "regex")]
     validate_regex: Option<String>,
-    /// The consumer group; may be repeated
-    #[arg(long)]
-    group: Vec<String>,
-    #[arg(long, conflicts_with = "group")]
-    all_groups: bool,
+    #[command(flatten)]
+    groups: ChosenGroups,
     /// A topic, or a topic with partitions such as orders:0,1; may be repeated
     #[arg(long)]
     topic: Vec<PartitionChoice>,
@@ -57,14 +61,8 @@ pub struct GroupsOptions {
     all_topics: bool,
     #[command(flatten)]
     reset: ResetOptions,
-    /// Applies the offset reset; otherwise the new offsets are only shown
-    #[arg(long)]
-    execute: bool,
-    #[arg(long, conflicts_with = "execute")]
-    dry_run: bool,
-    /// Shows the new offsets in the format of --from-file
-    #[arg(long)]
-    export: bool,
+    #[command(flatten)]
+    mode: ResetMode,
     /// With --describe, shows the members
     #[arg(long, group = "view")]
     members: bool,
@@ -98,7 +96,7 @@ impl ToolOptions for GroupsOptions {
     }
 
     async fn run(self) -> Result<(), CommandError> {
-        print_failure(Self::FAILURE, self.describe && self.group.len() == 1, self.execute().await)
+        print_failure(Self::FAILURE, self.describe && self.groups.only().is_some(), self.execute().await)
     }
 }
 
@@ -111,23 +109,16 @@ impl GroupsOptions {
         if self.list {
             return list::list(&mut cluster, self.state.as_deref(), self.kind.as_deref()).await;
         }
-        if self.group.is_empty() && !self.all_groups {
-            return Err(CommandError::Usage("expected --group or --all-groups".into()));
-        }
-        let groups = if self.all_groups {
-            cluster.consumer_groups().await?.into_iter().map(|group| group.group).collect()
-        } else {
-            self.group.clone()
-        };
+        self.groups.check()?;
+        let groups = self.groups.names(cluster.consumer_groups()).await?;
         if self.describe {
             self.describe(&mut cluster, &groups).await
         } else if self.delete {
-            succeed_if(delete(&mut cluster, "consumer", &groups, vec![]).await?.len() == groups.len())
+            let mut deletion = GroupDeletion::unchecked("Consumer", groups);
+            deletion.run(&mut cluster).await?;
+            succeed_if(deletion.is_complete())
         } else if self.delete_offsets {
-            match &*groups {
-                [group] => offsets::delete(&mut cluster, group, &self.topic).await,
-                _ => Err(CommandError::Usage("--delete-offsets requires exactly one --group".into())),
-            }
+            offsets::delete(&mut cluster, only_group(&groups)?, &self.topic).await
         } else {
             self.reset(&mut cluster, &groups).await
         }
@@ -154,7 +145,7 @@ impl GroupsOptions {
             let why = "One of the reset scopes should be defined: --all-topics, --topic.";
             return Err(CommandError::Usage(why.into()));
         }
-        if !self.execute && !self.dry_run {
+        if !self.mode.execute && !self.mode.dry_run {
             tell("WARN: No action will be performed as the --execute option is missing.")?;
         }
         let mut resets = vec![];
@@ -162,12 +153,12 @@ impl GroupsOptions {
             let Some(offsets) = self.reset.plan(cluster, group, &self.topic, groups.len() == 1).await? else {
                 continue;
             };
-            if self.execute && !offsets.is_empty() {
+            if self.mode.execute && !offsets.is_empty() {
                 cluster.commit(group, &offsets).await?;
             }
             resets.push((group.clone(), offsets));
         }
-        print_resets(&resets, self.export, NAME_WIDTH)?;
+        print_resets(&resets, self.mode.export, NAME_WIDTH)?;
         succeed_if(resets.len() == groups.len())
     }
 }
@@ -178,35 +169,4 @@ fn validate(regex: &str) -> Result<(), CommandError> {
         Err(error) => format!("invalid: {error}"),
     };
     Ok(writeln!(stdout(), "The regular expression `{regex}` is {outcome}")?)
-}
-
-/// Deletes groups of one kind. `failed` has other groups that cannot be deleted, with the reasons. Returns the names of
-/// the deleted groups.
-pub(super) async fn delete(
-    cluster: &mut ClusterClient,
-    kind: &str,
-    groups: &[String],
-    mut failed: Vec<(String, String)>,
-) -> Result<Vec<String>, CommandError> {
-    let mut deleted = vec![];
-    for group in groups {
-        match cluster.delete_group(group).await {
-            Ok(()) => deleted.push(group.clone()),
-            Err(error) => failed.push((group.clone(), error.to_string())),
-        }
-    }
-    let names = deleted.iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ");
-    let mut out = stdout();
-    if failed.is_empty() {
-        writeln!(out, "Deletion of requested {kind} groups ({names}) was successful.")?;
-        return Ok(deleted);
-    }
-    writeln!(out, "\nError: Deletion of some {kind} groups failed:")?;
-    for (group, error) in failed {
-        writeln!(out, "* Group '{group}' could not be deleted due to: {error}")?;
-    }
-    if !deleted.is_empty() {
-        writeln!(out, "\nThese {kind} groups were deleted successfully: {names}")?;
-    }
-    Ok(deleted)
 }
