@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// Of all paths of one value. A long map key is repeated in the path of each value below it.
 const MAX_PATH_BYTES: usize = 16 << 20;
-/// In [`ValueTypes::fields`], for the whole value. Exported files contain it.
+/// In [`ValueTypes::fields`], for the whole value. It is no member of its own, because readers refuse unknown ones.
 const ONE_OF_SEVERAL: &str = "one of several";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

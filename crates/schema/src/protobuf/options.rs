@@ -7,10 +7,10 @@ use prost_reflect::prost_types::uninterpreted_option::NamePart;
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FileDescriptorProto, UninterpretedOption,
 };
-use prost_reflect::{DescriptorPool, DynamicMessage, Kind, Value};
-use std::collections::BTreeMap;
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MapKey, Value};
+use std::collections::{BTreeMap, HashMap};
 
-/// These affect the encoding, or whether a file is valid.
+/// The options that affect the encoding, or whether a file is valid.
 const ESSENTIAL: [&str; 3] = ["allow_alias", "map_entry", "packed"];
 
 /// The lists and positions that lead from a file to one of its elements.
@@ -18,25 +18,30 @@ pub(super) type ElementPath = [(&'static str, usize)];
 pub(super) type OptionsByElement = BTreeMap<Box<ElementPath>, Vec<UninterpretedOption>>;
 type Visitor<'a> = &'a mut dyn FnMut(&ElementPath, &mut Vec<UninterpretedOption>);
 
-/// Visits the elements in a list of `$owner`. The types of descriptors have no common trait.
+/// Visits the options of each element in a list of `$owner`, such as `message.field`. `$visit_parts` continues inside
+/// the element. This is a macro, because the types of descriptors have no common trait.
 macro_rules! visit_list {
-    ($owner:ident . $list:ident, $path:expr, $visitor:ident $(, $within:expr)?) => {
-        for (nth, element) in $owner.$list.iter_mut().enumerate() {
-            let path = [$path, &[(stringify!($list), nth)][..]].concat();
-            $visitor(&path, &mut element.options.get_or_insert_default().uninterpreted_option);
-            $($within(element, &path, $visitor);)?
+    ($owner:ident . $list:ident, $owner_path:expr, $visitor:ident $(, $visit_parts:expr)?) => {
+        for (position, element) in $owner.$list.iter_mut().enumerate() {
+            let mut path = <ElementPath>::to_vec($owner_path);
+            path.push((stringify!($list), position));
+            let options = element.options.get_or_insert_default();
+            $visitor(&path, &mut options.uninterpreted_option);
+            $($visit_parts(element, &path, $visitor);)?
         }
     };
 }
 
+/// Calls `visitor` with the options of the file, and with those of each of its elements.
 pub(super) fn visit(file: &mut FileDescriptorProto, visitor: Visitor<'_>) {
-    visitor(&[], &mut file.options.get_or_insert_default().uninterpreted_option);
+    let options = file.options.get_or_insert_default();
+    visitor(&[], &mut options.uninterpreted_option);
     visit_list!(file.message_type, &[], visitor, visit_message);
     visit_list!(file.enum_type, &[], visitor, visit_enum);
     visit_list!(file.extension, &[], visitor);
     visit_list!(file.service, &[], visitor);
-    for (nth, service) in file.service.iter_mut().enumerate() {
-        visit_list!(service.method, &[("service", nth)], visitor);
+    for (position, service) in file.service.iter_mut().enumerate() {
+        visit_list!(service.method, &[("service", position)], visitor);
     }
 }
 
@@ -53,97 +58,151 @@ fn visit_enum(enumeration: &mut EnumDescriptorProto, path: &ElementPath, visitor
     visit_list!(enumeration.value, path, visitor);
 }
 
+/// Removes all options from a file, and returns them.
 pub(super) fn take(file: &mut FileDescriptorProto) -> OptionsByElement {
     let mut taken = BTreeMap::new();
     visit(file, &mut |path, options| {
-        taken.extend((!options.is_empty()).then(|| (path.into(), std::mem::take(options))))
+        if !options.is_empty() {
+            taken.insert(path.into(), std::mem::take(options));
+        }
     });
     taken
 }
 
 pub(super) fn keep_essential(file: &mut FileDescriptorProto) {
-    visit(file, &mut |_, options| options.retain(|option| ESSENTIAL.contains(&&*name(option))));
+    visit(file, &mut |_, options| options.retain(is_essential));
+}
+
+fn is_essential(option: &UninterpretedOption) -> bool {
+    ESSENTIAL.contains(&name(option).as_str())
 }
 
 /// Unlike a `FileDescriptorProto`, the result includes the custom options that `pool` defines.
 pub(super) fn decode_file(encoded: &[u8], pool: &DescriptorPool) -> SchemaResult<DynamicMessage> {
-    let kind = pool.get_message_by_name("google.protobuf.FileDescriptorProto");
-    DynamicMessage::decode(kind.ok_or_else(|| invalid("no descriptors"))?, encoded).map_err(invalid)
+    let Some(file_type) = pool.get_message_by_name("google.protobuf.FileDescriptorProto") else {
+        return Err(invalid("no descriptors"));
+    };
+    DynamicMessage::decode(file_type, encoded).map_err(invalid)
 }
 
 /// Gives a file the options of its compiled form, as its text would have them.
 pub(super) fn uninterpret(file: &mut FileDescriptorProto, compiled: &DynamicMessage) {
     visit(file, &mut |path, options| {
-        let element = path
-            .iter()
-            .try_fold(compiled, |it, (list, nth)| member(it, list)?.as_list()?.get(*nth)?.as_message());
-        let set = element.and_then(|element| member(element, "options")?.as_message()).map(assignments);
-        *options = Vec::from_iter(set.into_iter().flatten().map(|(name, value)| assigned(name, value)));
+        options.clear();
+        if let Some(found) = compiled_options(compiled, path) {
+            for (name, value) in assignments(found) {
+                options.push(assigned(name, value));
+            }
+        }
     });
 }
 
-/// `value` is printed as it is.
+/// The options of the element at `path` in a compiled file. `None` if it has none.
+fn compiled_options<'a>(file: &'a DynamicMessage, path: &ElementPath) -> Option<&'a DynamicMessage> {
+    let mut element = file;
+    for (list, position) in path {
+        let elements = field_value(element, list)?.as_list()?;
+        element = elements.get(*position)?.as_message()?;
+    }
+    field_value(element, "options")?.as_message()
+}
+
+/// `None` if the field is not set.
+fn field_value<'a>(message: &'a DynamicMessage, name: &str) -> Option<&'a Value> {
+    let (_, value) = message.fields().find(|(field, _)| field.name() == name)?;
+    Some(value)
+}
+
+/// The option `name = value`. The value is stored as an identifier, so that it is printed as it is.
 pub(super) fn assigned(name: NamePart, value: String) -> UninterpretedOption {
     UninterpretedOption { name: vec![name], identifier_value: Some(value), ..UninterpretedOption::default() }
 }
 
-fn member<'a>(message: &'a DynamicMessage, name: &str) -> Option<&'a Value> {
-    message.fields().find(|(field, _)| field.name() == name).map(|(_, value)| value)
-}
-
-/// The fields that are set, in the text format. A repeated field appears once for each value.
+/// The fields and extensions that are set, in the text format. A repeated field appears once for each value.
 fn assignments(message: &DynamicMessage) -> Vec<(NamePart, String)> {
-    let part = |name: &str, is_extension| NamePart { name_part: names::original(name).into(), is_extension };
-    let fields = message.fields().map(|(field, value)| (part(field.name(), false), field.kind(), value));
-    let extensions =
-        message.extensions().map(|(field, value)| (part(field.full_name(), true), field.kind(), value));
-    let all = fields.chain(extensions);
-    all.flat_map(|(name, kind, value)| literals(value, &kind).into_iter().map(move |it| (name.clone(), it)))
-        .collect()
+    let mut all = vec![];
+    for (field, value) in message.fields() {
+        let name = NamePart { name_part: names::original(field.name()).into(), is_extension: false };
+        for literal in literals(value, &field.kind()) {
+            all.push((name.clone(), literal));
+        }
+    }
+    for (extension, value) in message.extensions() {
+        let name = NamePart { name_part: names::original(extension.full_name()).into(), is_extension: true };
+        for literal in literals(value, &extension.kind()) {
+            all.push((name.clone(), literal));
+        }
+    }
+    all
 }
 
+/// A value in the text format. A list has a literal for each item, and a map has one for each entry.
 fn literals(value: &Value, kind: &Kind) -> Vec<String> {
-    vec![match value {
-        Value::List(items) => return items.iter().flat_map(|item| literals(item, kind)).collect(),
-        Value::Map(entries) => {
-            let kind = kind.as_message().map_or(Kind::String, |entry| entry.map_entry_value_field().kind());
-            let text = |value: &Value| literals(value, &kind).concat();
-            let sorted = BTreeMap::from_iter(entries).into_iter();
-            return sorted
-                .map(|(key, it)| format!("{{ key : {} value : {} }}", text(&key.clone().into()), text(it)))
-                .collect();
-        }
-        Value::Message(message) => {
-            let members =
-                assignments(message).into_iter().map(|(NamePart { name_part, is_extension }, it)| {
-                    if is_extension {
-                        format!("[ {name_part} ] : {it} ")
-                    } else {
-                        format!("{name_part} : {it} ")
-                    }
-                });
-            format!("{{ {}}}", String::from_iter(members))
-        }
-        Value::EnumNumber(number) => kind
-            .as_enum()
-            .and_then(|it| it.get_value(*number))
-            .map_or(number.to_string(), |it| names::original(it.name()).into()),
-        Value::String(text) => quoted(text),
-        Value::Bytes(bytes) => quoted(bytes),
-        Value::Bool(value) => value.to_string(),
-        Value::I32(value) => value.to_string(),
-        Value::I64(value) => value.to_string(),
-        Value::U32(value) => value.to_string(),
-        Value::U64(value) => value.to_string(),
-        Value::F32(value) => float(*value),
-        Value::F64(value) => float(*value),
-    }]
+    match value {
+        Value::List(items) => items.iter().flat_map(|item| literals(item, kind)).collect(),
+        Value::Map(entries) => entry_literals(entries, kind),
+        Value::Message(message) => vec![message_literal(message)],
+        Value::EnumNumber(number) => vec![enum_literal(*number, kind)],
+        Value::String(text) => vec![quoted(text)],
+        Value::Bytes(bytes) => vec![quoted(bytes)],
+        Value::Bool(value) => vec![value.to_string()],
+        Value::I32(number) => vec![number.to_string()],
+        Value::I64(number) => vec![number.to_string()],
+        Value::U32(number) => vec![number.to_string()],
+        Value::U64(number) => vec![number.to_string()],
+        Value::F32(number) => vec![float(*number)],
+        Value::F64(number) => vec![float(*number)],
+    }
 }
 
+/// `{ key : "a" value : 1 }` for each entry of a map, in the order of the keys.
+fn entry_literals(entries: &HashMap<MapKey, Value>, entry_kind: &Kind) -> Vec<String> {
+    let value_kind = match entry_kind.as_message() {
+        Some(entry) => entry.map_entry_value_field().kind(),
+        None => Kind::String,
+    };
+    let mut all = vec![];
+    for (key, value) in BTreeMap::from_iter(entries) {
+        // Only an enum needs its kind, and a key is never one.
+        let key = literals(&key.clone().into(), &value_kind).concat();
+        let value = literals(value, &value_kind).concat();
+        all.push(format!("{{ key : {key} value : {value} }}"));
+    }
+    all
+}
+
+/// `{ field : 1 [ package.extension ] : 2 }`
+fn message_literal(message: &DynamicMessage) -> String {
+    let mut text = String::from("{ ");
+    for (name, value) in assignments(message) {
+        if name.is_extension {
+            text += &format!("[ {} ] : {value} ", name.name_part);
+        } else {
+            text += &format!("{} : {value} ", name.name_part);
+        }
+    }
+    text + "}"
+}
+
+/// The name of an enum's value, or its number if the enum has no such value.
+fn enum_literal(number: i32, kind: &Kind) -> String {
+    match kind.as_enum().and_then(|enumeration| enumeration.get_value(number)) {
+        Some(value) => names::original(value.name()).into(),
+        None => number.to_string(),
+    }
+}
+
+/// `(package.extension).field`
 pub(super) fn name(option: &UninterpretedOption) -> String {
-    let part =
-        |it: &NamePart| if it.is_extension { format!("({})", it.name_part) } else { it.name_part.clone() };
-    Vec::from_iter(option.name.iter().map(part)).join(".")
+    let mut parts = vec![];
+    for part in &option.name {
+        if part.is_extension {
+            parts.push(format!("({})", part.name_part));
+        } else {
+            parts.push(part.name_part.clone());
+        }
+    }
+    parts.join(".")
 }
 
 /// `name = value`
@@ -151,26 +210,47 @@ pub(super) fn text(option: &UninterpretedOption) -> String {
     format!("{} = {}", name(option), value_text(option))
 }
 
+/// An option has its value in one of six fields.
 pub(super) fn value_text(option: &UninterpretedOption) -> String {
-    let values = [
-        option.identifier_value.clone(),
-        option.positive_int_value.map(|number| number.to_string()),
-        option.negative_int_value.map(|number| number.to_string()),
-        option.double_value.map(|number| format!("{number:?}").to_lowercase()),
-        option.string_value.as_ref().map(quoted),
-        option.aggregate_value.as_ref().map(|members| {
-            let text = option_lists::unwrap(members).map_or_else(|| format!("{{ {members} }}"), Into::into);
-            readable(&text).into()
-        }),
-    ];
-    values.into_iter().flatten().next().unwrap_or_default()
+    if let Some(identifier) = &option.identifier_value {
+        identifier.clone()
+    } else if let Some(number) = option.positive_int_value {
+        number.to_string()
+    } else if let Some(number) = option.negative_int_value {
+        number.to_string()
+    } else if let Some(number) = option.double_value {
+        // The debug format keeps the fraction of `1.0`. Protobuf spells `nan` in lower case.
+        format!("{number:?}").to_lowercase()
+    } else if let Some(bytes) = &option.string_value {
+        quoted(bytes)
+    } else if let Some(members) = &option.aggregate_value {
+        aggregate_text(members)
+    } else {
+        String::new()
+    }
 }
 
-pub(super) fn quoted(bytes: impl AsRef<[u8]>) -> String {
-    let escaped =
-        |c: char| if c.is_ascii() && c != '\'' { (c as u8).escape_ascii().to_string() } else { c.into() };
-    match str::from_utf8(bytes.as_ref()) {
-        Ok(text) => format!("\"{}\"", String::from_iter(text.chars().map(escaped))),
-        Err(_) => format!("\"{}\"", bytes.as_ref().escape_ascii()),
+/// A message in braces, or the list that [`option_lists::wrap`] has turned into a message.
+fn aggregate_text(members: &str) -> String {
+    match option_lists::unwrap(members) {
+        Some(list) => readable(list).into(),
+        None => readable(&format!("{{ {members} }}")).into(),
     }
+}
+
+/// A string literal. Valid UTF-8 keeps its apostrophes, and its characters beyond ASCII.
+pub(super) fn quoted(bytes: impl AsRef<[u8]>) -> String {
+    let bytes = bytes.as_ref();
+    let Ok(text) = str::from_utf8(bytes) else {
+        return format!("\"{}\"", bytes.escape_ascii());
+    };
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if character.is_ascii() && character != '\'' {
+            escaped += &(character as u8).escape_ascii().to_string();
+        } else {
+            escaped.push(character);
+        }
+    }
+    format!("\"{escaped}\"")
 }
