@@ -42,7 +42,7 @@ impl SchemaReader {
     }
 
     /// The outer `None` means malformed, the inner one null.
-    pub fn nullable_string(&mut self) -> Option<Option<String>> {
+    pub(crate) fn nullable_string(&mut self) -> Option<Option<String>> {
         let length = if self.flexible { self.varint_length()? } else { i64::from(self.i16()?) };
         match self.nullable(length)? {
             Some(bytes) => Some(Some(String::from_utf8(bytes.into()).ok()?)),
@@ -55,7 +55,7 @@ impl SchemaReader {
     }
 
     /// The outer `None` means malformed, the inner one null.
-    pub fn nullable_bytes(&mut self) -> Option<Option<Bytes>> {
+    pub(crate) fn nullable_bytes(&mut self) -> Option<Option<Bytes>> {
         let length = self.length()?;
         self.nullable(length)
     }
@@ -67,7 +67,7 @@ impl SchemaReader {
     }
 
     /// The outer `None` means malformed, the inner one null.
-    pub fn nullable_array(&mut self) -> Option<Option<usize>> {
+    pub(crate) fn nullable_array(&mut self) -> Option<Option<usize>> {
         let Ok(count) = usize::try_from(self.length()?) else { return Some(None) };
         (count <= self.remaining.len()).then_some(Some(count))
     }
@@ -113,7 +113,7 @@ pub fn uuid(bytes: &Bytes) -> Option<Uuid> {
 }
 
 /// Appends fields. The names of those in the flexible encoding begin with `compact`.
-pub trait SchemaWrite {
+pub(crate) trait SchemaWrite {
     fn string(&mut self, text: &str);
     fn nullable_string(&mut self, text: Option<&str>);
     fn byte_array(&mut self, bytes: &[u8]);

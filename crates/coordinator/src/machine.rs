@@ -64,7 +64,7 @@ pub enum Replayed {
 ///
 /// Its operations are methods, each of which is one step. They may change only state that is allowed to be lost:
 /// tickets, timers, and members without a record.
-pub trait CoordinatorMachine: Send + 'static {
+pub(crate) trait CoordinatorMachine: Send + 'static {
     type Event: Send;
 
     /// A deadline may have passed. One call does a bounded amount of work and may leave the deadline in the past.

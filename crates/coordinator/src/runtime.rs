@@ -13,7 +13,7 @@ use storage::sync::Mutex;
 use tokio::sync::Notify;
 
 /// All shards of one kind of coordinator on this broker: one for each log partition that it leads.
-pub struct CoordinatorRuntime<M: CoordinatorMachine> {
+pub(crate) struct CoordinatorRuntime<M: CoordinatorMachine> {
     shards: Mutex<BTreeMap<i32, Arc<Shard<M>>>>,
     machine: MachineFactory<M>,
     clock: Clock,
@@ -132,7 +132,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
     }
 
     /// Like [`CoordinatorRuntime::execute`], for an operation that waits for an event.
-    pub async fn execute_without_timeout<R: Send + 'static>(
+    pub(crate) async fn execute_without_timeout<R: Send + 'static>(
         &self,
         partition: i32,
         operation: impl FnOnce(&mut M, Ticket<R>, Now) -> StepOutput<M::Event>,
@@ -145,7 +145,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
 
     /// Runs an operation that has no events and only postpones deadlines. `None` if the caller would have to wait, or
     /// would get an error: [`CoordinatorRuntime::execute`] handles both.
-    pub fn execute_at_once<R>(
+    pub(crate) fn execute_at_once<R>(
         &self,
         partition: i32,
         operation: impl FnOnce(&mut M, Mono) -> Option<R>,
@@ -164,7 +164,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
     }
 
     /// Reads from the machine of every shard. Skips shards that this broker lost or cannot load.
-    pub async fn query_all<R: Send + 'static>(
+    pub(crate) async fn query_all<R: Send + 'static>(
         &self,
         mut query: impl FnMut(&M, Now) -> R,
     ) -> Result<Vec<R>, ErrorCode> {
@@ -197,7 +197,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
     }
 
     /// Fails if a shard cannot load, so that a list would be incomplete.
-    pub fn check_complete(&self) -> Result<(), ErrorCode> {
+    pub(crate) fn check_complete(&self) -> Result<(), ErrorCode> {
         if self.failed_partitions().is_empty() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
     }
 
@@ -227,7 +227,7 @@ fn typed<R: 'static>(reply: AnyReply) -> R {
 }
 
 /// Maps an error of the log to the error that the coordinator's client gets.
-pub fn coordinator_error(error: ErrorCode) -> ErrorCode {
+pub(crate) fn coordinator_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::NotEnoughReplicas

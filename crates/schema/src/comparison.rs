@@ -39,7 +39,7 @@ impl SchemaComparison {
     }
 
     /// Returns whether the work may be done.
-    pub fn spend(&mut self, steps: usize) -> bool {
+    pub(crate) fn spend(&mut self, steps: usize) -> bool {
         self.steps = self.steps.saturating_add(steps);
         !self.is_exhausted()
     }
@@ -95,7 +95,7 @@ impl SchemaComparison {
     }
 
     /// Ends the comparison of two schemas.
-    pub fn take_findings(&mut self) -> Vec<String> {
+    pub(crate) fn take_findings(&mut self) -> Vec<String> {
         self.assumed.clear();
         std::mem::take(&mut self.findings)
     }

@@ -43,7 +43,7 @@ impl OrderedJson {
     }
 
     /// Comments become spaces, so that errors keep their positions.
-    pub fn parse_commented(text: &str) -> SchemaResult<OrderedJson> {
+    pub(crate) fn parse_commented(text: &str) -> SchemaResult<OrderedJson> {
         OrderedJson::parse(&TOKEN.replace_all(text, |found: &Captures<'_>| {
             let token = &found[0];
             if token.starts_with("//") || token.starts_with("/*") && token.ends_with("*/") {
@@ -54,7 +54,7 @@ impl OrderedJson {
         }))
     }
 
-    pub fn scalar(&self) -> &Value {
+    pub(crate) fn scalar(&self) -> &Value {
         match self {
             OrderedJson::Scalar(value) | OrderedJson::LongNumber { rounded: value, .. } => value,
             _ => &Value::Null,
@@ -62,7 +62,7 @@ impl OrderedJson {
     }
 
     /// With the nearest double for each number, which the parser of `serde_json` can miss.
-    pub fn into_value(self) -> Value {
+    pub(crate) fn into_value(self) -> Value {
         match self {
             OrderedJson::Object(members) => {
                 members.into_iter().map(|(key, it)| (key, it.into_value())).collect()
@@ -107,7 +107,7 @@ impl OrderedJson {
         serde_json::to_string_pretty(self).unwrap_or_default()
     }
 
-    pub fn sort_keys(&mut self) {
+    pub(crate) fn sort_keys(&mut self) {
         match self {
             OrderedJson::Object(members) => {
                 members.sort_unstable_keys();

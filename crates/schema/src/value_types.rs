@@ -74,7 +74,7 @@ impl TypeCollector {
         }
     }
 
-    pub fn note_alternatives(&mut self, has_alternatives: bool) {
+    pub(crate) fn note_alternatives(&mut self, has_alternatives: bool) {
         self.types.fields.extend(has_alternatives.then(|| (String::new(), ONE_OF_SEVERAL.into())));
     }
 

@@ -29,7 +29,7 @@ const STATES: &[&str] = &["Dead", "Empty", "Stable"];
     group(ArgGroup::new("extent"))
 )]
 #[command(mut_arg("group", |arg| arg.help("The share group; may be repeated")))]
-pub struct ShareGroupsOptions {
+pub(crate) struct ShareGroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// Prints the name of each share group

@@ -29,7 +29,7 @@ const STATES: &[&str] = &["Empty", "NotReady", "Stable", "Assigning", "Reconcili
     group(ArgGroup::new("extent"))
 )]
 #[command(mut_arg("group", |arg| arg.help("The streams group; may be repeated")))]
-pub struct StreamsGroupsOptions {
+pub(crate) struct StreamsGroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// Prints the name of each streams group

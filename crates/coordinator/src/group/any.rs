@@ -47,7 +47,7 @@ pub trait Group {
 }
 
 /// The checks on committed offsets in groups whose members have epochs.
-pub trait MemberEpochs {
+pub(crate) trait MemberEpochs {
     /// Checks whether this sender may commit offsets at all.
     fn check_committer(&self, commit: &CommitOffsets, is_transactional: bool) -> Result<(), ErrorCode>;
 
@@ -65,7 +65,7 @@ pub trait MemberEpochs {
 }
 
 #[derive(Debug)]
-pub enum AnyGroup {
+pub(crate) enum AnyGroup {
     /// Also a group that has only offsets.
     Classic(Box<ClassicGroup>),
     Consumer(Box<ConsumerProtocolGroup>),
@@ -84,7 +84,7 @@ impl AnyGroup {
     }
 
     /// Whether the group has this member with a record of its own. Classic groups have one record for all members.
-    pub fn has_member_record(&self, member: &str) -> bool {
+    pub(crate) fn has_member_record(&self, member: &str) -> bool {
         match self {
             AnyGroup::Classic(_) => false,
             AnyGroup::Consumer(group) => group.members.contains_key(member),

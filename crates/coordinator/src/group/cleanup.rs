@@ -18,7 +18,7 @@ const TOMBSTONES_PER_APPEND: usize = 1000;
 
 /// Pending work. A task stays at the front until it is complete, so that a refused append loses nothing.
 #[derive(Debug, Default)]
-pub struct Cleanup {
+pub(crate) struct Cleanup {
     queue: VecDeque<CleanupTask>,
     next_check: Option<Mono>,
     loaded_at: Option<Mono>,

@@ -10,14 +10,14 @@ pub type PartitionSet = BTreeSet<TopicPartition>;
 
 /// The tag, in the record of a group epoch, of the time when the last member left. Kafka ignores it, and drops it
 /// with the next epoch.
-pub const EMPTY_SINCE: u32 = 10_000;
+pub(crate) const EMPTY_SINCE: u32 = 10_000;
 
-pub fn empty_since_tag(since: Wall) -> (u32, Bytes) {
+pub(crate) fn empty_since_tag(since: Wall) -> (u32, Bytes) {
     (EMPTY_SINCE, Bytes::copy_from_slice(&since.unix_ms().to_be_bytes()))
 }
 
 /// A record about a whole group. `kind` begins its key.
-pub fn group_record(kind: i16, group: &str, value: Option<Bytes>) -> CoordinatorRecord {
+pub(crate) fn group_record(kind: i16, group: &str, value: Option<Bytes>) -> CoordinatorRecord {
     CoordinatorRecord { key: key(kind, &[group]), value }
 }
 
@@ -37,7 +37,7 @@ fn key(kind: i16, names: &[&str]) -> Bytes {
 }
 
 /// Reads the content of a tagged field.
-pub fn tag_reader(field: &Bytes) -> SchemaReader {
+pub(crate) fn tag_reader(field: &Bytes) -> SchemaReader {
     let mut reader = SchemaReader::new(field.clone());
     reader.flexible = true;
     reader
@@ -63,14 +63,14 @@ pub fn value(capacity: usize) -> BytesMut {
 }
 
 /// The epoch of a target assignment.
-pub fn encode_epoch(epoch: i32) -> Bytes {
+pub(crate) fn encode_epoch(epoch: i32) -> Bytes {
     let mut out = value(0);
     out.put_i32(epoch);
     out.tags(&[]);
     out.freeze()
 }
 
-pub fn put_names(out: &mut BytesMut, names: &BTreeSet<String>) {
+pub(crate) fn put_names(out: &mut BytesMut, names: &BTreeSet<String>) {
     out.compact_array(names.len());
     names.iter().for_each(|name| out.compact_string(name));
 }
@@ -79,7 +79,7 @@ pub fn names(value: &mut SchemaReader) -> Option<BTreeSet<String>> {
     (0..value.array()?).map(|_| value.string()).collect()
 }
 
-pub fn put_numbers(out: &mut BytesMut, numbers: impl ExactSizeIterator<Item = i32>) {
+pub(crate) fn put_numbers(out: &mut BytesMut, numbers: impl ExactSizeIterator<Item = i32>) {
     out.compact_array(numbers.len());
     numbers.for_each(|number| out.put_i32(number));
 }
@@ -89,7 +89,7 @@ pub fn numbers(value: &mut SchemaReader) -> Option<Vec<i32>> {
 }
 
 /// Ends a structure with the member epochs in which a member got its partitions or tasks (KIP-1251).
-pub fn put_epochs_tag(out: &mut BytesMut, epochs: impl ExactSizeIterator<Item = i32>) {
+pub(crate) fn put_epochs_tag(out: &mut BytesMut, epochs: impl ExactSizeIterator<Item = i32>) {
     let mut field = BytesMut::new();
     put_numbers(&mut field, epochs);
     out.tags(&[field.freeze()]);
@@ -97,7 +97,7 @@ pub fn put_epochs_tag(out: &mut BytesMut, epochs: impl ExactSizeIterator<Item = 
 
 /// Reads the end of a structure: the numbers of partitions, and the epoch of each. Records of earlier releases of Kafka
 /// have no such epochs: `member_epoch` applies.
-pub fn numbers_with_epochs(value: &mut SchemaReader, member_epoch: i32) -> Option<Vec<(i32, i32)>> {
+pub(crate) fn numbers_with_epochs(value: &mut SchemaReader, member_epoch: i32) -> Option<Vec<(i32, i32)>> {
     let partitions = numbers(value)?;
     let mut epochs = None;
     value.tags(|tag, field| {
@@ -133,14 +133,14 @@ pub fn numbers_by_topic<'a>(
 }
 
 /// The target assignment of a member.
-pub fn encode_partitions(partitions: &PartitionSet) -> Bytes {
+pub(crate) fn encode_partitions(partitions: &PartitionSet) -> Bytes {
     let mut out = value(4 * partitions.len());
     put_partitions(&mut out, partitions);
     out.tags(&[]);
     out.freeze()
 }
 
-pub fn put_partitions(out: &mut BytesMut, partitions: &PartitionSet) {
+pub(crate) fn put_partitions(out: &mut BytesMut, partitions: &PartitionSet) {
     let topics = numbers_by_topic(partitions);
     out.compact_array(topics.len());
     for (topic, partitions) in topics {
@@ -150,7 +150,7 @@ pub fn put_partitions(out: &mut BytesMut, partitions: &PartitionSet) {
     }
 }
 
-pub fn decode_partitions(value: &mut SchemaReader) -> Option<PartitionSet> {
+pub(crate) fn decode_partitions(value: &mut SchemaReader) -> Option<PartitionSet> {
     let mut all = PartitionSet::new();
     for _ in 0..value.array()? {
         let topic = value.uuid()?;

@@ -20,7 +20,7 @@ pub struct Rebalance {
 
 /// The last rebalances, the newest first.
 #[derive(Debug, Default)]
-pub struct RebalanceHistory(VecDeque<Rebalance>);
+pub(crate) struct RebalanceHistory(VecDeque<Rebalance>);
 
 /// The offset of a commit before the last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -309,7 +309,7 @@ impl GroupMachine {
 
     /// Checks the memory counter against the groups.
     #[cfg(test)]
-    pub fn check_member_memory(&self) {
+    pub(crate) fn check_member_memory(&self) {
         let expected: usize = self.groups.iter().map(|(group, entry)| entry.memory(group)).sum();
         assert_eq!(self.member_memory, expected);
     }

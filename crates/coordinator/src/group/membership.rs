@@ -69,7 +69,12 @@ impl<K> Default for Roster<K> {
 
 impl<K> Roster<K> {
     /// Follows a change of a member's record. The records may come in any order: compaction removes some of them.
-    pub fn index_instance<M: MemberRecord>(&mut self, id: &str, previous: Option<&M>, next: Option<&M>) {
+    pub(crate) fn index_instance<M: MemberRecord>(
+        &mut self,
+        id: &str,
+        previous: Option<&M>,
+        next: Option<&M>,
+    ) {
         if let Some(instance) = previous.and_then(M::instance)
             && self.instances.get(instance).is_some_and(|member| member == id)
         {
@@ -80,7 +85,7 @@ impl<K> Roster<K> {
         }
     }
 
-    pub fn member_of_instance(&self, instance: &str) -> Option<&String> {
+    pub(crate) fn member_of_instance(&self, instance: &str) -> Option<&String> {
         self.instances.get(instance)
     }
 }

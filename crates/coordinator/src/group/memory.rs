@@ -51,7 +51,7 @@ impl MemoryRefusals {
         ErrorCode::GroupMaxSizeReached
     }
 
-    pub fn has_refused(&self, group: &str, since: Mono) -> bool {
+    pub(crate) fn has_refused(&self, group: &str, since: Mono) -> bool {
         self.0.lock().iter().any(|(refused, at)| refused == group && *at >= since)
     }
 

@@ -15,7 +15,7 @@ impl GroupMachine {
     }
 
     /// The positions in the topics whose id is wanted.
-    pub fn stored_positions_where(&self, is_wanted: impl Fn(Uuid) -> bool) -> Vec<StoredPosition> {
+    pub(crate) fn stored_positions_where(&self, is_wanted: impl Fn(Uuid) -> bool) -> Vec<StoredPosition> {
         let (image, mut found) = ((self.metadata)(), vec![]);
         for (group, topics) in self.offsets.all() {
             for (at, commit) in saved_in(topics, &image).filter(|(at, _)| is_wanted(at.topic)) {

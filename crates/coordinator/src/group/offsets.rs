@@ -17,7 +17,7 @@ type TopicOffsets<T> = BTreeMap<String, BTreeMap<i32, T>>;
 /// A node of the map has room for eleven values, and is usually half empty, so the values are boxed.
 pub type CommittedTopics = TopicOffsets<Box<SequencedCommit>>;
 /// The commits of open transactions, by producer id.
-pub type PendingTopics = TopicOffsets<BTreeMap<i64, SequencedCommit>>;
+pub(crate) type PendingTopics = TopicOffsets<BTreeMap<i64, SequencedCommit>>;
 
 /// The name of offsets that those of a newer topic have displaced. No topic can have it.
 pub fn displaced_name(topic: &str, id: Uuid) -> String {
@@ -49,7 +49,7 @@ impl SequencedCommit {
 
 /// Facts about all commits of a group that this shard has applied, so that a census visits no offset.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct CommitSpan {
+pub(crate) struct CommitSpan {
     pub first: Wall,
     pub last: Wall,
     /// A client has chosen the retention of an offset.
@@ -83,12 +83,12 @@ impl GroupOffsets {
         self.committed.get(group).map(|(topics, _)| topics)
     }
 
-    pub fn with_span(&self, group: &str) -> Option<&(CommittedTopics, CommitSpan)> {
+    pub(crate) fn with_span(&self, group: &str) -> Option<&(CommittedTopics, CommitSpan)> {
         self.committed.get(group)
     }
 
     /// The offsets of `group` that an open transaction may still change.
-    pub fn pending_of(&self, group: &str) -> Option<&PendingTopics> {
+    pub(crate) fn pending_of(&self, group: &str) -> Option<&PendingTopics> {
         self.pending.get(group)
     }
 
@@ -184,7 +184,7 @@ impl GroupOffsets {
         taken.unwrap_or_default()
     }
 
-    pub fn put_pending(&mut self, producer_id: i64, key: &OffsetKey, commit: OffsetCommit) {
+    pub(crate) fn put_pending(&mut self, producer_id: i64, key: &OffsetKey, commit: OffsetCommit) {
         let commit = self.sequenced(commit);
         self.pending_at(key).insert(producer_id, commit);
         self.transactions.entry(producer_id).or_default().insert(key.clone());
@@ -216,7 +216,7 @@ impl GroupOffsets {
     }
 
     /// Groups with a committed or pending offset for one of `topics`.
-    pub fn groups_with(&self, topics: &HashSet<String>) -> Vec<String> {
+    pub(crate) fn groups_with(&self, topics: &HashSet<String>) -> Vec<String> {
         let committed = self.all().filter(|(_, committed)| has_any(committed, topics));
         let pending = self.pending.iter().filter(|(_, pending)| has_any(pending, topics));
         let committed = committed.map(|(group, _)| group.clone());

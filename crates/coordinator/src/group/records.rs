@@ -23,7 +23,7 @@ const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;
 const NO_PRODUCER: i64 = -1;
 /// The written versions encode string lengths as an i16.
-pub const STRING_MAX_BYTES: usize = i16::MAX as usize;
+pub(crate) const STRING_MAX_BYTES: usize = i16::MAX as usize;
 
 /// Checks that the strings of a request fit into the records of the log.
 pub(super) fn check_lengths<'a>(mut strings: impl Iterator<Item = &'a String>) -> Result<(), ErrorCode> {
@@ -129,7 +129,7 @@ pub struct MemberMetadata {
 
 impl GroupEvent {
     /// The ids of the group and the member, if the event adds or updates the record of a member.
-    pub fn written_member(&self) -> Option<(&str, &str)> {
+    pub(crate) fn written_member(&self) -> Option<(&str, &str)> {
         match self {
             GroupEvent::Consumer { group, change: ConsumerGroupChange::Member(member, Some(_)) }
             | GroupEvent::Share { group, change: ShareGroupChange::Member(member, Some(_)) }

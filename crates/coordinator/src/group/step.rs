@@ -37,7 +37,7 @@ impl<'a> GroupStep<'a> {
     }
 
     /// Reports that the group has reached the memory limit. Returns the error for the client.
-    pub fn out_of_memory(&self) -> ErrorCode {
+    pub(crate) fn out_of_memory(&self) -> ErrorCode {
         self.refusals.refuse(self.group, self.now.mono)
     }
 
@@ -49,11 +49,11 @@ impl<'a> GroupStep<'a> {
         self.reply(ticket, Ok(joined));
     }
 
-    pub fn refuse_join(&mut self, ticket: Ticket<JoinReply>, error: ErrorCode, member: &str) {
+    pub(crate) fn refuse_join(&mut self, ticket: Ticket<JoinReply>, error: ErrorCode, member: &str) {
         self.reply(ticket, Err(JoinRefused { error, member: member.to_owned() }));
     }
 
-    pub fn refuse_sync(&mut self, ticket: Ticket<SyncReply>, error: ErrorCode) {
+    pub(crate) fn refuse_sync(&mut self, ticket: Ticket<SyncReply>, error: ErrorCode) {
         self.reply(ticket, Err(error));
     }
 

@@ -9,7 +9,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 /// Approximate memory of a name in a collection, without its text.
-pub const NAME_OVERHEAD_BYTES: usize = 48;
+pub(crate) const NAME_OVERHEAD_BYTES: usize = 48;
 
 /// The number of members with each name. Its clones share all entries.
 pub type NameCounts = RedBlackTreeMapSync<String, usize>;
@@ -41,7 +41,7 @@ impl TopicNames {
 
 /// Its clones share all entries.
 #[derive(Clone, Debug, Default)]
-pub struct SubscribedTopics {
+pub(crate) struct SubscribedTopics {
     /// The number of different subscriptions and regular expressions with each topic.
     subscribers: NameCounts,
     /// The number of members with each subscription.
@@ -53,7 +53,7 @@ pub struct SubscribedTopics {
 
 impl SubscribedTopics {
     /// Adds the subscription of one member. Returns the copy that the member must keep.
-    pub fn add_member(&mut self, topics: &TopicNames) -> TopicNames {
+    pub(crate) fn add_member(&mut self, topics: &TopicNames) -> TopicNames {
         let (shared, members) = self.shared(topics);
         if members == 0 {
             self.add(topics);
@@ -62,7 +62,7 @@ impl SubscribedTopics {
         shared
     }
 
-    pub fn remove_member(&mut self, topics: &TopicNames) {
+    pub(crate) fn remove_member(&mut self, topics: &TopicNames) {
         let (shared, members) = self.shared(topics);
         if members > 1 {
             self.subscriptions.insert_mut(shared, members - 1);
@@ -104,7 +104,7 @@ impl SubscribedTopics {
     }
 
     /// The result of [`SubscribedTopics::hash`], if it was called for this image.
-    pub fn known_hash(&self, image: &MetadataImage) -> Option<i64> {
+    pub(crate) fn known_hash(&self, image: &MetadataImage) -> Option<i64> {
         self.hash.filter(|(entry, _)| *entry == image.last_entry).map(|(_, hash)| hash)
     }
 
@@ -119,7 +119,7 @@ impl SubscribedTopics {
     }
 
     /// Takes over the hash that a copy has computed, unless the copy has other topics.
-    pub fn keep_hash(&mut self, copy: &SubscribedTopics) {
+    pub(crate) fn keep_hash(&mut self, copy: &SubscribedTopics) {
         if self.subscribers.ptr_eq(&copy.subscribers) {
             self.hash = copy.hash;
         }
@@ -128,7 +128,7 @@ impl SubscribedTopics {
 
 /// A hash of existing topics and their numbers of partitions. The same on every node and in every release, because the
 /// log contains it.
-pub fn topics_hash<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> i64 {
+pub(crate) fn topics_hash<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> i64 {
     let hash = topics.fold(0, |hash, topic| {
         let hash = crc32c::crc32c_append(hash, topic.id.as_bytes());
         crc32c::crc32c_append(hash, &topic.partition_count().to_be_bytes())
@@ -156,11 +156,11 @@ pub fn count(counts: &mut NameCounts, name: &str, is_added: bool) {
 }
 
 /// Approximate memory of keys with their values, in bytes.
-pub fn pairs_size<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> usize {
+pub(crate) fn pairs_size<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> usize {
     pairs.into_iter().map(|(key, value)| 2 * NAME_OVERHEAD_BYTES + key.len() + value.len()).sum()
 }
 
 /// Approximate memory of the names of topics, in bytes.
-pub fn names_size(topics: &BTreeSet<String>) -> usize {
+pub(crate) fn names_size(topics: &BTreeSet<String>) -> usize {
     topics.iter().map(|topic| NAME_OVERHEAD_BYTES + topic.len()).sum()
 }

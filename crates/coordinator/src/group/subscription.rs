@@ -21,7 +21,7 @@ pub type NamedPartitions = Vec<(String, Vec<i32>)>;
 
 /// ConsumerProtocolSubscription.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct ConsumerSubscription {
+pub(crate) struct ConsumerSubscription {
     pub version: i16,
     pub topics: BTreeSet<String>,
     pub owned: NamedPartitions,

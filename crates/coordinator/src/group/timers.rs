@@ -17,14 +17,14 @@ const VISIT_INTERVAL_MS: u64 = 1000;
 /// A deadline after which a member is removed. Ids of up to 23 bytes, as clients generate for members, are stored
 /// inline: each heartbeat looks a timer up, and would otherwise wait for two more reads from memory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct MemberTimer {
+pub(crate) struct MemberTimer {
     group: SmolStr,
     member: SmolStr,
     pub kind: MemberTimerKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum MemberTimerKind {
+pub(crate) enum MemberTimerKind {
     /// The end of the session. Each heartbeat renews it.
     Session,
     /// The end of the time in which the member must revoke partitions and leave this epoch.
@@ -56,11 +56,11 @@ impl MemberTimer {
 }
 
 /// The timers of all groups of a shard, except classic ones.
-pub type MemberTimers = Deadlines<MemberTimer>;
+pub(crate) type MemberTimers = Deadlines<MemberTimer>;
 
 /// At most one deadline for each `K`.
 #[derive(Debug)]
-pub struct Deadlines<K> {
+pub(crate) struct Deadlines<K> {
     /// When to look at each deadline. Nearly all are postponed many times, by heartbeats, which leave this as it is.
     visits: BTreeSet<(Mono, K)>,
     deadlines: HashMap<K, Deadline>,
@@ -112,7 +112,7 @@ impl<K: Clone + Ord + Hash> Deadlines<K> {
     }
 
     /// When to call [`Deadlines::expired`] next.
-    pub fn next_visit(&self) -> Option<Mono> {
+    pub(crate) fn next_visit(&self) -> Option<Mono> {
         self.visits.first().map(|(at, _)| *at)
     }
 

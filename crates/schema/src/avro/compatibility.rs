@@ -12,7 +12,7 @@ struct Resolution<'a> {
 }
 
 impl AvroSchema {
-    pub fn check_reads(&self, writer: &AvroSchema, cx: &mut SchemaComparison) {
+    pub(crate) fn check_reads(&self, writer: &AvroSchema, cx: &mut SchemaComparison) {
         Resolution { reader: self, writer }.types(&self.root, &writer.root, cx);
     }
 

@@ -12,7 +12,7 @@ const MAX_DECIMAL_BYTES: usize = 512;
 const NANOS: i64 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum LogicalType {
+pub(crate) enum LogicalType {
     Decimal { precision: u64, scale: usize },
     Uuid,
     Date,
@@ -59,7 +59,7 @@ impl LogicalType {
     }
 
     /// A date or time as a JSON string in ISO 8601. `None` if it is out of range.
-    pub fn of_number(self, number: i64) -> Option<String> {
+    pub(crate) fn of_number(self, number: i64) -> Option<String> {
         let nanos = |per_second: i64| (number.rem_euclid(per_second) * (NANOS / per_second)) as u32;
         let text = match self {
             LogicalType::Decimal { .. } | LogicalType::Uuid => return None,
@@ -98,7 +98,7 @@ impl LogicalType {
     }
 
     /// The reverse of [`LogicalType::of_number`]. Never rounds.
-    pub fn to_number(self, text: &str) -> Option<i64> {
+    pub(crate) fn to_number(self, text: &str) -> Option<i64> {
         let epoch = DateTime::UNIX_EPOCH.naive_utc();
         let (time, per_second): (NaiveDateTime, _) = match self {
             LogicalType::Decimal { .. } | LogicalType::Uuid => return None,

@@ -92,7 +92,7 @@ impl AvroSchema {
         if let AvroType::Union(branches) = &self.root { branches } else { std::slice::from_ref(&self.root) }
     }
 
-    pub fn has_several_types(&self) -> bool {
+    pub(crate) fn has_several_types(&self) -> bool {
         self.root_types().iter().filter(|it| **it != AvroType::Null).nth(1).is_some()
     }
 

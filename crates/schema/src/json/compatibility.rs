@@ -25,7 +25,7 @@ const BOUNDS: [(&str, &str, &str, Ordering); 12] = [
 ];
 
 impl JsonSchema {
-    pub fn check_reads(&self, writer: &JsonSchema, cx: &mut SchemaComparison) {
+    pub(crate) fn check_reads(&self, writer: &JsonSchema, cx: &mut SchemaComparison) {
         compare(self.root(), writer.root(), cx);
     }
 }

@@ -60,7 +60,7 @@ impl<'a> Subschema<'a> {
     }
 
     /// Older drafts ignore the keyword `fallback`.
-    pub fn get_or_modern(self, keyword: &str, fallback: &str) -> Subschema<'a> {
+    pub(crate) fn get_or_modern(self, keyword: &str, fallback: &str) -> Subschema<'a> {
         self.get(if self.value[keyword].is_null() && self.is_modern() { fallback } else { keyword })
     }
 

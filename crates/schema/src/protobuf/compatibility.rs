@@ -7,7 +7,7 @@ use crate::comparison::SchemaComparison;
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 impl ProtobufSchema {
-    pub fn check_reads(&self, writer: &ProtobufSchema, cx: &mut SchemaComparison) {
+    pub(crate) fn check_reads(&self, writer: &ProtobufSchema, cx: &mut SchemaComparison) {
         let (read, written) = (self.linked.package_name(), writer.linked.package_name());
         if read == written {
             writer.linked.messages().for_each(|message| self.declared(&message, cx));

@@ -60,12 +60,12 @@ impl ProtobufSchema {
     }
 
     /// Releases up to 0.4.0 stored each structured option with a space after every token.
-    pub fn readable_text(text: &str) -> Cow<'_, str> {
+    pub(crate) fn readable_text(text: &str) -> Cow<'_, str> {
         if Self::has_structured_option(text) { option_values::readable(text) } else { text.into() }
     }
 
     /// Recognises only the layout in which this registry prints them.
-    pub fn has_structured_option(text: &str) -> bool {
+    pub(crate) fn has_structured_option(text: &str) -> bool {
         text.starts_with("syntax = \"proto") && (text.contains("= { ") || text.contains("= [ "))
     }
 

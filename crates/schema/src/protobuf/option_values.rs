@@ -141,7 +141,7 @@ impl OptionValue {
         }
     }
 
-    pub fn field_text(&self, key: &str) -> String {
+    pub(crate) fn field_text(&self, key: &str) -> String {
         format!("{} : {} ", key.replace('[', "[ ").replace(']', " ]"), self.text())
     }
 }

@@ -9,7 +9,7 @@ use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 
 impl ProtobufSchema {
-    pub fn serialized(&self) -> String {
+    pub(crate) fn serialized(&self) -> String {
         let file = self.linked_file();
         let compiled = self.compile(&file).map(|(compiled, _)| compiled.encode_to_vec());
         BASE64_STANDARD.encode(compiled.unwrap_or_else(|| file.encode_to_vec()))

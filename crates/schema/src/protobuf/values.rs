@@ -119,7 +119,7 @@ impl ProtobufSchema {
     }
 
     /// Whether a record can be another message than the first one.
-    pub fn has_several_types(&self) -> bool {
+    pub(crate) fn has_several_types(&self) -> bool {
         self.message(None).is_ok_and(|(_, first)| self.record_types().iter().any(|it| *it != first))
     }
 

@@ -28,7 +28,7 @@ impl RegistryCall<'_> {
     }
 
     /// The permission to read a schema covers the versions that it references, directly or not.
-    pub fn authorize_version(&self, subject: &str, number: i32) -> RegistryResult<()> {
+    pub(crate) fn authorize_version(&self, subject: &str, number: i32) -> RegistryResult<()> {
         self.authorize(Read, Some(subject))
             .or_else(|denial| if self.has_readable_referrer(subject, number) { Ok(()) } else { Err(denial) })
     }

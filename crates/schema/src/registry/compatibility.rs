@@ -13,7 +13,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 impl RegistryCall<'_> {
-    pub fn test_compatibility(&self, subject: &str, wanted: Option<&str>) -> RegistryResult<String> {
+    pub(crate) fn test_compatibility(&self, subject: &str, wanted: Option<&str>) -> RegistryResult<String> {
         self.begin_slow_work()?;
         let mut live = self.state.live_versions(subject);
         let earlier = match wanted.map(version_number).transpose()? {
@@ -45,7 +45,7 @@ impl RegistryCall<'_> {
     }
 
     /// The findings for the latest version that has any.
-    pub fn incompatibilities(
+    pub(crate) fn incompatibilities(
         &self,
         subject: &str,
         new: &SubmittedSchema,

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 impl RegistryCall<'_> {
-    pub fn delete_subject(&mut self, subject: &str) -> RegistryResult<String> {
+    pub(crate) fn delete_subject(&mut self, subject: &str) -> RegistryResult<String> {
         let state = self.state;
         let last = state.versions(subject).next_back().ok_or_else(|| unknown_subject(subject))?.number;
         let is_permanent = self.flag("permanent");

@@ -53,7 +53,7 @@ impl SubmittedSchema {
     }
 
     /// An import inherits nothing, so a part that it lacks is a difference.
-    pub fn has_parts_of(&self, stored: &SchemaSource) -> bool {
+    pub(crate) fn has_parts_of(&self, stored: &SchemaSource) -> bool {
         self.has_references_of(stored)
             && trimmed(&stored.metadata) == trimmed(&self.source.metadata)
             && trimmed(&stored.rule_set) == trimmed(&self.source.rule_set)
@@ -135,14 +135,18 @@ impl RegistryCall<'_> {
     }
 
     /// Whether the subject's defaults and overrides would add nothing to this version.
-    pub fn has_configured_contracts(&self, subject: &str, stored: &SchemaSource) -> bool {
+    pub(crate) fn has_configured_contracts(&self, subject: &str, stored: &SchemaSource) -> bool {
         [("Metadata", &stored.metadata), ("RuleSet", &stored.rule_set)]
             .into_iter()
             .all(|(name, own)| self.layered(subject, name, own.as_deref()) == trimmed(own))
     }
 
     /// The latest of `versions` with this text, or else with this schema in another layout.
-    pub fn find_equal(&self, versions: &[StoredVersion], schema: &SubmittedSchema) -> Option<StoredVersion> {
+    pub(crate) fn find_equal(
+        &self,
+        versions: &[StoredVersion],
+        schema: &SubmittedSchema,
+    ) -> Option<StoredVersion> {
         let has_text = |stored: &SchemaSource| {
             stored.text == schema.source.text && schema.has_references_of(stored) && schema.could_be(stored)
         };
@@ -151,7 +155,7 @@ impl RegistryCall<'_> {
     }
 
     /// The latest of `versions` that a release up to 0.4.0 would have stored for this schema.
-    pub fn find_lossy_copy(
+    pub(crate) fn find_lossy_copy(
         &self,
         versions: &[StoredVersion],
         schema: &SubmittedSchema,

@@ -38,7 +38,7 @@ impl RegistryCall<'_> {
     }
 
     /// The ids that an import can give only to the schema with that GUID. Confluent's API has no such list.
-    pub fn list_retired(&self) -> RegistryResult<String> {
+    pub(crate) fn list_retired(&self) -> RegistryResult<String> {
         self.authorize(AlterConfigs, None)?;
         let all = self.state.aborted.iter().chain(&self.state.retired);
         reply(BTreeMap::from_iter(all.filter(|(id, _)| !self.state.schemas.contains_key(*id))))

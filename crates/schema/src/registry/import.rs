@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 impl RegistryCall<'_> {
     /// Returns the schema to store. Its text stays as it is, because the GUID depends on it.
-    pub fn admit_import(
+    pub(crate) fn admit_import(
         &mut self,
         subject: &str,
         StoredVersion { number, id, .. }: StoredVersion,

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 const MAX_LIST_BYTES: usize = 64 << 20;
 
 impl<'a> RegistryCall<'a> {
-    pub fn by_guid(&self, guid: &str) -> RegistryResult<String> {
+    pub(crate) fn by_guid(&self, guid: &str) -> RegistryResult<String> {
         let ids = guid.parse().into_iter().flat_map(|guid| self.state.ids_by_guid(guid));
         self.by_id(ids.max_by_key(|id| self.may_read_id(*id)), &[])
     }
@@ -63,7 +63,7 @@ impl<'a> RegistryCall<'a> {
         }
     }
 
-    pub fn by_version(&self, subject: &str, wanted: &str, rest: &[&str]) -> RegistryResult<String> {
+    pub(crate) fn by_version(&self, subject: &str, wanted: &str, rest: &[&str]) -> RegistryResult<String> {
         let version = self.find_version(subject, wanted, |version| self.is_listed(version))?;
         match rest {
             [] => reply(self.describe(subject, version)?),
@@ -76,7 +76,7 @@ impl<'a> RegistryCall<'a> {
         }
     }
 
-    pub fn by_metadata(&self, subject: &str) -> RegistryResult<String> {
+    pub(crate) fn by_metadata(&self, subject: &str) -> RegistryResult<String> {
         let found = self.existing_versions(subject)?.into_iter().rfind(|version| {
             let mut wanted = self.parameters("key").zip(self.parameters("value"));
             wanted.all(|(key, value)| self.state.source(*version).property(key) == Some(value))
@@ -96,12 +96,12 @@ impl<'a> RegistryCall<'a> {
         reply(self.page(self.subjects().filter(is_listed)))
     }
 
-    pub fn list_versions(&self, subject: &str) -> RegistryResult<String> {
+    pub(crate) fn list_versions(&self, subject: &str) -> RegistryResult<String> {
         let versions = self.existing_versions(subject)?.into_iter();
         reply(self.page(versions.filter(|it| it.is_deleted || !self.flag("deletedOnly")).map(|it| it.number)))
     }
 
-    pub fn list_schemas(&self) -> RegistryResult<String> {
+    pub(crate) fn list_schemas(&self) -> RegistryResult<String> {
         let page = self.page(self.subjects().flat_map(|subject| {
             let versions = self.existing_versions(subject).unwrap_or_default();
             let older = if self.flag("latestOnly") { versions.len().saturating_sub(1) } else { 0 };
@@ -133,12 +133,12 @@ impl<'a> RegistryCall<'a> {
         !version.is_deleted || self.flag("deleted") || self.flag("deletedOnly")
     }
 
-    pub fn existing_versions(&self, subject: &str) -> RegistryResult<Vec<StoredVersion>> {
+    pub(crate) fn existing_versions(&self, subject: &str) -> RegistryResult<Vec<StoredVersion>> {
         let versions = Vec::from_iter(self.state.versions(subject).filter(|version| self.is_listed(version)));
         if versions.is_empty() { Err(unknown_subject(subject)) } else { Ok(versions) }
     }
 
-    pub fn find_version(
+    pub(crate) fn find_version(
         &self,
         subject: &str,
         wanted: &str,

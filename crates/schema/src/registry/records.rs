@@ -176,7 +176,7 @@ impl RecordKey {
         }
     }
 
-    pub fn of_version(subject: &str, version: i32) -> RecordKey {
+    pub(crate) fn of_version(subject: &str, version: i32) -> RecordKey {
         RecordKey { version: Some(version), ..RecordKey::new(SCHEMA, Some(subject)) }.normalized()
     }
 
@@ -190,7 +190,7 @@ impl RecordKey {
         Some(RecordKey::of_version(subject, version))
     }
 
-    pub fn normalized(self) -> RecordKey {
+    pub(crate) fn normalized(self) -> RecordKey {
         RecordKey { magic: (self.keytype == SCHEMA).into(), seq: None, ..self }
     }
 

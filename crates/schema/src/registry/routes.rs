@@ -171,7 +171,7 @@ impl<'a> RegistryCall<'a> {
     }
 
     /// Fails in a quick call.
-    pub fn begin_slow_work(&self) -> RegistryResult<()> {
+    pub(crate) fn begin_slow_work(&self) -> RegistryResult<()> {
         if self.pace.get() == Pace::Any {
             return Ok(());
         }

@@ -52,7 +52,7 @@ impl<'a> RegistryCall<'a> {
         subject.filter(|_| self.state.settings(keytype, subject).is_none())
     }
 
-    pub fn show_config(&self, subject: Option<&str>) -> RegistryResult<String> {
+    pub(crate) fn show_config(&self, subject: Option<&str>) -> RegistryResult<String> {
         let inherits = subject.is_none() || self.flag("defaultToGlobal");
         if let Some(subject) = self.unset(CONFIG, subject).filter(|_| !inherits) {
             return Err(
@@ -110,7 +110,7 @@ impl<'a> RegistryCall<'a> {
         self.show_config(subject)
     }
 
-    pub fn show_mode(&self, subject: Option<&str>) -> RegistryResult<String> {
+    pub(crate) fn show_mode(&self, subject: Option<&str>) -> RegistryResult<String> {
         match self.unset(MODE, subject).filter(|_| !self.flag("defaultToGlobal")) {
             Some(subject) => Err(NoMode.because(format!("Subject '{subject}' has no mode of its own"))),
             None => reply(json!({"mode": self.mode(subject)})),
@@ -137,7 +137,7 @@ impl<'a> RegistryCall<'a> {
         reply(json!({"mode": mode}))
     }
 
-    pub fn delete_mode(&mut self, subject: Option<&str>) -> RegistryResult<String> {
+    pub(crate) fn delete_mode(&mut self, subject: Option<&str>) -> RegistryResult<String> {
         self.unset(MODE, subject).map_or(Ok(()), |subject| Err(unknown_subject(subject)))?;
         self.reset(MODE, subject);
         self.show_mode(subject)

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// New offsets of a group.
-pub type GroupReset = (String, BTreeMap<NamedPartition, i64>);
+pub(crate) type GroupReset = (String, BTreeMap<NamedPartition, i64>);
 
 /// Reads the lines that belong to `group`. Lines without a group do if it is the only one. The error is a message.
 pub fn read(text: &str, group: &str, is_only: bool) -> Result<BTreeMap<NamedPartition, i64>, String> {

@@ -6,7 +6,7 @@ use client::{ClusterClient, CoordinatedGroup};
 use std::io::Write;
 
 /// The deletion of groups of one kind.
-pub struct GroupDeletion {
+pub(crate) struct GroupDeletion {
     /// The kind, as at the beginning of a sentence.
     title: &'static str,
     groups: Vec<String>,

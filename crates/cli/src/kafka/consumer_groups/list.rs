@@ -38,7 +38,7 @@ pub async fn list(
 }
 
 /// Lists share or streams groups, which may have the states `known`. `states` is as in [`list`].
-pub async fn list_by_state(
+pub(crate) async fn list_by_state(
     groups: impl Future<Output = Result<Vec<CoordinatedGroup>, ClientError>>,
     states: Option<&str>,
     known: &[&'static str],

@@ -30,7 +30,7 @@ use std::io::Write;
 #[command(name = "kafka-consumer-groups.sh", about = "Manages consumer groups and their committed offsets")]
 #[command(group(ArgGroup::new("action").required(true)), group(ArgGroup::new("view")))]
 #[command(mut_arg("group", |arg| arg.help("The consumer group; may be repeated")))]
-pub struct GroupsOptions {
+pub(crate) struct GroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// Prints the name of each consumer group

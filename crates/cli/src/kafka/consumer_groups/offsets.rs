@@ -19,12 +19,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The least width of the names of groups and topics, except in the tool for streams groups.
-pub const NAME_WIDTH: usize = 15;
+pub(crate) const NAME_WIDTH: usize = 15;
 
 /// The new offsets.
 #[derive(Clone, Debug, Args)]
 #[group(multiple = false)]
-pub struct ResetOptions {
+pub(crate) struct ResetOptions {
     #[arg(long)]
     to_earliest: bool,
     #[arg(long)]
@@ -68,7 +68,7 @@ pub fn milliseconds(text: &str) -> Result<i64, String> {
 }
 
 impl ResetOptions {
-    pub fn is_from_file(&self) -> bool {
+    pub(crate) fn is_from_file(&self) -> bool {
         self.from_file.is_some()
     }
 
@@ -128,7 +128,7 @@ impl ResetOptions {
 }
 
 /// The offsets that the file of `--from-file` has for the group `name`, within the bounds of their partitions.
-pub async fn offsets_from_file(
+pub(crate) async fn offsets_from_file(
     cluster: &mut ClusterClient,
     path: &Path,
     name: &str,
@@ -153,7 +153,11 @@ pub async fn offsets_from_file(
 }
 
 /// `is_csv` chooses the format of `--from-file`.
-pub fn print_resets(resets: &[GroupReset], is_csv: bool, name_width: usize) -> Result<(), CommandError> {
+pub(crate) fn print_resets(
+    resets: &[GroupReset],
+    is_csv: bool,
+    name_width: usize,
+) -> Result<(), CommandError> {
     let mut out = stdout();
     if is_csv {
         writeln!(out, "{}", csv::write(resets))?;

@@ -7,7 +7,7 @@ use client::{ClientError, CoordinatedGroup};
 /// The groups of an action. Each tool gives `--group` a help text that names its kind of group.
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
-pub struct ChosenGroups {
+pub(crate) struct ChosenGroups {
     #[arg(long)]
     group: Vec<String>,
     #[arg(long, conflicts_with = "group")]
@@ -41,7 +41,7 @@ impl ChosenGroups {
     }
 
     /// The same, for a caller that has listed the groups.
-    pub fn names_with(&self, listed: &[CoordinatedGroup]) -> Vec<String> {
+    pub(crate) fn names_with(&self, listed: &[CoordinatedGroup]) -> Vec<String> {
         if self.all_groups {
             listed.iter().map(|group| group.group.clone()).collect()
         } else {
@@ -51,7 +51,7 @@ impl ChosenGroups {
 }
 
 /// The group of `--delete-offsets`.
-pub fn only_group(groups: &[String]) -> Result<&str, CommandError> {
+pub(crate) fn only_group(groups: &[String]) -> Result<&str, CommandError> {
     match groups {
         [group] => Ok(group),
         _ => Err(CommandError::Usage("--delete-offsets requires exactly one --group".into())),
@@ -61,7 +61,7 @@ pub fn only_group(groups: &[String]) -> Result<&str, CommandError> {
 /// The use of the new offsets of consumer and streams groups.
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
-pub struct ResetMode {
+pub(crate) struct ResetMode {
     /// Applies the offset reset; otherwise the new offsets are only shown
     #[arg(long)]
     pub execute: bool,
@@ -75,7 +75,7 @@ pub struct ResetMode {
 /// The output of `--list` and `--describe` for share and streams groups. The tool declares the group `view`.
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
-pub struct GroupViewOptions {
+pub(crate) struct GroupViewOptions {
     /// With --describe, shows the members
     #[arg(long, group = "view")]
     pub members: bool,

@@ -5,7 +5,7 @@ use crate::kafka::columns::Columns;
 use client::{ClusterClient, GroupConsumer, NamedPartition};
 
 /// The first columns of a table with a row for each partition.
-pub fn partition_columns<'a>(
+pub(crate) fn partition_columns<'a>(
     group: &str,
     places: impl Iterator<Item = &'a NamedPartition> + Clone,
 ) -> Columns {
@@ -17,7 +17,7 @@ pub fn partition_columns<'a>(
 }
 
 /// The first columns of a table with a row for each member. `count_width` is for the number of its partitions.
-pub fn member_columns(group: &str, members: &[GroupConsumer], count_width: usize) -> Columns {
+pub(crate) fn member_columns(group: &str, members: &[GroupConsumer], count_width: usize) -> Columns {
     let mut columns = Columns::default();
     columns.add("GROUP", 15, members.iter().map(|_| group.to_owned()));
     columns.add("CONSUMER-ID", 15, members.iter().map(|member| member.id.clone()));
@@ -28,7 +28,7 @@ pub fn member_columns(group: &str, members: &[GroupConsumer], count_width: usize
 }
 
 /// The only row of `--describe --state`.
-pub struct GroupStateRow(Columns);
+pub(crate) struct GroupStateRow(Columns);
 
 impl GroupStateRow {
     /// `gap` stands between the address of the coordinator and its id.

@@ -9,14 +9,14 @@ use common::types::{ErrorCode, Mono, millis};
 use std::time::Duration;
 
 /// Limit for a new member that waits for its first generation. Without an id it cannot send heartbeats.
-pub const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+pub(crate) const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Approximate memory of a member without its strings and metadata, in bytes.
-pub const MEMBER_OVERHEAD_BYTES: usize = 512;
+pub(crate) const MEMBER_OVERHEAD_BYTES: usize = 512;
 /// The same for each protocol.
 const PROTOCOL_OVERHEAD_BYTES: usize = 128;
 /// Number of places that store a member id or a protocol name.
-pub const NAME_COPIES: usize = 2;
+pub(crate) const NAME_COPIES: usize = 2;
 /// Number of places that store an instance id: the member, and both sides of the index by instance id.
 const INSTANCE_COPIES: usize = 3;
 
@@ -106,7 +106,7 @@ impl GroupMember {
     }
 
     /// Approximate memory of the client's data, in bytes.
-    pub fn heap_size(&self) -> usize {
+    pub(crate) fn heap_size(&self) -> usize {
         let instance = self.instance.as_ref().map_or(0, String::len);
         self.client_id.len()
             + self.client_host.len()
@@ -114,7 +114,7 @@ impl GroupMember {
             + protocols_heap_size(&self.protocols)
     }
 
-    pub fn protocol_names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn protocol_names(&self) -> impl Iterator<Item = &str> {
         self.protocols.iter().map(|(name, _)| name.as_str())
     }
 
@@ -126,20 +126,20 @@ impl GroupMember {
     }
 
     /// Stores the ticket of a JoinGroup. An older pending request fails with an error that makes its sender retry.
-    pub fn await_join(&mut self, ticket: Ticket<JoinReply>, step: &mut GroupStep<'_>) {
+    pub(crate) fn await_join(&mut self, ticket: Ticket<JoinReply>, step: &mut GroupStep<'_>) {
         if let Some(previous) = self.join.replace(ticket) {
             step.refuse_join(previous, ErrorCode::RebalanceInProgress, "");
         }
     }
 
-    pub fn await_sync(&mut self, ticket: Ticket<SyncReply>, step: &mut GroupStep<'_>) {
+    pub(crate) fn await_sync(&mut self, ticket: Ticket<SyncReply>, step: &mut GroupStep<'_>) {
         if let Some(previous) = self.sync.replace(ticket) {
             step.refuse_sync(previous, ErrorCode::RebalanceInProgress);
         }
     }
 
     /// Fails the pending requests.
-    pub fn fail_requests(&mut self, error: ErrorCode, member: &str, step: &mut GroupStep<'_>) {
+    pub(crate) fn fail_requests(&mut self, error: ErrorCode, member: &str, step: &mut GroupStep<'_>) {
         if let Some(ticket) = self.join.take() {
             step.refuse_join(ticket, error, member);
         }
@@ -159,14 +159,14 @@ impl GroupMember {
 
     /// Whether a pending request proves that the member is alive. A request of a new member does not: its client may
     /// have disconnected long ago.
-    pub fn is_alive_by_request(&self) -> bool {
+    pub(crate) fn is_alive_by_request(&self) -> bool {
         !self.is_new && (self.join.is_some() || self.sync.is_some())
     }
 }
 
 impl JoinGroup {
     /// Approximate memory of the member that results, in bytes.
-    pub fn heap_size(&self) -> usize {
+    pub(crate) fn heap_size(&self) -> usize {
         let instance = self.instance.as_ref().map_or(0, String::len);
         self.client_id.len()
             + self.client_host.len()

@@ -133,7 +133,7 @@ impl GroupMembers {
 
     /// Whether the counters match the members.
     #[cfg(test)]
-    pub fn has_valid_counters(&self) -> bool {
+    pub(crate) fn has_valid_counters(&self) -> bool {
         let mut expected = GroupMembers::default();
         self.iter().for_each(|(id, member)| expected.insert(id.clone(), member.clone()));
         let counted = |members: &GroupMembers| (members.memory, members.joining, members.instances.clone());

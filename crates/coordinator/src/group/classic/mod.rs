@@ -26,7 +26,8 @@ use super::command::CommitOffsets;
 use super::records::GroupEvent;
 use super::subscription;
 use common::types::{ErrorCode, Mono, Wall};
-pub use member::{GroupMember, MEMBER_OVERHEAD_BYTES, as_millis};
+pub(crate) use member::MEMBER_OVERHEAD_BYTES;
+pub use member::{GroupMember, as_millis};
 use members::GroupMembers;
 use pending::PendingMemberIds;
 pub use returning::ReturningMember;
@@ -163,7 +164,7 @@ impl ClassicGroup {
     }
 
     /// Whether the subscribed topics are known.
-    pub fn knows_subscription(&self) -> bool {
+    pub(crate) fn knows_subscription(&self) -> bool {
         self.subscribed.is_some()
     }
 
@@ -189,7 +190,7 @@ impl ClassicGroup {
     }
 
     /// Checks that `member` is in the group and is the current member of its instance id.
-    pub fn check_member(&self, member: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
+    pub(crate) fn check_member(&self, member: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance) = instance {
             match self.static_member(instance) {
                 None => return Err(ErrorCode::UnknownMemberId),
@@ -212,12 +213,16 @@ impl ClassicGroup {
     }
 
     /// The generation that a member has.
-    pub fn generation_of(&self, member: &str) -> i32 {
+    pub(crate) fn generation_of(&self, member: &str) -> i32 {
         self.epochs.get(member).copied().unwrap_or(self.generation)
     }
 
     /// Checks whether this sender may commit offsets. Senders outside of any group use generation -1.
-    pub fn check_commit(&self, commit: &CommitOffsets, is_transactional: bool) -> Result<(), ErrorCode> {
+    pub(crate) fn check_commit(
+        &self,
+        commit: &CommitOffsets,
+        is_transactional: bool,
+    ) -> Result<(), ErrorCode> {
         let CommitOffsets { member, instance, generation, .. } = commit;
         if *generation < 0 && self.is_empty() {
             return Ok(());

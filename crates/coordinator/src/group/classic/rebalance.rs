@@ -41,7 +41,7 @@ impl ClassicGroup {
     }
 
     /// Fails all requests that wait for other members. Their clients join again.
-    pub fn refuse_waiting(&mut self, step: &mut GroupStep<'_>) {
+    pub(crate) fn refuse_waiting(&mut self, step: &mut GroupStep<'_>) {
         for (member, join) in self.members.take_joins() {
             if let Some(ticket) = join {
                 step.refuse_join(ticket, ErrorCode::RebalanceInProgress, "");

@@ -47,7 +47,7 @@ impl ClassicGroup {
     }
 
     /// Asks the members to join. They keep their partitions until then, and may commit offsets.
-    pub fn begin_after_return(&mut self, step: &mut GroupStep<'_>) {
+    pub(crate) fn begin_after_return(&mut self, step: &mut GroupStep<'_>) {
         self.start_sessions(step);
         self.rebalance(step, "the last member using the consumer protocol left");
     }

@@ -113,7 +113,7 @@ impl ConsumerProtocolGroup {
     }
 
     /// Returns `RebalanceInProgress` if the member must join again.
-    pub fn classic_heartbeat(&self, heartbeat: &Heartbeat, now: Mono) -> Result<(), ErrorCode> {
+    pub(crate) fn classic_heartbeat(&self, heartbeat: &Heartbeat, now: Mono) -> Result<(), ErrorCode> {
         let Heartbeat { member: id, instance, generation, .. } = heartbeat;
         let (_, current) = self.classic_member(id, instance.as_ref(), *generation)?;
         let must_join = match current.state {

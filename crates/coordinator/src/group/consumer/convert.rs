@@ -64,7 +64,7 @@ impl GroupDraft<'_> {
 impl ConsumerProtocolGroup {
     /// A classic group with the same members. `None` if they have no protocol in common, or if one of them uses the
     /// consumer protocol.
-    pub fn as_classic(&self, group: &str, image: &MetadataImage) -> Option<ClassicGroup> {
+    pub(crate) fn as_classic(&self, group: &str, image: &MetadataImage) -> Option<ClassicGroup> {
         let members = self.members.iter().map(|(id, member)| self.returning(id, member, image));
         ClassicGroup::returning(self.epoch.epoch, members.collect::<Option<_>>()?, self.tombstones(group))
     }

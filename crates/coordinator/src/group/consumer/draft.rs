@@ -36,7 +36,7 @@ impl<'a> GroupDraft<'a> {
         self.changes.push(change);
     }
 
-    pub fn change_members(&mut self, changes: Vec<MemberChange<ConsumerMember>>) {
+    pub(crate) fn change_members(&mut self, changes: Vec<MemberChange<ConsumerMember>>) {
         changes.into_iter().for_each(|change| self.change(change.into()));
     }
 
@@ -77,7 +77,7 @@ impl<'a> GroupDraft<'a> {
     }
 
     /// Starts the next group epoch if the members, the subscribed topics or the assignor have changed.
-    pub fn start_epoch(&mut self, members_changed: bool) {
+    pub(crate) fn start_epoch(&mut self, members_changed: bool) {
         let is_new = self.group.epoch.epoch == 0;
         let topics_hash = self.group.subscribed.hash(self.image);
         let topics_hash = self.group.epoch_hash(topics_hash, self.assignors);

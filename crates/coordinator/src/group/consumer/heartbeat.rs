@@ -56,7 +56,7 @@ impl GroupDraft<'_> {
 impl ConsumerProtocolGroup {
     /// Whether a heartbeat of a member would change nothing, and get no assignment. A new client id or host of the
     /// member does not count; the next heartbeat with news records it. The caller checks that the member has a session.
-    pub fn has_no_news_for(
+    pub(crate) fn has_no_news_for(
         &self,
         renewal: &SessionRenewal<'_>,
         image: &MetadataImage,

@@ -32,7 +32,7 @@ impl GroupMachine {
 
     /// Serves a heartbeat without news from a member of a stable group, as nearly all are. Returns the time until the
     /// next one. `None` if it needs [`GroupMachine::consumer_heartbeat`]; it has had no effect then.
-    pub fn renew_consumer_session(
+    pub(crate) fn renew_consumer_session(
         &mut self,
         renewal: &SessionRenewal<'_>,
         image: &MetadataImage,

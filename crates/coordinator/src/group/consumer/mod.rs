@@ -193,7 +193,7 @@ impl ConsumerProtocolGroup {
     }
 
     /// Whether all members use the classic protocol, so that the group can be converted to a classic one.
-    pub fn is_classic_only(&self) -> bool {
+    pub(crate) fn is_classic_only(&self) -> bool {
         !self.is_empty() && self.classic_members == self.members.size()
     }
 

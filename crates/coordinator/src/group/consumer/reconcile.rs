@@ -39,7 +39,7 @@ impl<K: Ord> CurrentAssignment<K> {
     }
 
     /// Whether the member has its whole target assignment.
-    pub fn has_reached(&self, target_epoch: i32) -> bool {
+    pub(crate) fn has_reached(&self, target_epoch: i32) -> bool {
         self.state == ReconciliationState::Stable && self.epoch == target_epoch
     }
 }

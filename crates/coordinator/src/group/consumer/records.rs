@@ -36,7 +36,7 @@ const REGEX_KEY: i16 = 16;
 
 /// Partitions, each with the member epoch in which the member got it. It decides which late commits are valid
 /// (KIP-1251).
-pub type PartitionEpochs = BTreeMap<TopicPartition, i32>;
+pub(crate) type PartitionEpochs = BTreeMap<TopicPartition, i32>;
 
 /// A change of a group. A change without a value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -109,7 +109,7 @@ impl ShareDraft<'_> {
 
     /// Starts the next group epoch if the members, the subscribed topics, their states or the topics with a priority
     /// have changed. New partitions then need states.
-    pub fn start_epoch(&mut self, has_changed: bool) {
+    pub(crate) fn start_epoch(&mut self, has_changed: bool) {
         // Each hash has 32 bits, and that of no topics is 0.
         let topics_hash = self.group.subscribed.hash(self.image) | (topics_hash(self.prioritized()) << 32);
         if !has_changed && topics_hash == self.group.epoch.topics_hash {
@@ -129,7 +129,7 @@ impl ShareDraft<'_> {
     }
 
     /// Takes over the outcome of work for the share coordinators.
-    pub fn work_done(&mut self, outcome: &ShareStateOutcome) {
+    pub(crate) fn work_done(&mut self, outcome: &ShareStateOutcome) {
         let states = self.group.states.after(outcome);
         let has_new = states.initialized != self.group.states.initialized && !self.group.members.is_empty();
         // An earlier group with the same id left a state with a later epoch.
@@ -140,7 +140,7 @@ impl ShareDraft<'_> {
         }
     }
 
-    pub fn set_states(&mut self, states: ShareGroupStates) {
+    pub(crate) fn set_states(&mut self, states: ShareGroupStates) {
         if states != *self.group.states {
             self.change(ShareGroupChange::States(Some(states).filter(|states| !states.is_empty())));
         }

@@ -39,7 +39,7 @@ pub const SHARE: &str = "share";
 
 /// Its clones share all entries, so that a step can work on a copy.
 #[derive(Clone, Debug, Default)]
-pub struct ShareProtocolGroup {
+pub(crate) struct ShareProtocolGroup {
     epoch: GroupEpoch,
     /// The group epoch for which the target assignment was computed.
     target_epoch: i32,

@@ -94,7 +94,7 @@ impl ShareGroupStates {
     }
 
     /// The partitions that need a state, each with its start offset.
-    pub fn to_initialize(&self) -> BTreeMap<TopicPartition, Option<Offset>> {
+    pub(crate) fn to_initialize(&self) -> BTreeMap<TopicPartition, Option<Offset>> {
         let with_start = self.initializing.iter().flat_map(|(id, topic)| {
             // If the group reads the topic already, it reads later partitions from their beginning (KAFKA-20742).
             let start = self.initialized.contains_key(id).then_some(0);
@@ -104,7 +104,7 @@ impl ShareGroupStates {
     }
 
     /// The partitions whose state is no longer needed.
-    pub fn to_delete(&self, topics: &TopicsImage) -> PartitionSet {
+    pub(crate) fn to_delete(&self, topics: &TopicsImage) -> PartitionSet {
         let partitions = self.deleting.keys().flat_map(|id| {
             // The log does not have their number. The share coordinators themselves remove all states of a topic that
             // was deleted, so that one partition is enough then.

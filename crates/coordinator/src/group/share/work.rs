@@ -159,7 +159,7 @@ impl GroupMachine {
     /// Asks for work for the share coordinators. There is one such request at a time. It is answered once the log has
     /// the changes that led to the work. Work without an outcome is offered again after
     /// `group.share.initialize.retry.interval.ms`.
-    pub fn await_share_work(&mut self, ticket: Ticket<Vec<ShareStateWork>>, now: Now) -> GroupOutput {
+    pub(crate) fn await_share_work(&mut self, ticket: Ticket<Vec<ShareStateWork>>, now: Now) -> GroupOutput {
         let replaced = self.share_work.task.replace(ticket);
         let mut out = self.offer_share_work(now);
         out.replies.extend(replaced.map(|replaced| replaced.answer(vec![])));

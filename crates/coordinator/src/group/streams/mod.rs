@@ -38,7 +38,7 @@ pub const STREAMS: &str = "streams";
 
 /// Its clones share all entries, so that a step can work on a copy.
 #[derive(Clone, Debug, Default)]
-pub struct StreamsProtocolGroup {
+pub(crate) struct StreamsProtocolGroup {
     epoch: StreamsGroupEpoch,
     /// The group epoch for which the target assignment was computed.
     target_epoch: i32,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// The tasks of a topology, and the topics that it needs, as far as the existing topics decide on them.
 #[derive(Debug, Default)]
-pub struct TopologyPlan {
+pub(crate) struct TopologyPlan {
     /// Of the existing topics.
     pub topics_hash: i64,
     /// By id. Empty until all topics exist.

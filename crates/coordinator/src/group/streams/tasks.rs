@@ -40,7 +40,7 @@ impl Task {
     }
 
     /// The same task in another role.
-    pub fn with_role(&self, role: TaskRole) -> Task {
+    pub(crate) fn with_role(&self, role: TaskRole) -> Task {
         Task { role, id: self.id.clone() }
     }
 }

@@ -59,7 +59,7 @@ impl StreamsTopology {
     }
 
     /// Approximate memory, in bytes.
-    pub fn heap_size(&self) -> usize {
+    pub(crate) fn heap_size(&self) -> usize {
         self.subtopologies.iter().map(Subtopology::heap_size).sum()
     }
 }

@@ -44,7 +44,7 @@ pub fn assign(subscribers: &[Subscriber<'_>], partitions: &PartitionSet) -> Vec<
 /// all partitions: urgent records may be in any of them. In a very large group, it gets some of each of these topics.
 ///
 /// A group with a record limit or an order names all its topics, so that no record waits for a busy member.
-pub fn assign_with_priorities(
+pub(crate) fn assign_with_priorities(
     subscribers: &[Subscriber<'_>],
     partitions: &PartitionSet,
     topics: &BTreeSet<Uuid>,

@@ -64,7 +64,7 @@ impl<'a> LocalState<'a> {
     }
 
     /// Drops the first wanted tasks of a process as far as they are `settled`, so that no search visits them again.
-    pub fn skip_wanted(&mut self, process: usize, settled: impl Fn(&TaskId) -> bool) {
+    pub(crate) fn skip_wanted(&mut self, process: usize, settled: impl Fn(&TaskId) -> bool) {
         while self.wanted[process].pop_front_if(|id| settled(id)).is_some() {}
     }
 }
