@@ -100,7 +100,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     let listeners = bind(&listeners, backlog, &security)?;
     let (machine, images) = MetadataMachine::new();
     let clock = controller.clock;
-    let features = features::supported(&controller.policy.config);
+    let features = features::supported();
     let machine = machine.supporting(features.clone());
     let config = Arc::new(controller.policy.config.clone());
     let client = QuorumClient::new(settings.node_id, dialers);

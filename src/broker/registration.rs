@@ -41,7 +41,7 @@ pub async fn register(
         listeners,
         rack: components.config.rack.clone(),
         directories,
-        features: features::supported(&components.config),
+        features: features::supported(),
         boot_id: components.boot_id.clone(),
         start: unclean.into(),
         directory_epochs: intact,

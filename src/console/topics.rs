@@ -5,7 +5,6 @@ use crate::http::query_parameter;
 use config::{TopicConfig, TopicFeature, TopicPolicy};
 use metadata::MetadataImage;
 use metadata::change::Operation;
-use metadata::features::uncounted_replicas;
 use metadata::image::{PartitionImage, TopicImage};
 use serde::Serialize;
 
@@ -59,7 +58,7 @@ impl TopicRow {
     pub fn new(image: &MetadataImage, topic: &TopicImage) -> TopicRow {
         let min_insync = image.configs.effective_min_insync(&topic.name);
         let problems = topic.partitions().filter_map(|partition| {
-            let counted = partition.replicas.len() - uncounted_replicas(image, partition).len();
+            let counted = partition.replicas.len() - partition.first_copies().count();
             PartitionProblem::of(partition, min_insync.min(counted))
         });
         TopicRow {

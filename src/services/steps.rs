@@ -134,10 +134,7 @@ impl LocalSteps {
     async fn perform_for_mirror(&self, step: MirrorStep) -> Result<Bytes, ErrorCode> {
         let (groups, shares) = (&self.groups, &self.share_coordinator);
         match step {
-            MirrorStep::ReadOffsets { partition, topics: None } => {
-                groups.stored_positions(partition).await.map(to_json)
-            }
-            MirrorStep::ReadOffsets { partition, topics: Some(topics) } => {
+            MirrorStep::ReadOffsets { partition, topics } => {
                 groups.stored_positions_in(partition, &topics).await.map(to_json)
             }
             MirrorStep::ReadShareStarts { partition } => {

@@ -349,7 +349,7 @@ impl ClusterBackup {
             topics: self.topics.len(),
             groups: groups.len(),
             is_complete: self.gaps.is_empty(),
-            details: Some(details),
+            details,
         }
     }
 

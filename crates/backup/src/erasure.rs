@@ -236,9 +236,7 @@ pub(super) async fn erase(cx: BackupContext<'_>, job: &Job, options: &EraseOptio
 }
 
 fn with_expiry(mut summary: BackupSummary, time: Option<&i64>) -> BackupSummary {
-    if let Some(details) = &mut summary.details {
-        details.expires_at = time.copied();
-    }
+    summary.details.expires_at = time.copied();
     summary
 }
 

@@ -230,10 +230,8 @@ impl Job {
             };
             let Some(backup) = self.check(&name, loaded.map_err(Into::into)) else { continue };
             let mut summary = backup.summary(id, &image);
-            if let Some(details) = &mut summary.details {
-                details.expires_at = expiry_times.get(&number).copied().filter(|_| is_own);
-                details.erased_topics = backup.erased_topics(&erasures);
-            }
+            summary.details.expires_at = expiry_times.get(&number).copied().filter(|_| is_own);
+            summary.details.erased_topics = backup.erased_topics(&erasures);
             self.report.lock().backups.push(summary);
             let earlier = || Some("a release before 0.8.0 was running".into());
             if let Some(why) = backup.instant.as_ref().map_or_else(earlier, |it| it.split_risk.clone()) {

@@ -160,10 +160,8 @@ impl Verification<'_> {
             return Ok(None);
         }
         let mut summary = backup.summary(self.store_id, &self.cx.services.broker.metadata.image());
-        if let Some(details) = &mut summary.details {
-            details.verified_at =
-                (outcome.failures.is_empty() && outcome.gaps.is_empty()).then(|| Clock::wall().unix_ms());
-        }
+        summary.details.verified_at =
+            (outcome.failures.is_empty() && outcome.gaps.is_empty()).then(|| Clock::wall().unix_ms());
         self.job.report.lock().backups.push(summary);
         Ok(Some(outcome))
     }

@@ -86,10 +86,6 @@ pub struct QueuePlan {
     pub queue: PlannedResource,
     /// The topic exists, and is not a queue yet.
     pub converts_topic: bool,
-    /// Every coordinator gives the group its offsets.
-    pub is_started_by_broker: bool,
-    /// The cluster supports [`QueueSpec::retry_for`].
-    pub can_retry_long: bool,
     pub warnings: Vec<String>,
 }
 
@@ -132,15 +128,7 @@ impl QueuePlan {
             warnings.extend(dead_letter_warnings(&dead_letters, &queue, &options.group));
         }
         let converts_topic = queue.exists && queue.own(QUEUE_GROUPS).is_none();
-        Ok(QueuePlan {
-            is_started_by_broker: true,
-            dead_letters,
-            group,
-            queue,
-            converts_topic,
-            can_retry_long: true,
-            warnings,
-        })
+        Ok(QueuePlan { dead_letters, group, queue, converts_topic, warnings })
     }
 
     /// The group's redrive policy would take precedence over these options, or be left half changed.

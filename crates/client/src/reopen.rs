@@ -99,16 +99,13 @@ impl ClusterClient {
         topic: Uuid,
         place: &NamedPartition,
         runs: &[RangeInclusive<i64>],
-    ) -> Result<Option<RedriveOutcome>, ClientError> {
+    ) -> Result<RedriveOutcome, ClientError> {
         let batches = || runs.iter().map(|run| batch(*run.start(), *run.end(), REOPEN)).collect();
         let outcome =
             self.retry(async |client| client.acknowledge_once(group, topic, place, batches()).await).await;
         let numbers = outcome.map_err(|error| explained(group, error))?;
-        Ok(numbers.first_chunk().map(|&[changed, deleted, skipped]| RedriveOutcome {
-            changed,
-            deleted,
-            skipped,
-        }))
+        let [changed, deleted, skipped] = numbers.first_chunk().copied().unwrap_or_default();
+        Ok(RedriveOutcome { changed, deleted, skipped })
     }
 
     /// `None` if the leader cannot list the records, as in Apache Kafka.

@@ -30,7 +30,7 @@ pub struct LocalBroker {
 
 impl LocalBroker {
     pub fn backs_up_all_topics(&self, image: &MetadataImage) -> bool {
-        backs_up_all_topics(&configs::effective(&self.config, image))
+        configs::effective(&self.config, image).remote_storage.stores_all_topics()
     }
 
     /// `None` in a cluster from below `drave.version` 7 until its operator sets one, or includes all topics. Backups
@@ -44,7 +44,7 @@ impl LocalBroker {
             self.config.layers_with(&all, &own).own_value(BACKUP_RETENTION) == Some(Value::Number(-1));
         match config.remote_storage.backup_retention.or(is_unlimited.then_some(Duration::MAX)) {
             Some(configured) => Some(BackupRetention::uniform(configured)),
-            None if backs_up_all_topics(&config) => Some(DEFAULT_BACKUP_RETENTION),
+            None if config.remote_storage.stores_all_topics() => Some(DEFAULT_BACKUP_RETENTION),
             None => image.backups.pins_by_default.then_some(BackupRetention::uniform(DAY)),
         }
     }
@@ -78,11 +78,6 @@ impl LocalBroker {
         }
         topics
     }
-}
-
-/// Whether backups contain the records of untiered topics, on a broker with this effective configuration.
-fn backs_up_all_topics(config: &BrokerConfig) -> bool {
-    config.remote_storage.url.is_some() && config.remote_storage.backs_up_all_topics
 }
 
 /// The broker that works for the whole cluster. For a moment, two may believe that they are it.

@@ -15,8 +15,6 @@ use std::time::Duration;
 /// A call that brokers send to each other, with the types of its request and response.
 pub struct PrivateCall<Request, Response> {
     pub tag: i32,
-    /// The first level of `drave.version` whose brokers serve the call.
-    pub since: i16,
     types: PhantomData<fn(Request) -> Response>,
 }
 
@@ -68,8 +66,8 @@ pub fn to_json(value: impl Serialize) -> Bytes {
 }
 
 impl<Request: Payload, Response: Payload> PrivateCall<Request, Response> {
-    pub const fn new(tag: i32, since: i16) -> Self {
-        PrivateCall { tag, since, types: PhantomData }
+    pub const fn new(tag: i32) -> Self {
+        PrivateCall { tag, types: PhantomData }
     }
 
     /// Makes one attempt. The inner error is the broker's; `UnsupportedVersion` if it runs a release without the call.

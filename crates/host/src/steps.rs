@@ -27,8 +27,8 @@ use tiered::{PinnedLog, TierError};
 use tokio::time::{Instant, timeout_at};
 use transport::wire::tagged;
 
-pub const STEP_CALL: PrivateCall<BackupStep, Encoded> = PrivateCall::new(tagged::BACKUP_STEP, 6);
-pub const INSTANT_CALL: PrivateCall<InstantStep, Encoded> = PrivateCall::new(tagged::BACKUP_INSTANT, 10);
+pub const STEP_CALL: PrivateCall<BackupStep, Encoded> = PrivateCall::new(tagged::BACKUP_STEP);
+pub const INSTANT_CALL: PrivateCall<InstantStep, Encoded> = PrivateCall::new(tagged::BACKUP_INSTANT);
 /// The time within which a step is answered.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// Covers an election, and the time in which a coordinator loads its state.
@@ -163,7 +163,7 @@ impl From<BackupStep> for AnyStep {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorStep {
-    ReadOffsets { partition: i32, topics: Option<BTreeSet<Uuid>> },
+    ReadOffsets { partition: i32, topics: BTreeSet<Uuid> },
     ReadShareStarts { partition: i32 },
     CopyOffsets { group: String, offsets: Vec<SavedOffset> },
     RemoveOffsets { group: String, partitions: Vec<TopicPartition> },

@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn the_election_after_a_machine_crash_is_recorded() {
-        let crash = PreviousShutdown::Unclean(vec![]);
+        let crash = PreviousShutdown::Unclean(register().directories);
         for (start, expected) in [(crash, Some(6)), (PreviousShutdown::Clean, None)] {
             let mut image = MetadataImage::default();
             let mut batch = DecisionBatch::new(Arc::default(), 1);

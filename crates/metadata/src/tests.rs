@@ -71,7 +71,7 @@ impl Node {
             listeners: Vec::new(),
             rack: None,
             directories: vec![Uuid::from_u128(6 + id.0 as u128)],
-            features: features::supported(&BrokerConfig::default()),
+            features: features::supported(),
             boot_id: "boot".into(),
             start: PreviousShutdown::Clean,
             directory_epochs: vec![],

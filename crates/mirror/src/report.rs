@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use transport::wire::tagged;
 
 pub const POSITIONS_CALL: PrivateCall<PositionsRequest, LedPositions> =
-    PrivateCall::new(tagged::MIRROR_POSITIONS, 6);
+    PrivateCall::new(tagged::MIRROR_POSITIONS);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Covers an election.
 const SETTLE_TIME: Duration = Duration::from_secs(15);

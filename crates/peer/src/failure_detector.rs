@@ -196,7 +196,7 @@ impl FailureDetector {
         leadership: &mut Option<(u64, BrokerSessions)>,
         previous_leader: Option<BrokerId>,
     ) {
-        if !status.leader_ready {
+        if !status.leader_ready || metadata::features::needs_lift(&self.metadata.image()) {
             *leadership = None;
             return;
         }

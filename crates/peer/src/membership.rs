@@ -35,10 +35,6 @@ const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The same for an observer whose node has joined with another directory.
 const REPLACED_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The level of `drave.version` from which stored addresses may have several listeners. This task runs before the lift,
-/// while the former release must still be able to read the log.
-const LISTENERS_SINCE: i16 = 2;
-
 /// This node as a member of the quorum.
 #[derive(Clone, Debug)]
 pub struct LocalMember {
@@ -197,7 +193,8 @@ impl MembershipTask {
         let mut leading_since: Option<(u64, Instant)> = None;
         loop {
             let now = status.borrow_and_update().clone();
-            if self.metadata.image().drave_version() >= LISTENERS_SINCE {
+            // Until the lift, the former release must be able to read the stored address.
+            if self.metadata.image().drave_version() >= metadata::features::OLDEST_LEVEL {
                 self.me.address.listeners = self.me.listeners.clone();
             }
             let step = self.me.step(&now, self.quorum.silence());

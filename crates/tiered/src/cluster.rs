@@ -116,18 +116,6 @@ impl RemoteStore {
             written => written.map(|()| true),
         }
     }
-
-    /// Without a lease, allows writes if all these brokers have a token. Any other could not read the uploaded records.
-    pub async fn check(&self, brokers: &[BrokerId]) -> Result<(), TierError> {
-        let registered = self.list(NODES).await?;
-        if let Some(missing) = brokers.iter().find(|id| !registered.contains(&format!("{NODES}/{id}"))) {
-            self.forbid_writes();
-            return Err(TierError::NotShared(*missing));
-        }
-        self.allow_writes(Duration::MAX);
-        self.set_shared(true);
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use std::time::Duration;
 use storage::dirs::LogDirs;
 use transport::wire::tagged;
 
-pub const LOAD_CALL: PrivateCall<LoadRequest, BrokerLoad> = PrivateCall::new(tagged::BROKER_LOAD, 6);
+pub const LOAD_CALL: PrivateCall<LoadRequest, BrokerLoad> = PrivateCall::new(tagged::BROKER_LOAD);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The partitions to measure. `None` for all.

@@ -338,7 +338,7 @@ impl ScheduleHost for LedSchedule {
         let config = configs::effective(&broker.config, &image);
         let target = ScheduleTarget {
             partition,
-            rules: target_rules(&configs::of_topic(&config, &image, &self.target), true),
+            rules: target_rules(&configs::of_topic(&config, &image, &self.target)),
             max_records: configs::of_topic(&config, &image, self.replica.topic()).schedule_max_batch_records,
         };
         self.status.lock().target = Some((image.last_entry, target));

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use transport::wire::tagged;
 
 pub const SCHEMA_LOG_CALL: PrivateCall<SchemaLogPosition, WithBatches<SchemaLogChunk>> =
-    PrivateCall::new(tagged::SCHEMA_LOG, 6);
+    PrivateCall::new(tagged::SCHEMA_LOG);
 const CHUNK_BYTES: u64 = 1 << 20;
 /// The wait for records that an earlier leader may have acknowledged.
 const COMMIT_WAIT: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use transport::wire::tagged;
 
 pub const SCHEMA_CHANGE_CALL: PrivateCall<UserRequest, RegistryResponse> =
-    PrivateCall::new(tagged::SCHEMA_CHANGE, 6);
+    PrivateCall::new(tagged::SCHEMA_CHANGE);
 /// For an election, and again for the commit.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// In one batch.

@@ -94,12 +94,13 @@ fn a_stream_ends_when_the_follower_loses_its_rights(world: &mut World, client: &
         partitions: vec![],
     };
     assert_eq!(world.complete(ask(StreamRequest::Start(start))), Ok(StreamFrame::Parts(PerPartition::new())));
-    let (acknowledge, operator) = (|| StreamRequest::Acknowledge(PerPartition::new()), client.clone());
+    let confirm = |frames| StreamRequest::Confirm { frames, ends: PerPartition::new() };
+    let operator = client.clone();
     // The next frame is due a whole `max_wait_ms` after this one.
-    assert_eq!(world.complete(ask(acknowledge())), Ok(StreamFrame::Parts(PerPartition::new())));
+    assert_eq!(world.complete(ask(confirm(0))), Ok(StreamFrame::Parts(PerPartition::new())));
     world.start_commands(async move { command::perform(&operator, &format!("acl delete {right}")).await });
-    assert_eq!(world.complete(ask(acknowledge())), Ok(StreamFrame::End));
-    assert_eq!(world.complete(ask(acknowledge())), Err(std::io::ErrorKind::UnexpectedEof));
+    assert_eq!(world.complete(ask(confirm(1))), Ok(StreamFrame::End));
+    assert_eq!(world.complete(ask(confirm(1))), Err(std::io::ErrorKind::UnexpectedEof));
 }
 
 /// Otherwise the next batch of an idempotent producer could be accepted first, and this one never.

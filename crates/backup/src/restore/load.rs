@@ -31,7 +31,7 @@ use tokio::time::{Instant, sleep, timeout};
 use transport::wire::tagged;
 
 pub const RESTORE_CALL: PrivateCall<WithBatches<LoadStep>, LoadPosition> =
-    PrivateCall::new(tagged::RESTORE_RECORDS, 8);
+    PrivateCall::new(tagged::RESTORE_RECORDS);
 /// Covers the removal of a silent follower from the ISR.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const REPLICATION_POLL_INTERVAL: Duration = Duration::from_millis(20);

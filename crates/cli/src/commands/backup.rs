@@ -326,8 +326,7 @@ fn check(screen: &Screen, report: &BackupReport, failed: &str) -> Result<(), Com
 fn add_coverage(report: &mut BackupReport) {
     let mut clusters = BTreeSet::new();
     for backup in report.backups.iter().filter(|backup| clusters.insert(backup.store_id.clone())) {
-        let warning =
-            backup.details.as_ref().and_then(|it| coverage_note(&it.uncovered_topics, it.covers_all_topics));
+        let warning = coverage_note(&backup.details.uncovered_topics, backup.details.covers_all_topics);
         match warning {
             Some(line) if !backup.is_own => {
                 report.warnings.push(format!("cluster {}: {line}", backup.store_id))
@@ -372,7 +371,7 @@ mod tests {
             topics: 1,
             groups: 0,
             is_complete: true,
-            details: Some(BackupDetails { uncovered_topics: topics.clone(), ..BackupDetails::default() }),
+            details: BackupDetails { uncovered_topics: topics.clone(), ..BackupDetails::default() },
         };
         let line = coverage_note(&topics, false).unwrap();
         let backups = ["own", "other", "other"].map(backup).to_vec();

@@ -14,6 +14,7 @@ use crate::operations::groups::{GroupLagRow, SeekTarget, lag, leaders_of, ordere
 use crate::operations::partitions::{PartitionChoice, RecordPlace};
 use crate::operations::position::{POSITIONS, Position};
 use crate::operations::target::ClusterArgs;
+use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, clear_terminal, is_stdout_closed};
 use crate::terminal::screen::Screen;
@@ -147,7 +148,7 @@ enum GroupAction {
     /// Deletes abandoned groups, except those that a queue, a mirror or a transaction needs
     Prune {
         /// Deletes only groups that have had neither members nor commits for this long, such as 1d
-        #[arg(long, value_name = "duration", value_parser = prune::unused_time)]
+        #[arg(long, value_name = "duration", value_parser = parse_duration)]
         unused_for: Duration,
         /// Deletes only groups whose name starts with this text
         #[arg(long, value_name = "text")]

@@ -46,7 +46,7 @@ impl FromStr for Position {
             (_, Some('@')) => number(&text[1..]).map(Position::Time),
             _ => number(text)
                 .map(Position::Offset)
-                .or_else(|| age(text).map(Position::Ago))
+                .or_else(|| parse_duration(text).ok().map(Position::Ago))
                 .or_else(|| parse_local_time(text).map(Position::Time)),
         };
         // As milliseconds, these would be in early 1970 or thousands of years ahead.
@@ -59,14 +59,6 @@ impl FromStr for Position {
         }
         parsed.ok_or_else(|| format!("expected {POSITIONS}"))
     }
-}
-
-/// An age needs a unit, because a number is an offset, and `14.30` is meant as a time of day.
-fn age(text: &str) -> Option<Duration> {
-    if !text.ends_with(char::is_alphabetic) {
-        return None;
-    }
-    parse_duration(text).ok()
 }
 
 impl Position {

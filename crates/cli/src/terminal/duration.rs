@@ -3,8 +3,16 @@
 pub use config::duration_text;
 use std::time::Duration;
 
-/// Parses the value of an option or a setting. The error is a message.
+/// Parses the value of an option. It needs a unit: `--ttl 3600` is hardly meant as 3.6 s. The error is a message.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    if config::parse_milliseconds(text.trim()).is_some() {
+        return Err(format!("a duration needs a unit, as in {text}s or {text}ms"));
+    }
+    parse_duration_or_ms(text)
+}
+
+/// Parses the value of a setting, whose name gives a number its unit.
+pub fn parse_duration_or_ms(text: &str) -> Result<Duration, String> {
     let duration = config::parse_duration(text).ok_or(
         "expected a duration such as 30s, 1.5h, 1h30m or PT1H: numbers followed by ms, s, m, h, d or w",
     )?;
@@ -15,17 +23,20 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
-// The name by which `kafka-consumer-groups --by-duration` calls it.
-pub use parse_duration as parse_iso_duration;
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn only_a_setting_takes_a_number_without_a_unit() {
+        assert_eq!(parse_duration("30"), Err("a duration needs a unit, as in 30s or 30ms".into()));
+        assert_eq!(parse_duration_or_ms("3E1"), Ok(Duration::from_millis(30)));
+    }
+
+    #[test]
     fn a_duration_must_fit_into_a_request() {
         assert_eq!(parse_duration("pt1.5h"), Ok(Duration::from_secs(5_400)));
-        assert_eq!(parse_duration("9223372036854775808"), Err("the duration is too long".into()));
+        assert_eq!(parse_duration("9223372036854775808ms"), Err("the duration is too long".into()));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Settings on the command line. Kafka knows times in milliseconds and sizes in bytes; people write `7d` and `10GiB`.
 
 use super::arguments::assignment;
-use super::duration::parse_duration;
+use super::duration::parse_duration_or_ms;
 use config::{AutoOffsetReset, GroupSetting, SettingUnit, keys};
 
 pub(crate) const EXPECTED_SIZE: &str = "expected a whole number of bytes, optionally followed by KB, MB, \
@@ -13,7 +13,7 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
     let trimmed = value.trim();
     let value = match keys::unit(&key) {
         _ if trimmed.is_empty() || trimmed.parse::<i128>().is_ok() => value,
-        Some(SettingUnit::Milliseconds) => parse_duration(trimmed)?.as_millis().to_string(),
+        Some(SettingUnit::Milliseconds) => parse_duration_or_ms(trimmed)?.as_millis().to_string(),
         Some(SettingUnit::Bytes) => parse_size(trimmed).ok_or(EXPECTED_SIZE)?.to_string(),
         // The rate of the log cleaner is a floating-point number.
         Some(SettingUnit::BytesPerSecond) if trimmed.parse::<f64>().is_err() => {

@@ -25,7 +25,6 @@ pub struct TimingRules {
     pub is_schedule: bool,
     /// `drave.record.ttl.enable`
     pub has_ttl: bool,
-    pub may_rewrite: bool,
     /// `None` unless the topic is a schedule whose target exists.
     pub target: Option<TargetRules>,
 }
@@ -36,7 +35,6 @@ pub struct TargetRules {
     pub validation: ValidationRules,
     /// `drave.record.ttl.enable`
     pub has_ttl: bool,
-    pub may_rewrite: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -151,7 +149,8 @@ impl TimingRules {
         if self.is_schedule {
             rewrites.extend(rewrite(DUE_HEADERS, &headers)?);
         }
-        if self.has_ttl {
+        // The previous release reads fewer spellings when it delivers the record.
+        if self.has_ttl || self.target.is_some_and(|target| target.has_ttl) {
             rewrites.extend(rewrite(&[TTL], &headers)?);
         }
         Ok(rewrites)

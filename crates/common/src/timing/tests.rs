@@ -3,7 +3,7 @@ use storage::batch::{BatchBuilder, Prepared, ProducerFields, RawBatch, records};
 use storage::compress::Codec;
 use storage::validate::ValidationRules;
 
-const RULES: TimingRules = TimingRules { is_schedule: true, has_ttl: true, may_rewrite: true, target: None };
+const RULES: TimingRules = TimingRules { is_schedule: true, has_ttl: true, target: None };
 
 fn batch(headers: &[(&[u8], &str)]) -> Prepared {
     let producer = ProducerFields { id: 7, epoch: 1, base_sequence: 3 };
@@ -82,14 +82,14 @@ fn only_headers_with_a_meaning_in_the_topic_are_checked() {
     assert!(stored(&RULES, &headers).unwrap_err().starts_with("header drave.ttl.ms='long' is not"));
     let schedule = TimingRules { has_ttl: false, ..RULES };
     assert_eq!(stored(&schedule, &headers), Ok((1_000, None)));
-    let target = TargetRules { validation: ValidationRules::default(), has_ttl: true, may_rewrite: true };
+    let target = TargetRules { validation: ValidationRules::default(), has_ttl: true };
     assert!(stored(&TimingRules { target: Some(target), ..schedule }, &headers).is_err());
 }
 
 #[test]
 fn the_limit_of_a_target_applies_after_compression() {
     let validation = ValidationRules { max_message_bytes: 1_070, ..ValidationRules::default() };
-    let target = TargetRules { validation, has_ttl: false, may_rewrite: true };
+    let target = TargetRules { validation, has_ttl: false };
     let check = |bytes, codec| target.check(None, Some(&vec![0; bytes]), std::iter::empty(), codec);
     assert_eq!(check(1_000, Codec::None), Ok(()));
     assert_eq!(check(1_001, Codec::None), Err(RecordFault::TooLarge { size: 1_071, limit: 1_070 }));

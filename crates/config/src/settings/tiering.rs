@@ -54,3 +54,10 @@ settings! {
         backup_key: Option<Secret> = password("drave.backup.encryption.key"),
     }
 }
+
+impl RemoteStorageSettings {
+    /// Whether backups contain the records of untiered topics.
+    pub fn stores_all_topics(&self) -> bool {
+        self.url.is_some() && self.backs_up_all_topics
+    }
+}

@@ -262,13 +262,6 @@ impl GroupCoordinator {
             .await
     }
 
-    /// The same, with the last copies of mirrors.
-    pub async fn stored_positions(&self, partition: i32) -> Result<Vec<StoredPosition>, ErrorCode> {
-        self.shards
-            .execute(partition, |machine, ticket, _| StepOutput::reply(ticket, machine.stored_positions()))
-            .await
-    }
-
     /// The same, only in these topics.
     pub async fn stored_positions_in(
         &self,

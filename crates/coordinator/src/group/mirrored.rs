@@ -10,10 +10,6 @@ use crate::mirrored::{LastCopy, StoredPosition};
 use common::types::{ErrorCode, Now, TopicPartition, Uuid};
 
 impl GroupMachine {
-    pub fn stored_positions(&self) -> Vec<StoredPosition> {
-        self.stored_positions_where(|_| true)
-    }
-
     /// The positions in the topics whose id is wanted.
     pub(crate) fn stored_positions_where(&self, is_wanted: impl Fn(Uuid) -> bool) -> Vec<StoredPosition> {
         let (image, mut found) = ((self.metadata)(), vec![]);

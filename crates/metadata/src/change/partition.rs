@@ -124,7 +124,7 @@ impl PartitionImage {
     }
 
     /// The replicas that the current reassignment adds, and that have never been in sync.
-    pub(crate) fn first_copies(&self) -> impl Iterator<Item = BrokerId> {
+    pub fn first_copies(&self) -> impl Iterator<Item = BrokerId> {
         self.adding.iter().copied().filter(|id| !self.has_been_in_sync(*id) && !self.isr.contains(id))
     }
 

@@ -55,7 +55,7 @@ impl Command for ReportLogEnds {
         let changes = self.logs.iter().filter_map(|log| {
             let topic = image.topics.by_id(log.topic)?;
             let before = topic.partition(log.partition)?;
-            let is_current = wants_log_ends(image, before) && before.leader_epoch == log.leader_epoch;
+            let is_current = wants_log_ends(before) && before.leader_epoch == log.leader_epoch;
             if !is_current || before.recovery.log_end(broker) == Some(log.end) {
                 return None;
             }

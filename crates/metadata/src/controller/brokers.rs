@@ -43,8 +43,7 @@ pub struct RegisterBroker {
 /// Whether everything that the previous process had written is still there.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PreviousShutdown {
-    /// These directories may lack records: the machine restarted before they were synced. An empty list means all
-    /// directories.
+    /// These directories may lack records: the machine restarted before they were synced.
     Unclean(Vec<Uuid>),
     Clean,
 }
@@ -155,7 +154,6 @@ impl RegisterBroker {
     fn unclean(&self, registered: Option<BrokerEpoch>) -> Vec<Uuid> {
         let mut unclean = match &self.start {
             PreviousShutdown::Clean => Vec::new(),
-            PreviousShutdown::Unclean(directories) if directories.is_empty() => self.directories.clone(),
             PreviousShutdown::Unclean(unclean) => unclean.clone(),
         };
         unclean.extend(self.outdated(registered));

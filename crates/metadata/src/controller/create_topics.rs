@@ -188,7 +188,7 @@ fn check_configs(topic: &NewTopic, image: &MetadataImage, inputs: &Inputs<'_>) -
         return Err(ApiError::new(ErrorCode::InvalidConfig, format!("Topic config '{key}' has no value.")));
     }
     let mut configs = topic.overrides();
-    tiering::add_default(&topic.name, image, &inputs.policy.config, &mut configs);
+    tiering::add_default(&topic.name, &inputs.policy.config, &mut configs);
     check_lengths(&configs)?;
     check_topic(&topic.name, Before::Absent, &configs, image, &inputs.policy.config)?;
     Ok(configs)

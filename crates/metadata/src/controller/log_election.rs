@@ -66,7 +66,7 @@ impl Command for EndElectionWaits {
 }
 
 /// Whether the controller accepts reports of log ends. While the ELR has members, they serve a forced election.
-pub fn wants_log_ends(_image: &MetadataImage, partition: &PartitionImage) -> bool {
+pub fn wants_log_ends(partition: &PartitionImage) -> bool {
     partition.is_recovering() || (partition.leader.is_none() && partition.replicas.len() > 1)
 }
 

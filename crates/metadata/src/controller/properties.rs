@@ -109,7 +109,7 @@ impl Cluster {
                 listeners: Vec::new(),
                 rack: (id.0 > 2).then(|| "far".into()),
                 directories: dirs.map(|dir| directory(id, dir)).collect(),
-                features: features::supported(&self.policy.config),
+                features: features::supported(),
                 boot_id: "boot".into(),
             }),
             Step::Fence { id } => self.submit(FenceBroker { id, epoch: epoch(id) }),

@@ -1,12 +1,11 @@
 //! Enables and disables tiered storage for a topic (KIP-405, KIP-950).
 
 use super::{ApiError, ItemResult};
-use crate::image::MetadataImage;
 use common::types::ErrorCode;
 use config::{BrokerConfig, Overrides, REMOTE_STORAGE, TopicConfig, TopicFeature, TopicPolicy};
 
 /// Applies `drave.remote.storage.new.topics.enable` to a new topic.
-pub(super) fn add_default(topic: &str, _: &MetadataImage, config: &BrokerConfig, requested: &mut Overrides) {
+pub(super) fn add_default(topic: &str, config: &BrokerConfig, requested: &mut Overrides) {
     if config.remote_storage.tiers_new_topics
         && check_enabling(config).is_ok()
         && TopicPolicy::default().named(topic).allows(TopicFeature::Tiering)
@@ -15,12 +14,7 @@ pub(super) fn add_default(topic: &str, _: &MetadataImage, config: &BrokerConfig,
     }
 }
 
-pub(super) fn check_switch(
-    old: &TopicConfig,
-    new: &TopicConfig,
-    _: &MetadataImage,
-    config: &BrokerConfig,
-) -> ItemResult<()> {
+pub(super) fn check_switch(old: &TopicConfig, new: &TopicConfig, config: &BrokerConfig) -> ItemResult<()> {
     match (old.tiering.is_enabled, new.tiering.is_enabled) {
         (false, true) => check_enabling(config),
         (true, false) => check_disabling(old, new),

@@ -131,7 +131,7 @@ impl TopicChange<'_> {
             let [old, new] = on_broker(values);
             self.check_pairs(&old, &new)?;
         }
-        tiering::check_switch(&old, &new, image, config)
+        tiering::check_switch(&old, &new, config)
             .map_err(|error| self.advise(error, "configure the object store"))?;
         let conflict = LimitConflict::find_new(&old, &new).filter(|_| !self.is_restore);
         conflict.map_or(Ok(()), |conflict| Err(invalid(conflict)))

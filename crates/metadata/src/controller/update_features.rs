@@ -54,8 +54,7 @@ impl Command for UpdateFeatures {
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<ItemResult<()>> {
         let config = &inputs.policy.config;
-        let request =
-            Request { command: self, image, me: config.node_id, local: features::supported(config) };
+        let request = Request { command: self, image, me: config.node_id, local: features::supported() };
         let updates = request.updates();
         if let Err(why) = updates.iter().try_for_each(|update| request.check(update)) {
             return Ok((Vec::new(), Err(ApiError::new(ErrorCode::InvalidUpdateVersion, why))));

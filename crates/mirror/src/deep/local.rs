@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use transport::wire::tagged;
 
 pub const RECORDS_CALL: PrivateCall<RecordsRequest, WithBatches<LocalChunk>> =
-    PrivateCall::new(tagged::MIRROR_RECORDS, 7);
+    PrivateCall::new(tagged::MIRROR_RECORDS);
 const CHUNK_BYTES: usize = 1 << 20;
 /// Covers an election, or a download from the object store.
 const TIMEOUT: Duration = Duration::from_secs(10);

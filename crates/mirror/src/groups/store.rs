@@ -136,7 +136,7 @@ impl Mirror {
 }
 
 fn read_offsets(partition: i32, topics: &BTreeSet<Uuid>) -> BackupStep {
-    BackupStep::Mirror(MirrorStep::ReadOffsets { partition, topics: Some(topics.clone()) })
+    BackupStep::Mirror(MirrorStep::ReadOffsets { partition, topics: topics.clone() })
 }
 
 /// A share partition without a start offset applies `share.auto.offset.reset`, like one without a state.

@@ -52,7 +52,7 @@ async fn cluster(port: u16) -> Metadata {
             listeners: vec![BrokerEndpoint { name: LISTENER.into(), host, port, protocol: 0 }],
             rack: None,
             directories: vec![Uuid::from_u128(10 + id.0 as u128)],
-            features: features::supported(&config),
+            features: features::supported(),
             boot_id: String::new(),
             start: PreviousShutdown::Clean,
             directory_epochs: vec![],

@@ -506,7 +506,7 @@ impl Reconciler {
         let Ok(replica) = self.parts.table.get(id) else { return };
         replica.set_balancer_copy(self.last_image.balancer.copies_to(id, self.parts.me));
         replica.set_unclean_election(topic.last_unclean_election().is_some());
-        let assignment = assignment(topic, partition, brokers, &self.last_image);
+        let assignment = assignment(topic, partition, brokers);
         if truncate_for_failback(&self.parts.table, &replica, &assignment, now).is_err() {
             self.without_role.insert(topic.id);
             return;

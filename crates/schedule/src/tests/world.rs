@@ -337,7 +337,7 @@ impl ScheduleHost for Host {
         let state = self.0.lock();
         let validation =
             ValidationRules { max_message_bytes: state.max_message_bytes, ..ValidationRules::default() };
-        let rules = TargetRules { validation, has_ttl: false, may_rewrite: true };
+        let rules = TargetRules { validation, has_ttl: false };
         Ok(ScheduleTarget { partition: state.partition(), rules, max_records: 500 })
     }
 

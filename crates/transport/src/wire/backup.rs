@@ -176,8 +176,7 @@ pub struct BackupSummary {
     pub topics: usize,
     pub groups: usize,
     pub is_complete: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub details: Option<BackupDetails>,
+    pub details: BackupDetails,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

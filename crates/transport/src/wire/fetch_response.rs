@@ -56,8 +56,6 @@ pub struct PartitionReply {
     /// -1 if the consumer should read from the leader.
     pub preferred_read_replica: i32,
     pub records: Vec<ResponseChunk>,
-    /// Has no effect.
-    pub compaction: Option<super::compacted_copy::CompactedRecords>,
 }
 
 /// A broker's address.
@@ -83,7 +81,6 @@ impl Default for PartitionReply {
             aborted: None,
             preferred_read_replica: -1,
             records: Vec::new(),
-            compaction: None,
         }
     }
 }

@@ -6,7 +6,6 @@ mod bounded_body;
 pub mod client_info;
 pub mod client_traffic;
 pub mod codec;
-pub mod compacted_copy;
 pub mod deadline;
 pub mod deduplication;
 pub mod fetch_response;

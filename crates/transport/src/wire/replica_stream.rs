@@ -27,7 +27,7 @@ pub use super::header::REPLICA_STREAM as KEY;
 pub const VERSION: i16 = 0;
 
 const START: u8 = 0;
-const ACKNOWLEDGE: u8 = 1;
+// 1 is reserved.
 const CONFIRM: u8 = 2;
 const END: u8 = 0;
 const PARTS: u8 = 1;
@@ -54,8 +54,6 @@ pub type PerPartition<T> = SmallVec<[T; 1]>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamRequest {
     Start(StreamStart),
-    /// Leaders refuse it.
-    Acknowledge(PerPartition<StreamAcknowledgement>),
     /// The follower has appended this many further frames, and still followed afterwards.
     Confirm {
         frames: u32,
@@ -129,7 +127,6 @@ impl StreamRequest {
         let mut buf = BytesMut::new();
         match self {
             StreamRequest::Start(start) => start.encode(&mut buf),
-            StreamRequest::Acknowledge(ends) => encode_acknowledgements(&mut buf, ends),
             StreamRequest::Confirm { frames, ends } => encode_confirmation(&mut buf, *frames, ends),
         }
         buf.freeze()
@@ -140,19 +137,12 @@ impl StreamRequest {
         let mut body = body;
         match body.try_get_u8().ok()? {
             START => StreamStart::decode(body).map(StreamRequest::Start),
-            ACKNOWLEDGE => decode_ends(body).map(StreamRequest::Acknowledge),
             CONFIRM => {
                 Some(StreamRequest::Confirm { frames: body.try_get_u32().ok()?, ends: decode_ends(body)? })
             }
             _ => None,
         }
     }
-}
-
-/// Appends the body of [`StreamRequest::Acknowledge`] to `buf`.
-fn encode_acknowledgements(buf: &mut BytesMut, ends: &[StreamAcknowledgement]) {
-    buf.put_u8(ACKNOWLEDGE);
-    encode_ends(buf, ends);
 }
 
 /// Appends the body of [`StreamRequest::Confirm`] to `buf`.

@@ -140,9 +140,6 @@ pub const GIVEN_UP: i32 = 10_001;
 /// listed one by one.
 pub const GIVEN_UP_SPANS: i32 = 10_002;
 
-/// Reserved: release 0.5.0 sends it for a partition in a follower's Fetch and in its response.
-pub(crate) const COMPACTED_COPY: i32 = 10_000;
-
 /// A field of a group in DescribeShareGroupOffsets, empty in a request. In the response, each partition has it: the
 /// numbers of redriven records below the log start offset, of waiting records with a failed delivery, and of
 /// dead-lettered records that can return.

@@ -9,8 +9,7 @@ use serde_json::{Value, json};
 use transport::wire::backup::{BackupReport, BackupSummary};
 
 pub(super) fn backup_name(backup: &BackupSummary) -> String {
-    let number = backup.details.as_ref().map(|details| format!("backup {}", details.number));
-    format!("{} of {}", number.as_deref().unwrap_or("the backup"), local_text(backup.time))
+    format!("backup {} of {}", backup.details.number, local_text(backup.time))
 }
 
 /// Only JSON has all names.
@@ -36,7 +35,6 @@ pub(super) fn backup_table(report: &BackupReport, screen: &Screen) -> Table {
     ];
     let mut table = Table::with_remarks(columns, 2);
     for backup in &report.backups {
-        let details = backup.details.as_ref();
         table.push([
             backup.store_id.clone().into(),
             backup.cluster_id.clone().into(),
@@ -45,8 +43,8 @@ pub(super) fn backup_table(report: &BackupReport, screen: &Screen) -> Table {
             backup.topics.into(),
             backup.groups.into(),
             backup.is_complete.into(),
-            details.map(|details| details.number).into(),
-            details.map_or(Value::Null, |details| topic_cell(&details.uncovered_topics, screen)),
+            backup.details.number.into(),
+            topic_cell(&backup.details.uncovered_topics, screen),
         ]);
     }
     table
@@ -69,7 +67,7 @@ pub(super) fn restore_points(report: &BackupReport, screen: &Screen) -> Table {
     ];
     let mut table = Table::with_remarks(columns, 2);
     for backup in &report.backups {
-        let Some(details) = &backup.details else { continue };
+        let details = &backup.details;
         table.push([
             details.number.into(),
             backup.store_id.clone().into(),
@@ -92,8 +90,8 @@ pub(super) fn restore_points(report: &BackupReport, screen: &Screen) -> Table {
 fn latest_figures(report: &BackupReport) -> Option<Value> {
     let own = || report.backups.iter().filter(|backup| backup.is_own);
     let latest = own().find(|backup| backup.is_complete)?;
-    let details = latest.details.as_ref()?;
-    let verified = own().filter_map(|backup| backup.details.as_ref()?.verified_at).max();
+    let details = &latest.details;
+    let verified = own().filter_map(|backup| backup.details.verified_at).max();
     let age = |time: i64| Clock::wall().unix_ms().saturating_sub(time).max(0);
     Some(json!({
         "ageMs": age(latest.time),

@@ -1,6 +1,6 @@
 //! `drave group prune`
 
-use crate::terminal::duration::{duration_text, parse_duration};
+use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
@@ -53,27 +53,4 @@ pub(super) async fn prune(
     }
     let deleted = outcomes.finish("deleted")?;
     Ok(screen.tell(format!("deleted {}", counted(deleted, "group")))?)
-}
-
-/// Parses `--unused-for`. A small number without a unit is hardly meant as milliseconds, and would select every group
-/// without members.
-pub(super) fn unused_time(text: &str) -> Result<Duration, String> {
-    let duration = parse_duration(text)?;
-    let has_unit = text.trim().ends_with(char::is_alphabetic);
-    if !has_unit && duration < Duration::from_hours(1) {
-        return Err(format!("a number without a unit means milliseconds: add one, as in {text}d or {text}s"));
-    }
-    Ok(duration)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_short_time_needs_its_unit() {
-        assert!(unused_time("30").unwrap_err().contains("as in 30d"));
-        assert_eq!(unused_time("30ms"), Ok(Duration::from_millis(30)));
-        assert_eq!(unused_time("86400000"), Ok(Duration::from_hours(24)));
-    }
 }

@@ -379,7 +379,7 @@ async fn reopen(
                 }
                 sleep(RETRY_INTERVAL).await;
             }
-            outcome => return Ok(outcome?.unwrap_or_default()),
+            outcome => return Ok(outcome?),
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::kafka::succeed_if;
 use crate::operations::groups::{SeekTarget, beyond_end, inactive_group};
 use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::operations::position::Position;
-use crate::terminal::duration::parse_iso_duration;
+use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{stdout, warn};
 use chrono::DateTime;
@@ -39,7 +39,7 @@ pub(crate) struct ResetOptions {
     #[arg(long, value_name = "datetime", value_parser = milliseconds)]
     to_datetime: Option<i64>,
     /// Resets to the first record that is no older than this duration, such as P1DT12H
-    #[arg(long, value_name = "duration", value_parser = parse_iso_duration)]
+    #[arg(long, value_name = "duration", value_parser = parse_duration)]
     by_duration: Option<Duration>,
     /// Shifts the committed offset by this many records; a negative number rewinds
     #[arg(long, value_name = "number-of-offsets", allow_negative_numbers = true)]

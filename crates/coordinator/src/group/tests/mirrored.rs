@@ -30,7 +30,7 @@ fn remember(driver: &mut Driver, at: TopicPartition, last_copy: LastCopy) {
 }
 
 fn stored(driver: &Driver) -> Option<(Offset, Option<LastCopy>)> {
-    driver.machine.stored_positions().pop().map(|found| (found.offset, found.last_copy))
+    driver.machine.stored_positions_where(|_| true).pop().map(|found| (found.offset, found.last_copy))
 }
 
 #[test]

@@ -391,7 +391,7 @@ fn update_features(words: &Words<'_>, items: &[Words<'_>], world: &World) -> Upd
 /// The features of a node: those of this release, or those of the first one if it is `old`.
 fn features(words: &Words<'_>, world: &World) -> Vec<SupportedFeature> {
     if !words.has("old") {
-        return features::supported(&world.policy.config);
+        return features::supported();
     }
     let feature = |name: &str, min, max| SupportedFeature { name: name.into(), min, max };
     vec![feature(features::METADATA_VERSION, 7, 29), feature(DRAVE_VERSION, 1, 1)]

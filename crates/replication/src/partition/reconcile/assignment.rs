@@ -2,17 +2,10 @@
 
 use crate::partition::state::Assignment;
 use common::mirror::{MirrorState, PartitionMirror};
-use metadata::MetadataImage;
-use metadata::features::uncounted_replicas;
 use metadata::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicImage};
 use std::sync::Arc;
 
-pub(super) fn assignment(
-    topic: &TopicImage,
-    partition: &PartitionImage,
-    brokers: &Brokers,
-    image: &MetadataImage,
-) -> Assignment {
+pub(super) fn assignment(topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers) -> Assignment {
     // A leader that is shutting down still proposes ISR changes, so that its successor can join the ISR.
     let may_lead = |broker: &BrokerRegistration| Some(broker.id) == partition.leader && !broker.fenced;
     let is_able = |broker: &&Arc<BrokerRegistration>| broker.is_active() || may_lead(broker);
@@ -30,7 +23,7 @@ pub(super) fn assignment(
         replicas: partition.replica_brokers().collect(),
         isr: partition.isr.clone(),
         adding: partition.adding.clone(),
-        first_copies: uncounted_replicas(image, partition),
+        first_copies: partition.first_copies().collect(),
         elr: partition.elr.clone(),
         epochs: partition.replicas.iter().filter_map(able).collect(),
         restored_in: topic.restored_in(partition.index),

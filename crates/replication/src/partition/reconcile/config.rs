@@ -7,7 +7,6 @@ use common::timing::TargetRules;
 use common::types::{Mono, TopicPartition};
 use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
 use metadata::MetadataImage;
-use metadata::features::backs_up_all_topics;
 use metadata::image::{ConfigResource, ResourceKind, TopicsDelta};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -146,14 +145,14 @@ impl TopicSettings {
     fn resolve(&self, image: &MetadataImage, own: &Overrides) -> ReplicaSettings {
         let topic = TopicConfig::resolve(&self.effective, own);
         let mut settings = ReplicaSettings::of(&topic, self.effective.log_maintenance.producer_id_expiration);
-        settings.backup_copy = BackupCopy::of(&topic, backs_up_all_topics(image, &self.effective));
+        settings.backup_copy = BackupCopy::of(&topic, self.effective.remote_storage.stores_all_topics());
         settings
     }
 
     fn rules_of_target(&self, image: &MetadataImage, name: &str) -> Option<TargetRules> {
         image.topics.by_name(name)?;
         let own = image.configs.of(&ConfigResource::topic(name)).cloned().unwrap_or_default();
-        Some(target_rules(&TopicConfig::resolve(&self.effective, &own), true))
+        Some(target_rules(&TopicConfig::resolve(&self.effective, &own)))
     }
 }
 

@@ -52,7 +52,7 @@ impl Reconciler {
     pub(super) fn check_last_epochs(&self, image: &MetadataImage, now: Now) {
         for (at, election) in &self.elections {
             if let Some(partition) = image.topics.partition(*at)
-                && wants_log_ends(image, partition)
+                && wants_log_ends(partition)
                 && !partition.is_recovering()
                 && !partition.elr.contains(&self.parts.me)
                 && let Ok(replica) = self.parts.table.get(*at)
@@ -72,8 +72,7 @@ impl Reconciler {
     pub(super) fn log_ends(&self, image: &MetadataImage, now: Mono) -> Vec<ReportedLog> {
         let me = self.parts.me;
         let logs = self.elections.iter().filter_map(|(at, election)| {
-            let partition =
-                image.topics.partition(*at).filter(|partition| wants_log_ends(image, partition))?;
+            let partition = image.topics.partition(*at).filter(|partition| wants_log_ends(partition))?;
             let last = partition.last_known_leader.filter(|_| !partition.is_recovering());
             let last_end = last.and_then(|last| partition.recovery.log_end(last));
             let is_due = partition.is_recovering()

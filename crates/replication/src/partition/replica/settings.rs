@@ -76,7 +76,7 @@ impl ReplicaSettings {
     pub fn of(topic: &TopicConfig, producer_id_expiration: Duration) -> ReplicaSettings {
         let policy = TopicPolicy::of(topic);
         let (is_schedule, has_ttl) = (policy.has(TopicFeature::Schedule), topic.has_record_ttl);
-        let timing = TimingRules { is_schedule, has_ttl, may_rewrite: true, target: None };
+        let timing = TimingRules { is_schedule, has_ttl, target: None };
         ReplicaSettings {
             log: log_config(topic, &policy, producer_id_expiration),
             rules: rules(topic),
@@ -148,8 +148,8 @@ fn log_config(topic: &TopicConfig, policy: &TopicPolicy, producer_id_expiration:
 }
 
 /// The requirements of a topic as the target of a schedule.
-pub fn target_rules(topic: &TopicConfig, may_rewrite: bool) -> TargetRules {
-    TargetRules { validation: rules(topic), has_ttl: topic.has_record_ttl, may_rewrite }
+pub fn target_rules(topic: &TopicConfig) -> TargetRules {
+    TargetRules { validation: rules(topic), has_ttl: topic.has_record_ttl }
 }
 
 fn rules(topic: &TopicConfig) -> ValidationRules {

@@ -69,7 +69,8 @@ fn led_by(leader: i32, epoch: i32, settings: &str) -> Arc<MetadataImage> {
 async fn store(bucket: &MemoryBucket, id: Uuid) -> Arc<RemoteStore> {
     let store =
         RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage).of_cluster(id);
-    store.check(&[]).await.unwrap();
+    store.allow_writes(Duration::MAX);
+    store.set_shared(true);
     store
 }
 

@@ -37,7 +37,6 @@ fn partition() -> impl Strategy<Value = PartitionReply> {
             aborted,
             preferred_read_replica: preferred,
             records: records.into_iter().map(|bytes| ResponseChunk::Bytes(bytes.into())).collect(),
-            compaction: None,
         },
     )
 }

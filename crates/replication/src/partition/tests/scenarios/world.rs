@@ -242,7 +242,7 @@ impl World {
             listeners: vec![],
             rack: None,
             directories,
-            features: metadata::features::supported(&config::BrokerConfig::default()),
+            features: metadata::features::supported(),
             boot_id: String::new(),
             start: unclean.into(),
             directory_epochs: vec![],

@@ -5,7 +5,7 @@ use crate::partition::replica::FetchedAt;
 use metadata::change::TopicOrigin;
 
 async fn forbid_writes(node: &Node) {
-    node.replica.tiering().remote_log().unwrap().store.check(&[BrokerId(9)]).await.unwrap_err();
+    node.replica.tiering().remote_log().unwrap().store.forbid_writes();
 }
 
 #[tokio::test(start_paused = true)]
@@ -79,7 +79,8 @@ async fn a_follower_of_a_copy_keeps_the_records_that_differ_in_the_store() {
 async fn take_over(node: &mut Node, ids: &[u128]) {
     let store = node.replica.tiering().remote_log().unwrap().store.clone();
     store.set_takeovers(&Vec::from_iter(ids.iter().copied().map(Uuid::from_u128)));
-    store.check(&[]).await.unwrap();
+    store.allow_writes(Duration::MAX);
+    store.set_shared(true);
     node.tier().await.unwrap();
 }
 
